@@ -135,14 +135,14 @@ test("bucket move: a key that is deleted after its copy stays deleted", () => {
   const counters = new Counters("overwrite");
   const { sim, client } = counters;
   counters.stop();
-  // The copies arrive, but no later page follows them.
+  const lost = ["move-report"];
   const heal = dropMessages(sim, (message) => {
-    return (
-      message.kind === "rebalance" && ["copy-ack", "move-report"].includes(message.payload.kind)
-    );
+    return "payload" in message && lost.includes(message.payload.kind);
   });
   counters.moveUntil("copying");
   sim.runFor(1_000);
+  // The copies have arrived, but no later block follows them.
+  lost.push("stream-block");
   for (const key of KEYS) client.run({ kind: "delete", key }, "n5");
   sim.runFor(30_000);
   heal();

@@ -919,6 +919,7 @@ export class Node {
       onPeerRefilling: (now, peer) => this.#antiEntropy.onPeerRefilling(now, peer),
       moveLog: (now, partition, done) => this.logs.recovery.move(now, partition, done),
       handoffCount: () => this.#handoff.hintCount + this.#journals.handover.pendingCount,
+      pushes: this.#pushes,
       writes: {
         hasHints: (bucket) => this.#handoff.hasHintsOf(bucket),
         hasOpenWrites: (bucket) =>
@@ -1116,7 +1117,7 @@ export class Node {
       onRow: (rowId, before, row) => {
         const { partition, key } = rowId;
         if (this.layout.partitioner.isMisplaced(partition, key)) return;
-        this.#layouts.mover.onWritten(rowId);
+        this.#layouts.mover.onWritten(this.#now, rowId);
         if (!this.#pending.isMerging) this.#coordinator.openKeys.onRow(key);
         if (before === DAMAGED) {
           this.logs.onRowRepaired(this.#now, partition);

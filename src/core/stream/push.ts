@@ -21,7 +21,7 @@ export interface PushSource<Item> {
   /** Returns the current row of an item, or undefined to drop the item. It may be called again. */
   read(now: Instant, item: Item): BlockRow | undefined;
   /** Reports the items of a durable block. After a lost report, stored ones may count as skipped. */
-  onStored(now: Instant, stored: readonly Item[], skipped: readonly Item[]): void;
+  onStored?(now: Instant, stored: readonly Item[], skipped: readonly Item[]): void;
 }
 
 export interface PushDeps {
@@ -130,7 +130,7 @@ export class Push<Item> implements DeadlineTarget {
       this.#inFlightCount -= items.length;
       const stored = items.filter((_, row) => !isSkipped(row));
       const skipped = items.filter((_, row) => isSkipped(row));
-      this.#source.onStored(at, stored, skipped);
+      this.#source.onStored?.(at, stored, skipped);
     };
     return { rows, next: NO_CURSOR, isLast: false, isIncomplete: false, onStored };
   }

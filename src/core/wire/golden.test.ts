@@ -486,16 +486,6 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     }),
   ],
   [
-    "copy-request",
-    rebalanceEnvelope({
-      kind: "copy-request",
-      id: 7,
-      startedAt: 300,
-      rows: [{ key: KEY, record: BYTES }],
-    }),
-  ],
-  ["copy-ack", rebalanceEnvelope({ kind: "copy-ack", id: 7 })],
-  [
     "move-report",
     rebalanceEnvelope({
       kind: "move-report",

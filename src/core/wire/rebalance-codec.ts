@@ -72,11 +72,6 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, PaxosMessage>>({
       partitions: restList(u16, PARTITION_COUNT_MAX),
     },
   },
-  "copy-request": {
-    code: 14,
-    fields: { id: u64, startedAt: varint, rows: restList(keyRecord, Infinity) },
-  },
-  "copy-ack": { code: 15, fields: { id: u64 } },
   "move-report": {
     code: 16,
     fields: { stageAt: varint, state: oneOf(MOVE_STATES), voteFenceMs: varint, logFenceMs: varint },

@@ -2,12 +2,12 @@
  * Sends this member's rows of a moving bucket to all owners of their future partitions.
  *
  *     a walk of the bucket ──┐
- *     each later write ──────┴─▶ unsent keys ──▶ one page in flight ──all owners have it──▶ done
+ *     each later write ──────┴─▶ one push per owner ──all rows are durable──▶ done
  *
  * Every member does this, so each future owner gets every version that any member has. Nothing is
  * persisted: after a restart, the member sends its rows again.
  */
-import type { BackgroundJob } from "../../base/background-scheduler.ts";
+import { SLICE_ROWS } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import { targetOf } from "../../model/ring/bucket-move.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -15,28 +15,24 @@ import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { DAMAGED, type RowAddress } from "../../storage/engine.ts";
 import { recordBytesOf } from "../../storage/row.ts";
+import type { BlockRow } from "../../stream/block.ts";
+import type { Push, PushJob } from "../../stream/push.ts";
+import type { Pushes } from "../../stream/pushes.ts";
 import { BucketWalk } from "./bucket-walk.ts";
-import type { TransferredRow } from "./messages.ts";
 import type { RebalanceDeps } from "./rebalance-deps.ts";
-import { pageCost } from "./transfer-sender.ts";
 
-export interface BucketCopyDeps extends Pick<RebalanceDeps, "self" | "config" | "rows" | "send"> {
+export interface BucketCopyDeps extends Pick<RebalanceDeps, "self" | "rows"> {
   readonly layout: () => Layout;
-  readonly nextId: () => number;
-  readonly job: Pick<BackgroundJob, "readyAt" | "charge">;
+  readonly pushes: Pushes;
+  readonly job: PushJob;
+  /** Called when `dueAt` may have become earlier. */
+  readonly onRowsSent: (now: Instant) => void;
 }
 
-interface Page {
-  readonly id: number;
-  /** The rows for each owner that has not acknowledged them. */
-  readonly unacked: Map<NodeId, TransferredRow[]>;
-  resendAt: Instant;
-}
-
-const PAGE = { rows: 256, bytes: 128 * 1024, slices: 32 };
-/** The bucket is closed only once the remaining keys take a few round trips. */
-const UNSENT_AT_CLOSE_MAX = 4 * PAGE.rows;
-const FIRST_RESEND_MS = 100;
+/** The walk pauses while an owner has this many unsent keys. */
+const WALK_AHEAD_KEYS = 1_024;
+/** The bucket is closed only once the remaining keys of each owner take a few blocks. */
+const REMAINING_AT_CLOSE_MAX = 1_024;
 const UNSENT_MAX = 262_144;
 
 export class BucketCopy {
@@ -45,12 +41,11 @@ export class BucketCopy {
   readonly #deps: BucketCopyDeps;
   readonly #startedAt: number;
   readonly #walk: BucketWalk;
-  readonly #unsent: Set<Key> = new Set();
+  readonly #pushes: Map<NodeId, Push<Key>> = new Map();
   /** The repair of such a row is a write, which makes it unsent again. */
   readonly #damaged: Set<Key> = new Set();
-  #page: Page | undefined = undefined;
+  #walkAt: Instant = 0;
   #hasOverflowed = false;
-  #hasSent = false;
 
   constructor(now: Instant, deps: BucketCopyDeps, bucket: string) {
     const layout = deps.layout();
@@ -72,81 +67,78 @@ export class BucketCopy {
 
   get isNearlyDone(): boolean {
     if (this.#hasOverflowed || this.hasDamagedRows) return false;
-    return this.#walk.isDone && this.#unsent.size <= UNSENT_AT_CLOSE_MAX;
+    return this.#walk.isDone && this.#largest("size") <= REMAINING_AT_CLOSE_MAX;
   }
 
   get isDone(): boolean {
-    return this.isNearlyDone && this.#unsent.size === 0 && this.#page === undefined;
+    return this.isNearlyDone && this.#largest("size") === 0;
   }
 
-  /** An urgent copy does not wait for the background scheduler. */
-  dueAt(isUrgent: boolean): Instant {
-    if (this.#page !== undefined) return this.#page.resendAt;
-    if (this.#hasOverflowed || (this.#walk.isDone && this.#unsent.size === 0)) return Infinity;
-    return isUrgent ? 0 : this.#deps.job.readyAt;
+  /** The time at which `advance` must be called. */
+  get dueAt(): Instant {
+    if (this.#hasOverflowed || this.#walk.isDone) return Infinity;
+    return this.#largest("unsentCount") < WALK_AHEAD_KEYS ? this.#walkAt : Infinity;
   }
 
-  add({ partition, key }: RowAddress): void {
+  add(now: Instant, { partition, key }: RowAddress): void {
     const layout = this.#deps.layout();
-    if (layout.partitioner.of(key) !== partition || targetOf(layout, key) === partition) return;
+    const target = targetOf(layout, key);
+    if (layout.partitioner.of(key) !== partition || target === undefined || target === partition) {
+      return;
+    }
     this.#damaged.delete(key);
-    this.#hasOverflowed ||= this.#unsent.size + this.#damaged.size >= UNSENT_MAX;
-    if (!this.#hasOverflowed) this.#unsent.add(key);
+    for (const owner of layout.owners(target)) {
+      const push = this.#pushTo(now, owner);
+      this.#hasOverflowed ||= push.size + this.#damaged.size >= UNSENT_MAX;
+      if (!this.#hasOverflowed) push.add(now, key);
+    }
   }
 
-  /** Sends the next page, or the current one again. */
+  /** Runs one slice of the walk. */
   advance(now: Instant): void {
-    const { config, send } = this.#deps;
-    const page = this.#page ?? this.#readPage(now);
-    if (page.unacked.size === 0) return;
-    this.#page = page;
-    // The first page can arrive before its receiver has adopted the move.
-    page.resendAt = now + (this.#hasSent ? config.repeatMs : FIRST_RESEND_MS);
-    this.#hasSent = true;
-    for (const [owner, rows] of page.unacked) {
-      send(owner, { kind: "copy-request", id: page.id, startedAt: this.#startedAt, rows });
-    }
-  }
-
-  onAck(from: NodeId, id: number): void {
-    if (this.#page?.id !== id) return;
-    this.#page.unacked.delete(from);
-    if (this.#page.unacked.size === 0) this.#page = undefined;
-  }
-
-  #readPage(now: Instant): Page {
-    const { rows, job, nextId } = this.#deps;
-    const layout = this.#deps.layout();
-    const listed = this.#walkOn(now);
-    const unacked = new Map<NodeId, TransferredRow[]>();
-    let [count, bytes] = [0, 0];
-    for (const key of this.#unsent) {
-      if (count === PAGE.rows || bytes >= PAGE.bytes) break;
-      this.#unsent.delete(key);
-      count++;
-      const row = rows.get(layout.partitioner.of(key), key);
-      if (row === DAMAGED) this.#damaged.add(key);
-      if (typeof row !== "object") continue;
-      bytes += key.length + row.length;
-      const copy = { key, record: recordBytesOf(row) };
-      for (const owner of layout.owners(targetOf(layout, key)!)) {
-        if (!unacked.get(owner)?.push(copy)) unacked.set(owner, [copy]);
-      }
-    }
-    job.charge(now, listed + pageCost(count, false), bytes);
-    return { id: nextId(), unacked, resendAt: now };
-  }
-
-  /** Returns the number of rows that it has read. */
-  #walkOn(now: Instant): number {
+    const { job } = this.#deps;
     let count = 0;
-    for (let slice = 0; slice < PAGE.slices && count < PAGE.rows; slice++) {
-      if (this.#walk.isDone || this.#unsent.size >= PAGE.rows) break;
+    while (count < SLICE_ROWS && !this.#walk.isDone) {
       const listed = this.#walk.next();
-      for (const row of listed) this.add(row);
-      count += listed.length;
-      this.progressAt = now;
+      for (const row of listed) this.add(now, row);
+      count += 1 + listed.length;
     }
-    return count;
+    job.charge(now, count);
+    this.#walkAt = job.readyAt;
+    this.progressAt = now;
+  }
+
+  close(now: Instant): void {
+    for (const push of this.#pushes.values()) push.close(now);
+  }
+
+  #largest(count: "size" | "unsentCount"): number {
+    let largest = 0;
+    for (const push of this.#pushes.values()) largest = Math.max(largest, push[count]);
+    return largest;
+  }
+
+  #pushTo(now: Instant, to: NodeId): Push<Key> {
+    const { pushes, job, onRowsSent } = this.#deps;
+    let push = this.#pushes.get(to);
+    if (push === undefined) {
+      const address = { to, subjectKind: "bucket", tag: this.#startedAt } as const;
+      push = pushes.open<Key>(now, address, {
+        job,
+        read: (at, key) => {
+          if (push!.unsentCount === WALK_AHEAD_KEYS - 1) onRowsSent(at);
+          return this.#read(key);
+        },
+      });
+      this.#pushes.set(to, push);
+    }
+    return push;
+  }
+
+  #read(key: Key): BlockRow | undefined {
+    const { rows, layout } = this.#deps;
+    const row = rows.get(layout().partitioner.of(key), key);
+    if (row === DAMAGED) this.#damaged.add(key);
+    return typeof row === "object" ? { key, record: recordBytesOf(row) } : undefined;
   }
 }

@@ -11,12 +11,13 @@ import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
 import { type CallFences, targetOf } from "../../model/ring/bucket-move.ts";
 import type { BucketMove } from "../../model/ring/catalogue.ts";
 import { bucketOf, type Key } from "../../model/ring/key.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
 import type { RowAddress } from "../../storage/engine.ts";
+import type { PushJob } from "../../stream/push.ts";
+import type { PushSink } from "../../stream/pushes.ts";
 import { BucketCopy, type BucketCopyDeps } from "./bucket-copy.ts";
-import type { CopyAck, CopyRequest, MoveState } from "./messages.ts";
+import type { MoveState } from "./messages.ts";
+import type { RebalanceDeps } from "./rebalance-deps.ts";
 import type { SystemRows } from "./system-rows.ts";
-import { pageCost } from "./transfer-sender.ts";
 
 /** What the other subsystems of the node know about the writes of a bucket. */
 export interface BucketWrites {
@@ -27,7 +28,7 @@ export interface BucketWrites {
   callFences(): CallFences;
 }
 
-export interface BucketMoverDeps extends BucketCopyDeps {
+export interface BucketMoverDeps extends BucketCopyDeps, Pick<RebalanceDeps, "config" | "send"> {
   readonly systemRows: SystemRows;
   readonly writes: BucketWrites;
   readonly hasStaleRows: (bucket: string) => boolean;
@@ -58,12 +59,13 @@ export class BucketMover {
 
   constructor(deps: BucketMoverDeps) {
     this.#deps = deps;
+    deps.pushes.register("bucket", (_now, _from, startedAt) => this.#sinkFor(startedAt));
   }
 
   get nextDeadline(): Instant {
     if (this.#moves.size === 0) return Infinity;
     let at = this.#checkAt;
-    for (const local of this.#moves.values()) at = Math.min(at, dueAt(local));
+    for (const { copy } of this.#moves.values()) at = Math.min(at, copy.dueAt);
     return at;
   }
 
@@ -85,11 +87,14 @@ export class BucketMover {
       const { copy, isFull, restarts } =
         known?.move.startedAt === move.startedAt
           ? known
-          : { copy: new BucketCopy(now, this.#deps, bucket), isFull: false, restarts: 0 };
+          : { copy: this.#startCopy(now, bucket), isFull: false, restarts: 0 };
       const wasDrained =
         known?.move.stageAt === move.stageAt ? known.wasDrained : this.isDrained(bucket);
       const report = { reported: undefined, reportAt: now, readyAt: now };
       moves.set(bucket, { move, copy, wasDrained, isFull, restarts, ...report });
+    }
+    for (const [bucket, { copy }] of this.#moves) {
+      if (moves.get(bucket)?.copy !== copy) copy.close(now);
     }
     this.#moves = moves;
     this.#checkAt = now;
@@ -98,37 +103,21 @@ export class BucketMover {
   /** The peer may have lost its disk, and with it the copies that it has acknowledged. */
   onConnected(now: Instant): void {
     for (const [bucket, local] of this.#moves) {
-      local.copy = new BucketCopy(now, this.#deps, bucket);
+      local.copy.close(now);
+      local.copy = this.#startCopy(now, bucket);
       local.restarts++;
     }
   }
 
-  onWritten(row: RowAddress): void {
-    if (this.#moves.size > 0) this.#moves.get(bucketOf(row.key))?.copy.add(row);
+  onWritten(now: Instant, row: RowAddress): void {
+    if (this.#moves.size > 0) this.#moves.get(bucketOf(row.key))?.copy.add(now, row);
   }
 
   advance(now: Instant): void {
-    for (const local of this.#moves.values()) if (now >= dueAt(local)) local.copy.advance(now);
+    for (const { copy } of this.#moves.values()) if (now >= copy.dueAt) copy.advance(now);
     if (now < this.#checkAt) return;
     this.#checkAt = now + CHECK_MS;
     for (const [bucket, local] of this.#moves) this.#report(now, bucket, local);
-  }
-
-  onRequest(now: Instant, from: NodeId, { id, startedAt, rows }: CopyRequest): void {
-    const { layout, job, systemRows, send } = this.#deps;
-    const bytes = rows.reduce((sum, { record }) => sum + record.length, 0);
-    job.charge(now, pageCost(rows.length, false), bytes);
-    for (const { key, record } of rows) {
-      if (layout().catalogue.moveOf(key)?.startedAt !== startedAt) return;
-      if (!this.store(targetOf(layout(), key)!, key, record)) return;
-    }
-    systemRows.putVital("taken", new Uint8Array(1), (_at, result) => {
-      if (result === "durable") send(from, { kind: "copy-ack", id });
-    });
-  }
-
-  onAck(from: NodeId, { id }: CopyAck): void {
-    for (const { copy } of this.#moves.values()) copy.onAck(from, id);
   }
 
   /** Merges a misplaced row if a move needs it. Returns false if that is not possible right now. */
@@ -145,6 +134,39 @@ export class BucketMover {
   isDrained(bucket: string): boolean {
     const { writes } = this.#deps;
     return !writes.hasOpenWrites(bucket) && !writes.hasHints(bucket);
+  }
+
+  #startCopy(now: Instant, bucket: string): BucketCopy {
+    return new BucketCopy(now, { ...this.#deps, job: this.#jobOf(bucket) }, bucket);
+  }
+
+  /** Writes wait while the bucket is closed, so its rows do not wait for the scheduler then. */
+  #jobOf(bucket: string): PushJob {
+    const { job, layout } = this.#deps;
+    return {
+      get readyAt() {
+        return layout().catalogue.moves.get(bucket)?.stage === "copying" ? job.readyAt : 0;
+      },
+      charge: (now, rows, bytes) => job.charge(now, rows, bytes),
+    };
+  }
+
+  #sinkFor(startedAt: number): PushSink | undefined {
+    const { layout, systemRows } = this.#deps;
+    const [bucket] = [...this.#moves].find(([, { move }]) => move.startedAt === startedAt) ?? [];
+    if (bucket === undefined) return undefined;
+    return {
+      job: this.#jobOf(bucket),
+      store: (now, rows, done) => {
+        for (const { key, record } of rows) {
+          if (layout().catalogue.moveOf(key)?.startedAt !== startedAt) return done(now, false);
+          if (!this.store(targetOf(layout(), key)!, key, record)) return done(now, false);
+        }
+        systemRows.putVital("taken", new Uint8Array(1), (at, result) => {
+          done(at, result === "durable");
+        });
+      },
+    };
   }
 
   #report(now: Instant, bucket: string, local: LocalMove): void {
@@ -174,8 +196,4 @@ export class BucketMover {
     if (now < Math.max(local.readyAt, copy.progressAt) + STALL_MS) return "working";
     return isDamaged ? "damaged" : "slow";
   }
-}
-
-function dueAt({ copy, move }: LocalMove): Instant {
-  return copy.dueAt(move.stage !== "copying");
 }

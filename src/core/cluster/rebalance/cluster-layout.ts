@@ -25,6 +25,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { Hello } from "../../protocol/messages.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
+import type { Pushes } from "../../stream/pushes.ts";
 import { BucketMover, type BucketWrites } from "./bucket-mover.ts";
 import { MisplacedRows } from "./misplaced-rows.ts";
 import { DowntimeTracker } from "./downtime-tracker.ts";
@@ -90,6 +91,7 @@ export interface ClusterLayoutDeps {
   /** The number of hints and journals that this node must hand over before it can leave. */
   readonly handoffCount: () => number;
   readonly writes: BucketWrites;
+  readonly pushes: Pushes;
   /** See `MisplacedRowsDeps`. */
   readonly onErased: (now: Instant) => void;
   /** Called when a new layout is durable and takes effect. */
@@ -193,7 +195,7 @@ export class ClusterLayout implements Subsystem {
       this.#sender.hasSent(partition, epoch);
     this.#cleanup = new PartitionCleanup({ ...shared, downtime, hasSent, job }, this.current);
     this.misplaced = new MisplacedRows({ ...deps, ...shared, layout });
-    this.mover = this.#createMover(firstId);
+    this.mover = this.#createMover();
     this.#register = this.#createRegister(isUp);
     this.#leader = new RebalanceLeader({
       ...shared,
@@ -394,13 +396,12 @@ export class ClusterLayout implements Subsystem {
     });
   }
 
-  #createMover(firstId: number): BucketMover {
-    let lastId = firstId;
+  #createMover(): BucketMover {
     return new BucketMover({
       ...this.#deps,
       systemRows: this.#systemRows,
       layout: () => this.current,
-      nextId: () => ++lastId,
+      onRowsSent: (now) => this.#timer.update(now),
       send: (to, message) => this.#send(to, message),
       hasStaleRows: (bucket) => {
         const { isScanned, partitions } = this.#cleanup;
@@ -469,10 +470,6 @@ export class ClusterLayout implements Subsystem {
         return this.#onStaleRowsOffer(now, from, message);
       case "stale-rows-ack":
         return this.#cleanup.onAck(now, from, message);
-      case "copy-request":
-        return this.mover.onRequest(now, from, message);
-      case "copy-ack":
-        return this.mover.onAck(from, message);
       case "move-report":
         return this.#leader.onMoveReport(now, from, message);
       case "vote-rejected":

@@ -20,9 +20,7 @@
  *        │── refill-request ────────────────▶│  pages are then requested as above, without a fence
  *        │◀──────────────── refill-response ─│  the shared partitions that have any rows
  *
- *     any member, in a bucket move       future owners, and voters
- *        │── copy-request ──────────────────▶│  a page of rows for their future partitions
- *        │◀─────────────────────── copy-ack ─│  once they are durable
+ *     any member, in a bucket move       voters
  *        │── move-report ───────────────────▶│  whether it is ready for the next stage
  *
  * The Paxos messages of the layout register travel in the same envelope.
@@ -132,19 +130,6 @@ export interface RefillResponse {
   readonly partitions: readonly number[];
 }
 
-export interface CopyRequest {
-  readonly kind: "copy-request";
-  readonly id: number;
-  /** Identifies the move. */
-  readonly startedAt: number;
-  readonly rows: readonly TransferredRow[];
-}
-
-export interface CopyAck {
-  readonly kind: "copy-ack";
-  readonly id: number;
-}
-
 /** With `needs-fence`, the member may have passed a write on since the last fence. */
 export const MOVE_STATES = ["working", "ready", "needs-fence", "full", "damaged", "slow"] as const;
 export type MoveState = (typeof MOVE_STATES)[number];
@@ -157,8 +142,6 @@ export interface MoveReport extends CallFences {
 }
 
 export type LayoutMessage =
-  | CopyRequest
-  | CopyAck
   | MoveReport
   | RefillRequest
   | RefillResponse
