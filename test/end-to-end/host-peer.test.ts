@@ -117,12 +117,15 @@ test("peer: read repairs to a slow peer are dropped first, then all messages", a
 
 test("peer: membership messages overtake megabytes queued for a slow reader", async (t) => {
   const { peer, far } = await wire(t, {});
-  const bytes = new Uint8Array(256 * KIB);
-  const offers = [{ key: KEY, record: bytes }];
+  const listed = { key: keyOf("b", "k".repeat(KIB - 5)), state: "recent" } as const;
+  const page = {
+    from: 0,
+    covered: 1,
+    isLast: true,
+    keys: Array.from({ length: 256 }, () => listed),
+  };
   for (let count = 0; count < 60; count++) {
-    peer.send(
-      antiEntropyEnvelope({ kind: "sync-request", id: count, gcEpoch: 0, step: 1, offers }),
-    );
+    peer.send(antiEntropyEnvelope({ kind: "leaf-keys-response", id: count, ...page }));
     await endOfTick();
   }
   assert.ok(

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GcEpochs } from "#src/core/replication/tombstone-gc/gc-epochs.ts";
 import { patchMethod } from "#src/sim/mutations/patch.ts";
-import type { AntiEntropyMessage } from "#src/core/replication/anti-entropy/messages.ts";
+import { decodeBlock } from "#src/core/stream/block.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
 import { dropMessages } from "../support/drop-messages.ts";
@@ -369,14 +369,12 @@ test("tombstones: a delayed replay of an anti-entropy round resurrects nothing",
   const sim = cluster({ nodes: 3 });
   const client = sim.client("c");
   const defaults = sim.network.options;
-  const requested: {
-    readonly from: string;
-    readonly at: number;
-    readonly payload: AntiEntropyMessage;
-  }[] = [];
+  let repair: { readonly from: string; readonly at: number } | undefined;
   sim.observe({
     onSend: (from, _to, message, at) => {
-      if (message.kind === "anti-entropy") requested.push({ from, at, payload: message.payload });
+      if (message.kind !== "stream" || message.payload.kind !== "stream-block") return;
+      const { rows } = decodeBlock(message.payload.block)!;
+      if (rows.some(({ record }) => record.length > 0)) repair = { from, at };
     },
   });
   done(sim, client.put(KEY, "v", { w: "all" }));
@@ -385,30 +383,21 @@ test("tombstones: a delayed replay of an anti-entropy round resurrects nothing",
   // Every message sent now is delivered again five minutes later.
   const lateMs = 300_000;
   sim.network.options = { ...defaults, lateRate: 1, lateMsMin: lateMs, lateMsMax: lateMs + 1 };
-  const findSyncRequest = (): (typeof requested)[number] | undefined =>
-    requested.find(({ payload }) => {
-      return (
-        payload.kind === "sync-request" && payload.offers.some(({ record }) => record.length > 0)
-      );
-    });
-  // Either side may start the round, and only the replica with the readable row offers the value.
-  for (let attempt = 1; findSyncRequest() === undefined; attempt++) {
-    assert.ok(attempt <= 20, "the damaged replica started every round");
-    sim.node(third!).damage(ID);
-    sim.node(third!).crash();
-    sim.node(third!).restart();
-    sim.runUntil(() => findSyncRequest() !== undefined, { within: 10_000 });
-  }
-  const syncRequest = findSyncRequest()!;
+  const damagedAt = sim.now;
+  sim.node(third!).damage(ID);
+  sim.node(third!).crash();
+  sim.node(third!).restart();
+  assert.ok(sim.runUntil(() => (repair?.at ?? 0) > damagedAt, { within: 10_000 }));
+  const { from, at } = repair!;
   sim.runFor(50);
   sim.network.options = defaults;
   done(sim, client.delete(KEY, { w: "all" }));
   assert.ok(collectsAll(sim));
-  // The initiator is down during the replay, so it cannot end the round.
-  sim.runFor(syncRequest.at + lateMs - 60_000 - sim.now);
-  sim.node(syncRequest.from).crash({ silent: true });
+  // The sender is down during the replay, so it cannot end the round.
+  sim.runFor(at + lateMs - 60_000 - sim.now);
+  sim.node(from).crash({ silent: true });
   sim.runFor(62_000);
-  sim.node(syncRequest.from).restart();
+  sim.node(from).restart();
   sim.runFor(3_000);
   assert.deepEqual(done(sim, client.get(KEY, { r: "all" })).entry.returned, []);
 });

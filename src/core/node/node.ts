@@ -240,7 +240,7 @@ export class Node {
     });
     this.#antiEntropy = createAntiEntropy(
       deps,
-      this.#backgroundDeps(),
+      { ...this.#backgroundDeps(), pushes: this.#pushes },
       this.#lostKeys,
       (partition, asOf) => this.#sizeLimits.onRepaired(partition, asOf),
     );
@@ -1212,7 +1212,6 @@ export class Node {
       isGcEpochExpired: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
       onGcEpoch: (now, oldest) => {
         this.#coordinator.abortBefore(now, oldest);
-        this.#antiEntropy.abortBefore(now, oldest);
         this.logs.abortBefore(now, oldest);
       },
     };

@@ -298,9 +298,6 @@ function needsOfMessage(message: Message): Needs | undefined {
   if (message.kind === "tombstone-gc" && "rows" in message.payload) {
     return keysOf(message.payload.rows);
   }
-  if (message.kind === "anti-entropy" && message.payload.kind === "sync-request") {
-    return keysOf(message.payload.offers);
-  }
   return undefined;
 }
 

@@ -16,7 +16,7 @@ import type { OnCompleted } from "../protocol/completions.ts";
 import { clientRequest } from "../protocol/requests.ts";
 import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import type { AntiEntropyStore } from "../replication/anti-entropy/store.ts";
-import { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
+import { AntiEntropy, type AntiEntropyDeps } from "../replication/anti-entropy/anti-entropy.ts";
 import type { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { Replica } from "../replication/replica/replica.ts";
 import type { Collectable } from "../model/causality/collectable.ts";
@@ -48,7 +48,7 @@ export interface BackgroundDeps {
 
 export function createAntiEntropy(
   deps: NodeDeps,
-  background: BackgroundDeps,
+  background: BackgroundDeps & Pick<AntiEntropyDeps, "pushes">,
   lostKeys: LostKeys,
   onRepaired: (partition: number, asOf: Instant) => void,
 ): AntiEntropy {
@@ -58,6 +58,7 @@ export function createAntiEntropy(
     isRefilling: background.isRefilling,
     onCompared: (partition, peer, differing) => lostKeys.onCompared(partition, peer, differing),
     onRepaired,
+    pushes: background.pushes,
     config: deps.antiEntropy,
     random: deps.random.fork("repair"),
     store: antiEntropyStore(deps, keepers, layout),
@@ -177,12 +178,12 @@ function antiEntropyStore(
   access: RowAccess,
   layout: () => Layout,
 ): AntiEntropyStore {
-  const { replica, mergeCopy, load } = access;
+  const { replica, storeBlock, load } = access;
   return {
     load,
     digest: (partition, key) => replica().digest(partition, key),
     record: (partition, key) => replica().recordBytes(partition, key),
-    merge: (partition, key, record) => void mergeCopy(partition, key, record),
+    storeBlock: (block, done) => storeBlock(block, false, done),
     tree: (partition) => rows.tree(partition),
     hasDamagedRows: (partition) => rows.hasDamagedRows(partition),
     scanLeaves: (partition, leaves, from, limit) => {

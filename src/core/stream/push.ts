@@ -20,7 +20,7 @@ export interface PushSource<Item> {
   readonly job: PushJob;
   /** Returns the current row of an item, or undefined to drop the item. It may be called again. */
   read(now: Instant, item: Item): BlockRow | undefined;
-  /** Reports the items of a durable block. After a lost report, stored ones may count as skipped. */
+  /** Reports the items of a durable block. After a lost credit, all may count as skipped. */
   onStored?(now: Instant, stored: readonly Item[], skipped: readonly Item[]): void;
 }
 

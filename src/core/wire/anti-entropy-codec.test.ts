@@ -3,13 +3,9 @@ import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { Random } from "../base/random.ts";
 import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
-import {
-  ROUND_LEAVES_MAX,
-  ROUND_REJECT_REASONS,
-  PAGE_KEYS_MAX,
-  SYNC_KEYS_MAX,
-} from "../replication/anti-entropy/messages.ts";
+import { ROUND_REJECT_REASONS, PAGE_KEYS_MAX } from "../replication/anti-entropy/messages.ts";
 import { keyOf } from "../model/ring/key.ts";
+import { LEAVES } from "../storage/merkle-shape.ts";
 import { readAntiEntropy, writeAntiEntropy } from "./anti-entropy-codec.ts";
 
 const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 200_000);
@@ -52,30 +48,6 @@ const samples: readonly AntiEntropyMessage[] = [
     ],
   },
   { kind: "root-request", id, gcEpoch: 300, epoch: 3, partition: 16_383, rootHigh: 0, rootLow: 1 },
-  {
-    kind: "sync-request",
-    id,
-    gcEpoch: 7,
-    step: 2,
-    offers: [{ key, record: Uint8Array.of(1, 2, 3) }],
-  },
-  {
-    kind: "sync-request",
-    id,
-    gcEpoch: 0,
-    step: 2,
-    offers: [{ key, record: Uint8Array.of(1, 2, 3) }],
-  },
-  { kind: "sync-request", id, gcEpoch: 0, step: 1, offers: [{ key, record: new Uint8Array() }] },
-  {
-    kind: "sync-response",
-    id,
-    step: 2,
-    results: [
-      { changed: true, record: new Uint8Array() },
-      { changed: false, record: Uint8Array.of(9) },
-    ],
-  },
   ...ROUND_REJECT_REASONS.map((reason) => {
     return { kind: "round-rejected", id, reason, epoch: 300 } as const;
   }),
@@ -101,7 +73,7 @@ test("anti-entropy codec: round-trips every message and rejects truncated ones",
       // Lists extend to the end of the frame, so a truncated list can be another valid message.
       if (part !== undefined) assert.deepEqual(encoded(part), bytes.subarray(0, end));
       if (part !== undefined) {
-        assert.ok(["leaf-keys-request", "leaf-keys-response", "sync-response"].includes(part.kind));
+        assert.ok(["leaf-keys-request", "leaf-keys-response"].includes(part.kind));
       }
     }
   }
@@ -129,16 +101,8 @@ test("anti-entropy codec: enforces list limits", () => {
       const keys = Array.from({ length }, () => ({ key, state: digest }));
       return { kind: "leaf-keys-response", id, from: 0, covered: 1, isLast: true, keys };
     },
-    (length) => {
-      const offers = Array.from({ length }, () => ({ key, record: new Uint8Array() }));
-      return { kind: "sync-request", id, gcEpoch: 0, step: 1, offers };
-    },
-    (length) => {
-      const results = Array.from({ length }, () => ({ changed: true, record: new Uint8Array() }));
-      return { kind: "sync-response", id, step: 1, results };
-    },
   ];
-  const bounds = [ROUND_LEAVES_MAX, PAGE_KEYS_MAX, SYNC_KEYS_MAX, SYNC_KEYS_MAX];
+  const bounds = [LEAVES, PAGE_KEYS_MAX];
   for (const [index, list] of lists.entries()) {
     const most = list(bounds[index]!);
     assert.deepEqual(decoded(encoded(most)), most);
@@ -156,9 +120,7 @@ test("anti-entropy codec: rejects values that a correct node never sends", () =>
     { ...response, branches: [], hashes: new Uint32Array() },
     { kind: "leaf-keys-request", id, from: 0, leaves: [] },
     { kind: "leaf-keys-request", id, from: 0, leaves: [4096] },
-    { kind: "leaf-keys-response", id, from: 0, covered: 256 * 4096 + 1, isLast: true, keys: [] },
-    { kind: "sync-request", id, gcEpoch: 0, step: 1, offers: [] },
-    { kind: "sync-response", id, step: 1, results: [] },
+    { kind: "leaf-keys-response", id, from: 0, covered: 4096 * 4096 + 1, isLast: true, keys: [] },
   ];
   for (const message of wrong) assert.equal(decoded(encoded(message)), undefined, message.kind);
   assert.equal(decoded(new Uint8Array()), undefined);

@@ -11,21 +11,16 @@ import {
   type AntiEntropyMessage,
   type KeyState,
   type ListedKey,
-  type SyncOfferResult,
   PAGE_KEYS_MAX,
-  ROUND_LEAVES_MAX,
   SHARES_PER_LEAF,
   ROUND_REJECT_REASONS,
-  SYNC_KEYS_MAX,
 } from "../replication/anti-entropy/messages.ts";
 import {
   type WireField,
   MessageTable,
-  blob,
   bool,
   inRange,
   key,
-  keyRecord,
   nonEmpty,
   oneOf,
   partitionIndex,
@@ -101,9 +96,7 @@ const state: WireField<KeyState> = {
   },
 };
 
-const offers = nonEmpty(restList(keyRecord, SYNC_KEYS_MAX));
-const offerResult = struct<SyncOfferResult>({ changed: bool, record: blob });
-const leaves = nonEmpty(restList(inRange(u16, 0, LEAVES - 1), ROUND_LEAVES_MAX));
+const leaves = nonEmpty(restList(inRange(u16, 0, LEAVES - 1), LEAVES));
 
 const MESSAGES = new MessageTable<AntiEntropyMessage>({
   "root-request": {
@@ -135,18 +128,10 @@ const MESSAGES = new MessageTable<AntiEntropyMessage>({
     fields: {
       id: u64,
       from: varint,
-      covered: inRange(varint, 0, ROUND_LEAVES_MAX * SHARES_PER_LEAF),
+      covered: inRange(varint, 0, LEAVES * SHARES_PER_LEAF),
       isLast: bool,
       keys: restList(struct<ListedKey>({ key, state }), PAGE_KEYS_MAX),
     },
-  },
-  "sync-request": {
-    code: 8,
-    fields: { id: u64, gcEpoch: varint, step: varint, offers },
-  },
-  "sync-response": {
-    code: 9,
-    fields: { id: u64, step: varint, results: nonEmpty(restList(offerResult, SYNC_KEYS_MAX)) },
   },
   "round-rejected": {
     code: 10,

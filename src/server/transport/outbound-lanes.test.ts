@@ -54,9 +54,12 @@ function messagesIn(writer: ByteWriter): Message[] {
   return messages;
 }
 
+const LISTED_KEY = { key: keyOf("b", "k".repeat(KIB - 5)), state: "recent" } as const;
+
 function comparison(kib: number): Message {
-  const offers = [{ key: KEY, record: new Uint8Array(kib * KIB) }];
-  return antiEntropyEnvelope({ kind: "sync-request", gcEpoch: 0, id: 1, step: 1, offers });
+  const keys = Array.from({ length: kib }, () => LISTED_KEY);
+  const page = { id: 1, from: 0, covered: 1, isLast: true, keys };
+  return antiEntropyEnvelope({ kind: "leaf-keys-response", ...page });
 }
 
 test("lanes: sends by priority across lanes, and in order within a lane", () => {

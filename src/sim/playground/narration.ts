@@ -3,6 +3,7 @@ import { fromBinary } from "../../core/base/utf8.ts";
 import { type Key, userKeyOf } from "../../core/model/ring/key.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
+import type { SubjectKind } from "../../core/stream/messages.ts";
 import type { ClientOperation } from "../cluster/client-operation.ts";
 import type { RequestSnapshot, Topic } from "./snapshot.ts";
 
@@ -20,6 +21,13 @@ const TOPICS: Partial<Record<Message["kind"], Topic>> = {
   "commit-log": "transfer",
   "layout-request": "transfer",
   "layout-response": "transfer",
+};
+
+export const STREAM_TOPICS: Record<SubjectKind, Topic> = {
+  partition: "transfer",
+  bucket: "transfer",
+  leaves: "anti-entropy",
+  hints: "hint",
 };
 
 export function classify(message: Message): { kind: string; topic: Topic } {

@@ -28,7 +28,7 @@ const EVIDENCE: Record<string, readonly [kinds: string, outcomes: RegExp]> = {
   handoff: ["hint", /with hints on n\d.*After [12] delivered/],
   siblings: ["read-response", /2 siblings: "milk, (eggs|tea)" and "milk, (eggs|tea)".*one value/],
   "read-repair": ["digest-match read-response read-repair", /"milk, eggs", and n3 is repaired/],
-  "anti-entropy": ["root-match branches-response sync-request", /transferred 1 of 25 keys/],
+  "anti-entropy": ["root-match branches-response stream-block", /transferred 1 of 25 keys/],
   gossip: ["probe indirect-probe gossip", /suspects n5.*dead.*alive/],
   delete: ["gc-collect", /still on n3.*No replica.*no space/],
   regions: [

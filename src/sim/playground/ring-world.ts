@@ -6,6 +6,7 @@ import { siblingsOf } from "../../core/model/causality/register.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
+import type { StreamMessage } from "../../core/stream/messages.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
 import { decodeRow } from "../../core/storage/row.ts";
@@ -16,8 +17,8 @@ import { Simulation } from "../cluster/simulation.ts";
 import { type PlaygroundAction, PlaygroundError } from "./actions.ts";
 import { Activity, PLAYGROUND_NETWORK } from "./activity.ts";
 import { MerkleObserver } from "./merkle-observer.ts";
-import { classify, describeEvent, describeRequest, nameOf } from "./narration.ts";
-import type { KeyCopy, NodeSnapshot, RingSnapshot } from "./snapshot.ts";
+import { classify, describeEvent, describeRequest, nameOf, STREAM_TOPICS } from "./narration.ts";
+import type { KeyCopy, NodeSnapshot, RingSnapshot, Topic } from "./snapshot.ts";
 import type { World } from "./world.ts";
 
 type RequestAction = Extract<PlaygroundAction, { readonly client: string }>;
@@ -30,6 +31,7 @@ export class RingWorld implements World {
   readonly nodes: readonly string[];
   readonly activity: Activity = new Activity(() => this.#sim.now - WARM_UP_MS);
   readonly #sim: Simulation;
+  readonly #streamTopics: Map<number, Topic> = new Map();
   readonly #merkle = new MerkleObserver();
   /** Keyed by the two node names in sorted order. */
   readonly #cuts: Map<string, Partition> = new Map();
@@ -179,8 +181,20 @@ export class RingWorld implements World {
 
   #onSend(from: NodeId, to: NodeId, message: Message): void {
     const isLost = this.#cuts.has(linkName(from, to)) || !this.#sim.isUp(to);
-    this.activity.onSend(message, { from, to, isLost, ...classify(message) });
-    if (message.kind === "anti-entropy") this.#merkle.onSend(from, to, message.payload);
+    const labels = classify(message);
+    if (message.kind === "stream") labels.topic = this.#topicOf(message.payload);
+    this.activity.onSend(message, { from, to, isLost, ...labels });
+    if (message.kind !== "anti-entropy" && message.kind !== "stream") return;
+    if (labels.topic === "anti-entropy") this.#merkle.onSend(from, to, message.payload);
+  }
+
+  /** Only the first messages of a stream name its subject. */
+  #topicOf(message: StreamMessage): Topic {
+    if (message.kind === "stream-offer") return STREAM_TOPICS[message.subjectKind];
+    if (message.kind === "stream-open") {
+      this.#streamTopics.set(message.id, STREAM_TOPICS[message.subjectKind]);
+    }
+    return this.#streamTopics.get(message.id) ?? "transfer";
   }
 
   #onEvent(node: NodeId, event: CoreEvent): void {

@@ -10,7 +10,7 @@ import {
 import { CausalRecord } from "../../model/causality/record.ts";
 import type { AntiEntropyMessage } from "./messages.ts";
 import { pendingPairCount } from "./admin.ts";
-import { keyOf } from "../../model/ring/key.ts";
+import { type Key, keyOf } from "../../model/ring/key.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { keyHash, leafOf } from "../../storage/merkle-tree.ts";
 import type { Bugs, ClusterOptions } from "./cluster-fixture.test.ts";
@@ -173,8 +173,7 @@ test("anti-entropy: large records are sent in separate messages", () => {
   assert.ok(cluster.areEqual);
   assert.equal(movedKeys(cluster), 200);
   assert.ok(cluster.largest.get("leaf-keys-response")! <= 1_100);
-  assert.ok(cluster.largest.get("sync-request")! <= 1_300);
-  assert.ok(cluster.largest.get("sync-response")! <= 2_000);
+  assert.ok(cluster.largest.get("stream-block")! <= 2_000);
 });
 
 test("anti-entropy: duplicated and reordered messages transfer no key twice", () => {
@@ -440,13 +439,8 @@ test("injected bug: treating a damaged row as absent is detected", () => {
   assert.ok(verified > since, "verified as in sync, although no replica can read the key");
 });
 
-test("injected bug: transferring records in one direction only is detected", () => {
-  const tamper = (message: AntiEntropyMessage): AntiEntropyMessage => {
-    if (message.kind !== "sync-response") return message;
-    const results = message.results.map(({ changed }) => ({ changed, record: new Uint8Array() }));
-    return { ...message, results };
-  };
-  const cluster = identicalCluster("one way", 100, { owners: 2, bugs: { tamper } });
+test("anti-entropy: one round transfers records in both directions", () => {
+  const cluster = identicalCluster("both ways", 100, { owners: 2 });
   cluster.run(5_000);
   const [left, right] = cluster.owners;
   left!.put(taggedKey(1), "left");
@@ -454,7 +448,20 @@ test("injected bug: transferring records in one direction only is detected", () 
   cluster.run(10_000);
   left!.repair.requestRepair(cluster.now);
   cluster.run(4_000);
-  assert.ok(!cluster.areEqual);
+  assert.ok(cluster.areEqual);
+  assert.ok(left!.finished().some(({ keysMoved }) => keysMoved === 2));
+});
+
+test("anti-entropy: a large repair takes few round trips", () => {
+  const roundTripMs = 30;
+  const network = { ...RELIABLE, delayMs: roundTripMs };
+  const cluster = identicalCluster("far", 0, { owners: 2, network });
+  cluster.run(5_000);
+  for (let n = 0; n < 4_000; n++) cluster.owners[n % 2]!.put(taggedKey(n), "x".repeat(250));
+  cluster.run(10_000);
+  cluster.owners[0]!.repair.requestRepair(cluster.now, cluster.partition);
+  cluster.run(20 * roundTripMs);
+  assert.ok(cluster.areEqual);
 });
 
 test("anti-entropy: a key recently written on either side is left for a later round", () => {
@@ -480,15 +487,13 @@ test("anti-entropy: an initiator with a long scan keeps the round open", () => {
   right!.put(taggedKey(7), "new");
   cluster.run(10_000);
   left!.repair.requestRepair(cluster.now, cluster.partition);
-  for (
-    let step = 0;
-    step < 100 && !left!.isBusy && left!.finished().at(-1)!.keysMoved === 0;
-    step++
-  ) {
-    // The initiator becomes busy as soon as both comparisons are done.
-    cluster.run(1);
-    if (cluster.largest.has("leaf-keys-request")) left!.isBusy = true;
-  }
+  const scanLeaves = left!.scanLeaves.bind(left);
+  // The initiator becomes busy after the first slice.
+  left!.scanLeaves = (partition, leaves, from, limit) => {
+    left!.isBusy = from === undefined;
+    return scanLeaves(partition, leaves, from, limit);
+  };
+  cluster.run(100);
   assert.ok(left!.isBusy);
   cluster.run(MINUTE_MS);
   left!.isBusy = false;
@@ -626,35 +631,42 @@ test("anti-entropy: a responder serves only its open rounds and its epoch, and r
   for (let times = 0; times < 2; times++) {
     assert.deepEqual(responseTo({ ...roots, epoch: 1 }), { kind: "branches-response", id, hashes });
   }
-  const record = first!.rows.get(taggedKey(1)) as Uint8Array;
-  const newer = second!.put(taggedKey(1), "newer");
-  const offers = [{ key: taggedKey(1), record: newer }];
-  for (let times = 0; times < 2; times++) {
-    const results = [{ changed: true, record: new Uint8Array() }];
-    const syncResponse = responseTo({ kind: "sync-request", gcEpoch: 0, id, step: 2, offers });
-    assert.deepEqual(syncResponse, { kind: "sync-response", id, step: 2, results });
-  }
-  const { sent } = cluster;
-  responseTo({
-    kind: "sync-request",
-    gcEpoch: 0,
-    id,
-    step: 1,
-    offers: [{ key: taggedKey(1), record }],
-  });
-  assert.equal(cluster.sent, sent, "a stale sync request is ignored");
-  const foreignOffers = [{ key: keyOf("b", "another tag"), record }];
-  assert.deepEqual(
-    responseTo({ kind: "sync-request", gcEpoch: 0, id, step: 3, offers: foreignOffers }),
-    ended,
-  );
-  assert.equal(first!.rows.has(foreignOffers[0]!.key), false);
   cluster.setLayout(2);
   const stale = { kind: "round-rejected", id, reason: "stale-epoch", epoch: 2 } as const;
   assert.deepEqual(responseTo({ kind: "leaves-request", id, pass: 1, branches: [3] }), stale);
   assert.deepEqual(responseTo({ ...roots, epoch: 1 }), stale);
   const elsewhere = { ...roots, epoch: 2, partition: 16 };
   assert.deepEqual(responseTo(elsewhere), { ...stale, reason: "not-owner" });
+});
+
+test("anti-entropy: a responder stores no key of another partition", () => {
+  const cluster = identicalCluster("foreign", 50, { owners: 2 });
+  cluster.run(30_000);
+  const [first, second] = cluster.owners;
+  const roots = {
+    id: 5,
+    gcEpoch: 0,
+    epoch: 1,
+    partition: cluster.partition,
+    rootHigh: 1,
+    rootLow: 1,
+  };
+  // The response is lost, because the other replica would end a round that it does not know.
+  cluster.network = { ...RELIABLE, loss: 1 };
+  first!.repair.receive(cluster.now, second!.id, { kind: "root-request", ...roots });
+  cluster.network = RELIABLE;
+  const record = first!.rows.get(taggedKey(1)) as Uint8Array;
+  const address = { to: first!.id, subjectKind: "leaves", tag: roots.id } as const;
+  const push = second!.node.pushes.open<Key>(cluster.now, address, {
+    job: { readyAt: 0, charge: () => {} },
+    read: (_now, key) => ({ key, record }),
+  });
+  const results = [taggedKey(50), keyOf("b", "another tag")].map((key) => {
+    push.add(cluster.now, key);
+    cluster.run(50);
+    return first!.rows.has(key);
+  });
+  assert.deepEqual([...results, first!.repair.openRounds], [true, false, 0]);
 });
 
 test("anti-entropy: a responder drops an idle session", () => {

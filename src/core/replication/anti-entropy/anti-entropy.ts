@@ -14,7 +14,7 @@
  * A round is one comparison of one partition with one peer (see `round.ts`).
  */
 import { unreachable } from "../../base/assert.ts";
-import { type BackgroundJob, RECORD_ROWS, SLICE_ROWS } from "../../base/background-scheduler.ts";
+import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
@@ -23,6 +23,7 @@ import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
+import type { Pushes, PushSink } from "../../stream/pushes.ts";
 import type { RepairCommand, RepairReport } from "./admin.ts";
 import type { AntiEntropyResult, AntiEntropyEvent } from "./events.ts";
 import type { AntiEntropyEnv } from "./env.ts";
@@ -50,6 +51,7 @@ export interface AntiEntropyDeps {
   readonly effects: AntiEntropyEffects;
   readonly isUp: (peer: NodeId) => boolean;
   readonly job: BackgroundJob;
+  readonly pushes: Pushes;
   readonly deadlines: DeadlineWheel;
   /** A partition is not compared while it is refilled, because that would send its rows twice. */
   readonly isRefilling: (partition: number) => boolean;
@@ -83,8 +85,9 @@ export class AntiEntropy implements Subsystem {
   #scanCursor = 0;
 
   constructor(deps: AntiEntropyDeps) {
-    const { config, random, store, effects } = deps;
+    const { config, random, store, effects, pushes, job } = deps;
     this.#deps = deps;
+    pushes.register("leaves", (now, from, id) => this.#sinkFor(now, from, id));
     this.#timer = new WorkTimer(deps.deadlines, {
       dueAt: () => this.#dueAt(),
       run: (now) => this.#run(now),
@@ -96,6 +99,8 @@ export class AntiEntropy implements Subsystem {
     this.#node = {
       store,
       config,
+      pushes,
+      job,
       tree: (partition) => (deps.isRefilling(partition) ? undefined : store.tree(partition)),
       isRecent: (now, key) => this.#recentKeys.has(now, keyHash(key).second),
       partitionOf: (key) => deps.layout().partitioner.of(key),
@@ -141,13 +146,6 @@ export class AntiEntropy implements Subsystem {
     this.#timer.update(now);
   }
 
-  /**
-   * Aborts a round that has records from earlier GC epochs. Their tombstones may be collected.
-   */
-  abortBefore(now: Instant, gcEpoch: number): void {
-    if (this.#round?.hasRecordsBefore(gcEpoch) === true) this.#endRound(now, "late");
-  }
-
   onPeerUp(now: Instant, peer: NodeId): void {
     this.#schedule.onPeerUp(now, peer);
     this.#timer.update(now);
@@ -165,12 +163,12 @@ export class AntiEntropy implements Subsystem {
   }
 
   onPeerLost(now: Instant, peer: NodeId): void {
-    this.#responder.onPeerLost(peer);
+    this.#responder.onPeerLost(now, peer);
     if (this.#round?.peer === peer) this.#endRound(now, "moved");
   }
 
   receive(now: Instant, from: NodeId, message: AntiEntropyMessage): void {
-    this.#chargeFor(now, message);
+    this.#deps.job.charge(now, MESSAGE_ROWS);
     this.#handle(now, from, message);
     this.#timer.update(now);
   }
@@ -180,15 +178,13 @@ export class AntiEntropy implements Subsystem {
       case "root-request":
       case "leaves-request":
       case "leaf-keys-request":
-      case "sync-request":
         return this.#responder.onRequest(now, from, message);
       case "round-done":
-        return this.#responder.onDone(from, message.id);
+        return this.#responder.onDone(now, from, message.id);
       case "root-match":
       case "branches-response":
       case "leaves-response":
       case "leaf-keys-response":
-      case "sync-response":
       case "round-rejected":
         return this.#onResponse(now, from, message);
       default:
@@ -273,12 +269,13 @@ export class AntiEntropy implements Subsystem {
     return own === undefined || own.isComplete ? others : [own, ...others];
   }
 
-  #chargeFor(now: Instant, message: AntiEntropyMessage): void {
-    let records: readonly { readonly record: Uint8Array }[] = [];
-    if (message.kind === "sync-request") records = message.offers;
-    if (message.kind === "sync-response") records = message.results;
-    const bytes = records.reduce((sum, { record }) => sum + record.length, 0);
-    this.#deps.job.charge(now, MESSAGE_ROWS + records.length * RECORD_ROWS, bytes);
+  #sinkFor(now: Instant, from: NodeId, id: number): PushSink | undefined {
+    const round = this.#round;
+    if (round?.id !== id || round.peer !== from) return this.#responder.sinkFor(now, from, id);
+    return {
+      job: this.#deps.job,
+      store: (at, rows, done) => round.onReturned(at, rows, (doneAt) => done(doneAt, true)),
+    };
   }
 
   #startRound(now: Instant): void {
@@ -297,9 +294,10 @@ export class AntiEntropy implements Subsystem {
       partition,
       epoch: layout().epochOf(partition),
       gcEpoch: this.#deps.gcEpoch,
-      isThrottled: (at: Instant) => this.#deps.job.isThrottled(at),
-      // A delay means that one of the two nodes is slower or busier than the estimates assume.
-      onBatchDelay: (at: Instant, ms: number) => this.#deps.job.charge(at, ms * SLICE_ROWS),
+      onSynced: (at: Instant) => {
+        this.#finishRound(at);
+        this.#timer.update(at);
+      },
       isLeafRecent: (at: Instant, leaf: number) =>
         this.#recentLeaves.has(at, partition * LEAVES + leaf),
       onCompared: (leaves: readonly number[]) => this.#deps.onCompared?.(partition, peer, leaves),
@@ -340,6 +338,7 @@ export class AntiEntropy implements Subsystem {
     if (round?.result === undefined) return;
     const { id, peer, partition, startedAt, result } = round;
     this.#round = undefined;
+    round.close(now);
     if (result !== "in-sync") this.#deps.effects.send(peer, { kind: "round-done", id });
     this.#deps.effects.emit({
       kind: "anti-entropy-finished",

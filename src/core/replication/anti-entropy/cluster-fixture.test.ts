@@ -32,6 +32,10 @@ import { readAntiEntropy, writeAntiEntropy } from "../../wire/anti-entropy-codec
 import { keyHash, MerkleTree } from "../../storage/merkle-tree.ts";
 import type { Loading } from "../../storage/row-cache.ts";
 import { leafFilter } from "../../storage/row-index.ts";
+import type { AddressedRecord } from "../../stream/block.ts";
+import type { StreamEnvelope, StreamMessage } from "../../stream/messages.ts";
+import { type PushNode, pushNode } from "../../stream/pushes-fixture.test.ts";
+import { STREAM_MESSAGES } from "../../wire/stream-codec.ts";
 import { type AntiEntropyStore, isSameDigest } from "./store.ts";
 import type { AntiEntropyConfig } from "./config.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "./config.ts";
@@ -42,8 +46,6 @@ export interface Bugs {
   /** Replaces the record digest that trees and listings use. */
   readonly digest?: (record: Uint8Array) => RecordDigest;
   readonly isDamagedAbsent?: boolean;
-  /** Modifies a message in transit. */
-  readonly tamper?: (message: AntiEntropyMessage) => AntiEntropyMessage;
 }
 
 export interface NetworkConditions {
@@ -72,6 +74,7 @@ export const LOSSY: NetworkConditions = {
 
 type Payload =
   | { readonly exchange: Uint8Array }
+  | { readonly stream: StreamMessage }
   | { readonly key: Key; readonly delta: Uint8Array };
 
 interface Delivery {
@@ -92,6 +95,7 @@ export class TestReplica implements AntiEntropyStore {
   readonly rows: Map<Key, Uint8Array | typeof DAMAGED> = new Map();
   readonly events: AntiEntropyEvent[] = [];
   readonly repair: AntiEntropy;
+  readonly node: PushNode;
   readonly deadlines: DeadlineWheel = new DeadlineWheel();
   readonly #tree: MerkleTree = new MerkleTree();
   readonly #cluster: Cluster;
@@ -107,6 +111,10 @@ export class TestReplica implements AntiEntropyStore {
     this.id = id;
     this.#cluster = cluster;
     this.#actor = { high: 1, low: index };
+    const send = (to: NodeId, { payload }: StreamEnvelope): void =>
+      cluster.sendStream(id, to, payload);
+    const deps = { self: id, deadlines: this.deadlines, effects: { send } };
+    this.node = pushNode(deps, cluster.config.messageBytesMax);
     this.repair = this.#newRepair();
   }
 
@@ -118,6 +126,7 @@ export class TestReplica implements AntiEntropyStore {
       config: cluster.config,
       random: cluster.random.fork(this.id),
       store: this,
+      pushes: this.node.pushes,
       deadlines: this.deadlines,
       isRefilling: () => false,
       effects: {
@@ -215,6 +224,11 @@ export class TestReplica implements AntiEntropyStore {
     this.repair.onChanged(this.#cluster.now, partition, key);
   }
 
+  storeBlock(rows: readonly AddressedRecord[], done: (now: number) => void): void {
+    for (const { partition, key, record } of rows) this.merge(partition, key, record);
+    this.deadlines.defer(this.#cluster.now, { onDeadline: done });
+  }
+
   scanLeaves(
     partition: number,
     leaves: readonly number[],
@@ -256,7 +270,7 @@ export class Cluster {
   sentBytes = 0;
   lastSent: AntiEntropyMessage | undefined = undefined;
   /** The size in bytes of the largest message of each kind. */
-  readonly largest: Map<AntiEntropyMessage["kind"], number> = new Map();
+  readonly largest: Map<string, number> = new Map();
   readonly #inFlight: Heap<Delivery> = new Heap((left, right) => {
     return left.at !== right.at ? left.at < right.at : left.number < right.number;
   });
@@ -285,16 +299,25 @@ export class Cluster {
 
   send(from: NodeId, to: NodeId, message: AntiEntropyMessage): void {
     const writer = new ByteWriter();
-    const tampered = this.bugs.tamper?.(message) ?? message;
-    writeAntiEntropy(writer, tampered);
+    writeAntiEntropy(writer, message);
     const exchange = writer.finish();
-    assert.deepEqual(readAntiEntropy(new ByteReader(exchange)), tampered);
-    this.sent++;
-    this.lastSent = tampered;
-    const largest = this.largest.get(message.kind) ?? 0;
-    this.largest.set(message.kind, Math.max(largest, exchange.length));
-    this.sentBytes += exchange.length;
+    assert.deepEqual(readAntiEntropy(new ByteReader(exchange)), message);
+    this.lastSent = message;
+    this.#count(message.kind, exchange.length);
     this.#transmit(from, to, { exchange });
+  }
+
+  sendStream(from: NodeId, to: NodeId, stream: StreamMessage): void {
+    const writer = new ByteWriter();
+    STREAM_MESSAGES.write(writer, stream);
+    this.#count(stream.kind, writer.length);
+    this.#transmit(from, to, { stream });
+  }
+
+  #count(kind: string, bytes: number): void {
+    this.sent++;
+    this.sentBytes += bytes;
+    this.largest.set(kind, Math.max(this.largest.get(kind) ?? 0, bytes));
   }
 
   /** Sends a write to the other replicas, subject to the network conditions. */
@@ -343,6 +366,7 @@ export class Cluster {
     const owner = this.owners.find(({ id }) => id === to)!;
     if (this.down.has(to) || this.down.has(from)) return;
     if ("delta" in payload) return owner.merge(this.partition, payload.key, payload.delta);
+    if ("stream" in payload) return owner.node.streams.receive(this.now, from, payload.stream);
     owner.repair.receive(this.now, from, readAntiEntropy(new ByteReader(payload.exchange))!);
   }
 }

@@ -24,7 +24,7 @@ export interface AntiEntropyConfig {
   readonly respondersMax: number;
   /** The maximum number of keys in one listing of the keys in differing Merkle leaves. */
   readonly listingKeysMax: number;
-  /** The approximate limit on keys or records per message, in bytes. One record may exceed it. */
+  /** The approximate limit on the listed keys per message, in bytes. */
   readonly messageBytesMax: number;
   /** The number of rows per slice (one batch of a scan). */
   readonly sliceRows: number;

@@ -13,7 +13,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
  *     unstable       the differences changed during the round, or were too recent
  *     stuck          the differing rows are unreadable, or transferring them changed nothing
  *     unresponsive   the peer did not respond
- *     late           the round exceeded its time limit, or its GC epoch expired
+ *     late           the round exceeded its time limit
  *     moved          the layout changed, the peer disconnected, or a refill has started
  */
 export type AntiEntropyResult =

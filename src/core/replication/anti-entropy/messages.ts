@@ -12,8 +12,8 @@
  *        │◀───────────────────── leaves-response ─│
  *        │── leaf-keys-request ──────────────────▶│   for leaves with an unchanged difference
  *        │◀────────────────── leaf-keys-response ─│   paginated
- *        │── sync-request (records) ─────────────▶│   merges, and returns records that still differ
- *        │◀─────────────────────── sync-response ─│
+ *        │══ a push of records ══════════════════▶│   for the keys that differ
+ *        │◀══════════════════ a push of records ══│   for those that still differ after the merge
  *        │── round-done ─────────────────────────▶│
  *
  * Every message carries its round's ID. Messages may be lost, duplicated, reordered or long
@@ -23,12 +23,9 @@
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 
-/** The maximum number of differing leaves that one round examines. */
-export const ROUND_LEAVES_MAX = 256;
 /** A leaf with too many keys for one listing is divided into this many shares. */
 export const SHARES_PER_LEAF = 4_096;
 export const PAGE_KEYS_MAX = 1024;
-export const SYNC_KEYS_MAX = 128;
 
 export interface RootRequest {
   readonly kind: "root-request";
@@ -107,37 +104,6 @@ export interface LeafKeysResponse {
   readonly keys: readonly ListedKey[];
 }
 
-export interface SyncOffer {
-  readonly key: Key;
-  /** Empty if the initiator has no record or cannot read it. */
-  readonly record: Uint8Array;
-}
-
-export interface SyncRequest {
-  readonly kind: "sync-request";
-  readonly id: number;
-  /** The GC epoch in which the round started. */
-  readonly gcEpoch: number;
-  /** The sequence number of this request within the round, starting at 1. */
-  readonly step: number;
-  readonly offers: readonly SyncOffer[];
-}
-
-export interface SyncOfferResult {
-  /** Whether merging the offer changed the responder's record. */
-  readonly changed: boolean;
-  /** The responder's record after the merge, or empty if it equals the offer. */
-  readonly record: Uint8Array;
-}
-
-export interface SyncResponse {
-  readonly kind: "sync-response";
-  readonly id: number;
-  readonly step: number;
-  /** The results for a nonempty prefix of the offers, in the same order. */
-  readonly results: readonly SyncOfferResult[];
-}
-
 /**
  * The index is sent on the wire, so only append. `no-tree` means that the partition is being
  * refilled, and `ended` that the round is unknown.
@@ -164,13 +130,12 @@ export interface RoundDone {
   readonly id: number;
 }
 
-export type AntiEntropyRequest = RootRequest | LeavesRequest | LeafKeysRequest | SyncRequest;
+export type AntiEntropyRequest = RootRequest | LeavesRequest | LeafKeysRequest;
 export type AntiEntropyResponse =
   | RootMatch
   | BranchesResponse
   | LeavesResponse
   | LeafKeysResponse
-  | SyncResponse
   | RoundRejected;
 export type AntiEntropyMessage = AntiEntropyRequest | AntiEntropyResponse | RoundDone;
 

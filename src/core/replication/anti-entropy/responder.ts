@@ -1,7 +1,7 @@
 /**
  * The responding side of anti-entropy rounds. It serves requests from its tree and rows, and keeps
- * little state per round: the keys of the requested leaves, found by one scan, and the `changed`
- * flags of the last sync request, so that a duplicate request gets the same response.
+ * little state per round: the keys of the requested leaves, found by one scan, and the keys that it
+ * has yet to return.
  *
  * A session lasts from a `root-request` with a different hash until `round-done` or an idle
  * timeout. There is at most one session per peer, and `respondersMax` in total. Further initiators
@@ -10,10 +10,12 @@
 import { unreachable } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
-import { digestOf } from "../../model/causality/record-codec.ts";
+import { digestOf, type RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { DAMAGED } from "../../storage/engine.ts";
+import type { BlockRow } from "../../stream/block.ts";
+import type { Push } from "../../stream/push.ts";
+import type { PushSink } from "../../stream/pushes.ts";
 import type { AntiEntropyEvent } from "./events.ts";
 import type { AntiEntropyEnv } from "./env.ts";
 import { LeafListing } from "./leaf-listing.ts";
@@ -25,11 +27,9 @@ import {
   type KeyState,
   type ListedKey,
   type RootRequest,
-  type SyncOfferResult,
-  type SyncRequest,
   PAGE_KEYS_MAX,
 } from "./messages.ts";
-import { isSameDigest, mergeInto } from "./store.ts";
+import { isSameDigest, mergeInto, rowToSend } from "./store.ts";
 
 export interface ResponderDeps extends AntiEntropyEnv {
   /** The epoch of the current layout. `epochOf` returns the epoch of one partition. */
@@ -58,9 +58,13 @@ interface ResponderSession {
   waiting: LeafKeysRequest | undefined;
   /** The listed keys in scan order, once the listing is complete. */
   keys: readonly Key[];
-  step: number;
-  /** Which offers of that step changed a record when they first arrived. */
-  changed: readonly boolean[];
+  returns: Push<MergedOffer> | undefined;
+}
+
+interface MergedOffer {
+  readonly key: Key;
+  /** Undefined if the initiator had no readable record. */
+  readonly digest: RecordDigest | undefined;
 }
 
 /** The encoded size of a listed key's state and length prefix. */
@@ -103,20 +107,12 @@ export class AntiEntropyResponder {
   }
 
   onRequest(now: Instant, from: NodeId, request: AntiEntropyRequest): void {
-    // Reject a request from an expired GC epoch. It could transfer values whose tombstones were
-    // collected since.
-    const hasGcEpoch = request.kind === "root-request" || request.kind === "sync-request";
-    if (hasGcEpoch && this.#deps.isGcEpochExpired(from, request.gcEpoch)) {
-      return this.#reject(from, request.id, "ended");
+    if (request.kind === "root-request") {
+      const isLate = this.#deps.isGcEpochExpired(from, request.gcEpoch);
+      return isLate ? this.#reject(from, request.id, "ended") : this.#onRoots(now, from, request);
     }
-    if (request.kind === "root-request") return this.#onRoots(now, from, request);
-    const session = this.#sessions.get(from);
-    if (session?.id !== request.id) return this.#reject(from, request.id, "ended");
-    if (session.epoch !== this.#deps.epochOf(session.partition)) {
-      this.#sessions.delete(from);
-      return this.#reject(from, request.id, "stale-epoch");
-    }
-    session.lastRequestAt = now;
+    const session = this.#continueSession(now, from, request.id);
+    if (session === undefined) return;
     switch (request.kind) {
       case "leaves-request": {
         const { id, pass, branches } = request;
@@ -126,11 +122,39 @@ export class AntiEntropyResponder {
       }
       case "leaf-keys-request":
         return this.#onKeys(now, session, request);
-      case "sync-request":
-        return this.#onSyncRequest(session, request);
       default:
         return unreachable(request);
     }
+  }
+
+  /** Returns the sink for the initiator's records. It skips those that change nothing. */
+  sinkFor(now: Instant, from: NodeId, id: number): PushSink | undefined {
+    const { pushes, store, job } = this.#deps;
+    const session = this.#continueSession(now, from, id);
+    if (session === undefined) return undefined;
+    const { partition } = session;
+    const address = { to: from, subjectKind: "leaves", tag: id } as const;
+    const returns = (session.returns ??= pushes.open<MergedOffer>(now, address, {
+      job,
+      read: (_now, offer) => this.#rowToReturn(partition, offer),
+      onStored: (at) => void (session.lastRequestAt = at),
+    }));
+    return {
+      job,
+      store: (at, rows, done) => {
+        if (rows.some(({ key }) => this.#deps.partitionOf(key) !== partition)) {
+          this.onDone(at, from, id);
+        }
+        if (this.#continueSession(at, from, id) !== session) return done(at, false);
+        const changed: ReadonlySet<Key> = mergeInto(store, partition, rows, (doneAt) => {
+          const skipped = rows.flatMap(({ key }, index) => (changed.has(key) ? [] : index));
+          done(doneAt, true, skipped);
+        });
+        for (const { key, record } of rows) {
+          returns.add(at, { key, digest: record.length > 0 ? digestOf(record) : undefined });
+        }
+      },
+    };
   }
 
   /** Responds to the waiting requests whose listings are now complete. */
@@ -143,17 +167,17 @@ export class AntiEntropyResponder {
     }
   }
 
-  onDone(from: NodeId, id: number): void {
-    if (this.#sessions.get(from)?.id === id) this.#sessions.delete(from);
+  onDone(now: Instant, from: NodeId, id: number): void {
+    if (this.#sessions.get(from)?.id === id) this.#endSession(now, from);
   }
 
-  onPeerLost(peer: NodeId): void {
-    this.#sessions.delete(peer);
+  onPeerLost(now: Instant, peer: NodeId): void {
+    this.#endSession(now, peer);
   }
 
   advance(now: Instant): void {
     for (const { peer, lastRequestAt } of this.#sessions.values()) {
-      if (now >= lastRequestAt + this.#idleMs) this.#sessions.delete(peer);
+      if (now >= lastRequestAt + this.#idleMs) this.#endSession(now, peer);
     }
   }
 
@@ -181,7 +205,10 @@ export class AntiEntropyResponder {
     if (this.#deps.hasPriority(partition, from)) return this.#decline(from, request, "busy");
     const isFull = this.#sessions.size >= this.#deps.config.respondersMax;
     if (open === undefined && isFull) return this.#decline(from, request, "busy");
-    if (open?.id !== id) this.#sessions.set(from, newSession(now, from, request));
+    if (open?.id !== id) {
+      this.#endSession(now, from);
+      this.#sessions.set(from, newSession(now, from, request));
+    }
     this.#deps.send(from, { kind: "branches-response", id, hashes: tree.branchHashes() });
   }
 
@@ -231,34 +258,29 @@ export class AntiEntropyResponder {
     return page;
   }
 
-  #onSyncRequest(session: ResponderSession, { id, step, offers }: SyncRequest): void {
-    // The initiator sends a step only after the previous one's response, so an older step is stale.
-    if (step < session.step) return;
-    const before = step === session.step ? session.changed : [];
-    const results: SyncOfferResult[] = [];
-    let bytes = 0;
-    for (const [index, { key, record }] of offers.entries()) {
-      if (this.#deps.partitionOf(key) !== session.partition) break;
-      const isMerged = mergeInto(this.#deps.store, session.partition, key, record);
-      const changed = isMerged || before[index] === true;
-      const response = this.#recordToReturn(session.partition, key, record);
-      bytes += response.length;
-      results.push({ changed, record: response });
-      if (bytes > this.#deps.config.messageBytesMax) break;
-    }
-    session.step = step;
-    session.changed = results.map(({ changed }) => changed);
-    if (results.length === 0) return this.#reject(session.peer, id, "ended");
-    this.#deps.send(session.peer, { kind: "sync-response", id, step, results });
+  /** The record is empty unless the local one differs from the offer. */
+  #rowToReturn(partition: number, { key, digest }: MergedOffer): BlockRow {
+    const { store } = this.#deps;
+    const isSame = digest !== undefined && isSameDigest(store.digest(partition, key), digest);
+    return isSame ? { key, record: EMPTY_BYTES } : rowToSend(store, partition, key);
   }
 
-  /** Returns the local record if it differs from the offer, and empty bytes otherwise. */
-  #recordToReturn(partition: number, key: Key, offered: Uint8Array): Uint8Array {
-    const { store } = this.#deps;
-    const digest = store.digest(partition, key);
-    if (offered.length > 0 && isSameDigest(digest, digestOf(offered))) return EMPTY_BYTES;
-    const record = store.record(partition, key);
-    return record === undefined || record === DAMAGED ? EMPTY_BYTES : record;
+  /** Rejects the round unless it is open, and its partition is unchanged. */
+  #continueSession(now: Instant, from: NodeId, id: number): ResponderSession | undefined {
+    const session = this.#sessions.get(from);
+    const isOpen = session?.id === id;
+    if (isOpen && session.epoch === this.#deps.epochOf(session.partition)) {
+      session.lastRequestAt = now;
+      return session;
+    }
+    if (isOpen) this.#endSession(now, from);
+    this.#reject(from, id, isOpen ? "stale-epoch" : "ended");
+    return undefined;
+  }
+
+  #endSession(now: Instant, peer: NodeId): void {
+    this.#sessions.get(peer)?.returns?.close(now);
+    this.#sessions.delete(peer);
   }
 
   #decline(to: NodeId, { id, partition }: RootRequest, reason: RoundRejectReason): void {
@@ -283,7 +305,6 @@ function newSession(now: Instant, peer: NodeId, request: RootRequest): Responder
     listing: undefined,
     waiting: undefined,
     keys: [],
-    step: 0,
-    changed: [],
+    returns: undefined,
   };
 }

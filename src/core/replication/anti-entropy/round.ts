@@ -2,7 +2,7 @@
  * The initiator's side of one anti-entropy round. It checks whether a peer stores the same data for
  * a partition, and syncs the keys that differ.
  *
- *     roots ─▶ first ─▶ second ─▶ keys ─▶ comparing ─▶ sync-request ─▶ done
+ *     roots ─▶ first ─▶ second ─▶ keys ─▶ comparing ─▶ syncing ─▶ done
  *       └─ equal: in sync
  *
  * Most differences between two replicas are writes in flight, and repairing those would double the
@@ -11,8 +11,8 @@
  * those that differ with the same two hashes both times. Even then, it skips keys that either side
  * wrote in the last few seconds. A round never waits for writes to arrive.
  *
- * Records flow in both directions, and the receiver merges them. The initiator offers its record.
- * The responder merges it, and returns its own record if that still differs:
+ * Records flow in one push per direction, and the receiver merges them. The initiator offers its
+ * record. The responder merges it, and returns the key, with its own record if that still differs:
  *
  *     initiator   responder        offer      response
  *     newer       older, or none   record     —
@@ -28,11 +28,11 @@
  * always ends, at the latest at its deadline or when the peer stops responding.
  */
 import { unreachable } from "../../base/assert.ts";
-import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { DAMAGED } from "../../storage/engine.ts";
+import type { BlockRow } from "../../stream/block.ts";
+import type { Push } from "../../stream/push.ts";
 import type { AntiEntropyResult } from "./events.ts";
 import type { AntiEntropyEnv } from "./env.ts";
 import { KeyComparison } from "./key-comparison.ts";
@@ -47,11 +47,8 @@ import {
   type LeafKeysRequest,
   type LeafKeysResponse,
   type LeavesResponse,
-  type SyncOffer,
-  type SyncResponse,
-  ROUND_LEAVES_MAX,
 } from "./messages.ts";
-import { mergeInto } from "./store.ts";
+import { mergeInto, rowToSend } from "./store.ts";
 
 export interface AntiEntropyRoundDeps extends AntiEntropyEnv {
   readonly id: number;
@@ -61,22 +58,17 @@ export interface AntiEntropyRoundDeps extends AntiEntropyEnv {
   readonly gcEpoch: () => number;
   /** Whether this node wrote a key of the leaf in the last few seconds. */
   isLeafRecent(now: Instant, leaf: number): boolean;
-  /** Whether background work has to share this node with clients. */
-  isThrottled(now: Instant): boolean;
-  /** Reports by how much a batch took longer than the fastest response of this round. */
-  onBatchDelay(now: Instant, delayMs: number): void;
+  /** Called when the last block has ended the round. */
+  onSynced(now: Instant): void;
   /** Reports all leaves that differ in the first pass. */
   onCompared(leaves: readonly number[]): void;
   send(request: AntiEntropyRequest): void;
 }
 
-/** A batch is merged without interruption, so it is smaller while clients may be waiting. */
-const SYNC_KEYS = { idle: 64, throttled: 8 };
-
 /** 2^32 divided by the golden ratio, whose multiples spread the first leaves of rounds evenly. */
 const ROTATION_STEP = 0x9e3779b9;
 
-type Phase = "roots" | "first" | "second" | "keys" | "comparing" | "sync-request";
+type Phase = "roots" | "first" | "second" | "keys" | "comparing" | "syncing";
 
 export class AntiEntropyRound {
   readonly id: number;
@@ -98,14 +90,13 @@ export class AntiEntropyRound {
   /** When to resend the request or take the next step. */
   #wakeAt: Instant = Number.POSITIVE_INFINITY;
   #lastResponseAt: Instant;
-  #sentAt: Instant = 0;
-  #fastestMs = Number.POSITIVE_INFINITY;
   #branches: readonly number[] = [];
   #differences: readonly LeafDifference[] = [];
   #keys: KeyComparison | undefined = undefined;
-  #keysToSync: readonly Key[] = [];
-  #syncedCount = 0;
-  #step = 0;
+  #offers: Push<Key> | undefined = undefined;
+  #unreturned: Set<Key> = new Set();
+  /** The keys whose merge has changed nothing on one of the two sides. */
+  readonly #unchanged: Set<Key> = new Set();
 
   constructor(now: Instant, deps: AntiEntropyRoundDeps, tree: MerkleTree) {
     const { id, peer, partition, epoch } = deps;
@@ -137,24 +128,29 @@ export class AntiEntropyRound {
     return this.#keys?.listing;
   }
 
-  /**
-   * Whether records from before this GC epoch may be in flight. Only a `sync-request` and its
-   * response carry records, and both are read after the request is stamped. The round itself may
-   * therefore last any number of epochs.
-   */
-  hasRecordsBefore(gcEpoch: number): boolean {
-    return this.#request?.kind === "sync-request" && this.#request.gcEpoch < gcEpoch;
-  }
-
   /** Ends the round, unless it has already ended. */
   end(result: AntiEntropyResult): void {
     this.result ??= result;
   }
 
+  /** Call this once the round has a result. */
+  close(now: Instant): void {
+    this.#offers?.close(now);
+  }
+
+  /** Merges a block of the responder's push. */
+  onReturned(now: Instant, rows: readonly BlockRow[], done: (now: Instant) => void): void {
+    if (this.result !== undefined || this.#phase !== "syncing") return done(now);
+    const awaited = rows.filter(({ key }) => this.#unreturned.delete(key));
+    const changed = mergeInto(this.#deps.store, this.partition, awaited, done);
+    this.keysMoved += awaited.length;
+    const unchanged = awaited.map(({ key }) => key).filter((key) => !changed.has(key));
+    this.#onMerged(now, unchanged);
+  }
+
   onResponse(now: Instant, response: AntiEntropyResponse): void {
     if (this.result !== undefined) return;
     this.#lastResponseAt = now;
-    this.#fastestMs = Math.min(this.#fastestMs, now - this.#sentAt);
     switch (response.kind) {
       case "root-match":
         return this.#phase === "roots" ? this.end("in-sync") : undefined;
@@ -164,8 +160,6 @@ export class AntiEntropyRound {
         return this.#onLeaves(now, response);
       case "leaf-keys-response":
         return this.#onKeys(now, response);
-      case "sync-response":
-        return this.#onSyncResponse(now, response);
       case "round-rejected":
         return this.end(response.reason);
       default:
@@ -182,8 +176,7 @@ export class AntiEntropyRound {
     if (this.#request !== undefined) return this.#send(now, this.#request);
     if (this.#phase === "keys") this.#keepAlive(now);
     else if (now < readyAt) this.#pauseUntil(readyAt);
-    else if (this.#keys !== undefined) this.#compare(now, this.#keys);
-    else this.#syncNext(now);
+    else this.#compare(now, this.#keys!);
   }
 
   /** Call this after the local listing has advanced. */
@@ -196,7 +189,7 @@ export class AntiEntropyRound {
   }
 
   get #responseDeadline(): Instant {
-    const isAwaiting = this.#request !== undefined;
+    const isAwaiting = this.#request !== undefined || this.#phase === "syncing";
     return isAwaiting
       ? this.#lastResponseAt + this.#deps.config.responseTimeoutMs
       : Number.POSITIVE_INFINITY;
@@ -205,7 +198,6 @@ export class AntiEntropyRound {
   #send(now: Instant, request: AntiEntropyRequest): void {
     if (this.#request === undefined) this.#lastResponseAt = now;
     this.#request = request;
-    this.#sentAt = now;
     this.#wakeAt = now + this.#deps.config.resendMs;
     this.#deps.send(request);
   }
@@ -236,8 +228,8 @@ export class AntiEntropyRound {
   }
 
   /**
-   * If too many leaves differ, each round selects a different subset, so that leaves that cannot be
-   * repaired do not starve the others.
+   * A listing may cover only the first leaves. Each round starts at a different one, so that leaves
+   * that cannot be repaired do not starve the others.
    */
   #onFirstPass(now: Instant, all: readonly LeafDifference[]): void {
     this.#deps.onCompared(all.map(({ leaf }) => leaf));
@@ -245,8 +237,7 @@ export class AntiEntropyRound {
     if (differing.length === 0) return this.end("unstable");
     const fraction = (Math.imul(this.id, ROTATION_STEP) >>> 0) / 2 ** 32;
     const start = Math.floor(fraction * differing.length);
-    const rotated = [...differing.slice(start), ...differing.slice(0, start)];
-    this.#differences = rotated.slice(0, ROUND_LEAVES_MAX);
+    this.#differences = [...differing.slice(start), ...differing.slice(0, start)];
     this.#branches = branchesOf(this.#differences);
     this.#phase = "second";
     this.#send(now, { kind: "leaves-request", id: this.id, pass: 2, branches: this.#branches });
@@ -284,52 +275,39 @@ export class AntiEntropyRound {
   #compare(now: Instant, keys: KeyComparison): void {
     this.#phase = "comparing";
     if (!keys.compareSlice(now)) return this.#pauseUntil(keys.isLoading ? now + LOAD_POLL_MS : now);
-    this.#keysToSync = keys.keysToSync;
     this.keysCompared = keys.comparedCount;
     this.keysRecent = keys.recentCount;
     this.keysStuck = keys.stuckCount;
     this.#keys = undefined;
-    this.#phase = "sync-request";
-    this.#syncNext(now);
+    if (keys.keysToSync.length === 0) this.end(this.#finalResult());
+    else this.#sync(now, keys.keysToSync);
   }
 
-  #syncNext(now: Instant): void {
-    const left = this.#keysToSync.length - this.#syncedCount;
-    if (left === 0) return this.end(this.#finalResult());
-    const { config } = this.#deps;
-    const keysMax = this.#deps.isThrottled(now) ? SYNC_KEYS.throttled : SYNC_KEYS.idle;
-    const offers: SyncOffer[] = [];
-    let bytes = 0;
-    for (const key of this.#keysToSync.slice(this.#syncedCount, this.#syncedCount + keysMax)) {
-      const stored = this.#deps.store.record(this.partition, key);
-      const record = stored === undefined || stored === DAMAGED ? EMPTY_BYTES : stored;
-      bytes += key.length + record.length;
-      if (offers.length > 0 && bytes > config.messageBytesMax) break;
-      offers.push({ key, record });
-    }
-    this.#send(now, {
-      kind: "sync-request",
-      id: this.id,
-      gcEpoch: this.#deps.gcEpoch(),
-      step: ++this.#step,
-      offers,
+  #sync(now: Instant, keys: readonly Key[]): void {
+    const { pushes, store, job } = this.#deps;
+    this.#phase = "syncing";
+    this.#pauseUntil(Infinity);
+    this.#lastResponseAt = now;
+    this.#unreturned = new Set(keys);
+    const address = { to: this.peer, subjectKind: "leaves", tag: this.id } as const;
+    this.#offers = pushes.open<Key>(now, address, {
+      job,
+      read: (_now, key) => rowToSend(store, this.partition, key),
+      onStored: (at, _stored, skipped) => this.#onMerged(at, skipped),
     });
+    for (const key of keys) this.#offers.add(now, key);
   }
 
-  #onSyncResponse(now: Instant, { step, results }: SyncResponse): void {
-    const request = this.#request;
-    if (request?.kind !== "sync-request" || step !== this.#step) return;
-    const { offers } = request;
-    const { store } = this.#deps;
-    if (results.length === 0 || results.length > offers.length) return this.end("ended");
-    for (const [index, { changed, record }] of results.entries()) {
-      const changedHere = mergeInto(store, this.partition, offers[index]!.key, record);
-      if (!changed && !changedHere) this.keysUnchanged++;
-      this.keysMoved++;
+  /** Called when either side has merged a block. */
+  #onMerged(now: Instant, unchanged: readonly Key[]): void {
+    this.#lastResponseAt = now;
+    for (const key of unchanged) {
+      if (this.#unchanged.delete(key)) this.keysUnchanged++;
+      else this.#unchanged.add(key);
     }
-    this.#syncedCount += results.length;
-    this.#deps.onBatchDelay(now, now - this.#sentAt - this.#fastestMs);
-    this.#pauseUntil(now);
+    if (this.#unreturned.size + this.#offers!.size > 0) return;
+    this.end(this.#finalResult());
+    this.#deps.onSynced(now);
   }
 
   #finalResult(): AntiEntropyResult {
