@@ -76,7 +76,8 @@ test("members: a change can be reverted, and invalid changes are rejected with a
     // n3 is not running, so the change cannot finish.
     const begun = await cluster.layout(["apply", ...add, "--epoch", "1", "--no-wait"]);
     assert.match(begun.stdout, /changing to 4 nodes/);
-    await refused(["apply", "--replicas", "2"], 3, /a layout change is in progress/);
+    const amended = await cluster.layout(["apply", "--zone", "n3=b", "--force", "--no-wait"]);
+    assert.equal(amended.code, 0, amended.stderr);
     const status = await gramme(["status", "--node", cluster.addresses[0]!]);
     assert.match(status.stdout, /changing to 4 nodes/);
     const node = ["--node", cluster.addresses[0]!];

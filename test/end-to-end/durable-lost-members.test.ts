@@ -61,7 +61,7 @@ test("last copy: the advised command works after a second death during a repair"
     const applied = await run(command.split(" "));
     assert.equal(applied.code, 0, applied.text);
     await verify(cluster);
-    await until(run, ["status"], /All 4 nodes are up and connected\./);
+    await until(run, ["status"], /healthy: 4 of 4 nodes up/);
   });
 });
 

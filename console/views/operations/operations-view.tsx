@@ -19,7 +19,7 @@ export function OperationsView() {
         </Notice>
       )}
       {cluster.change !== null && <ChangeControls change={cluster.change} />}
-      {isAdmin && <MembershipCard cluster={cluster} />}
+      {isAdmin && cluster.change === null && <MembershipCard cluster={cluster} />}
       {isAdmin && (
         <div class="columns">
           <RepairCard repair={cluster.repair} />

@@ -59,6 +59,9 @@ export class JournalHandover implements DeadlineTarget {
 
   /** Call this after each change of the layout or of the set of journals. */
   check(now: Instant): void {
+    const { layout, self } = this.#deps;
+    // A member that is in the target again gets further entries.
+    if (layout().change?.leaving.includes(self) !== true) this.#progress.clear();
     if (this.#deadline.isSet || this.pendingCount === 0) return;
     this.#deps.deadlines.set(this.#deadline, now);
   }
