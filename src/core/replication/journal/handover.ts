@@ -40,7 +40,7 @@ export class JournalHandover implements DeadlineTarget {
   readonly #deps: JournalHandoverDeps;
   readonly #deadline: Deadline = new Deadline(this);
   /** The time up to which each heir has each journal. Infinity means all of it. */
-  readonly #progress: WeakMap<Journal, Map<NodeId, number>> = new WeakMap();
+  #progress: WeakMap<Journal, Map<NodeId, number>> = new WeakMap();
   #sent: { readonly heir: NodeId; readonly journal: Journal; readonly upTo: number } | undefined =
     undefined;
   #id: number;
@@ -61,7 +61,7 @@ export class JournalHandover implements DeadlineTarget {
   check(now: Instant): void {
     const { layout, self } = this.#deps;
     // A member that is in the target again gets further entries.
-    if (layout().change?.leaving.includes(self) !== true) this.#progress.clear();
+    if (layout().change?.leaving.includes(self) !== true) this.#progress = new WeakMap();
     if (this.#deadline.isSet || this.pendingCount === 0) return;
     this.#deps.deadlines.set(this.#deadline, now);
   }
