@@ -14,7 +14,7 @@ function keysFor(cluster: SmallCluster, at: string, target: string): number {
 
 test("handoff: hints for a former replica go to the current replicas, including the local one", () => {
   const cluster = new SmallCluster({ owners: 3, others: 1, config: WITH_HINTS });
-  cluster.at("a").node.start(cluster.now);
+  for (const name of ["a", "b", "x"]) cluster.at(name).node.start(cluster.now);
   cluster.runFor(100);
   cluster.disconnect("a", "c");
   cluster.disconnect("b", "c");
