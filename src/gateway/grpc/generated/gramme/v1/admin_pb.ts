@@ -380,7 +380,7 @@ export type LayoutChange = Message<"gramme.v1.LayoutChange"> & {
   isPaused: boolean;
 
   /**
-   * Stays the same while the change runs, and changes if it is reverted.
+   * Stays the same while the change runs, and changes if it is amended or reverted.
    *
    * @generated from field: uint32 id = 5;
    */
@@ -695,7 +695,7 @@ export const ResumeLayoutResponseSchema: GenMessage<ResumeLayoutResponse> = /*@_
  */
 export type RevertLayoutRequest = Message<"gramme.v1.RevertLayoutRequest"> & {
   /**
-   * Reverts only the change with this LayoutChange.id, which makes a retry safe.
+   * Reverts only the change with this LayoutChange.id.
    *
    * @generated from field: optional uint32 change_id = 1;
    */
@@ -914,7 +914,7 @@ export const Admin: GenService<{
     output: typeof ResumeLayoutResponseSchema;
   },
   /**
-   * Reverts the layout change in progress. Without change_id, a second call undoes the first.
+   * Reverts the layout change in progress.
    *
    * @generated from rpc gramme.v1.Admin.RevertLayout
    */
