@@ -75,6 +75,10 @@ hints:
 antiEntropy:
   intervalMs: 10 min
 
+# The cluster replaces a node that stays silent.
+replacement:
+  afterMs: 15 min
+
 # Gossip spreads the state of the members.
 gossip:
   intervalMs: 200 ms

@@ -47,6 +47,7 @@ export type { CoreEvent } from "./core/node/events.ts";
 export type {
   AntiEntropySettings,
   GossipSettings,
+  ReplacementSettings,
   HintSettings,
   RequestSettings,
   TombstoneSettings,

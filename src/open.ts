@@ -8,6 +8,8 @@ import type { RemoteOptions } from "./client/remote/remote-options.ts";
 import type { Backend } from "./client/request/backend.ts";
 import { GrammeError } from "./client/request/gramme-error.ts";
 import { MemberRows } from "./client/remote/member-rows.ts";
+import { joinsAgain } from "./core/cluster/startup/join.ts";
+import type { Layout } from "./core/model/ring/layout.ts";
 import {
   extraBodyBytes,
   type HttpSettings,
@@ -38,8 +40,9 @@ import { openShared } from "./shared-store.ts";
 /** The option that every store with an embedded node accepts. */
 export interface FatalErrorOptions {
   /**
-   * Called at most once, after a disk failure or an internal error has stopped the node. Close the
-   * store then. Without this option, the error is thrown as an uncaught exception.
+   * Called at most once, after a disk failure, an internal error or its replacement by the cluster
+   * has stopped the node. Close the store then. Without this option, the error is thrown as an
+   * uncaught exception.
    */
   readonly onFatal?: (error: Error) => void;
 }
@@ -50,7 +53,7 @@ type FatalListener = (error: unknown) => void;
 export interface MemoryOptions
   extends
     FatalErrorOptions,
-    Omit<ReplicationOptions, "gossip" | "antiEntropy">,
+    Omit<ReplicationOptions, "gossip" | "antiEntropy" | "replacement">,
     Pick<NodeSettings, "maxMemory"> {
   /** Selects an in-memory store. Its data is lost when it closes. */
   readonly memory: true;
@@ -63,7 +66,7 @@ export interface DataDirOptions
   extends
     FatalErrorOptions,
     StorageOptions,
-    Omit<ReplicationOptions, "gossip" | "antiEntropy">,
+    Omit<ReplicationOptions, "gossip" | "antiEntropy" | "replacement">,
     Pick<NodeSettings, "maxMemory"> {
   /** The directory that holds the data. All opens of it share one store, also across processes. */
   readonly dataDir: string;
@@ -232,14 +235,17 @@ async function openNode(options: NodeOptions, onFatal: FatalListener): Promise<S
     onEvent?.(event);
   };
   try {
-    const running = await startNodeOrThrow(node, {
-      onEvent: handleEvent,
-      onFatal,
-      ...(signal && { signal }),
-    });
-    emit = (event) => running.host.emit(event);
-    if (http !== undefined) announceListener(running, "http", http.address);
-    if (connectTimeoutMs > 0) await running.readiness.wait(connectTimeoutMs, signal);
+    let running: RunningNode | undefined;
+    do {
+      const removedIn: Layout | undefined = running?.layout();
+      await running?.stop();
+      const start = { onEvent: handleEvent, onFatal, removedIn, ...(signal && { signal }) };
+      const { host } = (running = await startNodeOrThrow(node, start));
+      emit = (event) => host.emit(event);
+      if (http !== undefined) announceListener(running, "http", http.address);
+      if (connectTimeoutMs > 0) await untilReadyOrRemoved(running, connectTimeoutMs, signal);
+    } while (joinsAgain(running.layout(), running.host.id));
+    stopIfReplaced(running);
     const served = redis === undefined ? running.host : await withRedis(running, redis);
     // This comes last, so that `/readyz` fails until every listener is open.
     http?.serve(running);
@@ -250,6 +256,29 @@ async function openNode(options: NodeOptions, onFatal: FatalListener): Promise<S
     await http?.close();
     throw error;
   }
+}
+
+async function untilReadyOrRemoved(
+  { host, readiness }: RunningNode,
+  timeoutMs: number,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const removed = new AbortController();
+  const stopListening = host.onEvent(({ kind }) => kind === "removed" && removed.abort());
+  await readiness.wait(
+    timeoutMs,
+    signal ? AbortSignal.any([signal, removed.signal]) : removed.signal,
+  );
+  stopListening();
+}
+
+/** A store belongs to one member, so the node can join again only in another `open`. */
+function stopIfReplaced({ host }: RunningNode): void {
+  host.onEvent((event) => {
+    if (event.kind !== "removed" || !event.joinsAgain) return;
+    const problem = `the cluster has replaced ${host.id} while it was away`;
+    setImmediate(() => host.failed(`${problem}; open the store again to join as a new member`));
+  });
 }
 
 /** Returns the certificate and the token file that gateways take from their node. */

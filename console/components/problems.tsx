@@ -37,7 +37,7 @@ export function ProblemsCard({ problems }: { readonly problems: readonly Problem
 }
 
 function ProblemItem({ problem }: { readonly problem: Problem }) {
-  const { level, message, nodes, nextStep, alert } = problem;
+  const { level, message, nodes, nextStep, replacement, alert } = problem;
   return (
     <li>
       <span>
@@ -45,6 +45,7 @@ function ProblemItem({ problem }: { readonly problem: Problem }) {
       </span>
       <div class="problem-text">
         <strong>{message}</strong>
+        {replacement !== undefined && <p>{replacement}</p>}
         <p>
           {nextStep} <a href={hrefOf("runbook", { alert })}>Runbook</a>
         </p>

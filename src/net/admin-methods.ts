@@ -13,6 +13,7 @@ import {
   type LayoutRejection,
   type LayoutReport,
   WAIT_REASONS,
+  type Standby,
 } from "../core/cluster/rebalance/admin.ts";
 import {
   LOG_RECOVERY_WAIT_REASONS,
@@ -172,6 +173,10 @@ interface AdminApi {
   "layout.revert": (params: { readonly changeId?: number | undefined }) => LayoutCommandResult;
   "layout.pause": (params: NoParams) => LayoutCommandResult;
   "layout.resume": (params: NoParams) => LayoutCommandResult;
+  /** Suspends or resumes the replacement of dead nodes. */
+  "layout.maintenance": (params: { readonly isOn: boolean }) => LayoutCommandResult;
+  /** A standby calls this on each layout voter, every few seconds. */
+  "layout.standby": (params: Standby) => NoParams;
   /** Waits a bounded time for the node to adopt this epoch, and returns the node's epoch. */
   "layout.await": (params: { readonly epoch: number }) => { readonly epoch: number };
   /** After `moving`, the caller awaits the move, and then repeats the change. */
@@ -254,6 +259,14 @@ const NO_PARAMS = v.strictObject({});
 const PARTITION_FILTER = v.strictObject({ partition: v.optional(COUNT) });
 
 const REGION = v.pipe(v.string(), v.regex(REGION_PATTERN));
+const NODE_SPEC = v.strictObject({
+  id: NODE_ID,
+  address: v.pipe(v.string(), v.maxBytes(ADDRESS_BYTES_MAX)),
+  weight: COUNT,
+  zone: v.pipe(v.string(), v.regex(/^[\w.-]{0,64}$/)),
+  region: v.optional(REGION),
+  workers: v.optional(v.pipe(COUNT, v.minValue(1), v.maxValue(WORKERS_MAX))),
+});
 const LAYOUT_CHANGE = v.strictObject({
   baseEpoch: COUNT,
   target: v.strictObject({
@@ -261,17 +274,7 @@ const LAYOUT_CHANGE = v.strictObject({
     regionReplicas: v.optional(v.record(REGION, COUNT)),
     strategy: v.picklist(STRATEGIES),
     virtualNodes: orUndefined(v.pipe(COUNT, v.minValue(1), v.maxValue(VIRTUAL_NODES_MAX))),
-    nodes: list(
-      v.strictObject({
-        id: NODE_ID,
-        address: v.pipe(v.string(), v.maxBytes(ADDRESS_BYTES_MAX)),
-        weight: COUNT,
-        zone: v.pipe(v.string(), v.regex(/^[\w.-]{0,64}$/)),
-        region: v.optional(REGION),
-        workers: v.optional(v.pipe(COUNT, v.minValue(1), v.maxValue(WORKERS_MAX))),
-      }),
-      LAYOUT_NODES_MAX,
-    ),
+    nodes: list(NODE_SPEC, LAYOUT_NODES_MAX),
     isForced: v.boolean(),
   }),
   lost: v.optional(list(NODE_ID, LAYOUT_NODES_MAX)),
@@ -563,6 +566,16 @@ const METHODS: {
   },
   "layout.pause": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
   "layout.resume": { permission: "admin", params: NO_PARAMS, result: LAYOUT_RESULT },
+  "layout.maintenance": {
+    permission: "admin",
+    params: v.strictObject({ isOn: v.boolean() }),
+    result: LAYOUT_RESULT,
+  },
+  "layout.standby": {
+    permission: "admin",
+    params: v.strictObject({ node: NODE_SPEC, freeBytes: COUNT }),
+    result: NO_PARAMS,
+  },
   "layout.await": {
     permission: "admin",
     params: v.strictObject({ epoch: COUNT }),

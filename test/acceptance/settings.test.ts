@@ -113,7 +113,7 @@ test("settings: every setting rejects an invalid value and is named in the error
   const optionsWith = (section: string, fields: object): OpenOptions => {
     if (section === "storage") return { dataDir: dir, ...fields };
     if (section === "") return { node: { ...node, ...fields } };
-    if (["limits", "gossip", "antiEntropy"].includes(section)) {
+    if (["limits", "gossip", "antiEntropy", "replacement"].includes(section)) {
       return { node: { ...node, [section]: fields } };
     }
     return { memory: true, [section]: fields };

@@ -50,6 +50,7 @@ export function testChart(
       await testRestarts(namespace, load, { ...image, tag: nextTag });
       await testFailures(namespace, load);
       await testScaling(namespace, load);
+      await testReplacement(namespace, load);
     });
   });
 }
@@ -237,6 +238,30 @@ async function testScaling(namespace: Namespace, load: Load): Promise<void> {
     await namespace.kubectl("delete", "pvc/data-gramme-4");
     await namespace.kubectl("scale", "statefulset/gramme", "--replicas=5");
     await untilSettledWithoutCrash(namespace, 5);
+  });
+}
+
+/** A quota keeps the StatefulSet from creating the pod again. */
+async function testReplacement(namespace: Namespace, load: Load): Promise<void> {
+  await load.scenario("shorten the replacement time", async () => {
+    await upgrade(namespace, "--set=replicaCount=5,config.replacement.afterMs=60000");
+    await untilSettledWithoutCrash(namespace, 5);
+  });
+  await load.scenario("keep a pod away for longer than the replacement time", async () => {
+    await namespace.kubectl("create", "quota", "no-new-pods", "--hard=pods=0");
+    await namespace.kubectl("delete", "pod/gramme-2");
+    await poll("the other nodes have replaced gramme-2", async () => {
+      const json = await namespace.gramme("layout", "show", "--json");
+      assert.ok((JSON.parse(json) as { removed: string[] }).removed.includes("gramme-2"));
+    });
+  });
+  await load.scenario("let that pod return", async () => {
+    await namespace.kubectl("delete", "quota", "no-new-pods");
+    // The controller retries with a growing delay, unless its StatefulSet changes.
+    await namespace.kubectl("annotate", "statefulset/gramme", "gramme-test/retry=now");
+    await untilSettledWithoutCrash(namespace, 5);
+    const { id, storage } = await namespace.nodeStatus("gramme-2");
+    assert.deepEqual([id, storage?.quarantined.length], ["gramme-2~2", 1]);
   });
 }
 

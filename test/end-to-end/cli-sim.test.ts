@@ -93,6 +93,12 @@ test("cli: sim --blocking checks blocking pops", async () => {
   assert.ok(checked["queues"]! > 0);
 });
 
+test("cli: sim --deaths passes the check of replacements", async () => {
+  const { code, stdout } = await gramme(["sim", "--deaths", "--seed", "2", "--duration", "2s"]);
+  assert.equal(code, 0, stdout);
+  assert.match(stdout, /deaths\.cause/);
+});
+
 test("cli: sim --moves changes the layout of a run", async () => {
   const { code, stdout } = await gramme(["sim", "--moves", "--seed", "2", "--duration", "2s"]);
   assert.equal(code, 0);

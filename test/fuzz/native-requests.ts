@@ -471,6 +471,12 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
       );
       return { bucket: values.textNamed("bucket"), change: Object.fromEntries(settings) as object };
     },
+    "layout.maintenance": (values) => ({ isOn: values.flag() }),
+    "layout.standby": (values) => {
+      const [id, address] = [values.textNamed("node"), values.text()];
+      const place = { weight: values.unsigned(), zone: values.text() };
+      return { node: { id, address, ...place }, freeBytes: values.unsigned() };
+    },
     "bucket.await": (values) => {
       return { bucket: values.textNamed("bucket"), epoch: values.bounded(1) };
     },

@@ -34,6 +34,7 @@ test("every checker has an injected bug to find", () => {
     "recovery",
     "write-availability",
     "wake-ups",
+    "replacement",
     "region-isolation",
     "region-loss",
     "region-traffic",

@@ -29,6 +29,9 @@ workers: 1
 # Further settings of the nodes, with the keys of docs/reference/configuration.md. A change causes
 # a rolling restart. The chart manages `listen` and `allowAnonymous` of each gateway.
 config:
+  # A pod that stays away this long loses its partitions to the others, and later joins again.
+  # replacement:
+  #   afterMs: 15 min
   log:
     level: info
 

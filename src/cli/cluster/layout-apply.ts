@@ -129,6 +129,17 @@ export async function resumeLayout(
   await watchChange(client, flags, await controlChange(client, "resume"), timeoutMs);
 }
 
+export async function setMaintenance(
+  client: RemoteClient,
+  isOn: boolean,
+  { json }: AdminFlags,
+): Promise<void> {
+  const result = await client.admin(undefined, "layout.maintenance", { isOn }, COMMAND_TIMEOUT_MS);
+  const epoch = agreedEpoch(result, "the command");
+  if (json === true) return printJson({ epoch, maintenance: isOn });
+  print(`The replacement of dead nodes is ${isOn ? "suspended" : "active"} from epoch ${epoch}.`);
+}
+
 /** Returns the epoch at which the command takes effect. */
 async function controlChange(
   client: RemoteClient,
@@ -136,9 +147,16 @@ async function controlChange(
   params: { readonly changeId?: number } = {},
 ): Promise<number> {
   const response = await client.admin(undefined, `layout.${kind}`, params, COMMAND_TIMEOUT_MS);
-  if (response.kind === "agreed") return response.epoch;
   const hasId = params.changeId !== undefined && params.changeId !== NO_CHANGE_ID;
   const repeat = hasId ? `the command with --change ${params.changeId}` : undefined;
+  return agreedEpoch(response, repeat);
+}
+
+function agreedEpoch(
+  response: LayoutCommandResult | CallFailure,
+  repeat: string | undefined,
+): number {
+  if (response.kind === "agreed") return response.epoch;
   if (response.kind !== "outdated") throw failureOf(response, undefined, repeat);
   const problem = "the layout advanced before the command could be committed";
   throw new CommandError(EXIT.unavailable, problem, "nothing was changed; try again");

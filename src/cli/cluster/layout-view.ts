@@ -178,6 +178,9 @@ export async function printLayout(
   print("");
   print(membersTable(view));
   warnUnreachable(view);
+  if (view.layout.replacement.isSuspended) {
+    printStderr("no dead node is replaced until you run gramme layout maintenance off");
+  }
   if (change === undefined) return;
   printStderr(formatChange(view.layout));
   for (const reason of view.waitReasons) printStderr(reason);

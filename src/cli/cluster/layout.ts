@@ -2,12 +2,18 @@
  * `gramme layout`: shows the cluster's members and their partitions, and changes them while the
  * cluster serves requests.
  */
-import { Option, type Command } from "commander";
+import { Argument, Option, type Command } from "commander";
 import { STRATEGIES } from "../../core/model/ring/strategies.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { adminFlags, addExamples, integerIn, type AdminFlags } from "../shared/flags.ts";
 import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";
-import { applyLayout, pauseLayout, resumeLayout, revertLayout } from "./layout-apply.ts";
+import {
+  applyLayout,
+  pauseLayout,
+  resumeLayout,
+  revertLayout,
+  setMaintenance,
+} from "./layout-apply.ts";
 import {
   parseAddedMembers,
   nodeValueParser,
@@ -47,6 +53,7 @@ export function defineLayout(command: Command): void {
   defineRevert(addSubcommand(command, "revert", "Revert the change in progress"));
   definePause(addSubcommand(command, "pause", "Pause the change in progress"));
   defineResume(addSubcommand(command, "resume", "Resume a paused change"));
+  defineMaintenance(addSubcommand(command, "maintenance", "Suspend the replacement of dead nodes"));
   command.addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme layout", ""],
@@ -124,6 +131,17 @@ function defineResume(command: Command): void {
   addExamples(command, [["gramme layout resume --no-wait", ""]]);
   command.action((flags: WaitFlags) =>
     withCluster(flags, (client) => resumeLayout(client, flags, flags.timeout)),
+  );
+}
+
+function defineMaintenance(command: Command): void {
+  const state = new Argument("<state>", "on suspends it, and off resumes it");
+  addExamples(adminFlags(command.addArgument(state.choices(["on", "off"]))), [
+    ["gramme layout maintenance on", "before a node stays down for long"],
+    ["gramme layout maintenance off", ""],
+  ]);
+  command.action((value: string, flags: AdminFlags) =>
+    withCluster(flags, (client) => setMaintenance(client, value === "on", flags)),
   );
 }
 

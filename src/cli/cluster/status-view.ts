@@ -95,7 +95,7 @@ function formatTotals({ totals, backupAgeMs }: ClusterView): string {
 
 /** Problems with the same code share their next step. */
 function formatProblems({ problems }: ClusterView): string[] {
-  return problems.flatMap(({ code, level, message, share, nextStep }, at) => {
+  return problems.flatMap(({ code, level, message, share, nextStep, replacement = "" }, at) => {
     const label = problems[at - 1]?.code === code ? "" : code;
     const line = `  ${colorize(PROBLEM_COLORS[level], label.padEnd(CODE_COLUMNS))}${message}`;
     const indent = " ".repeat(2 + CODE_COLUMNS);
@@ -103,7 +103,7 @@ function formatProblems({ problems }: ClusterView): string[] {
       ...(share === 0 ? [] : [`Affects ${formatPercent(share)} of the keys.`]),
       ...(problems[at + 1]?.code === code ? [] : [nextStep]),
     ].join(" ");
-    return details === "" ? [line] : [line, indent + details];
+    return [line, ...[details, replacement].flatMap((text) => (text === "" ? [] : indent + text))];
   });
 }
 

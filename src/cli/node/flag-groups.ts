@@ -12,7 +12,7 @@ export const SETTING_FLAG_GROUPS: readonly FlagGroup[] = [
     common: "--peers --seeds --join --kademlia",
     rare:
       "--auto-join --bootstrap-expect --skip-membership-check " +
-      "--statefulset --service-account-dir",
+      "--replace-after --statefulset --service-account-dir",
   },
   {
     heading: "Storage",

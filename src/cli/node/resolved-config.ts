@@ -64,7 +64,8 @@ export interface ResolvedConfig {
 
 type Override = readonly [name: string, text: string];
 
-const NODE_SECTIONS = "REQUEST|HINTS|TOMBSTONES|GOSSIP|ANTI_ENTROPY|LIMITS|STORAGE|OVERLAY";
+const NODE_SECTIONS =
+  "REQUEST|HINTS|TOMBSTONES|GOSSIP|ANTI_ENTROPY|REPLACEMENT|LIMITS|STORAGE|OVERLAY";
 const SECTION_VARIABLE = new RegExp(`^GRAMME_(${NODE_SECTIONS})_`);
 /** A secret has no flag, because other users can list command lines. */
 const SECRET_VARIABLE = "GRAMME_SECRET";

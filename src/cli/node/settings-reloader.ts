@@ -32,7 +32,7 @@ export class SettingsReloader {
   }
 
   /** Applies the reloads that happened while the node was starting, and all later ones. */
-  attach(node: RunningNode): void {
+  attach(node: RunningNode | undefined): void {
     this.#node = node;
     if (this.#current !== this.#initial) this.#apply();
   }

@@ -6,10 +6,13 @@
  *
  * With `--join`, the node first waits until the cluster has added it as a member.
  *
- * The node shuts down on a signal, when it is removed from the cluster, or when its parent's IPC
+ * The node shuts down on a signal, when an operator removes it, or when its parent's IPC
  * channel closes (so that `gramme dev` leaves no orphans). In these cases open requests can finish
  * and the exit code is 0. After an error that leaves its state unknown, it exits immediately (fail
  * stop).
+ *
+ * A node that the cluster has replaced while it was away starts again in the same process, as a new
+ * member.
  *
  * On SIGHUP, it reloads its settings (see `settings-reloader.ts`).
  *
@@ -21,6 +24,8 @@
 import { channel } from "node:diagnostics_channel";
 import type { Command } from "commander";
 import { runRedisProgram } from "../../gateway/redis/lazy-program-runner.ts";
+import { joinsAgain } from "../../core/cluster/startup/join.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import { isOtherNode, workerId } from "../../core/model/ring/node-id.ts";
 import { workerAddress } from "../../core/model/ring/node-layout.ts";
 import type { NodeSettings } from "../../server/config/node-settings.ts";
@@ -35,7 +40,6 @@ import {
 import type { StatefulSetScaler } from "../../server/lifecycle/statefulset-scaler.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
 import type { NodeLog } from "../../server/runtime/node-log.ts";
-import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples } from "../shared/flags.ts";
 import { NODE_STOP_SIGNALS, waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
 import { listenFailure, Gateways, reportUnencryptedTokens } from "./gateways.ts";
@@ -98,7 +102,7 @@ async function start(
 ): Promise<void> {
   const { tls } = config.node;
   const { workers, maxMemory, storage } = config.resolved;
-  const gateways = new Gateways(log);
+  let gateways = new Gateways(log);
   let group: WorkerGroup | undefined;
   if (workers > 1) {
     const { default: cluster } = await import("node:cluster");
@@ -134,8 +138,11 @@ async function start(
     scaler?.start();
     const all = { ...config.process, tls, redis: redisOfWorker(config.process, worker) };
     const groupMetrics = group?.metrics.bind(group);
-    await gateways.open(all, config.resolved.config.valueBytesMax, { groupMetrics });
-    await run(config, gateways, { stop, log, scaler, group, reloader });
+    for (let removedIn: Layout | undefined; ; gateways = new Gateways(log)) {
+      await gateways.open(all, config.resolved.config.valueBytesMax, { groupMetrics });
+      removedIn = await run(config, gateways, { stop, log, scaler, group, reloader, removedIn });
+      if (removedIn === undefined) break;
+    }
   } finally {
     scaler?.stop();
     await gateways.close();
@@ -154,6 +161,7 @@ interface RunDeps {
   readonly scaler: StatefulSetScaler | undefined;
   readonly group: WorkerGroup | undefined;
   readonly reloader: SettingsReloader;
+  readonly removedIn: Layout | undefined;
 }
 
 /** The code is loaded only if it is enabled. */
@@ -174,12 +182,13 @@ async function createScaler(
   });
 }
 
+/** Returns the layout that has removed the node, if it must start again. */
 async function run(
   { node: settings, process: { statefulset } }: ResolvedConfig,
   gateways: Gateways,
-  { stop, log, scaler, group, reloader }: RunDeps,
-): Promise<void> {
-  const reportStopped = (): void => {
+  { stop, log, scaler, group, reloader, removedIn }: RunDeps,
+): Promise<Layout | undefined> {
+  const reportStopped = (): undefined => {
     log.flush();
     // The supervisor logs this when all workers have stopped.
     if (group === undefined) log.onEvent({ kind: "stopped" });
@@ -200,6 +209,7 @@ async function run(
     onEvent,
     signal: startup.signal,
     worker: group,
+    removedIn,
     ...(scaler && { joinBlocker: () => scaler.joinBlocker }),
   });
   if (node === undefined) return reportStopped();
@@ -216,21 +226,22 @@ async function run(
   node.host.onFatal((error) => exitAfterFailure(log, error));
   // A pod that was removed stays idle until its scaler, which worker 0 has, ends it.
   await Promise.race([stop, statefulset === undefined ? removed : (scaler?.needsRestart ?? stop)]);
+  const layout = node.host.layout();
+  const isReturning =
+    !startup.signal.aborted && statefulset === undefined && joinsAgain(layout, node.host.id);
   startup.abort();
   await gateways.close();
+  if (isReturning) {
+    reloader.attach(undefined);
+    group?.shareReadiness(() => ["joining again"]);
+    await node.stop();
+    return layout;
+  }
   await group?.drain();
   const undelivered = await drainHints(node.host, node.settings.limits.drainMs);
   if (undelivered > 0) log.onEvent({ kind: "hints-undelivered", hints: undelivered });
   await node.stop();
-  reportStopped();
-  const layout = node.host.layout();
-  if (layout.node(node.host.id) === undefined && layout.nodeNamed(settings.id) !== undefined) {
-    throw new CommandError(
-      EXIT.unavailable,
-      "it started as a member that was removed, but the cluster has added it again",
-      "start it again; without a data directory, use --join instead of --peers",
-    );
-  }
+  return reportStopped();
 }
 
 /** Returns undefined if the node was stopped while it waited for other nodes. */

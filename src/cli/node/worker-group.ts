@@ -21,6 +21,7 @@ export class WorkerGroup implements WorkerPlace {
   #own = STARTING;
   #lastScrapeId = 0;
   #reloads = 0;
+  #readinessTimer: NodeJS.Timeout | undefined = undefined;
 
   /** `metrics` returns the metrics of this worker, and `reload` reloads its settings. */
   constructor(count: number, metrics: () => string, reload: () => void) {
@@ -76,7 +77,8 @@ export class WorkerGroup implements WorkerPlace {
 
   /** Keeps the other workers informed of the reasons that this one is not ready. */
   shareReadiness(ownReasons: () => readonly string[]): void {
-    setInterval(() => {
+    clearInterval(this.#readinessTimer);
+    this.#readinessTimer = setInterval(() => {
       const reasons = ownReasons();
       if (reasons.join() !== this.#own.reasons.join()) this.#report({ reasons });
     }, REPORT_INTERVAL_MS).unref();

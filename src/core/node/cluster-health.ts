@@ -366,7 +366,10 @@ class Assessment {
     share ??= this.#countPartitionsOn(nodes) / this.#layout.partitionCount;
     const { level, nextStep, alert } = PROBLEM_KINDS[code];
     const problem = { id, code, level, message, nodes: [...nodes].sort(), share, nextStep, alert };
-    this.#problems.set(id, problem);
+    const known = code === "node-down" ? this.#replicas.running : [];
+    const [, replacement] =
+      known.flatMap((each) => each.replacements).find(([node]) => node === subject) ?? [];
+    this.#problems.set(id, replacement === undefined ? problem : { ...problem, replacement });
   }
 
   /** Every node may have a problem at once, so one pass over the partitions serves them all. */

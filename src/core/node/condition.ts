@@ -51,6 +51,8 @@ export interface CoreCondition {
   readonly gcDelay: string;
   /** The end of a sentence that says what is wrong with the wall clock. Empty if nothing is. */
   readonly clockProblem: string;
+  /** When each silent node is replaced, or why it is not. Only the leader of changes knows. */
+  readonly replacements: readonly (readonly [node: string, sentence: string])[];
 }
 
 export interface NodeCondition extends CoreCondition {
@@ -92,6 +94,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   hintBacklogs: [],
   gcDelay: "",
   clockProblem: "",
+  replacements: [],
   state: "running",
   waitsFor: [],
   isWaitingToStop: false,

@@ -30,6 +30,8 @@ export interface NodeDeps {
   readonly tombstoneGc: TombstoneGcConfig;
   /** Whether the process is working at capacity. A host without a real CPU omits it. */
   readonly isBusy?: () => boolean;
+  /** The size of the further rows that the member can store. The default is no limit. */
+  readonly freeBytes?: () => number;
   /** Overrides the sizes and the memory limit of large collections. */
   readonly collections?: Partial<CollectionsConfig>;
   /** Timing and limits for layout changes. */

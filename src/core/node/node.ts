@@ -111,6 +111,9 @@ import type { AddressedRecord } from "../stream/block.ts";
 import type { OnBlockStored } from "../stream/stream-receiver.ts";
 import { Pushes } from "../stream/pushes.ts";
 import { Streams } from "../stream/streams.ts";
+import type { Standby } from "../cluster/rebalance/admin.ts";
+import type { ReplacementEnv } from "../cluster/rebalance/replacer.ts";
+import { choosesSloppyQuorum } from "../replication/coordinator/replica-set.ts";
 import { checkSpace } from "./check-space.ts";
 import {
   type CoreCondition,
@@ -195,6 +198,8 @@ export class Node {
   };
   readonly #settings: CoreSettings & { readonly collections: CollectionsConfig };
   #isStarted = false;
+  /** A request can choose a sloppy quorum without any declared setting. */
+  #hasSeenSloppyRequest = false;
   /** The time of the input that is being processed. */
   #now: Instant = 0;
   /** See `TimerEnv.inputSource`. */
@@ -344,7 +349,10 @@ export class Node {
   #startRequests(now: Instant, requests: readonly ClientRequest[]): void {
     if (requests.length === 0) return;
     this.background.onClientOperation(now, requests.length);
-    for (const request of requests) this.#sizeLimits.onRequest(now, request);
+    for (const request of requests) {
+      this.#sizeLimits.onRequest(now, request);
+      this.#hasSeenSloppyRequest ||= choosesSloppyQuorum(this.layout, request);
+    }
     // A single request has nothing to share.
     if (requests.length === 1) this.#coordinator.request(now, requests[0]!, undefined);
     else {
@@ -622,6 +630,7 @@ export class Node {
       recoveringLogs: recovery.lost(),
       hasLostLogs: recovery.needsForce,
       hintBacklogs: backlogs.map(({ target, keys }) => [target, keys]),
+      replacements: this.#isStarted ? this.#layouts.replacements(now) : [],
       clockProblem: this.#clocks.problem,
       gcDelay: describeGcDelay(this.#tombstoneGc.report(now)),
     };
@@ -739,6 +748,11 @@ export class Node {
   ): void {
     this.#now = now;
     this.#layouts.change(now, next, done);
+  }
+
+  /** Records the offer of a standby, which must repeat it every few seconds. */
+  offerStandby(now: Instant, standby: Standby): void {
+    this.#layouts.onStandby(now, standby);
   }
 
   /** Returns the progress of the current layout change. */
@@ -911,6 +925,11 @@ export class Node {
       job: this.background.job("transfers"),
       deadlines: this.#deadlines,
       hasLogs: () => this.logs.hasLogs,
+      antiEntropy: {
+        verifiedAt: (peer) => this.#antiEntropy.peerVerifiedAt(peer),
+        compareSoon: (now, peer) => this.#antiEntropy.onWriteMissed(now, peer),
+      },
+      replacement: this.#replacementEnv(deps),
       onRefilled: (now, partitions, result) => {
         for (const partition of partitions) this.#antiEntropy.onRefilled(now, partition);
         if (result.isEmpty) this.#votes.onEmptyCluster();
@@ -939,6 +958,21 @@ export class Node {
       onErased: (now) => this.#tombstoneGc.searchAgain(now),
       onAdopted: (now, layout, before) => this.#onLayout(now, layout, before),
     });
+  }
+
+  #replacementEnv({ config, rows, freeBytes }: NodeDeps): ReplacementEnv {
+    return {
+      afterMs: () => config.replaceAfterMs,
+      freeBytes: () => (rows.isFull === true ? 0 : (freeBytes?.() ?? Infinity)),
+      usesSloppyQuorums: () => config.sloppyQuorums || this.#hasSeenSloppyRequest,
+      undamaged: () => {
+        const { recovery } = this.logs;
+        const damaged = new Set(recovery.usesLogs ? recovery.lost() : []);
+        for (const { partition } of this.damagedRows()) damaged.add(partition);
+        return (each) =>
+          !damaged.has(each) && !rows.hasDamagedRows(each) && !this.#lostKeys.affects(each);
+      },
+    };
   }
 
   #createClocks(): ClockAgreement {
@@ -1122,6 +1156,7 @@ export class Node {
         if (before === DAMAGED) {
           this.logs.onRowRepaired(this.#now, partition);
           this.#votes.onRowLost(partition);
+          this.#layouts.onRowReplaced(this.#now, partition);
         }
         onCollectionRow(this.#collections, this.#now, rowId, before, row);
         this.#tombstoneGc.onRow(this.#now, partition, key, before, row);

@@ -50,6 +50,8 @@ export interface Problem {
   /** The affected share of the partitions, from 0 to 1. It is 0 for a problem of single keys. */
   readonly share: number;
   readonly nextStep: string;
+  /** For a node that is down: when the cluster replaces it, or why it does not. */
+  readonly replacement?: string;
   /** The Prometheus alert that fires if the problem lasts. Its runbook entry has this heading. */
   readonly alert: string;
 }

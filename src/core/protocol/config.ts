@@ -70,6 +70,8 @@ export interface NodeConfig {
   readonly gossipIntervalMs: number;
   /** Each partition is compared with each of its other replicas about once per interval. */
   readonly antiEntropyIntervalMs: number;
+  /** The time for which a node must be silent before the cluster replaces it. */
+  readonly replaceAfterMs: number;
 }
 
 export const DEFAULT_CONFIG: NodeConfig = {
@@ -100,6 +102,7 @@ export const DEFAULT_CONFIG: NodeConfig = {
   gcEpochMs: 5_000,
   gossipIntervalMs: 200,
   antiEntropyIntervalMs: 600_000,
+  replaceAfterMs: 900_000,
 };
 
 const KIB = 1024;
@@ -136,6 +139,7 @@ export const CONFIG_BOUNDS: Readonly<Record<IntegerField, readonly [min: number,
   gcEpochMs: [10, 10 * MINUTE],
   gossipIntervalMs: [10, 5_000],
   antiEntropyIntervalMs: [1_000, 7 * DAY],
+  replaceAfterMs: [1_000, 365 * DAY],
 };
 
 /** Describes the first unknown key or invalid value. Returns undefined if there is none. */

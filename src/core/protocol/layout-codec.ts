@@ -3,7 +3,7 @@
  *
  *     │ epoch │ clusterId │ partitionCount u16 │ count u16 │ nodes │ placement │ ages │
  *     │ removed ids │ age of the voters │ voter sets u8 │ ids of each set │ state u8 │
- *     │ change, unless the state is 0 │ catalogue (see `catalogue-codec.ts`) │
+ *     │ change, if any │ replaced nodes, if any │ catalogue (see `catalogue-codec.ts`) │
  *
  *     node        id · address · weight · zone · region; the last two may have length 0
  *     placement   strategy · replicas u8 · a u8 for each region · width u8 · owners, u16 each
@@ -35,6 +35,9 @@ const INDEX_BYTES = 2;
 const STABLE = 0;
 const CHANGING = 1;
 const PAUSED = 2;
+/** These flags are added to the state. */
+const SUSPENDED = 4;
+const HAS_REPLACED = 8;
 
 /** The owners of all partitions and the settings that chose them, before or after a change. */
 type Placement = Pick<LayoutData, "strategy" | "replicas" | "regionReplicas" | "ownerIndexes">;
@@ -51,8 +54,11 @@ export function writeLayout(writer: ByteWriter, layout: Layout): void {
   writer.varint(epoch - layout.votersSince);
   writer.u8(layout.voters.length);
   for (const set of layout.voters) writeIds(writer, set);
-  writer.u8(change === undefined ? STABLE : change.isPaused ? PAUSED : CHANGING);
+  const { isSuspended, replaced } = layout.replacement;
+  const flags = (isSuspended ? SUSPENDED : 0) | (replaced.length > 0 ? HAS_REPLACED : 0);
+  writer.u8(flags | (change === undefined ? STABLE : change.isPaused ? PAUSED : CHANGING));
   if (change !== undefined) writeChange(writer, layout, change);
+  if (replaced.length > 0) writeNodes(writer, replaced);
   writeCatalogue(writer, layout.catalogue);
 }
 
@@ -73,13 +79,19 @@ export function readLayout(reader: ByteReader): Layout | undefined {
   const votersSince = epoch - reader.varint();
   const voters: (readonly NodeId[])[] = [];
   for (let left = reader.u8(); left > 0 && !reader.failed; left--) voters.push(readIds(reader));
-  const state = reader.u8();
+  const flags = reader.u8();
+  const state = flags & ~(SUSPENDED | HAS_REPLACED);
   const change =
     state === STABLE ? undefined : readChange(reader, partitionCount, nodes, state === PAUSED);
   if (state > PAUSED || (state !== STABLE && change === undefined)) return undefined;
+  const replaced = (flags & HAS_REPLACED) === 0 ? [] : readNodes(reader);
+  if (replaced === undefined || ((flags & HAS_REPLACED) !== 0 && replaced.length === 0)) {
+    return undefined;
+  }
+  const replacement = { isSuspended: (flags & SUSPENDED) !== 0, replaced };
   const catalogue = readCatalogue(reader);
   if (catalogue === undefined || !reader.finished) return undefined;
-  const header = { epoch, clusterId, partitionCount, nodes, ...placement };
+  const header = { epoch, clusterId, partitionCount, nodes, ...placement, replacement };
   const layout = layoutFrom({ ...header, epochs, removed, voters, votersSince, change, catalogue });
   return "problem" in layout ? undefined : layout;
 }

@@ -485,6 +485,19 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       rows: [{ key: KEY, record: BYTES }],
     }),
   ],
+  ["survey-request", rebalanceEnvelope({ kind: "survey-request", id: 7 })],
+  [
+    "survey-report",
+    rebalanceEnvelope({
+      kind: "survey-report",
+      id: 7,
+      freeBytes: 300,
+      usesSloppyQuorums: true,
+      silent: [{ node: nodeId("n2"), ms: 9 }],
+      skipped: [nodeId("n2")],
+      intact: [{ partition: 5, bytes: 8 }],
+    }),
+  ],
   [
     "move-report",
     rebalanceEnvelope({

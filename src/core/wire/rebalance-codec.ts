@@ -21,8 +21,10 @@ import {
   keyRecord,
   list,
   nextFlag,
+  nodeName,
   oneOf,
   restList,
+  struct,
   u16,
   u64,
   varint,
@@ -75,6 +77,18 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, PaxosMessage>>({
   "move-report": {
     code: 16,
     fields: { stageAt: varint, state: oneOf(MOVE_STATES), voteFenceMs: varint, logFenceMs: varint },
+  },
+  "survey-request": { code: 17, fields: { id: u64 } },
+  "survey-report": {
+    code: 18,
+    fields: {
+      id: u64,
+      freeBytes: varint,
+      usesSloppyQuorums: bool,
+      silent: list(u16, struct({ node: nodeName, ms: varint })),
+      skipped: list(u16, nodeName),
+      intact: restList(struct({ partition: u16, bytes: varint }), PARTITION_COUNT_MAX),
+    },
   },
 });
 

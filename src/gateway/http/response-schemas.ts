@@ -225,11 +225,14 @@ const NODES: Fields = {
     lastSeenMs: nullable(NUMBER),
     stats: nullable(component("NodeStats")),
   }),
-  Problem: object({
-    ...all(STRING, "id", "code", "level", "message", "nextStep", "alert"),
-    nodes: STRINGS,
-    share: NUMBER,
-  }),
+  Problem: object(
+    {
+      ...all(STRING, "id", "code", "level", "message", "nextStep", "alert"),
+      nodes: STRINGS,
+      share: NUMBER,
+    },
+    { replacement: STRING },
+  ),
   Transfer: object({
     ...all(INTEGER, "partition", "rows", "bytes"),
     from: nullable(STRING),

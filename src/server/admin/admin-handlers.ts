@@ -20,6 +20,7 @@ import {
   revertChange,
   withBucketSettings,
   withKeyspaceEvents,
+  withMaintenance,
   withPause,
 } from "../../core/model/ring/change-steps.ts";
 import { hasTargetOf, stepTowards } from "../../core/model/ring/desired-layout.ts";
@@ -119,6 +120,11 @@ function createHandlers(host: Host): AdminHandlers {
     "layout.revert": ({ changeId }) => controlChange(host, "revert", changeId),
     "layout.pause": () => controlChange(host, "pause"),
     "layout.resume": () => controlChange(host, "resume"),
+    "layout.maintenance": ({ isOn }) => queueChange((layout) => withMaintenance(layout, isOn)),
+    "layout.standby": (standby) => {
+      host.input((node, now) => node.offerStandby(now, standby));
+      return {};
+    },
     "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
     "bucket.change": async ({ bucket, change }) => {
       let isMoving = false;
@@ -177,6 +183,8 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "layout.revert": layout,
     "layout.pause": layout,
     "layout.resume": layout,
+    "layout.maintenance": layout,
+    "layout.standby": () => ({}),
     "layout.await": () => ({ epoch: 0 }),
     "bucket.change": layout,
     "bucket.await": layout,

@@ -25,6 +25,7 @@ const UNRECORDED: ReadonlySet<AdminMethod> = new Set([
   "log-recovery.list",
   "layout.status",
   "layout.await",
+  "layout.standby",
   "bucket.await",
   "subscribers.report",
   "kademlia.rpc",

@@ -392,7 +392,8 @@ export function resolveSettings(given: NodeSettings, workers = 1): ResolvedSetti
   // A Kademlia cluster starts with one node, and adds replicas as nodes join.
   const expectedMembers = values.kademlia ? Infinity : initialMembers.length || members.length;
   const replicas = resolveReplicas(values.replicas, expectedMembers);
-  const config = toNodeConfig(values);
+  const hasChurn = values.kademlia && input.replacement?.afterMs === undefined;
+  const config = toNodeConfig(hasChurn ? { ...values, replacement: KADEMLIA_REPLACEMENT } : values);
   const regionReplicas = resolveRegionReplicas(values.regionReplicas);
   if (values.kademlia) {
     if (join.length === 0) checkConsistencyLevels(config, replicas);
@@ -443,6 +444,8 @@ export function resolveSettings(given: NodeSettings, workers = 1): ResolvedSetti
     overlay: values.kademlia ? toOverlayConfig(values.overlay) : undefined,
   };
 }
+
+const KADEMLIA_REPLACEMENT = { afterMs: 60_000 };
 
 /** Adds the settings that `kademlia` stands for. The first node has no seeds. */
 function withKademlia(input: NodeSettings): NodeSettings {

@@ -23,6 +23,7 @@ const BOUNDS: Readonly<Record<string, readonly [keyof NodeConfig, number, number
   "hints.bytesMax": ["hintBytesMax", 0, 1024 ** 4],
   "hints.windowMs": ["hintWindowMs", 1_000, 30 * 86_400_000],
   "hints.expiryMs": ["hintExpiryMs", 0, 365 * 86_400_000],
+  "replacement.afterMs": ["replaceAfterMs", 1_000, 365 * 86_400_000],
   "gossip.intervalMs": ["gossipIntervalMs", 10, 5_000],
   "antiEntropy.intervalMs": ["antiEntropyIntervalMs", 1_000, 7 * 86_400_000],
   "hints.deliveryDelayMs": ["hintDeliveryDelayMs", 1, 600_000],

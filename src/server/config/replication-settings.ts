@@ -34,6 +34,8 @@ export type BackgroundSettings = ValuesOf<typeof BACKGROUND>;
 export type GossipSettings = ValuesOf<typeof GOSSIP>;
 /** Settings of anti-entropy. */
 export type AntiEntropySettings = ValuesOf<typeof ANTI_ENTROPY>;
+/** Settings of the automatic replacement of dead nodes. */
+export type ReplacementSettings = ValuesOf<typeof REPLACEMENT>;
 
 export interface ReplicationSettings {
   /** Consistency levels, timeouts and size limits. Default: see `RequestSettings`. */
@@ -48,6 +50,8 @@ export interface ReplicationSettings {
   readonly gossip: GossipSettings;
   /** Anti-entropy. Default: see `AntiEntropySettings`. */
   readonly antiEntropy: AntiEntropySettings;
+  /** The replacement of dead nodes. Default: see `ReplacementSettings`. */
+  readonly replacement: ReplacementSettings;
 }
 
 export type ReplicationOptions = {
@@ -229,6 +233,15 @@ export const ANTI_ENTROPY = section({
   ),
 });
 
+export const REPLACEMENT = section({
+  afterMs: boundedSetting(
+    "replaceAfterMs",
+    duration,
+    "Replace a node that has been silent this long; with kademlia, the default is 1 min",
+    { ...CLUSTER_WIDE, ...RELOADABLE, flag: "--replace-after <time>" },
+  ),
+});
+
 export const REPLICATION_ENTRIES: SettingEntries<ReplicationSettings> = {
   request: v.optional(REQUEST, {}),
   hints: v.optional(HINTS, {}),
@@ -236,6 +249,7 @@ export const REPLICATION_ENTRIES: SettingEntries<ReplicationSettings> = {
   background: v.optional(BACKGROUND, {}),
   gossip: v.optional(GOSSIP, {}),
   antiEntropy: v.optional(ANTI_ENTROPY, {}),
+  replacement: v.optional(REPLACEMENT, {}),
 };
 
 /** Flattens the validated sections into the form that the core uses. */

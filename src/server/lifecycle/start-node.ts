@@ -93,6 +93,8 @@ export interface StartOptions {
   readonly signal?: AbortSignal;
   /** See `JoinSettings.joinBlocker`. */
   readonly joinBlocker?: () => string | undefined;
+  /** The layout that removed the node before this start. A node in memory has not stored it. */
+  readonly removedIn?: Layout | undefined;
   /** Without it, the node cannot coordinate the scripts and transactions of Redis clients. */
   readonly runProgram?: ProgramRunner;
   /** Set if this process is one of several workers of the node. */
@@ -123,7 +125,7 @@ export async function startNode(
   options: StartOptions = {},
 ): Promise<RunningNode> {
   // 1. Validate the settings, including the placement, before anything is opened.
-  const { worker, joinBlocker } = options;
+  const { worker, joinBlocker, removedIn } = options;
   const settings = settingsOfWorker(resolveSettings(input, worker?.count), worker?.index ?? 0);
   rejectInsecureListen(input);
   initialLayout(settings);
@@ -157,6 +159,7 @@ export async function startNode(
       signal,
       abort,
       joinBlocker,
+      removedIn,
       address: formatAddress(resolveAdvertise(settings, bound.port)),
       resolver,
       endpoints: new Set(),

@@ -1,4 +1,5 @@
 /** State shared by the startup steps that wait for other nodes. See `start-node.ts`. */
+import type { Layout } from "../../core/model/ring/layout.ts";
 import type { ResolvedSettings } from "../config/node-settings.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { NodeListener } from "../transport/listener.ts";
@@ -15,6 +16,7 @@ export interface StartupContext extends PollOptions {
   readonly onEvent: (event: NodeEvent) => void;
   /** See `StartOptions`. */
   readonly joinBlocker: (() => string | undefined) | undefined;
+  readonly removedIn: Layout | undefined;
   /** Aborts `signal`, so that the waiting step rejects with this error. */
   readonly abort: (error: unknown) => void;
 }

@@ -3,6 +3,8 @@
  * It owns the storage and the host until the node starts. During both checks, a suspended host
  * provides the status that other nodes and the operator read.
  */
+import { existsSync } from "node:fs";
+import { dirname, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type JoinStep, placeholderLayout } from "../../core/cluster/startup/join.ts";
 import {
@@ -17,8 +19,11 @@ import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import type { PeerStatus } from "../../core/node/status.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
+import type { ResolvedSettings } from "../config/node-settings.ts";
 import { SettingsError } from "../config/settings-error.ts";
+import { measureDiskSpace } from "../disk/disk-space.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
+import { rowBytesMaxOf } from "../runtime/memory-budget.ts";
 import { buildNodeStatus } from "../runtime/node-status.ts";
 import { adminQuery, LAYOUT_QUERY } from "../transport/one-shot-request.ts";
 import { queryNode } from "../transport/poll-members.ts";
@@ -87,6 +92,9 @@ export class StartupDriver {
         return this.#startup.onPoll(await this.#poll.run(this.#storage));
       case "request-join":
         return this.#startup.onJoinRequested(await this.#requestJoin(step));
+      case "offer-standby":
+        await this.#offer(step);
+        return this.#startup.onOffered(step);
       case "become-member":
         await rejectDuplicateId(this.#context, step.member);
         assertWorkerCount(step.layout, step.member.id, this.#context.settings);
@@ -177,6 +185,13 @@ export class StartupDriver {
     return `${response.needed} voters are required, but too few responded`;
   }
 
+  /** A failure needs no handling, because the offer is repeated after the next poll. */
+  async #offer({ to, node }: Extract<JoinStep, { kind: "offer-standby" }>): Promise<void> {
+    const freeBytes = Math.floor(capacityOf(this.#context.settings));
+    const query = adminQuery("layout.standby", { node, freeBytes });
+    await Promise.all(to.map((id) => queryNode(query, this.#poll.endpointOf(id), this.#context)));
+  }
+
   async #settleData({ restoredData }: StartStep): Promise<void> {
     if (restoredData === undefined) return;
     const { host, storage } = this.#ensureNode();
@@ -211,12 +226,20 @@ export class StartupDriver {
     const storage = this.#storage;
     return {
       id: this.#id,
-      layout: storage?.persistedLayout,
+      layout: storage === undefined ? this.#context.removedIn : storage.persistedLayout,
       hasDirectory: storage !== undefined,
       isVerified: storage?.isVerified ?? true,
       gcEpoch: () => (storage!.identity.hasLaterGcEpoch ? 0 : this.#node!.host.node.gcEpoch),
     };
   }
+}
+
+/** Returns the size of the rows that one worker can store. Its directory may not exist yet. */
+function capacityOf({ storage, maxMemory, workers }: ResolvedSettings): number {
+  if (storage === undefined) return rowBytesMaxOf(maxMemory);
+  let path = resolve(storage.dir);
+  while (!existsSync(path) && path !== dirname(path)) path = dirname(path);
+  return (measureDiskSpace(path)?.freeBytes ?? Number.MAX_SAFE_INTEGER) / workers;
 }
 
 /**

@@ -206,8 +206,8 @@ export class StartupPoll {
 
   #targets(storage: NodeStorage | undefined): readonly PollTarget[] {
     const { join, seeds, members } = this.#context.settings;
-    const { layout, storedLayout } = this.#startup;
-    if (layout === undefined && join.length > 0) return [...join, ...this.#neighbors];
+    const { layout, storedLayout, contacts } = this.#startup;
+    if (layout === undefined && join.length > 0) return [...join, ...contacts, ...this.#neighbors];
     const listed = [...((layout ?? storedLayout)?.nodes ?? []), ...members]
       .filter(({ id, address }) => address !== "" && !this.#isSelf(id))
       .map(({ address }) => address);

@@ -162,6 +162,10 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
     if (problem !== "") return info(`${self} cannot use the seed ${seed}: ${problem}.`);
     return info(`${self} found ${formatNames(found) || "no new node"} at the seed ${seed}.`);
   }),
+  "replacement-proposed": ({ member, standby }, { self }) => {
+    const by = standby === undefined ? "the remaining nodes" : `the standby ${standby}`;
+    return warn(`${self} proposes to replace ${nodeName(member)}, which stays silent, with ${by}.`);
+  },
   "members-updated": describeLayoutChange,
   "member-changed": ({ member, state }, { stoppingPeers }) => {
     if (state === "left") stoppingPeers.add(member);
@@ -174,10 +178,15 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
     warn(`${nodeName(peer)} rejected a membership message from ${self}: ${reason}.`),
   "format-raised": ({ formatVersion }) =>
     info(`The upgrade to format version ${formatVersion} was finalized.`),
-  removed: ({ clusterId, epoch }, node) => {
+  removed: ({ clusterId, epoch, joinsAgain }, node) => {
     const isNews = node.isFirstWorker && !node.isRemoved;
     node.isRemoved = true;
     if (!isNews) return undefined;
+    if (joinsAgain) {
+      return warn(
+        `${node.self} was removed from cluster ${clusterId} while it was away, and joins again.`,
+      );
+    }
     return info(
       `${node.self} was removed from cluster ${clusterId} at epoch ${epoch}. Its data is now on ` +
         "the other nodes. If it is started again, it joins as a new member.",
@@ -385,6 +394,7 @@ function describeLayoutChange(
 ): EventText | undefined {
   const before = node.layout;
   node.layout = layout;
+  if (layout.nodeNamed(node.self) !== undefined) node.isRemoved = false;
   if (before === undefined || !node.isFirstWorker) return undefined;
   const message = describeLayout(layout);
   return message === describeLayout(before) ? undefined : info(message);

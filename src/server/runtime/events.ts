@@ -67,7 +67,12 @@ export type ClusterEvent =
   /** An upgrade was finalized, and this node now uses the new format version. */
   | { readonly kind: "format-raised"; readonly formatVersion: number }
   /** This node was removed from the cluster, and its data is now on the other nodes. */
-  | { readonly kind: "removed"; readonly clusterId: string; readonly epoch: number };
+  | {
+      readonly kind: "removed";
+      readonly clusterId: string;
+      readonly epoch: number;
+      readonly joinsAgain: boolean;
+    };
 
 /** A reload has found a changed setting that the running node does not use. */
 export type SettingEvent = {

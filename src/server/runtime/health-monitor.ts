@@ -83,6 +83,7 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   hintBacklogs: v.array(v.tuple([v.string(), v.number()])),
   gcDelay: v.string(),
   clockProblem: v.string(),
+  replacements: v.array(v.tuple([v.string(), v.string()])),
   state: v.picklist(["waiting", "running", "stopping", "stopped"]),
   waitsFor: NAMES,
   isWaitingToStop: v.boolean(),

@@ -21,7 +21,7 @@ import { statsWithoutSystemRows } from "../../core/cluster/rebalance/system-rows
 import type { CommitLogs } from "../../core/consensus/commit-log/commit-logs.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import { comparesClocks, type Message } from "../../core/node/messages.ts";
 import type { CoreSettings, NodeDeps } from "../../core/node/node-deps.ts";
@@ -366,6 +366,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       checkSpace,
       isBusy,
       isVolatile,
+      freeBytes: () => this.#freeBytes(),
       rows: this.#engine,
       effects: this,
     });
@@ -497,6 +498,13 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (this.#stopped !== undefined) return null;
     if (this.#isDeviceFull || this.#engine.isFull === true) return "disk";
     return this.memory.isFull ? "memory" : null;
+  }
+
+  /** The workers of a node share its disk, and each has its own memory budget. */
+  #freeBytes(): number {
+    const workers = this.layout().workers.get(nodeOf(this.id)) ?? 1;
+    const diskBytes = this.#identityStore?.measureSpace()?.freeBytes ?? Infinity;
+    return Math.min(diskBytes / workers, this.memory.freeRowBytes);
   }
 
   condition(): NodeCondition {

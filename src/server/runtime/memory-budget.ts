@@ -84,6 +84,15 @@ export class MemoryBudget {
     return this.#exceeds(CLIENT_WRITES_SHARE);
   }
 
+  /** The size of the further rows that fit, if they are like the present ones. */
+  get freeRowBytes(): number {
+    if (this.isFull) return 0;
+    if (this.#engine.memoryBytes === undefined) return Infinity;
+    const usedBytes = Math.max(1, this.#rowBytes());
+    const bytesPerUsedByte = Math.max(1, this.#engine.stats().bytes / usedBytes);
+    return Math.max(0, this.#limitBytes * CLIENT_WRITES_SHARE - usedBytes) * bytesPerUsedByte;
+  }
+
   /** The size of the recent journal entries that a node keeps even when it is short of space. */
   get journalBytesKept(): number {
     return Math.min(JOURNALS_KEPT.bytesMax, this.#limitBytes * JOURNALS_KEPT.share);

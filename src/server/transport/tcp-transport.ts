@@ -15,6 +15,7 @@
 import type { FairLimit } from "../../net/auth/fair-limit.ts";
 import type { LookupFunction } from "node:net";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
+import { joinsAgain } from "../../core/cluster/startup/join.ts";
 import type { Catalogue } from "../../core/model/ring/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { isOtherNode, type NodeId, nodeName, workerOf } from "../../core/model/ring/node-id.ts";
@@ -203,7 +204,12 @@ export class TcpTransport
       const { clusterId, epoch } = layout;
       // Push the layout, because an idle client may not know any of the remaining members.
       for (const client of this.#clients) client.sendLayout();
-      return this.emit({ kind: "removed", clusterId, epoch });
+      return this.emit({
+        kind: "removed",
+        clusterId,
+        epoch,
+        joinsAgain: joinsAgain(layout, this.id),
+      });
     }
     // Bucket settings change no partition's epoch, so receipts do not reveal them to a client.
     if (!layout.catalogue.equals(this.#catalogue)) {
@@ -303,6 +309,10 @@ export class TcpTransport
     const endpoint = endpointOf(remote.address, foundAt.host);
     this.#onPeerSeen(remote, endpoint);
     if (endpoint !== undefined) this.#peers.get(remote.nodeId as NodeId)?.onFoundAt(foundAt);
+    // A probe ends before any rejection arrives, and the node with the largest id only probes.
+    if (remote.layoutEpoch > this.#host.layout().epoch) {
+      void this.#pollLayout(({ removed }) => removed.includes(this.id));
+    }
   }
 
   onPeerConnected(peer: Peer, remote: HandshakeMessage): void {
@@ -473,10 +483,10 @@ export class TcpTransport
   }
 
   /**
-   * Fetches a newer layout after a peer has rejected this node as a non-member. The node may have
-   * been removed while it was down, and members do not send layouts to non-members.
+   * Fetches a newer layout as a client. The node may have been removed while it was away, and
+   * members do not send layouts to non-members.
    */
-  async #pollLayout(): Promise<void> {
+  async #pollLayout(isWanted: (layout: Layout) => boolean = () => true): Promise<void> {
     if (this.#closing.signal.aborted || this.#layoutPoll !== undefined) return;
     if (performance.now() < this.#nextLayoutPollAt) return;
     const poll = new AbortController();
@@ -489,7 +499,7 @@ export class TcpTransport
     await pollMembers(addresses, options, async (endpoint) => {
       const result = await queryNode(LAYOUT_QUERY, endpoint, options);
       if ("problem" in result) return result.problem;
-      if (result.response.epoch > epoch) {
+      if (result.response.epoch > epoch && isWanted(result.response)) {
         newer ??= result.response;
         poll.abort();
       }

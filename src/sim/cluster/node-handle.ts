@@ -13,6 +13,7 @@ import type { WatchAction } from "../../core/replication/key-watch/key-watches.t
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RegionLag } from "../../core/node/region-lag.ts";
+import type { NodeConfig } from "../../core/protocol/config.ts";
 import { DAMAGED, type RowEntry } from "../../core/storage/engine.ts";
 import type {
   LogRecoveryCommand,
@@ -209,6 +210,11 @@ export class NodeHandle {
   restartInMemory(): void {
     this.#deps.host.isVolatile = true;
     this.restart();
+  }
+
+  /** Changes reloadable settings, now and for later boots. */
+  reconfigure(changes: Partial<NodeConfig>): void {
+    this.#deps.host.reconfigure(changes);
   }
 
   /** Sets the flags of the node's later boots. */

@@ -43,6 +43,8 @@ export interface SimulationSettings {
   readonly nodes: number;
   /** The number of initial members. The remaining nodes can join later. */
   readonly members: number;
+  /** The nodes that may join again. For n2, a further node n2~2 stands for the new member. */
+  readonly returning: readonly string[];
   /** The regions of n1, n2, n3 and so on. Empty in a cluster without regions. */
   readonly regions: readonly string[];
   /** The number of replicas per partition and region. */
@@ -136,6 +138,7 @@ export function resolveSettings(options: SimulationOptions): SimulationSettings 
     seed: options.seed,
     nodes,
     members: options.members ?? nodes,
+    returning: options.returning ?? [],
     regions: options.regions ?? [],
     replicas: options.replicas ?? 3,
     partitions: options.partitions ?? PARTITION_COUNT_MIN,

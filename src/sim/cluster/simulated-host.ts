@@ -34,6 +34,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RegionLag } from "../../core/node/region-lag.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import { comparesClocks, type Message } from "../../core/node/messages.ts";
+import type { CoreSettings } from "../../core/node/node-deps.ts";
 import { Node } from "../../core/node/node.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Effects } from "../../core/protocol/effects.ts";
@@ -65,7 +66,12 @@ import type {
   OpenedStorage,
 } from "../storage/simulated-storage.ts";
 import type { Recorder } from "./recorder.ts";
-import { type JoinRequest, SimulatedStartup, type StartupFlags } from "./startup-driver.ts";
+import {
+  type JoinRequest,
+  SimulatedStartup,
+  type StandbyOffer,
+  type StartupFlags,
+} from "./startup-driver.ts";
 import {
   type Scheduler,
   COMPLETE,
@@ -118,6 +124,7 @@ interface SimulatedHostDelegate {
   /** Polls the other nodes during startup. The responses arrive shortly afterwards. */
   poll(laterThanEpoch: number, done: (result: PollResult) => void): void;
   requestJoin(request: JoinRequest): void;
+  offerStandby(offer: StandbyOffer): void;
   /** The restore check is inconclusive and needs an operator. */
   onOperatorNeeded(): void;
   /** The current boot of `peer` was rejected because the newer `generation` is already known. */
@@ -154,6 +161,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   readonly #delegate: SimulatedHostDelegate;
   readonly #indexes: ReadonlyMap<NodeId, number>;
   #node: Node | undefined = undefined;
+  #config: NodeConfig;
   /** The newest generation of each peer seen during this boot. */
   readonly #generations: Map<NodeId, number> = new Map();
   /** The tokens of the pending writes of replica rows, which the checkers observe. */
@@ -179,6 +187,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
 
   constructor(deps: SimulatedHostDeps) {
     this.#deps = deps;
+    this.#config = deps.config;
     this.index = deps.index;
     this.id = deps.nodes[deps.index]!;
     this.wall = deps.wall;
@@ -303,6 +312,17 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       node.changeLayout(now, next, (_at, agreement) => done(agreement));
       this.#scheduleWake(node);
     });
+  }
+
+  reconfigure(changes: Partial<NodeConfig>): void {
+    this.#config = { ...this.#config, ...changes };
+    if (this.#node === undefined) return;
+    this.#node.reconfigure(this.#scheduler.now + this.#originMs, this.#coreSettings);
+    this.#scheduleWake(this.#node);
+  }
+
+  onStandby({ node }: StandbyOffer): void {
+    this.#node?.offerStandby(this.#scheduler.now + this.#originMs, { node, freeBytes: Infinity });
   }
 
   watchKey(key: Key, action: WatchAction): void {
@@ -535,6 +555,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       count: (name) => this.#recorder.count(name),
       poll: (epoch, done) => this.#delegate.poll(epoch, inThisBoot(done)),
       requestJoin: (request) => this.#delegate.requestJoin(request),
+      offerStandby: (offer) => this.#delegate.offerStandby(offer),
+      onSucceeded: () => this.crash(),
       markVerified: (done) => this.storage.markVerified(inThisBoot(done)),
       startNode: (joined) => {
         this.#startup = undefined;
@@ -573,9 +595,18 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.storage.open("lost");
   }
 
+  get #coreSettings(): CoreSettings {
+    const [config, { tombstoneGc, collections }] = [this.#config, this.#deps];
+    const membership = { ...LAN_MEMBERSHIP, gossipIntervalMs: config.gossipIntervalMs };
+    const antiEntropy = {
+      ...DEFAULT_ANTI_ENTROPY_CONFIG,
+      intervalMs: config.antiEntropyIntervalMs,
+    };
+    return { config, tombstoneGc, collections, membership, antiEntropy };
+  }
+
   #startNode({ actor, generation, epochs, restart }: OpenedStorage): void {
-    const { random, config, tombstoneGc, rebalance, layout, secret } = this.#deps;
-    const shared = { config, tombstoneGc, rebalance, layout, secret };
+    const { random, rebalance, layout, secret } = this.#deps;
     const bootRandom = random.fork(`boot ${generation}`);
     this.#originMs = bootRandom.integer(ORIGIN_MS_MAX);
     this.#latestWallMs = 0;
@@ -585,13 +616,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       address: `${this.id}:1`,
       actor,
       generation,
-      ...shared,
-      collections: this.#deps.collections,
-      membership: { ...LAN_MEMBERSHIP, gossipIntervalMs: shared.config.gossipIntervalMs },
-      antiEntropy: {
-        ...DEFAULT_ANTI_ENTROPY_CONFIG,
-        intervalMs: shared.config.antiEntropyIntervalMs,
-      },
+      rebalance,
+      layout,
+      secret,
+      ...this.#coreSettings,
       seeds: [],
       trustRestoredData: this.trustsRestoredData,
       isVolatile: this.isVolatile,

@@ -27,7 +27,7 @@ import type { BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
 import type { PartitionHolders } from "../../core/model/ring/layout-change.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeId, unusedNodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
@@ -117,7 +117,8 @@ export class Simulation implements RunView {
   constructor(options: SimulationOptions) {
     this.settings = resolveSettings(options);
     const random = new Random(this.settings.seed);
-    this.nodes = nodeNames(this.settings.nodes);
+    const successors = this.settings.returning.map((name) => unusedNodeId(name, [nodeId(name)]));
+    this.nodes = [...nodeNames(this.settings.nodes), ...successors];
     const members = this.nodes.slice(0, this.settings.members);
     this.#layouts = new LayoutHistory(clusterLayout(this.settings, members));
     this.secret = randomSecret(random.fork("secret"));
@@ -638,6 +639,9 @@ export class Simulation implements RunView {
         },
         poll: (epoch, done) => this.#supervisor.poll(host, epoch, done),
         requestJoin: (request) => this.#supervisor.requestJoin(request),
+        offerStandby: (offer) => {
+          for (const voter of offer.to) this.#host(voter).onStandby(offer);
+        },
         onOperatorNeeded: () => {
           this.countEvent("restore-check/emptied");
           this.#supervisor.onOperatorNeeded(host);

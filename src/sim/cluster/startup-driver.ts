@@ -1,7 +1,7 @@
 /** Drives the startup state machine of one boot in virtual time. */
 import { assert } from "../../core/base/assert.ts";
 import { readPersistedLayout } from "../../core/cluster/rebalance/persisted-layout.ts";
-import type { JoinStep } from "../../core/cluster/startup/join.ts";
+import { joinsAgain, type JoinStep } from "../../core/cluster/startup/join.ts";
 import type { BootstrapReport, MemberReport, PollResult } from "../../core/cluster/startup/poll.ts";
 import {
   Startup,
@@ -10,6 +10,7 @@ import {
   type StoredState,
 } from "../../core/cluster/startup/startup.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { nodeName } from "../../core/model/ring/node-id.ts";
 import { GcEpochs } from "../../core/replication/tombstone-gc/gc-epochs.ts";
 import type { SimulatedStorage } from "../storage/simulated-storage.ts";
 import type { EventName } from "./recorder.ts";
@@ -18,6 +19,7 @@ import type { EventName } from "./recorder.ts";
 export type StartupFlags = Partial<Pick<StartupSettings, "isJoining" | "autoJoin" | "bootstrap">>;
 
 export type JoinRequest = Extract<JoinStep, { kind: "request-join" }>;
+export type StandbyOffer = Extract<JoinStep, { kind: "offer-standby" }>;
 
 /** No callback may be called after the process has ended. */
 export interface SimulatedStartupDeps {
@@ -28,6 +30,9 @@ export interface SimulatedStartupDeps {
   count(name: EventName): void;
   poll(laterThanEpoch: number, done: (result: PollResult) => void): void;
   requestJoin(request: JoinRequest): void;
+  offerStandby(offer: StandbyOffer): void;
+  /** The node has joined under a new id, which another host simulates with an empty disk. */
+  onSucceeded(): void;
   markVerified(done: (isDurable: boolean) => void): void;
   startNode(joined: Layout | undefined): void;
   discardData(): void;
@@ -50,8 +55,9 @@ export class SimulatedStartup {
     this.#deps = deps;
     const stored = readPersistedLayout(storage);
     const { id } = settings.member;
-    // A simulated node cannot take a new id. Once removed, it runs on and only forwards requests.
-    const isRetired = !settings.isJoining && stored?.removed.includes(id) === true;
+    // A node that an operator has removed runs on, and only forwards requests.
+    const isRemoved = stored?.removed.includes(id) === true && !joinsAgain(stored, id);
+    const isRetired = isRemoved && !settings.isJoining;
     const gcEpoch = (): number => new GcEpochs(storage).durable;
     const layout = isRetired ? undefined : stored;
     this.#stored = { id, layout, hasDirectory: true, isVerified, gcEpoch };
@@ -66,7 +72,10 @@ export class SimulatedStartup {
   }
 
   start(): void {
-    this.#perform(this.#startup.begin());
+    const { id, isVerified } = this.#stored;
+    // The successor of a returning node runs empty until that node has asked to join.
+    const atOnce = { kind: "start", restoredData: isVerified ? undefined : "keep" } as const;
+    this.#perform(id === nodeName(id) ? this.#startup.begin() : atOnce);
   }
 
   #perform(step: StartupStep): void {
@@ -82,7 +91,11 @@ export class SimulatedStartup {
       case "request-join":
         deps.requestJoin(step);
         return this.#perform(startup.onJoinRequested(""));
+      case "offer-standby":
+        deps.offerStandby(step);
+        return this.#perform(startup.onOffered(step));
       case "become-member":
+        if (step.member.id !== this.#stored.id) return deps.onSucceeded();
         return this.#perform(startup.onMember(step.layout, this.#stored));
       case "wrong-cluster":
         return assert(false, "a simulation has only one cluster");

@@ -27,6 +27,7 @@ import { UPDATE_BUGS } from "./update-bugs.ts";
 import { BATCH_BUGS } from "./batch-bugs.ts";
 import { RANGE_BUGS } from "./range-bugs.ts";
 import { REGION_BUGS } from "./region-bugs.ts";
+import { REPLACEMENT_BUGS } from "./replacement-bugs.ts";
 import { QUORUM_BUGS } from "./quorum-bugs.ts";
 import { DISK_BUGS, STORAGE_BUGS } from "./storage-bugs.ts";
 import { WRITE_PATH_BUGS } from "./write-path-bugs.ts";
@@ -58,6 +59,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...RETRY_BUGS,
   ...LOAD_BUGS,
   ...REGION_BUGS,
+  ...REPLACEMENT_BUGS,
   ...HEALTH_BUGS,
   ...JOURNAL_BUGS,
   ...INDEX_BUGS,

@@ -14,6 +14,7 @@ import {
   withOutagesInMode,
   withPlannedOperations,
 } from "./command-run.ts";
+import { withDeaths } from "./death-run.ts";
 import { drawElasticRun } from "./elastic-run.ts";
 import { drawFullRun } from "./full-run.ts";
 import { withIndexes } from "./index-run.ts";
@@ -36,7 +37,8 @@ export type RunKind =
   | "regions"
   | "indexes"
   | "journal"
-  | "moves";
+  | "moves"
+  | "deaths";
 
 interface KindOfRun {
   readonly description: string;
@@ -117,6 +119,13 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
     description: "also move the buckets, by changing their setting sharded",
     share: 0.12,
     apply: withMoves,
+  },
+  deaths: {
+    description: "also let nodes die for good or return late, and check their replacement",
+    share: 0.3,
+    // These choose their own members, or evict the keys that it checks.
+    excludes: ["full", "elastic", "outages", "planned", "regions", "cache"],
+    apply: withDeaths,
   },
 };
 

@@ -7,6 +7,7 @@
  *                messages have drained, all hints must be delivered and all replicas must converge
  *                within 2 min. Then all tombstones must be collected within 2 min.
  *     regions    in a run with regions, one is cut off and then destroyed (`region-outage.ts`)
+ *     deaths     with `--deaths`, nodes die for good after the checkers have run (`death-run.ts`)
  *     done       the cluster is idle and every checker reports its violations
  *
  * The verdict is the most severe finding: a node exception, then a safety violation, then a
@@ -31,6 +32,7 @@ import { isCommandKey } from "../cluster/commands.ts";
 import { encodeQuery } from "../../core/model/crdt/query.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { isCacheRun } from "./cache-run.ts";
+import { Deaths } from "./death-run.ts";
 import { IndexClient } from "./index-run.ts";
 import { JournalReaders } from "./journal-run.ts";
 import { startRanges } from "./ordered-run.ts";
@@ -219,6 +221,7 @@ class Run {
       this.#expectConvergence();
     }
     this.#runCheckers();
+    this.#expectReplacements(random.fork("deaths"));
     const { verdictFaults } = this.#options;
     const wrong = verdictFaults && checkVerdict(this.#sim, random.fork("verdict"), verdictFaults);
     for (const detail of wrong ?? []) this.#report("safety", "health-verdict", detail);
@@ -637,10 +640,16 @@ class Run {
     }
   }
 
-  #runCheckers(): void {
-    const sim = this.#sim;
-    sim.phase = "done";
-    for (const { node, input, at, error } of sim.exceptions) {
+  #expectReplacements(random: Random): void {
+    const { deaths } = this.#options;
+    if (deaths === undefined || this.#findings.length > 0) return;
+    const finding = new Deaths(this.#sim, random, deaths).run();
+    if (finding !== undefined) this.#report(finding.verdict, "replacement", finding.detail);
+    this.#reportExceptions();
+  }
+
+  #reportExceptions(): void {
+    for (const { node, input, at, error } of this.#sim.exceptions) {
       const where = error.stack ?? error.message;
       this.#report(
         "crash",
@@ -648,6 +657,12 @@ class Run {
         `${node} threw at ${at} ms while handling a ${input}: ${where}`,
       );
     }
+  }
+
+  #runCheckers(): void {
+    const sim = this.#sim;
+    sim.phase = "done";
+    this.#reportExceptions();
     if (sim.exceptions.length > 0) return;
     for (const checker of this.#checkers) {
       for (const detail of checker.finish(sim)) this.#report("safety", checker.id, detail);

@@ -40,6 +40,8 @@ export interface RunOptions {
   readonly unavailableNodes?: number;
   /** Faults to inject at the end of the run, to check the verdict on the cluster. */
   readonly verdictFaults?: readonly VerdictFault[];
+  /** How a node dies at the end of the run, which the cluster must then replace. */
+  readonly deaths?: DeathOptions;
   /** The clients that send commands of every kind, beside those of `workload`. */
   readonly commands?: CommandOptions;
   /** Whether all faults are planned operations, during which no two writes may be concurrent. */
@@ -50,6 +52,14 @@ export interface RunOptions {
   readonly hasBlocking?: boolean;
   /** Whether the buckets have journals, which a change feed and a backup read. */
   readonly hasJournal?: boolean;
+}
+
+export interface DeathOptions {
+  /** A node that is cut off keeps running. */
+  readonly cause: "crash" | "silent-crash" | "cut";
+  readonly losesOtherCopy: boolean;
+  readonly hasStandby: boolean;
+  readonly returns: "never" | "while-leaving" | "after-removal";
 }
 
 export const SAFETY_EXTENSION_MAX = 8;

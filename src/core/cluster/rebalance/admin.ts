@@ -11,7 +11,16 @@
  * afterwards; poll the status to follow it.
  */
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeSpec } from "../../model/ring/node-layout.ts";
 import type { TargetLayout } from "../../model/ring/desired-layout.ts";
+
+/** A running node that is not a member, and offers to take the place of a dead one. */
+export interface Standby {
+  /** The node under its name. */
+  readonly node: NodeSpec;
+  /** The size of the rows that each of its workers can store. */
+  readonly freeBytes: number;
+}
 
 export interface LayoutChangeRequest {
   /** The epoch that the change was planned against. At any other epoch, nothing is changed. */

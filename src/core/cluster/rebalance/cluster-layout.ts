@@ -9,6 +9,7 @@
  *                                  ├─▶ PartitionCleanup   erases partitions that it no longer owns
  *                                  ├─▶ BucketMover        copies the rows of moving buckets
  *                                  ├─▶ MisplacedRows      erases what those moves leave behind
+ *                                  ├─▶ Replacer           surveys the members about dead nodes
  *       progress reports ──────────┴─▶ RebalanceLeader    decides when to take the next step
  */
 import { BACKLOG_URGENT, type BackgroundJob } from "../../base/background-scheduler.ts";
@@ -55,9 +56,12 @@ import type { RebalanceWait } from "./next-step.ts";
 import { SystemRows } from "./system-rows.ts";
 import { PageQueue } from "./page-queue.ts";
 import type { RowStore } from "./row-store.ts";
+import type { RebalanceDeps } from "./rebalance-deps.ts";
 import { RebalanceLeader } from "./rebalance-leader.ts";
 import { Refill, type RefillDeps, type RefillReport } from "./refill.ts";
 import { ProgressReporter } from "./progress-reporter.ts";
+import { type ReplacementEnv, Replacer } from "./replacer.ts";
+import type { Standby } from "./admin.ts";
 
 export interface ClusterLayoutDeps {
   readonly self: NodeId;
@@ -84,6 +88,8 @@ export interface ClusterLayoutDeps {
   /** See `RefillDeps`. */
   readonly onRefilled: RefillDeps["onRefilled"];
   readonly hasLogs: RefillDeps["hasLogs"];
+  readonly antiEntropy: Pick<RefillDeps, "verifiedAt" | "compareSoon">;
+  readonly replacement: ReplacementEnv;
   /** Called when a peer turns out to be refilling its partitions. */
   readonly onPeerRefilling: (now: Instant, peer: NodeId) => void;
   /** See `TransferReceiverDeps`. */
@@ -130,6 +136,7 @@ export class ClusterLayout implements Subsystem {
   readonly #cleanup: PartitionCleanup;
   readonly #register: LayoutRegister;
   readonly #leader: RebalanceLeader;
+  readonly #replacer: Replacer;
   readonly #progressReporter: ProgressReporter;
   readonly #timer: WorkTimer;
   #adoptedAt: Instant = Number.NEGATIVE_INFINITY;
@@ -182,6 +189,7 @@ export class ClusterLayout implements Subsystem {
       layout,
       onRefilled,
       hasLogs: deps.hasLogs,
+      ...deps.antiEntropy,
       isBehind: () => this.#freshness.isBehind,
       isTrusted: deps.trustRestoredData === true,
       requestId: firstId,
@@ -197,8 +205,10 @@ export class ClusterLayout implements Subsystem {
     this.misplaced = new MisplacedRows({ ...deps, ...shared, layout });
     this.mover = this.#createMover();
     this.#register = this.#createRegister(isUp);
+    this.#replacer = this.#createReplacer({ ...shared, downtime }, firstId);
     this.#leader = new RebalanceLeader({
       ...shared,
+      replacer: this.#replacer,
       register: this.#register,
       layout,
       downtime,
@@ -252,7 +262,23 @@ export class ClusterLayout implements Subsystem {
     return this.#refill.report(now);
   }
 
+  /** See `Replacer.describe`. Only the leader knows. */
+  replacements(now: Instant): ReturnType<Replacer["describe"]> {
+    return this.#leader.isLeading ? this.#replacer.describe(now) : [];
+  }
+
+  onStandby(now: Instant, standby: Standby): void {
+    this.#replacer.onStandby(now, standby);
+  }
+
+  /** See `Refill.onRowReplaced`. */
+  onRowReplaced(now: Instant, partition: number): void {
+    this.#refill.onRowReplaced(now, partition);
+    this.#timer.update(now);
+  }
+
   start(now: Instant): void {
+    this.#replacer.watch(now);
     this.#refill.start(now);
     this.#freshness.start(now);
     this.#register.start(now);
@@ -306,8 +332,15 @@ export class ClusterLayout implements Subsystem {
     this.#deps.effects.send(peer, layoutResponse(latest));
   }
 
+  onPeerUp(now: Instant, peer: NodeId): void {
+    if (!this.#deps.isUp(peer)) return;
+    this.#replacer.onPeerUp(now, peer);
+    this.#downtime.onUp(peer);
+  }
+
   onPeerLost(now: Instant, peer: NodeId): void {
     this.#downtime.onLost(now, peer);
+    this.#replacer.watch(now);
     this.#freshness.onPeerLost(now, peer);
     this.#refill.onPeerLost(now, peer);
     this.#receiver.onPeerLost(peer);
@@ -411,6 +444,17 @@ export class ClusterLayout implements Subsystem {
     });
   }
 
+  #createReplacer(shared: RebalanceDeps, firstId: number): Replacer {
+    return new Replacer({
+      ...shared,
+      ...this.#deps.replacement,
+      layout: () => this.current,
+      isRefilling: (partition) => this.isRefilling(partition),
+      skipped: () => this.#refill.skipped,
+      firstId,
+    });
+  }
+
   #createFreshness(): LayoutFreshness {
     const { self, effects, trustRestoredData } = this.#deps;
     return new LayoutFreshness({
@@ -472,6 +516,10 @@ export class ClusterLayout implements Subsystem {
         return this.#cleanup.onAck(now, from, message);
       case "move-report":
         return this.#leader.onMoveReport(now, from, message);
+      case "survey-request":
+        return this.#send(from, this.#replacer.report(now, message));
+      case "survey-report":
+        return this.#replacer.onReport(now, from, message);
       case "vote-rejected":
         // The leader resends layouts to lagging members, but no node does that for the leader.
         if (message.epoch > this.current.epoch) this.onPeerEpoch(now, from, message.epoch);
@@ -558,6 +606,7 @@ export class ClusterLayout implements Subsystem {
     this.#deps.effects.emit({ kind: "layout-adopted", epoch: layout.epoch });
     this.#freshness.advance(now);
     this.#register.onLayout(now);
+    this.#replacer.watch(now);
     const fences = this.#earlyFences;
     this.#earlyFences = [];
     for (const { from, request } of fences) this.#onFenceRequest(now, from, request);

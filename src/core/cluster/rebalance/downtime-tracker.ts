@@ -15,15 +15,27 @@ export class DowntimeTracker {
     this.#isUp = isUp;
   }
 
+  /** A closed connection and the failure detector's later verdict are the same absence. */
   onLost(now: Instant, node: NodeId): void {
-    this.#since.set(node, now);
+    if (!this.#since.has(node)) this.#since.set(node, now);
+  }
+
+  onUp(node: NodeId): void {
+    this.#since.delete(node);
   }
 
   /** For a member that has never connected, the downtime starts at the first call. */
+  downMs(now: Instant, node: NodeId): number {
+    this.onLost(now, node);
+    return this.lastDownMs(now, node);
+  }
+
+  /** Returns the time since the member was lost, until `onUp` is called. */
+  lastDownMs(now: Instant, node: NodeId): number {
+    return now - (this.#since.get(node) ?? now);
+  }
+
   isLongDown(now: Instant, node: NodeId): boolean {
-    if (this.#isUp(node)) return false;
-    const since = this.#since.get(node) ?? now;
-    this.#since.set(node, since);
-    return now - since >= this.#thresholdMs;
+    return !this.#isUp(node) && this.downMs(now, node) >= this.#thresholdMs;
   }
 }

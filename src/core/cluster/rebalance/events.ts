@@ -4,6 +4,12 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 
 export type LayoutEvent =
   | { readonly kind: "layout-adopted"; readonly epoch: number }
+  /** The leader proposes to replace a dead node, with a standby or with the remaining nodes. */
+  | {
+      readonly kind: "replacement-proposed";
+      readonly member: NodeId;
+      readonly standby: string | undefined;
+    }
   /** This node has learned the cluster's layout after its start, and now serves requests. */
   | { readonly kind: "layout-known"; readonly epoch: number }
   /** This node has received all rows of a partition that it is about to own. */

@@ -23,6 +23,10 @@
  *     any member, in a bucket move       voters
  *        │── move-report ───────────────────▶│  whether it is ready for the next stage
  *
+ *     leader, while a node is silent     all members
+ *        │── survey-request ────────────────▶│
+ *        │◀────────────────── survey-report ─│  the nodes that it misses, and the data that it has
+ *
  * The Paxos messages of the layout register travel in the same envelope.
  *
  * Requests are repeated until they get a response, and any response may arrive twice.
@@ -31,6 +35,7 @@ import type { PaxosMessage } from "../../consensus/paxos/messages.ts";
 import type { CallFences } from "../../model/ring/bucket-move.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
 
 export interface FenceRequest {
   readonly kind: "fence-request";
@@ -100,6 +105,25 @@ export interface ProgressMessage {
   readonly isVoting: boolean;
 }
 
+export interface SurveyRequest {
+  readonly kind: "survey-request";
+  readonly id: number;
+}
+
+export interface SurveyReport {
+  readonly kind: "survey-report";
+  readonly id: number;
+  /** The size of the further rows that the member can store. */
+  readonly freeBytes: number;
+  readonly usesSloppyQuorums: boolean;
+  /** The nodes that the member cannot reach, and for how long. */
+  readonly silent: readonly { readonly node: NodeId; readonly ms: number }[];
+  /** The replicas that may have the only copy of writes that the member has lost. */
+  readonly skipped: readonly NodeId[];
+  /** The partitions that it owns, unless it is refilling them or knows of damage. */
+  readonly intact: readonly { readonly partition: number; readonly bytes: number }[];
+}
+
 export interface StaleRowsOffer {
   readonly kind: "stale-rows-offer";
   readonly partition: number;
@@ -153,6 +177,8 @@ export type LayoutMessage =
   | ProgressMessage
   | StaleRowsOffer
   | StaleRowsAck
+  | SurveyRequest
+  | SurveyReport
   | PaxosMessage;
 
 /** Wraps a rebalance message for the node-to-node transport. */

@@ -16,11 +16,13 @@ import type { LayoutConfig } from "./layout-config.ts";
 import type { LayoutAgreement, LayoutRegister } from "./layout-register.ts";
 import type { MoveReport, ProgressMessage } from "./messages.ts";
 import { nextStep, type MemberProgress, type RebalanceWait } from "./next-step.ts";
+import type { Replacer } from "./replacer.ts";
 
 export interface RebalanceLeaderDeps {
   readonly self: NodeId;
   readonly config: LayoutConfig;
   readonly register: LayoutRegister;
+  readonly replacer: Replacer;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
   readonly downtime: DowntimeTracker;
@@ -64,7 +66,7 @@ export class RebalanceLeader {
   }
 
   get nextDeadline(): Instant {
-    return this.#isProposing ? NEVER : this.#at;
+    return this.#isProposing ? NEVER : Math.min(this.#at, this.#deps.replacer.nextDeadline);
   }
 
   start(now: Instant): void {
@@ -94,12 +96,14 @@ export class RebalanceLeader {
   }
 
   advance(now: Instant): void {
-    const { layout, config } = this.#deps;
-    if (now < this.#at || this.#isProposing) return;
+    const { layout, config, replacer } = this.#deps;
+    if (now < this.nextDeadline) return;
+    const { isLeading } = this;
+    const replacement = replacer.advance(now, isLeading);
+    if (now < this.#at && replacement === undefined) return;
     this.#at = NEVER;
     this.#waits = [];
-    const isLeading = this.#isLeading;
-    const next = isLeading ? this.#next(now) : undefined;
+    const next = isLeading ? (replacement ?? this.#next(now)) : undefined;
     this.#lacksVotes &&= next !== undefined;
     if (!isLeading) return this.#spreadCatalogue(now);
     if (next === undefined) {
@@ -153,7 +157,7 @@ export class RebalanceLeader {
     for (const member of lagging) if (isUp(member)) resendLayout(member);
   }
 
-  get #isLeading(): boolean {
+  get isLeading(): boolean {
     const { layout, self, isUp } = this.#deps;
     const voters = layout().voters.flat().sort();
     return voters.find((voter) => voter === self || isUp(voter)) === self;

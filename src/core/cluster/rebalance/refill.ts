@@ -34,6 +34,9 @@ export interface RefillDeps extends RebalanceDeps {
   readonly requestId: number;
   /** Whether this node has the commit log of some partition. */
   readonly hasLogs: () => boolean;
+  /** Returns the time since which anti-entropy has verified all rows shared with the peer. */
+  readonly verifiedAt: (peer: NodeId) => Instant;
+  readonly compareSoon: (now: Instant, peer: NodeId) => void;
   /** Called when partitions start to count toward read quorums. */
   readonly onRefilled: (now: Instant, partitions: readonly number[], result: RefillResult) => void;
 }
@@ -82,6 +85,7 @@ interface BlockedPartition {
 const RETRY_DELAY_MS_MAX = 30_000;
 /** The time in which a running member normally connects to a node that has just started. */
 const CONNECT_GRACE_MS = 500;
+const SKIPPED_CHECK_MS = 5_000;
 const REPORTED_KEYS_MAX = 3;
 /** Longer keys are truncated, because the size of a status response is limited. */
 const REPORTED_KEY_BYTES_MAX = 256;
@@ -106,6 +110,11 @@ export class Refill {
   #transfersStartedAt: Instant = NEVER;
   #startedAt: Instant = 0;
   #planAt: Instant = NEVER;
+  /** The partitions that are read again although this node has lost none of their rows. */
+  readonly #repeated: Set<number> = new Set();
+  /** The skipped replicas that have returned, and when their comparison was requested. */
+  readonly #comparedFrom: Map<NodeId, Instant> = new Map();
+  #checkSkippedAt: Instant = NEVER;
 
   constructor(deps: RefillDeps) {
     this.#deps = deps;
@@ -113,7 +122,12 @@ export class Refill {
   }
 
   get nextDeadline(): Instant {
-    return this.#planAt;
+    return Math.min(this.#planAt, this.#checkSkippedAt);
+  }
+
+  /** See `RefillState.skipped`. */
+  get skipped(): readonly NodeId[] {
+    return this.#state?.skipped ?? [];
   }
 
   /** Whether the first source must be copied. Otherwise most of its rows are already here. */
@@ -131,6 +145,7 @@ export class Refill {
   start(now: Instant): void {
     this.#state = new RefillState(this.#deps.systemRows, this.#deps.layout().partitionCount);
     this.#startedAt = now;
+    this.#skip(now, this.skipped);
     this.plan(now);
   }
 
@@ -153,6 +168,40 @@ export class Refill {
 
   advance(now: Instant): void {
     if (now >= this.#planAt) this.plan(now);
+    if (now >= this.#checkSkippedAt) this.#checkSkipped(now);
+  }
+
+  /** Call this when a damaged row is replaced, which the replicas that are down have no part in. */
+  onRowReplaced(now: Instant, partition: number): void {
+    const { layout, isUp } = this.#deps;
+    const owners = layout().owners(partition);
+    this.#skip(
+      now,
+      owners.filter((id) => !isUp(id)),
+    );
+  }
+
+  #skip(now: Instant, replicas: readonly NodeId[]): void {
+    if (replicas.length === 0 || this.#state === undefined) return;
+    this.#state.skipped = [...this.skipped, ...replicas];
+    for (const id of replicas) this.#comparedFrom.delete(id);
+    this.#checkSkippedAt = now;
+  }
+
+  /** Forgets a skipped replica once this node has its rows, or it is no longer a member. */
+  #checkSkipped(now: Instant): void {
+    const { layout, isUp, verifiedAt, compareSoon } = this.#deps;
+    for (const id of this.skipped.filter((each) => isUp(each) && !this.#comparedFrom.has(each))) {
+      this.#comparedFrom.set(id, now);
+      compareSoon(now, id);
+    }
+    this.#state!.skipped = this.skipped.filter((id) => {
+      return (
+        !layout().removed.includes(id) && verifiedAt(id) <= (this.#comparedFrom.get(id) ?? NEVER)
+      );
+    });
+    this.#state!.persist();
+    this.#checkSkippedAt = this.skipped.length === 0 ? NEVER : now + SKIPPED_CHECK_MS;
   }
 
   onConnected(now: Instant, peer: NodeId): void {
@@ -224,6 +273,7 @@ export class Refill {
 
   /** Reads the other replicas once more, because the commit log needs rows that may be missing. */
   repeat(now: Instant, partition: number): void {
+    if (!this.#state!.has(partition)) this.#repeated.add(partition);
     this.#state!.add(partition);
     this.#inventories.clear();
     this.#plans = [];
@@ -346,11 +396,13 @@ export class Refill {
     const { effects, onRefilled } = this.#deps;
     const partitions = candidates.filter((partition) => this.isRefilling(partition));
     if (partitions.length === 0) return;
+    const isNewCluster = this.#skipsAllDownReplicas(now);
+    const lost = partitions.filter((partition) => !this.#repeated.delete(partition));
+    if (lost.length > 0 && !isNewCluster) this.#skip(now, without);
     this.#state?.remove(partitions);
     this.#remaining -= partitions.length;
     this.#completed += partitions.length;
     for (const partition of partitions) this.#blocked.delete(partition);
-    const isNewCluster = this.#skipsAllDownReplicas(now);
     const isEmpty =
       this.startedEmpty &&
       this.#remaining === 0 &&

@@ -6,7 +6,9 @@
  *     n3 ─ layout? ─▶ n0     epoch 8 (n0 n1 n2 n3): n3 starts as an empty member
  *
  * Until then the node is not a peer, so it connects as a client. A node that was removed from the
- * cluster joins in the same way, and its name gets a new member id (see `node-id.ts`).
+ * cluster joins in the same way, and its name gets a new member id (see `node-id.ts`). It needs no
+ * `autoJoin` if the cluster replaced it by itself. A node that waits for the command is a standby,
+ * unless an operator has removed it.
  */
 import { type TargetLayout, targetLayoutOf } from "../../model/ring/desired-layout.ts";
 import { Layout, type LayoutNode } from "../../model/ring/layout.ts";
@@ -25,7 +27,7 @@ export interface JoinSettings {
   readonly autoJoin: boolean;
   /**
    * Returns the reason why the node must not add itself to the cluster now, if there is one.
-   * Without this function, a node whose data belongs to a removed member never adds itself.
+   * Without this function, a node that an operator has removed does not add itself with its data.
    */
   readonly joinBlocker: (() => string | undefined) | undefined;
   readonly bootstrap: BootstrapSettings | undefined;
@@ -38,6 +40,13 @@ export type JoinStep =
       readonly through: NodeId;
       readonly baseEpoch: number;
       readonly target: TargetLayout;
+    }
+  /** Offer this node to these members, and call `Startup.onOffered`. */
+  | {
+      readonly kind: "offer-standby";
+      readonly to: readonly NodeId[];
+      readonly node: NodeSpec;
+      readonly reason: string;
     }
   /** Open the disk as this member, and call `Startup.onMember`. */
   | { readonly kind: "become-member"; readonly layout: Layout; readonly member: LayoutNode }
@@ -57,9 +66,17 @@ export function isReturning({ id, layout }: StoredMember): boolean {
   return id !== memberName(id) || layout?.removed.includes(id) === true;
 }
 
+/** Whether a running node that finds its removal in this layout starts again as a new member. */
+export function joinsAgain(layout: Layout, id: NodeId): boolean {
+  if (layout.node(id) !== undefined) return false;
+  return (layout.replacedNode(id) ?? layout.nodeNamed(memberName(id))) !== undefined;
+}
+
 export class Join {
   readonly phase = "join";
   readonly bootstrap: Bootstrap | undefined;
+  /** The members to poll besides the seeds, which may be the nodes that have died. */
+  contacts: readonly LayoutNode[];
   readonly #settings: JoinSettings;
   readonly #stored: StoredMember;
 
@@ -69,6 +86,8 @@ export class Join {
     this.bootstrap = mayBootstrap && bootstrap ? new Bootstrap(bootstrap, member) : undefined;
     this.#settings = settings;
     this.#stored = stored;
+    this.contacts =
+      stored.layout && joinsAgain(stored.layout, stored.id) ? stored.layout.nodes : [];
   }
 
   /** Returns the next step, or else the reason for polling again. */
@@ -93,24 +112,35 @@ export class Join {
     // Worker 0 acts for its node. The other workers only wait for the result.
     if (workerOf(own.id) !== 0) return "";
     if (typeof layout === "string") return layout;
-    if (isUsable) return this.#request(layout, latest!.id);
+    if (isUsable) return this.#request(layout, latest!.id, result);
     return (
       "the members that responded have an older layout than this node; if cluster " +
       `${clusterId} was created again, empty the data directory`
     );
   }
 
-  #request(layout: Layout, through: NodeId): JoinStep | string {
-    const { clusterId, member, memberText, autoJoin, joinBlocker } = this.#settings;
+  #standBy(layout: Layout, { members }: PollResult): JoinStep | string {
+    const { clusterId, member: node, memberText } = this.#settings;
+    const reason =
+      `${node.id} is not a member of cluster ${clusterId} yet; run: gramme layout apply ` +
+      `--add ${memberText}`;
+    if (layout.removed.includes(node.id)) return reason;
+    this.contacts = layout.nodes.filter(({ id }) => layout.voters.flat().includes(id));
+    const responded = members.filter((each) => each.layout !== undefined).map(({ id }) => id);
+    const to = this.contacts.map(({ id }) => id).filter((id) => responded.includes(id));
+    return { kind: "offer-standby", to, node, reason };
+  }
+
+  #request(layout: Layout, through: NodeId, result: PollResult): JoinStep | string {
+    const { clusterId, memberText, autoJoin, joinBlocker } = this.#settings;
     const stored = this.#stored;
-    // A restart policy must not undo a removal. Only an operator or a replica count may.
+    const replaced = layout.replacedNode(stored.id);
+    // A restart policy must not undo an operator's removal. Only a command or a replica count may.
     const wasRemoved = stored.hasDirectory && layout.removed.includes(stored.id);
-    if (!autoJoin || (wasRemoved && joinBlocker === undefined)) {
-      return (
-        `${member.id} is not a member of cluster ${clusterId} yet; run: gramme layout apply ` +
-        `--add ${memberText}`
-      );
+    if (replaced === undefined && (!autoJoin || (wasRemoved && joinBlocker === undefined))) {
+      return this.#standBy(layout, result);
     }
+    const member = withFormerPlace(this.#settings.member, replaced);
     const blocker = joinBlocker?.();
     if (blocker !== undefined) return blocker;
     const target = targetLayoutOf(layout);
@@ -128,6 +158,13 @@ export class Join {
     const forced = { ...target, nodes, isForced: true };
     return { kind: "request-join", through, baseEpoch: layout.epoch, target: forced };
   }
+}
+
+/** A layout change may have given the node a place that its own settings do not name. */
+function withFormerPlace(own: NodeSpec, former: LayoutNode | undefined): NodeSpec {
+  if (former === undefined) return own;
+  const weight = own.weight === 1 ? former.weight : own.weight;
+  return { ...own, weight, zone: own.zone || former.zone, region: own.region ?? former.region };
 }
 
 /** Such a layout may still list an earlier member with this node's name. */

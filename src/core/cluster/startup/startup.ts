@@ -88,6 +88,12 @@ export class Startup {
     return this.#stored.layout;
   }
 
+  /** The addresses of `Join.contacts`. */
+  get contacts(): readonly string[] {
+    const contacts = this.#state?.phase === "join" ? this.#state.contacts : [];
+    return contacts.map(({ address }) => address).filter((address) => address !== "");
+  }
+
   /** This node's response to polls while it waits for the bootstrap. */
   get bootstrapReport(): BootstrapReport | undefined {
     return this.#state?.phase === "join" ? this.#state.bootstrap?.report : undefined;
@@ -137,6 +143,10 @@ export class Startup {
     return this.#pollAgain(
       problem && `the request to join cluster ${clusterId} failed: ${problem}`,
     );
+  }
+
+  onOffered({ reason }: Extract<JoinStep, { kind: "offer-standby" }>): StartupStep {
+    return this.#pollAgain(reason);
   }
 
   /** Call this once the disk belongs to the member of the step `become-member`. */

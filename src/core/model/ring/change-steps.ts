@@ -189,6 +189,13 @@ export function withKeyspaceEvents(layout: Layout, flags: string): Layout {
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, catalogue });
 }
 
+/** Suspends or resumes the replacement of dead nodes. It may return the same layout. */
+export function withMaintenance(layout: Layout, isSuspended: boolean): Layout {
+  if (isSuspended === layout.replacement.isSuspended) return layout;
+  const replacement = { ...layout.replacement, isSuspended };
+  return new Layout({ ...layout.data, epoch: layout.epoch + 1, replacement });
+}
+
 /** Replaces the layout voters, with one set or with two during a handover. */
 export function withVoters(layout: Layout, voters: LayoutVoters): Layout {
   const epoch = layout.epoch + 1;

@@ -30,7 +30,15 @@ import {
   survivorsOf,
   WAITING,
 } from "./layout-change.ts";
-import { checkNodeId, memberName, type NodeId, nodeOf, unusedNodeId, workerOf } from "./node-id.ts";
+import {
+  checkNodeId,
+  memberName,
+  type NodeId,
+  nodeName,
+  nodeOf,
+  unusedNodeId,
+  workerOf,
+} from "./node-id.ts";
 import {
   checkRegions,
   formatReplication,
@@ -90,6 +98,18 @@ export interface LayoutData extends LayoutHeader {
   readonly removed?: readonly NodeId[] | undefined;
   /** The settings of the declared buckets. */
   readonly catalogue?: Catalogue | undefined;
+  readonly replacement?: ReplacementState | undefined;
+}
+
+/** What a layout records about the automatic replacement of dead nodes. */
+export interface ReplacementState {
+  /** An operator has suspended all replacements, for maintenance. */
+  readonly isSuspended: boolean;
+  /**
+   * The nodes that the cluster has taken out of its target by itself, oldest first. Unlike those
+   * that an operator has removed, they join again when they return.
+   */
+  readonly replaced: readonly LayoutNode[];
 }
 
 export const LAYOUT_NODES_MAX = 1024;
@@ -116,6 +136,7 @@ export class Layout implements LayoutData {
   readonly votersSince: number;
   readonly removed: readonly NodeId[];
   readonly catalogue: Catalogue;
+  readonly replacement: ReplacementState;
   /** The actual number of owners per partition, which is the row width of `ownerIndexes`. */
   readonly ownersEach: number;
   readonly partitioner: Partitioner;
@@ -148,6 +169,7 @@ export class Layout implements LayoutData {
     this.votersSince = data.votersSince ?? data.epoch;
     this.removed = [...(data.removed ?? [])];
     this.catalogue = data.catalogue ?? Catalogue.EMPTY;
+    this.replacement = replacementStateOf(data);
     this.ownersEach = widthOf(data.ownerIndexes, data.partitionCount);
     this.partitioner = new Partitioner(data.partitionCount, this.catalogue);
     this.workers = workerCounts(this.nodes);
@@ -250,6 +272,11 @@ export class Layout implements LayoutData {
     return this.nodes.find(({ id }) => id === name || memberName(id) === name);
   }
 
+  /** Returns the node that had the name of this member, if the cluster has replaced it. */
+  replacedNode(member: string): LayoutNode | undefined {
+    return this.replacement.replaced.find(({ id }) => nodeName(id) === nodeName(member));
+  }
+
   /** Returns the id of the member with this name, or the id under which the name would join. */
   idForName(name: string): NodeId {
     return this.nodeNamed(name)?.id ?? unusedNodeId(name, this.removed);
@@ -269,7 +296,8 @@ export class Layout implements LayoutData {
     const { epoch, clusterId, strategy, replicas, regionReplicas, partitionCount, nodes } = this;
     const { ownerIndexes, epochs, change, voters, votersSince, removed, catalogue } = this;
     const header = { epoch, clusterId, strategy, replicas, regionReplicas, partitionCount, nodes };
-    return { ...header, ownerIndexes, epochs, change, voters, votersSince, removed, catalogue };
+    const members = { voters, votersSince, removed, replacement: this.replacement };
+    return { ...header, ownerIndexes, epochs, change, ...members, catalogue };
   }
 
   /**
@@ -322,6 +350,16 @@ function copyOf(change: LayoutChange): LayoutChange {
   const tables = { ownerIndexes: ownerIndexes.slice(), stages: stages.slice() };
   const lists = { leaving: [...leaving], joining: [...joining], lost: [...lost] };
   return { ...change, ...tables, ...lists, regionReplicas: { ...change.regionReplicas } };
+}
+
+/** Drops the entries of nodes that are in the target again, so that a later removal is final. */
+function replacementStateOf(data: LayoutData): ReplacementState {
+  const { replacement = { isSuspended: false, replaced: [] }, nodes, change, removed = [] } = data;
+  if (replacement.replaced.length === 0) return replacement;
+  const members = new Set(nodes.map(({ id }) => nodeName(id)));
+  const isOut = (id: NodeId): boolean =>
+    (members.has(nodeName(id)) ? (change?.leaving ?? []) : removed).includes(id);
+  return { ...replacement, replaced: replacement.replaced.filter(({ id }) => isOut(id)) };
 }
 
 function checkLayout(data: LayoutData): string | undefined {
@@ -620,6 +658,9 @@ function fingerprintOf(layout: Layout): string {
     }
     lines.push(change.leaving.join(), change.joining.join(), change.lost.join());
   }
+  const { isSuspended, replaced } = layout.replacement;
+  if (isSuspended) lines.push("suspended");
+  for (const node of replaced) lines.push(node.id, `${node.weight}`, locationOf(node));
   const text = lines.join("\n");
   const table = tableBytes(layout.ownerIndexes);
   const halves = [FINGERPRINT_SEED_HIGH, FINGERPRINT_SEED_LOW].map((seed) =>
