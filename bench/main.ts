@@ -28,6 +28,7 @@ import { benchExpiry, formatExpiry } from "./expiry.ts";
 import { benchFailures, type FailureEngine, type FailureName } from "./failures.ts";
 import { benchPackage, formatPackage } from "./package.ts";
 import { columns, recordResults } from "./record.ts";
+import { benchJoins, formatJoins, type JoinResult } from "./joins.ts";
 import { benchRefill, formatRefill, type RefillResult } from "./refill.ts";
 import { benchRegions, formatRegions } from "./regions.ts";
 import { benchStorage, formatStorage } from "./storage.ts";
@@ -63,6 +64,7 @@ const { values, positionals } = parseArgs({
     "cache-keys": { type: "string", default: "3000" },
     races: { type: "string", default: "1000" },
     "refill-keys": { type: "string", default: "5000,1000000" },
+    "join-keys": { type: "string", default: "1000000" },
     "pause-keys": { type: "string", default: "300000" },
     "expired-keys": { type: "string", default: "200000" },
     "console-nodes": { type: "string", default: "3,100" },
@@ -128,6 +130,9 @@ switch (name) {
   case "large":
     await large(positionals.slice(1));
     break;
+  case "joins":
+    await joins(positionals.slice(1));
+    break;
   case "refill":
     await refill();
     break;
@@ -187,10 +192,10 @@ switch (name) {
     break;
   default:
     console.error(
-      `unknown benchmark ${name}; use stores, commands, drain, failures, changes, storage, ` +
+      `unknown benchmark ${name}; use stores, commands, drain, failures, changes, joins, ` +
         "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, jobs, " +
         "import, updates, journal, indexes, refill, scaling, console, expiry, gateways, package, " +
-        "contention, overload, failover, lua, micro or simulation",
+        "storage, contention, overload, failover, lua, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -384,6 +389,17 @@ async function large(steps: readonly string[]): Promise<void> {
   const options = { keys: Number(values["large-keys"]), seconds: Number(values.seconds ?? 20) };
   const results = await benchLarge(steps, { ...options, dir: values["large-dir"] });
   record("large", results);
+}
+
+async function joins(engines: readonly string[]): Promise<void> {
+  const keys = Math.ceil(positive("join-keys", values["join-keys"], 1e8));
+  const results: JoinResult[] = [];
+  for (const engine of engines.length > 0 ? engines : ["log", "rocksdb"]) {
+    const own = await benchJoins(engine, keys, values.baseline);
+    console.log(formatJoins(own));
+    results.push(...own);
+  }
+  record("joins", results);
 }
 
 async function refill(): Promise<void> {

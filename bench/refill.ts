@@ -106,7 +106,7 @@ async function writeUntil(store: Store, signal: AbortSignal): Promise<readonly s
 }
 
 /** Retries failed requests, because a busy machine may time them out. */
-async function forEachKey(
+export async function forEachKey(
   keys: readonly string[],
   visit: (key: string) => Promise<unknown>,
 ): Promise<void> {

@@ -384,7 +384,7 @@ for (const isReadMeanwhile of [true, false]) {
     sim.runFor(10_000);
     if (isReadMeanwhile) assert.equal(get(first), undefined);
     // The third node votes before any background work has copied its row.
-    dropMessages(sim, ({ kind }) => kind === "anti-entropy" || kind === "rebalance");
+    dropMessages(sim, ({ kind }) => ["anti-entropy", "rebalance", "stream"].includes(kind));
     sim.node(third).restart();
     sim.runFor(50);
     assert.deepEqual(get(first), ["2"]);

@@ -4,6 +4,7 @@ import { TRANSFERRING, MOVED } from "#src/core/model/ring/layout-change.ts";
 import { type Key, userKeyOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
+import { observeTransfers } from "../support/transferred-rows.ts";
 
 test("elastic: growing from three to five nodes under writes preserves every value", () => {
   const sim = new Simulation({
@@ -59,7 +60,7 @@ test("elastic: replaces a dead node when there are two replicas", () => {
 /** The lowest cap on background work, under which a transfer takes long enough to interrupt. */
 const config = { backgroundPercentMax: 1 };
 
-test("elastic: rows larger than a page are throttled by their size", () => {
+test("elastic: rows larger than a block are throttled by their size", () => {
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, config });
   sim.runFor(2_000);
   const client = sim.client("c1");
@@ -75,7 +76,7 @@ test("elastic: rows larger than a page are throttled by their size", () => {
   );
 });
 
-test("elastic: a page delayed across many GC epochs does not block a change", () => {
+test("elastic: a block delayed across many GC epochs does not block a change", () => {
   const rebalance = { downTimeoutMs: 3_600_000, blockBytes: 64, transfersMax: 1 };
   const tombstoneGc = { gcEpochMs: 100, intervalMs: 100, resendMs: 50 };
   const sim = new Simulation({
@@ -103,7 +104,7 @@ test("elastic: a page delayed across many GC epochs does not block a change", ()
   assert.ok(sim.runUntil(isComplete, { within: 60_000 }), sim.layoutBlockers);
 });
 
-test("elastic: a late, duplicated first page causes no rows to be skipped", () => {
+test("elastic: a late first block causes no rows to be skipped", () => {
   const rebalance = { blockBytes: 8_192 };
   const network = { inOrder: true };
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, rebalance, network });
@@ -113,13 +114,10 @@ test("elastic: a late, duplicated first page causes no rows to be skipped", () =
   sim.runFor(3_000);
   const firstPageKeys: Key[] = [];
   const missing: Key[] = [];
+  observeTransfers(sim, (rows) => {
+    if (firstPageKeys.length === 0) firstPageKeys.push(...rows.map(({ key }) => key));
+  });
   sim.observe({
-    onSend: (_from, _to, message) => {
-      if (message.kind !== "rebalance" || message.payload.kind !== "rows-response") return;
-      if (firstPageKeys.length === 0) {
-        firstPageKeys.push(...message.payload.rows.map(({ key }) => key));
-      }
-    },
     onEvent: (node, event) => {
       if (event.kind !== "partition-received") return;
       for (const { key } of sim.contents("n1" as NodeId)) {
@@ -130,7 +128,7 @@ test("elastic: a late, duplicated first page causes no rows to be skipped", () =
   });
   sim.changeMembers(["n1", "n2", "n4"], "n1", () => {});
   assert.ok(sim.runUntil(() => firstPageKeys.length > 0, { within: 10_000 }));
-  // The receiver retries after a second. The rows have shrunk by then, so more fit in the page.
+  // The receiver probes after a second. The rows have shrunk by then, so more fit in a block.
   sim.network.clog("n3", "n4", 1_500);
   for (const key of firstPageKeys) client.put(userKeyOf(key), "");
   const isComplete = (): boolean => sim.layout.node("n3" as NodeId) === undefined;
@@ -298,7 +296,7 @@ test("elastic: a paused change moves no data, serves requests and survives resta
     sim.runFor(50);
   }
   assert.ok(isPaused());
-  // Pages requested before the pause still arrive.
+  // Blocks are stored until n4 has adopted the pause.
   sim.runFor(200);
   const stages = sim.layout.change!.stages.join("");
   const there = sim.contents("n4" as NodeId).length;

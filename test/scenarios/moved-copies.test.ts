@@ -5,6 +5,7 @@ import type { Key } from "#src/core/model/ring/key.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { recordSettings } from "../support/usage.ts";
+import { observeTransfers } from "../support/transferred-rows.ts";
 
 const KEYS = 40;
 const [N1, N2, N3] = [nodeId("n1"), nodeId("n2"), nodeId("n3")];
@@ -67,11 +68,8 @@ test("copies: values are transferred once, however often they are verified", () 
   sim.runFor(2_000);
   written(sim, "v".repeat(2_000));
   let bytes = 0;
-  sim.observe({
-    onSend: (_from, _to, message) => {
-      if (message.kind !== "rebalance" || message.payload.kind !== "rows-response") return;
-      for (const { key, record } of message.payload.rows) bytes += key.length + record.length;
-    },
+  observeTransfers(sim, (rows) => {
+    for (const { key, record } of rows) bytes += key.length + record.length;
   });
   sim.changeMembers([N1, N2, "n4"], N1, () => {});
   assert.ok(
@@ -81,24 +79,22 @@ test("copies: values are transferred once, however often they are verified", () 
   assert.ok(bytes > KEYS * 2_000 && bytes < 1.05 * KEYS * 2_000, `${bytes} bytes`);
 });
 
-test("copies: a busy node sends pages of the configured size", () => {
-  for (const transferPageRows of [8, 100]) {
-    const config = recordSettings({ backgroundPercentMax: 99, transferPageRows });
+test("copies: a busy node sends smaller blocks", () => {
+  for (const [backgroundPercentMax, blockRows] of [
+    [99, 64],
+    [100, 150],
+  ] as const) {
+    const config = recordSettings({ backgroundPercentMax });
     const sim = new Simulation({ seed: 1, nodes: 3, members: 2, replicas: 2, config });
     sim.runFor(2_000);
     const client = sim.client("c1");
     for (let index = 0; index < 150; index++) client.put(`{one}${index}`, "v");
     sim.runFor(3_000);
     let rowsMax = 0;
-    sim.observe({
-      onSend: (_from, _to, message) => {
-        if (message.kind !== "rebalance" || message.payload.kind !== "rows-response") return;
-        rowsMax = Math.max(rowsMax, message.payload.rows.length);
-      },
-    });
+    observeTransfers(sim, (rows) => (rowsMax = Math.max(rowsMax, rows.length)));
     sim.changeMembers([N1, N3], N1, () => {});
     assert.ok(sim.runUntil(() => !sim.layout.node(N2), { within: 60_000 }));
-    assert.equal(rowsMax, transferPageRows);
+    assert.equal(rowsMax, blockRows);
   }
 });
 
@@ -156,4 +152,12 @@ test("copies: a replica's confirmation no longer counts after it loses its disk"
   sim.runFor(20_000);
   assert.ok(keys.some((key) => !sim.replicas(key).includes(N2)));
   for (const key of keys) assert.ok(sim.row(N2, key), key);
+});
+
+test("copies: a join of a nearly empty cluster with 256 partitions takes under two seconds", () => {
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, partitions: 256 });
+  sim.runFor(2_000);
+  written(sim, "v");
+  sim.changeMembers(sim.nodes, N1, () => {});
+  assert.ok(sim.runUntil(() => sim.members.length === 4 && !sim.layout.change, { within: 2_000 }));
 });

@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Key } from "#src/core/model/ring/key.ts";
 import { type NodeId, nodeId } from "#src/core/model/ring/node-id.ts";
-import type { BucketMode } from "#src/core/protocol/requests.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { INJECTED_BUGS } from "#src/sim/mutations/index.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 import { done } from "../support/answered.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, index) => `k${index}`);
@@ -212,28 +212,19 @@ test("refill: a node that replaces a refilling owner also reads the other owners
 
 /** Wipes the node, and returns once it is connected but has not yet fetched the key. */
 function startRefill(sim: Simulation, node: NodeId, key: Key): void {
+  sim.after(
+    300,
+    dropMessages(sim, ({ kind }) => kind === "stream"),
+  );
   wipe(sim, node);
   sim.runFor(50);
   assert.ok(sim.isRefilling(node, key));
   assert.equal(sim.row(node, key), undefined);
 }
 
-/** Has enough rows in the key's partition, ahead of the key, for its refill to take a while. */
-function startedWithBacklog(key: Key, mode: BucketMode = "overwrite"): Simulation {
-  const sim = started();
-  const { partitioner } = sim.layout;
-  const client = sim.client("filler", { mode });
-  for (let index = 0, count = 0; count < 300; index++) {
-    if (partitioner.of(keyIn(mode, `f${index}`)) !== partitioner.of(key)) continue;
-    done(sim, client.put(`f${index}`, "filler"));
-    count++;
-  }
-  return sim;
-}
-
 test("refill: an increment on an empty coordinator is not hidden by an expired key TTL", () => {
   const key = keyIn("overwrite", "k");
-  const sim = startedWithBacklog(key);
+  const sim = started();
   const node = sim.replicas(key)[0]!;
   const client = sim.client("c", { node, w: "all" });
   done(sim, client.add("k", 5));
@@ -248,7 +239,7 @@ for (const mode of ["overwrite", "lww"] as const) {
   for (const other of ["up", "down", "paused"]) {
     test(`refill: an empty coordinator replaces a value (${mode}, one replica ${other})`, () => {
       const key = keyIn(mode, "k");
-      const sim = startedWithBacklog(key, mode);
+      const sim = started();
       const client = sim.client("c", { node: N1, mode });
       done(sim, client.put("k", "old", { w: "all" }));
       if (other === "down") sim.node(N3).crash();
@@ -264,7 +255,8 @@ for (const mode of ["overwrite", "lww"] as const) {
 
 test("refill: an empty coordinator accepts writes while no other replica responds", () => {
   const key = keyIn("overwrite", "k");
-  const sim = startedWithBacklog(key);
+  const sim = started();
+  write(sim, N1);
   startRefill(sim, N1, key);
   const client = sim.client("c", { node: N1, w: "one" });
   for (const node of [N2, N3]) sim.node(node).pause();

@@ -6,6 +6,7 @@ import { DRAINING, MOVED, TRANSFERRING } from "#src/core/model/ring/layout-chang
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { done } from "../support/answered.ts";
+import { observeTransfers } from "../support/transferred-rows.ts";
 
 const KEYS = Array.from({ length: 50 }, (_, index) => `k${index}`);
 const EU = ["n1", "n2", "n3"];
@@ -31,12 +32,8 @@ function write(sim: Simulation, node: string, w = 2): void {
 /** Counts the rows that transfers send between each pair of nodes. */
 function transferredRows(sim: Simulation): Map<string, number> {
   const rows = new Map<string, number>();
-  sim.observe({
-    onSend: (from, to, message) => {
-      if (message.kind !== "rebalance" || message.payload.kind !== "rows-response") return;
-      const { length } = message.payload.rows;
-      if (length > 0) rows.set(`${from} ${to}`, (rows.get(`${from} ${to}`) ?? 0) + length);
-    },
+  observeTransfers(sim, ({ length }, from, to) => {
+    if (length > 0) rows.set(`${from} ${to}`, (rows.get(`${from} ${to}`) ?? 0) + length);
   });
   return rows;
 }

@@ -172,6 +172,7 @@ export class Node {
     persist: (write, onCompleted) => {
       this.#effects.persist([write], this.#completions.tokenFor({ onCompleted }));
     },
+    loadScan: (partition, from, limit) => this.#loader.loadScan(partition, from, limit),
     load: (keys) => this.#loader.load(keys),
     hasHint: (partition, key) =>
       this.#handoff.hasHint(partition, key) ||
@@ -916,11 +917,9 @@ export class Node {
       ...deps,
       self: deps.id,
       config: deps.rebalance,
-      pageRows: () => deps.config.transferPageRows,
+      streams: this.#streams,
       random: deps.random.fork("layout"),
       rows: transferStore(deps, this.#rowAccess),
-      gcEpoch: () => this.#tombstoneGc.gcEpoch,
-      isGcEpochStale: (from, gcEpoch) => this.#isGcEpochExpired(from, gcEpoch),
       isUp: (peer) => this.#peers.isConnected(peer),
       job: this.background.job("transfers"),
       deadlines: this.#deadlines,

@@ -27,7 +27,7 @@ import { type Forwarded, requestBatch, rowsOf } from "../protocol/messages.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
 import { storedBounds, decodeRangeQuery, type RangeQuery } from "../protocol/range.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
-import type { RowLoads, RowRange } from "../storage/engine.ts";
+import type { RowLoads, RowRange, ScanPosition } from "../storage/engine.ts";
 import type { KeyLoader, Loading } from "../storage/row-cache.ts";
 import { afterWaiting, type HeldInput, type HeldRequest, requestOf } from "./held-input.ts";
 import { detached, type Message } from "./messages.ts";
@@ -157,6 +157,17 @@ export class RowLoader implements KeyLoader {
 
   readonly load = (keys: readonly Key[]): Loading =>
     this.#deps.rows.isSlow === true ? this.#startLoads({ keys }) : DONE;
+
+  loadScan(partition: number, from: ScanPosition | undefined, limit: number): Loading {
+    const { rows } = this.#deps;
+    if (rows.isSlow !== true) return DONE;
+    const wait = new Wait(this.#waits.nextId(), []);
+    if (rows.loadScan?.(partition, from, limit, wait.token) !== true) return DONE;
+    wait.loads = 1;
+    this.#loads++;
+    this.#waits.set(wait.token, wait);
+    return wait;
+  }
 
   onLoaded(now: Instant, tokens: readonly number[]): void {
     const ready: Wait[] = [];

@@ -150,6 +150,7 @@ export function createSizeLimits(
  */
 export interface RowAccess extends KeyLoader {
   readonly replica: () => Replica;
+  readonly loadScan: RowStore["loadScan"];
   /** Writes a row that has no record. */
   readonly persist: (write: RowWrite, onCompleted: OnCompleted) => void;
   readonly hasHint: (partition: number, key: Key) => boolean;
@@ -239,15 +240,21 @@ function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
 
 export function transferStore(
   { rows }: NodeDeps,
-  { replica, mergeCopy, persist }: RowAccess,
+  { replica, storeBlock, loadScan, persist }: RowAccess,
 ): RowStore {
   return {
     get: (partition, key) => rows.get(partition, key),
     scan: (partition, from, limit, keyspace) => rows.scan(partition, from, limit, keyspace),
     keyspaces: (partition) => rows.keyspaces(partition),
     storeCopy: (partition, key, record) => replica().storeCopy({ partition, key }, record),
-    // A malformed record counts as merged: the source replica has no usable copy of it either.
-    merge: (partition, key, record) => mergeCopy(partition, key, record, true) !== "rejected",
+    storeBlock: (records, done) => storeBlock(records, true, done),
+    loadScan,
+    tree: (partition) => rows.tree(partition),
+    hasDamagedRows: (partition) => rows.hasDamagedRows(partition),
+    scanLeaves: (...range) => {
+      const slice = rows.scanLeaves(...range);
+      return rows.hasRangeFailed === true ? undefined : slice;
+    },
     dominates: (partition, key, metadata) => {
       const [row, theirs] = [replica().load(partition, key), decodeRecord(metadata)];
       return row !== DAMAGED && theirs !== undefined && row.record.absorbs(theirs);

@@ -57,8 +57,6 @@ export interface NodeConfig {
   readonly hintDeliveryDelayMs: number;
   /** The largest percentage of the node's time that background work may use, even when idle. */
   readonly backgroundPercentMax: number;
-  /** The rows in one page of a partition transfer while the sender serves clients. */
-  readonly transferPageRows: number;
   /** Interval over which new tombstones and expired values are batched for collection. */
   readonly gcIntervalMs: number;
   /**
@@ -97,7 +95,6 @@ export const DEFAULT_CONFIG: NodeConfig = {
   hintExpiryMs: 0,
   hintDeliveryDelayMs: 1_000,
   backgroundPercentMax: 100,
-  transferPageRows: 8,
   gcIntervalMs: 1_000,
   gcEpochMs: 5_000,
   gossipIntervalMs: 200,
@@ -134,7 +131,6 @@ export const CONFIG_BOUNDS: Readonly<Record<IntegerField, readonly [min: number,
   hintExpiryMs: [0, 365 * DAY],
   hintDeliveryDelayMs: [1, 10 * MINUTE],
   backgroundPercentMax: [1, 100],
-  transferPageRows: [1, 1_024],
   gcIntervalMs: [10, DAY],
   gcEpochMs: [10, 10 * MINUTE],
   gossipIntervalMs: [10, 5_000],

@@ -212,6 +212,13 @@ export interface RowLoads {
   /** Whether reads have recently waited for the disk. If not, a load costs more than it saves. */
   readonly isSlow?: boolean;
   loadRow?(partition: number, key: Key, token: number | undefined): boolean;
+  /** Loads the rows of a `scan` without a keyspace. */
+  loadScan?(
+    partition: number,
+    from: ScanPosition | undefined,
+    limit: number,
+    token: number,
+  ): boolean;
   loadRange?(range: RowRange, token: number | undefined): boolean;
 }
 

@@ -26,7 +26,7 @@ export interface RowFilter {
   /** The keyspaces to read. Without them, the scan reads the whole partition. */
   readonly keyspaces?: readonly string[] | undefined;
   /** Returns undefined to leave the row out. */
-  readonly recordOf: (row: Uint8Array) => Uint8Array | undefined;
+  readonly recordOf: (row: Uint8Array, key: Key) => Uint8Array | undefined;
 }
 
 /** A page ends at the first limit that it reaches. Rows that the filter leaves out count too. */
@@ -50,7 +50,8 @@ export interface RowPage {
   readonly records: readonly { readonly key: Key; readonly record: Uint8Array }[];
   /** The keys of unreadable rows. */
   readonly damaged: readonly Key[];
-  /** The size of the keys and rows that were read. */
+  /** The number of rows that were read, and their size with the keys. */
+  readonly rows: number;
   readonly bytes: number;
   readonly next: string;
 }
@@ -67,14 +68,14 @@ export type PageFailure = "unknown-cursor" | "gap";
  * A slice that turns out too large is read again, one row at a time.
  */
 export function readRowPage(engine: RowScanner, request: PageRequest): RowPage | PageFailure {
-  const { boot, partition, cursor, filter, limits } = request;
-  const tag = `${boot}/${partition}/`;
+  const { partition, cursor, filter, limits } = request;
+  const tag = tagOf(request);
   if (cursor !== NO_CURSOR && !cursor.startsWith(tag)) return "unknown-cursor";
   const { keyspaces, recordOf } = filter;
   const scanner = keyspaces && new KeyspaceScanner(engine, keyspaces);
   const records: RowPage["records"][number][] = [];
   const damaged: Key[] = [];
-  let position: ScanPosition | undefined = parsePosition(cursor.slice(tag.length));
+  let position = positionOf(request);
   let [rows, bytes, count, countMax] = [0, 0, 1, SLICE_ROWS_MAX];
   for (;;) {
     const slice = (scanner ?? engine).scan(partition, position, count);
@@ -89,21 +90,31 @@ export function readRowPage(engine: RowScanner, request: PageRequest): RowPage |
     rows += size.rows;
     bytes = total;
     for (const { key, row } of slice.entries) {
-      const record = recordOf(row);
+      const record = recordOf(row, key);
       if (record !== undefined) records.push({ key, record });
     }
     damaged.push(...(slice.damaged ?? []));
-    if (position === undefined) return { records, damaged, bytes, next: NO_CURSOR };
+    if (position === undefined) return { records, damaged, rows, bytes, next: NO_CURSOR };
     const isFull =
       rows >= limits.rows ||
       bytes >= limits.bytes ||
       damaged.length > DAMAGED_KEYS_MAX - SLICE_ROWS_MAX;
     if (isFull || limits.isTimeUp?.() === true) {
-      return { records, damaged, bytes, next: tag + formatPosition(position) };
+      return { records, damaged, rows, bytes, next: tag + formatPosition(position) };
     }
     const fitting = bytes === 0 ? countMax : Math.floor(((limits.bytes - bytes) * rows) / bytes);
     count = Math.max(1, Math.min(countMax, fitting, limits.rows - rows));
   }
+}
+
+/** Returns undefined for the start of a scan, and for an unknown cursor. */
+export function positionOf(request: Omit<PageRequest, "limits">): ScanPosition | undefined {
+  const [{ cursor }, tag] = [request, tagOf(request)];
+  return cursor.startsWith(tag) ? parsePosition(cursor.slice(tag.length)) : undefined;
+}
+
+function tagOf({ boot, partition }: Pick<PageRequest, "boot" | "partition">): string {
+  return `${boot}/${partition}/`;
 }
 
 function sizeOf({

@@ -463,28 +463,6 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     rebalanceEnvelope({ kind: "fence-request", id: 7, partition: 9, epoch: 300 }),
   ],
   ["layout-talk-fenced", rebalanceEnvelope({ kind: "fence-response", id: 7 })],
-  [
-    "layout-talk-rows-ask",
-    rebalanceEnvelope({
-      kind: "rows-request",
-      id: 7,
-      partition: 9,
-      epoch: 300,
-      isDamaged: true,
-      cursor: "n2",
-    }),
-  ],
-  [
-    "layout-talk-rows",
-    rebalanceEnvelope({
-      kind: "rows-response",
-      id: 7,
-      gcEpoch: 7,
-      isDamaged: false,
-      next: "n3",
-      rows: [{ key: KEY, record: BYTES }],
-    }),
-  ],
   ["survey-request", rebalanceEnvelope({ kind: "survey-request", id: 7 })],
   [
     "survey-report",
@@ -508,7 +486,6 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       logFenceMs: 8,
     }),
   ],
-  ["layout-talk-refused", rebalanceEnvelope({ kind: "rows-rejected", id: 7 })],
   [
     "layout-talk-progress",
     rebalanceEnvelope({
@@ -523,28 +500,6 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   [
     "layout-talk-leftovers",
     rebalanceEnvelope({ kind: "stale-rows-offer", partition: 9, epoch: 300 }),
-  ],
-  [
-    "layout-talk-outlines-ask",
-    rebalanceEnvelope({
-      kind: "metadata-request",
-      id: 7,
-      partition: 9,
-      epoch: 300,
-      isDamaged: true,
-      cursor: "n2",
-    }),
-  ],
-  [
-    "layout-talk-outlines",
-    rebalanceEnvelope({
-      kind: "metadata-response",
-      id: 7,
-      gcEpoch: 3,
-      isDamaged: false,
-      next: "n3",
-      rows: [],
-    }),
   ],
   ["layout-talk-taken", rebalanceEnvelope({ kind: "stale-rows-ack", partition: 9, epoch: 300 })],
   [

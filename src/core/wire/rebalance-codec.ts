@@ -2,23 +2,15 @@
  * The wire format of the messages that members exchange during a layout change.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import {
-  type LayoutMessage,
-  MOVE_STATES,
-  type TransferPageResponse,
-} from "../cluster/rebalance/messages.ts";
+import { type LayoutMessage, MOVE_STATES } from "../cluster/rebalance/messages.ts";
 import type { PaxosMessage } from "../consensus/paxos/messages.ts";
 import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
-import { CURSOR_BYTES_MAX } from "../storage/page-reader.ts";
 import { readRegister, writeRegister } from "./register-codec.ts";
 import {
-  type WireFields,
   MessageTable,
-  binary,
   bool,
   firstFlag,
   inRange,
-  keyRecord,
   list,
   nextFlag,
   nodeName,
@@ -33,22 +25,9 @@ import {
 /** This code is followed by a whole Paxos message, which has a code of its own. */
 const PAXOS_CODE = 9;
 
-const cursor = binary(CURSOR_BYTES_MAX);
-const pageRequest = { id: u64, partition: u16, epoch: varint, isDamaged: bool, cursor };
-const pageResponse: WireFields<TransferPageResponse> = {
-  id: u64,
-  gcEpoch: varint,
-  isDamaged: bool,
-  next: cursor,
-  rows: restList(keyRecord, Infinity),
-};
-
 const MESSAGES = new MessageTable<Exclude<LayoutMessage, PaxosMessage>>({
   "fence-request": { code: 1, fields: { id: u64, partition: u16, epoch: varint } },
   "fence-response": { code: 2, fields: { id: u64 } },
-  "rows-request": { code: 3, fields: pageRequest },
-  "rows-response": { code: 4, fields: pageResponse },
-  "rows-rejected": { code: 5, fields: { id: u64 } },
   "progress-report": {
     code: 6,
     fields: {
@@ -61,8 +40,6 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, PaxosMessage>>({
   },
   "stale-rows-offer": { code: 7, fields: { partition: u16, epoch: varint } },
   "stale-rows-ack": { code: 8, fields: { partition: u16, epoch: varint } },
-  "metadata-request": { code: 10, fields: pageRequest },
-  "metadata-response": { code: 11, fields: pageResponse },
   "refill-request": { code: 12, fields: { id: u64 } },
   "refill-response": {
     code: 13,

@@ -28,7 +28,6 @@ const BOUNDS: Readonly<Record<string, readonly [keyof NodeConfig, number, number
   "antiEntropy.intervalMs": ["antiEntropyIntervalMs", 1_000, 7 * 86_400_000],
   "hints.deliveryDelayMs": ["hintDeliveryDelayMs", 1, 600_000],
   "background.percentMax": ["backgroundPercentMax", 1, 100],
-  "background.transferPageRows": ["transferPageRows", 1, 1_024],
   "tombstones.gcIntervalMs": ["gcIntervalMs", 10, 86_400_000],
   "tombstones.gcEpochMs": ["gcEpochMs", 10, 600_000],
 };

@@ -206,12 +206,6 @@ export const BACKGROUND = section({
     "Maximum percentage of a node's time for background work, even when idle",
     RELOADABLE,
   ),
-  transferPageRows: boundedSetting(
-    "transferPageRows",
-    integer,
-    "Rows per page when a busy node sends a partition; more is faster, and delays requests",
-    RELOADABLE,
-  ),
 });
 
 export const GOSSIP = section({

@@ -133,6 +133,7 @@ export function laneOf(message: Message, isLowPriority: boolean): number {
     case "slow-node":
     case "disk-health":
     case "condition":
+    case "rebalance":
     case "layout-request":
     case "layout-response":
       return MEMBERSHIP;
@@ -144,8 +145,6 @@ export function laneOf(message: Message, isLowPriority: boolean): number {
     case "stream":
       // A position that overtook the blocks would make them look lost.
       return "block" in message.payload || "sentCount" in message.payload ? HINTS : MEMBERSHIP;
-    case "rebalance":
-      return "rows" in message.payload ? ANTI_ENTROPY : MEMBERSHIP;
     default:
       return isLowPriority ? HINTS : REQUESTS;
   }

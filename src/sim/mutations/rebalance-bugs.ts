@@ -2,7 +2,6 @@
 import { bitCount } from "../../core/base/bit-count.ts";
 import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
 import { TransferSender } from "../../core/cluster/rebalance/transfer-sender.ts";
-import { NO_CURSOR } from "../../core/storage/page-reader.ts";
 import { PartitionCleanup } from "../../core/cluster/rebalance/partition-cleanup.ts";
 import { ClusterLayout } from "../../core/cluster/rebalance/cluster-layout.ts";
 import { Refill } from "../../core/cluster/rebalance/refill.ts";
@@ -20,15 +19,19 @@ function jointQuorumIgnored(): Undo {
   });
 }
 
-/** A transfer ends after its first page. */
+/** A transfer ends after its first block. */
 function transferTruncated(): Undo {
   return patchMethod(
     TransferSender.prototype,
-    "respond",
+    "open",
     (original) =>
-      function (this: TransferSender, request, rowsMax) {
-        const page = original.call(this, request, rowsMax);
-        return page && { ...page, response: { ...page.response, next: NO_CURSOR } };
+      function (this: TransferSender, subject, cursor) {
+        const source = original.call(this, subject, cursor);
+        const read: typeof source.read = (now, limits) => {
+          const block = source.read(now, limits);
+          return typeof block === "string" ? block : { ...block, isLast: true };
+        };
+        return { ...source, read };
       },
   );
 }

@@ -23,7 +23,7 @@ function play(link: string, elapsedMs = 150): { frame: PlayerFrame; kinds: Set<s
 
 /** The messages that each technique must show, and a pattern for the outcomes of its steps. */
 const EVIDENCE: Record<string, readonly [kinds: string, outcomes: RegExp]> = {
-  hashing: ["rows-request rows-response", /(9|10) of 48 .* moved, and n5 now has \1\./],
+  hashing: ["stream-open stream-block", /(9|10) of 48 .* moved, and n5 now has \1\./],
   quorums: ["write write-ack read", /on n1 and n2.*stale value.*fails.*gets "milk, eggs"/],
   handoff: ["hint", /with hints on n\d.*After [12] delivered/],
   siblings: ["read-response", /2 siblings: "milk, (eggs|tea)" and "milk, (eggs|tea)".*one value/],

@@ -279,6 +279,15 @@ export class LogStorage implements SimulatedStorage {
     return this.#current!.engine.loadRow(partition, key, token);
   }
 
+  loadScan(
+    partition: number,
+    from: ScanPosition | undefined,
+    limit: number,
+    token: number,
+  ): boolean {
+    return this.#current!.engine.loadScan(partition, from, limit, token);
+  }
+
   loadRange(range: RowRange, token: number | undefined): boolean {
     return this.#current!.engine.loadRange(range, token);
   }

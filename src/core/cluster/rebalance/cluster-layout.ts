@@ -5,7 +5,7 @@
  *     layout-response ─▶ PersistedLayout ──durable──▶ adopted by the whole node
  *                                  ├─▶ TransferReceiver   fetches the partitions it will own
  *                                  ├─▶ Refill             plans transfers after a lost disk
- *       page requests ─────────────┼─▶ TransferSender     serves its partitions to new owners
+ *       streams ───────────────────┼─▶ TransferSender     serves its partitions to new owners
  *                                  ├─▶ PartitionCleanup   erases partitions that it no longer owns
  *                                  ├─▶ BucketMover        copies the rows of moving buckets
  *                                  ├─▶ MisplacedRows      erases what those moves leave behind
@@ -13,7 +13,6 @@
  *       progress reports ──────────┴─▶ RebalanceLeader    decides when to take the next step
  */
 import { BACKLOG_URGENT, type BackgroundJob } from "../../base/background-scheduler.ts";
-import { copyTransient } from "../../base/bytes.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
@@ -27,12 +26,14 @@ import type { Effects } from "../../protocol/effects.ts";
 import type { Hello } from "../../protocol/messages.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { Pushes } from "../../stream/pushes.ts";
+import type { BlockSource } from "../../stream/stream-sender.ts";
+import type { Streams } from "../../stream/streams.ts";
 import { BucketMover, type BucketWrites } from "./bucket-mover.ts";
 import { MisplacedRows } from "./misplaced-rows.ts";
 import { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutEvent } from "./events.ts";
 import { TransferReceiver, type TransferReport } from "./transfer-receiver.ts";
-import { PAGE_ROWS, pageCost, TransferSender } from "./transfer-sender.ts";
+import { TransferSender } from "./transfer-sender.ts";
 import { LayoutFreshness } from "./layout-freshness.ts";
 import { PersistedLayout } from "./persisted-layout.ts";
 import type { LayoutConfig } from "./layout-config.ts";
@@ -47,14 +48,13 @@ import {
   layoutResponse,
   type FenceRequest,
   type LayoutMessage,
+  type StaleRowsAck,
   type StaleRowsOffer,
-  type TransferPageRequest,
-  type TransferPageResponse,
   type ProgressMessage,
 } from "./messages.ts";
 import type { RebalanceWait } from "./next-step.ts";
 import { SystemRows } from "./system-rows.ts";
-import { PageQueue } from "./page-queue.ts";
+import { decodeSubject } from "./partition-subject.ts";
 import type { RowStore } from "./row-store.ts";
 import type { RebalanceDeps } from "./rebalance-deps.ts";
 import { RebalanceLeader } from "./rebalance-leader.ts";
@@ -71,16 +71,13 @@ export interface ClusterLayoutDeps {
   /** The operator accepts the stored data as current. */
   readonly trustRestoredData?: boolean;
   readonly config: LayoutConfig;
-  /** See `NodeConfig.transferPageRows`. */
-  readonly pageRows: () => number;
+  readonly streams: Streams;
   readonly random: Random;
   readonly rows: RowStore;
   readonly effects: Pick<
     Effects<RebalanceEnvelope | LayoutRequest | LayoutResponse, LayoutEvent>,
     "send" | "emit"
   >;
-  readonly gcEpoch: () => number;
-  readonly isGcEpochStale: (from: NodeId, gcEpoch: number) => boolean;
   readonly isUp: (peer: NodeId) => boolean;
   /** Schedules transfers and partition cleanup. */
   readonly job: BackgroundJob;
@@ -129,8 +126,6 @@ export class ClusterLayout implements Subsystem {
   readonly #persisted: PersistedLayout;
   readonly #freshness: LayoutFreshness;
   readonly #sender: TransferSender;
-  readonly #pageRequests: PageQueue<TransferPageRequest>;
-  readonly #pages: PageQueue<TransferPageResponse>;
   readonly #receiver: TransferReceiver;
   readonly #refill: Refill;
   readonly #cleanup: PartitionCleanup;
@@ -140,15 +135,13 @@ export class ClusterLayout implements Subsystem {
   readonly #progressReporter: ProgressReporter;
   readonly #timer: WorkTimer;
   #adoptedAt: Instant = Number.NEGATIVE_INFINITY;
-  /** Until this time, a peer counts as being refilled from this node. */
-  #servesRefillUntil: Instant | undefined = undefined;
   /** Fence requests for a later layout. They get a response once that layout is adopted. */
   #earlyFences: { readonly from: NodeId; readonly request: FenceRequest }[] = [];
   /** Messages to this node itself, handled after the current input. */
   readonly #loopback: LayoutMessage[] = [];
 
   constructor(deps: ClusterLayoutDeps) {
-    const { self, config, rows, effects, random, gcEpoch } = deps;
+    const { self, config, rows, effects, random, streams, job, moveLog, onRefilled } = deps;
     this.#progressReporter = new ProgressReporter(config.repeatMs);
     const isUp = (node: NodeId): boolean => node === self || deps.isUp(node);
     this.#deps = deps;
@@ -164,25 +157,19 @@ export class ClusterLayout implements Subsystem {
     this.#freshness = this.#createFreshness();
     const firstId = random.integer(ID_START_MAX);
     const isRefilling = (partition: number): boolean => this.isRefilling(partition);
-    this.#sender = new TransferSender({ ...shared, boot: firstId, layout, gcEpoch, isRefilling });
-    const { isGcEpochStale, job, moveLog, onRefilled } = deps;
-    this.#pageRequests = new PageQueue({
+    this.#sender = new TransferSender({
+      ...shared,
+      boot: firstId,
+      layout,
       job,
-      handle: (now, to, request) => this.#sendPage(now, to, request),
+      isRefilling,
+      onBacklog: () => this.#reportBacklog(),
     });
-    this.#pages = new PageQueue({
-      // The request for a page has already waited for the scheduler.
-      job: { readyAt: 0 },
-      handle: (now, from, page) => {
-        this.#receiver.onRows(now, from, page);
-        return page.rows.length;
-      },
-      copy: (page) => ({
-        ...page,
-        rows: page.rows.map(({ key, record }) => ({ key, record: copyTransient(record) })),
-      }),
-    });
-    const onTransferred = (now: Instant): void => this.#progressReporter.scheduleNow(now);
+    streams.register("partition", { openSource: (...request) => this.#openSource(...request) });
+    const onStreamEnded = (now: Instant): void => this.#endInput(now);
+    // Transfers that end at about the same time share a report.
+    const onTransferred = (now: Instant): void =>
+      this.#progressReporter.scheduleNow(now + config.stepEveryMs / 4);
     const refill = (this.#refill = new Refill({
       ...shared,
       downtime,
@@ -195,7 +182,7 @@ export class ClusterLayout implements Subsystem {
       requestId: firstId,
     }));
     this.#receiver = new TransferReceiver(
-      { ...shared, downtime, isGcEpochStale, job, refill, moveLog, onTransferred },
+      { ...shared, downtime, streams, onStreamEnded, job, refill, moveLog, onTransferred },
       this.current,
       firstId,
     );
@@ -370,9 +357,7 @@ export class ClusterLayout implements Subsystem {
     this.#freshness.advance(now);
     this.#register.advance(now);
     this.#refill.advance(now);
-    this.#pages.advance(now);
     this.#receiver.advance(now);
-    this.#pageRequests.advance(now);
     this.#cleanup.advance(now);
     this.mover.advance(now);
     this.misplaced.advance(now);
@@ -387,14 +372,11 @@ export class ClusterLayout implements Subsystem {
       this.#register.nextDeadline,
       this.#refill.nextDeadline,
       this.#receiver.nextDeadline,
-      this.#pages.nextDeadline,
-      this.#pageRequests.nextDeadline,
       this.#cleanup.nextDeadline,
       this.mover.nextDeadline,
       this.misplaced.nextDeadline,
       this.#leader.nextDeadline,
       this.#progressReporter.nextAt,
-      this.#servesRefillUntil ?? Number.POSITIVE_INFINITY,
     );
   }
 
@@ -482,7 +464,7 @@ export class ClusterLayout implements Subsystem {
     for (let next = this.#loopback.shift(); next !== undefined; next = this.#loopback.shift()) {
       this.#handle(now, self, next);
     }
-    this.#reportBacklog(now);
+    this.#reportBacklog();
     this.#timer.update(now);
   }
 
@@ -492,14 +474,6 @@ export class ClusterLayout implements Subsystem {
         return this.#onFenceRequest(now, from, message);
       case "fence-response":
         return this.#receiver.onFenced(now, from, message);
-      case "rows-request":
-      case "metadata-request":
-        return this.#onPageRequest(now, from, message);
-      case "rows-response":
-      case "metadata-response":
-        return this.#pages.enqueue(now, from, message);
-      case "rows-rejected":
-        return this.#receiver.onRejected(now, from, message);
       case "refill-request":
         this.#deps.onPeerRefilling(now, from);
         return this.#refill.onRequest(from, message);
@@ -513,7 +487,7 @@ export class ClusterLayout implements Subsystem {
       case "stale-rows-offer":
         return this.#onStaleRowsOffer(now, from, message);
       case "stale-rows-ack":
-        return this.#cleanup.onAck(now, from, message);
+        return this.#onStaleRowsAck(now, from, message);
       case "move-report":
         return this.#leader.onMoveReport(now, from, message);
       case "survey-request":
@@ -539,39 +513,23 @@ export class ClusterLayout implements Subsystem {
     }
   }
 
-  #onPageRequest(now: Instant, from: NodeId, request: TransferPageRequest): void {
-    this.onPeerEpoch(now, from, request.epoch);
-    this.#pageRequests.enqueue(now, from, request);
+  #openSource(
+    now: Instant,
+    to: NodeId,
+    bytes: Uint8Array,
+    cursor: string,
+  ): BlockSource | undefined {
+    const subject = decodeSubject(bytes);
+    if (subject === undefined || subject.partition >= this.current.partitionCount) return undefined;
+    this.onPeerEpoch(now, to, subject.epoch);
+    if (this.current.epochOf(subject.partition) !== subject.epoch) return undefined;
+    return this.#sender.open(subject, cursor);
   }
 
-  #sendPage(now: Instant, to: NodeId, request: TransferPageRequest): number {
-    const { config, job, pageRows } = this.#deps;
-    const isRefill = this.#isRefillRequest(to, request);
-    if (isRefill) this.#servesRefillUntil = now + config.repeatMs;
-    this.#reportBacklog(now);
-    // A page is merged without interruption, so it is smaller while clients may be waiting.
-    const isSmall = request.kind === "rows-request" && !isRefill && job.isThrottled(now);
-    const page = this.#sender.respond(request, Math.max(pageRows(), isSmall ? 1 : PAGE_ROWS));
-    this.#send(to, page?.response ?? { kind: "rows-rejected", id: request.id });
-    const rows = page?.response.rows.length ?? 0;
-    job.charge(now, pageCost(rows, request.kind === "metadata-request"), page?.bytes ?? 0);
-    return rows;
-  }
-
-  /** An owner reads a partition that is not moving from another owner only to refill it. */
-  #isRefillRequest(from: NodeId, { partition }: TransferPageRequest): boolean {
-    if (partition >= this.current.partitionCount) return false;
-    const { owners, coOwners } = this.current.holders(partition);
-    return coOwners.length === 0 && owners.includes(from) && owners.includes(this.#deps.self);
-  }
-
-  /** A refill is urgent on both sides, because its partitions lack a replica until it ends. */
-  #reportBacklog(now: Instant): void {
-    if (now >= (this.#servesRefillUntil ?? now)) this.#servesRefillUntil = undefined;
-    const isRefill = this.#receiver.hasRefills || this.#servesRefillUntil !== undefined;
-    // A bucket move must be faster than the writes of its bucket.
-    const isUrgent = isRefill || this.current.catalogue.moves.size > 0;
-    this.#deps.job.setBacklog(isUrgent ? BACKLOG_URGENT : 0);
+  /** A bucket move must be faster than the writers. The senders set the pace of a transfer. */
+  #reportBacklog(): void {
+    const isUrgent = this.#receiver.isReceiving || this.current.catalogue.moves.size > 0;
+    this.#deps.job.setBacklog(Math.max(this.#sender.backlog, isUrgent ? BACKLOG_URGENT : 0));
   }
 
   #onProgress(now: Instant, from: NodeId, progress: ProgressMessage): void {
@@ -590,6 +548,12 @@ export class ClusterLayout implements Subsystem {
     this.#receiver.pullStaleRows(now, from, partition, () => {
       this.#send(from, { kind: "stale-rows-ack", partition, epoch });
     });
+  }
+
+  #onStaleRowsAck(now: Instant, from: NodeId, ack: StaleRowsAck): void {
+    const wasPending = this.#cleanup.pendingCount > 0;
+    this.#cleanup.onAck(now, from, ack);
+    if (wasPending && this.#cleanup.pendingCount === 0) this.#progressReporter.scheduleNow(now);
   }
 
   #onAgreed(layout: Layout): void {
@@ -612,6 +576,7 @@ export class ClusterLayout implements Subsystem {
     for (const { from, request } of fences) this.#onFenceRequest(now, from, request);
     this.#cleanup.onLayout(now, before, layout);
     this.#receiver.onLayout(now, layout);
+    this.#deps.streams.update(now);
     this.misplaced.onLayout();
     this.#deps.onAdopted(now, layout, before);
     this.mover.onLayout(now);

@@ -16,10 +16,10 @@ export interface LayoutConfig extends StreamConfig {
 
 export const DEFAULT_LAYOUT_CONFIG: LayoutConfig = {
   blockBytes: 64 * 1024,
-  transfersMax: 8,
+  transfersMax: 16,
   repeatMs: 1_000,
   downTimeoutMs: 10_000,
   waitsForDamagedRows: true,
-  stepEveryMs: 250,
+  stepEveryMs: 100,
   cleanupDelayMsMax: 24 * 60 * 60 * 1000,
 };

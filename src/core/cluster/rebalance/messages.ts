@@ -4,10 +4,7 @@
  *     new owner                          old owners
  *        │── fence-request ─────────────────▶│  each stops accepting writes for the old epoch
  *        │◀───────────────── fence-response ─│
- *        │── rows-request ──────────────────▶│  to the leaving owner, or to all of them
- *        │◀────────────────── rows-response ─│  one page, and the cursor of the next
- *        │── metadata-request ──────────────▶│  all pages again, without the values
- *        │◀────────────── metadata-response ─│  a page with anything new is fetched in full
+ *        │◀═════════════════════════ stream ═│  from the leaving owner, or from all of them
  *
  *     any member                         voters
  *        │── progress-report ───────────────▶│  its layout epoch and completed transfers
@@ -17,7 +14,7 @@
  *        │◀───────────────── stale-rows-ack ─│
  *
  *     empty or restored node             all members
- *        │── refill-request ────────────────▶│  pages are then requested as above, without a fence
+ *        │── refill-request ────────────────▶│  streams then follow as above, without a fence
  *        │◀──────────────── refill-response ─│  the shared partitions that have any rows
  *
  *     any member, in a bucket move       voters
@@ -33,7 +30,6 @@
  */
 import type { PaxosMessage } from "../../consensus/paxos/messages.ts";
 import type { CallFences } from "../../model/ring/bucket-move.ts";
-import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
@@ -47,47 +43,6 @@ export interface FenceRequest {
 
 export interface FenceResponse {
   readonly kind: "fence-response";
-  readonly id: number;
-}
-
-export interface TransferPageRequest {
-  readonly kind: "rows-request" | "metadata-request";
-  /** Each page has a new ID. It stays the same if the page is requested again. */
-  readonly id: number;
-  readonly partition: number;
-  readonly epoch: number;
-  /** The `isDamaged` of the previous page, or false for the first page. */
-  readonly isDamaged: boolean;
-  /** The `next` of the previous page, or `NO_CURSOR` for the first page. */
-  readonly cursor: string;
-}
-
-export interface TransferredRow {
-  readonly key: Key;
-  /** An encoded record, or only its metadata in a `metadata-response`. Empty if it is damaged. */
-  readonly record: Uint8Array;
-}
-
-export interface TransferPageResponse {
-  readonly kind: "rows-response" | "metadata-response";
-  readonly id: number;
-  /**
-   * The GC epoch in which the rows were read. If it is stale on arrival, the rows may include
-   * values whose tombstones have since been collected.
-   */
-  readonly gcEpoch: number;
-  /**
-   * Some rows in this or an earlier page were unreadable, or the sender was still refilling the
-   * partition. The missing rows must come from another owner.
-   */
-  readonly isDamaged: boolean;
-  /** The cursor of the next page, or `NO_CURSOR` if this is the last one. */
-  readonly next: string;
-  readonly rows: readonly TransferredRow[];
-}
-
-export interface TransferPageRejection {
-  readonly kind: "rows-rejected";
   readonly id: number;
 }
 
@@ -171,9 +126,6 @@ export type LayoutMessage =
   | RefillResponse
   | FenceRequest
   | FenceResponse
-  | TransferPageRequest
-  | TransferPageResponse
-  | TransferPageRejection
   | ProgressMessage
   | StaleRowsOffer
   | StaleRowsAck

@@ -44,7 +44,7 @@ export interface MemberProgressView {
   readonly isUp: (node: NodeId) => boolean;
   /** The node has been down for so long that the change no longer waits for it. */
   readonly isLongDown: (node: NodeId) => boolean;
-  /** The maximum number of partitions that a node receives at the same time. */
+  /** The maximum number of partitions that are transferring to one node. */
   readonly transfersMax: number;
 }
 

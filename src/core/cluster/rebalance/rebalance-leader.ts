@@ -37,6 +37,11 @@ interface ReportedProgress extends MemberProgress {
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
+/**
+ * The share of all partitions that may be transferring to one node. Their writes go to more nodes,
+ * so it bounds the additional load. It also fixes the number of steps, for a ring of any size.
+ */
+const TRANSFERRING_SHARE = 1 / 8;
 const PROPOSAL_TIMEOUT_MS = 2_000;
 
 export class RebalanceLeader {
@@ -164,7 +169,7 @@ export class RebalanceLeader {
   }
 
   #next(now: Instant): Layout | undefined {
-    const { downtime, config, isUp, layout } = this.#deps;
+    const { downtime, isUp, layout } = this.#deps;
     const current = layout();
     const isLongDown = (node: NodeId): boolean => downtime.isLongDown(now, node);
     const first = this.#moves.next(now, current) ?? this.#nextVoters(current, isLongDown);
@@ -173,7 +178,7 @@ export class RebalanceLeader {
       progress: (node) => this.#progress.get(node),
       isUp,
       isLongDown,
-      transfersMax: config.transfersMax,
+      transfersMax: Math.ceil(TRANSFERRING_SHARE * current.partitionCount),
     });
     this.#waits = waits;
     return next;

@@ -1,12 +1,27 @@
 /** The access to this node's rows that partition transfers and cleanup need. */
 import type { Key } from "../../model/ring/key.ts";
 import type { OnCompleted } from "../../protocol/completions.ts";
-import type { EngineReader, RowReader, RowScanner, RowWrite } from "../../storage/engine.ts";
+import type {
+  EngineReader,
+  LeafSlice,
+  RowReader,
+  RowScanner,
+  RowWrite,
+  ScanPosition,
+} from "../../storage/engine.ts";
 import { PartitionCursor } from "../../storage/partition-cursor.ts";
+import type { Loading } from "../../storage/row-cache.ts";
+import type { AddressedRecord } from "../../stream/block.ts";
+import type { OnBlockStored } from "../../stream/stream-receiver.ts";
 
-export interface RowStore extends RowReader, RowScanner, Pick<EngineReader, "keyspaces"> {
-  /** Merges a record from another owner. Returns false if that is not possible right now. */
-  merge(partition: number, key: Key, record: Uint8Array): boolean;
+export interface RowStore
+  extends RowReader, RowScanner, Pick<EngineReader, "keyspaces" | "tree" | "hasDamagedRows"> {
+  /** Merges records from another owner. When they are durable, all earlier writes are too. */
+  storeBlock(rows: readonly AddressedRecord[], done: OnBlockStored): void;
+  /** Starts to load the rows that `scan` would return, if the disk is slow. */
+  loadScan(partition: number, from: ScanPosition | undefined, limit: number): Loading;
+  /** Returns undefined if the engine has failed, so that keys could be missing. */
+  scanLeaves(...range: Parameters<EngineReader["scanLeaves"]>): LeafSlice | undefined;
   /** Whether the local row is readable and includes everything in a record with this metadata. */
   dominates(partition: number, key: Key, metadata: Uint8Array): boolean;
   /** Merges a record into the partition that its key will have after a bucket move. */

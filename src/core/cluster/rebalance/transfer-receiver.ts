@@ -7,17 +7,15 @@
  * It also pulls the stale rows that former owners offer (see `partition-cleanup.ts`), and
  * runs the transfers of a refill (see `refill.ts`).
  */
-import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { TRANSFERRING } from "../../model/ring/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { Transfer, type TransferDeps } from "./transfer.ts";
-import type { FenceResponse, TransferPageRejection, TransferPageResponse } from "./messages.ts";
+import type { FenceResponse } from "./messages.ts";
 import type { RebalanceDeps } from "./rebalance-deps.ts";
 import type { Refill, RefillPlan } from "./refill.ts";
-import { pageCost } from "./transfer-sender.ts";
 import {
   overlapOf,
   type QuorumOverlap,
@@ -25,9 +23,8 @@ import {
   type TransferSources,
 } from "./transfer-sources.ts";
 
-export interface TransferReceiverDeps extends RebalanceDeps {
-  readonly isGcEpochStale: (from: NodeId, gcEpoch: number) => boolean;
-  readonly job: Pick<BackgroundJob, "readyAt" | "charge" | "isThrottled">;
+export interface TransferReceiverDeps
+  extends RebalanceDeps, Pick<TransferDeps, "streams" | "job" | "onStreamEnded"> {
   readonly refill: Refill;
   /** Calls `done` once the new owners of the partition have its commit log. */
   readonly moveLog: (now: Instant, partition: number, done: (now: Instant) => void) => void;
@@ -62,11 +59,8 @@ interface Offer {
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
-/**
- * A node with clients requests one page at a time, so that a client never queues behind several.
- * The wait has this bound, so that a slow or distant source does not hold up the other transfers.
- */
-const PAGE_WAIT_MS_MAX = 4;
+/** The end of a transfer involves all owners. This charge keeps many from ending in one burst. */
+const COMPLETION_COST_ROWS = 512;
 
 export class TransferReceiver {
   readonly #deps: TransferReceiverDeps;
@@ -81,8 +75,6 @@ export class TransferReceiver {
   #waiting: readonly number[] = [];
   #startAt: Instant = NEVER;
   #pausedAt: Instant = NEVER;
-  /** The latest page request, if the next one has to wait for its response. */
-  #awaited: { readonly transfer: Transfer; readonly until: Instant } | undefined = undefined;
   #layout: Layout;
   #lastId: number;
 
@@ -96,8 +88,9 @@ export class TransferReceiver {
     return [...this.#transferred];
   }
 
-  get hasRefills(): boolean {
-    return this.#refills.size > 0;
+  /** Whether a refill or a change that is not paused waits for rows. */
+  get isReceiving(): boolean {
+    return this.#refills.size > 0 || (this.#transfers.size > 0 && !this.#isPaused);
   }
 
   report(): readonly TransferReport[] {
@@ -108,24 +101,18 @@ export class TransferReceiver {
 
   get nextDeadline(): Instant {
     let at = NEVER;
-    for (const transfer of this.#active()) at = Math.min(at, this.#dueAt(transfer));
+    for (const transfer of this.#active()) at = Math.min(at, transfer.nextDeadline);
     return Math.min(at, this.#startAt);
   }
 
   onLayout(now: Instant, layout: Layout): void {
     this.#layout = layout;
     this.#countPause(now);
-    for (const { partition, epoch } of this.#transfers.values()) {
-      if (layout.epochOf(partition) !== epoch) this.#transfers.delete(partition);
+    for (const transfer of this.#all()) {
+      if (layout.epochOf(transfer.partition) !== transfer.epoch) this.#drop(transfer);
     }
     for (const { transfer } of this.#pulls.values()) {
-      const allPresent = transfer.sources.all.every((source) => layout.node(source) !== undefined);
-      if (!allPresent || layout.epochOf(transfer.partition) !== transfer.epoch) {
-        this.#pulls.delete(transfer.partition);
-      }
-    }
-    for (const [partition, { transfer }] of this.#refills) {
-      if (layout.epochOf(partition) !== transfer.epoch) this.#refills.delete(partition);
+      if (transfer.sources.all.some((source) => !layout.node(source))) this.#drop(transfer);
     }
     this.#transferred.clear();
     const waiting: number[] = [];
@@ -154,7 +141,13 @@ export class TransferReceiver {
       if (this.#pulls.size >= this.#deps.config.transfersMax) return;
       this.#offers.delete(partition);
       if (epoch !== this.#layout.epochOf(partition) || !this.#deps.isUp(from)) continue;
-      const transfer = this.#createTransfer(now, partition, [from], { all: [from], fallbacks: [] });
+      const transfer = this.#createTransfer(
+        now,
+        partition,
+        [from],
+        { all: [from], fallbacks: [] },
+        false,
+      );
       this.#pulls.set(partition, { transfer, done });
       transfer.advance(now);
     }
@@ -168,8 +161,8 @@ export class TransferReceiver {
       if (plan === undefined) return;
       const { partition, sources: all } = plan;
       if (this.#refills.has(partition)) continue;
-      const copies = refill.startedEmpty ? "first" : "none";
-      const transfer = this.#createTransfer(now, partition, [], { all, fallbacks: [] }, copies);
+      const sources = { all, fallbacks: [] };
+      const transfer = this.#createTransfer(now, partition, [], sources, refill.startedEmpty);
       this.#refills.set(partition, { transfer, plan });
       transfer.advance(now);
     }
@@ -180,45 +173,47 @@ export class TransferReceiver {
    * again. Refills are planned again.
    */
   onPeerLost(peer: NodeId): void {
-    for (const [partition, { plan }] of this.#refills) {
-      if (plan.sources.includes(peer)) this.#refills.delete(partition);
+    for (const { plan, transfer } of this.#refills.values()) {
+      if (plan.sources.includes(peer)) this.#drop(transfer);
     }
     for (const { transfer } of this.#pulls.values()) {
-      if (transfer.waitsFor === peer) this.#pulls.delete(transfer.partition);
+      if (transfer.waitsFor === peer) this.#drop(transfer);
     }
   }
 
   /** Restarts the transfers after a delay, because received rows may not have been stored. */
   onWriteRejected(now: Instant): void {
     if (this.#refills.size > 0) this.#deps.refill.retryLater(now);
-    this.#refills.clear();
+    for (const { transfer } of this.#refills.values()) this.#drop(transfer);
     if (this.#transfers.size + this.#pulls.size === 0) return;
     this.#waiting = [...this.#waiting, ...this.#transfers.keys()];
-    this.#transfers.clear();
+    for (const transfer of this.#transfers.values()) this.#drop(transfer);
     for (const { transfer } of this.#pulls.values()) {
-      if (transfer.rows > 0) this.#pulls.delete(transfer.partition);
+      if (transfer.rows > 0) this.#drop(transfer);
     }
     this.#startAt = now + this.#deps.config.repeatMs;
   }
 
   advance(now: Instant): void {
-    if (now >= this.#startAt) this.#start(now);
+    if (now >= this.#startAt || this.#startAt === NEVER) this.#start(now);
     this.startRefills(now);
+    let hasReadBack = false;
     for (const transfer of this.#active()) {
-      if (now < this.#dueAt(transfer)) continue;
-      if (transfer.isReading && !this.hasRefills && this.#deps.job.isThrottled(now)) {
-        this.#awaited = { transfer, until: now + PAGE_WAIT_MS_MAX };
-      }
+      // One turn of the event loop reads back one block.
+      if (now < transfer.nextDeadline || (hasReadBack && transfer.isReadingBack)) continue;
+      hasReadBack ||= transfer.isReadingBack;
+      this.#finish(now, transfer);
       transfer.advance(now);
       this.#finish(now, transfer);
     }
   }
 
-  /** Page requests wait for the scheduler, because this node may serve clients too. */
-  #dueAt(transfer: Transfer): Instant {
-    return transfer.isReading
-      ? Math.max(transfer.nextDeadline, this.#deps.job.readyAt, this.#awaited?.until ?? 0)
-      : transfer.nextDeadline;
+  #drop(transfer: Transfer): void {
+    const { partition } = transfer;
+    transfer.closeStream();
+    if (this.#transfers.get(partition) === transfer) this.#transfers.delete(partition);
+    else if (this.#pulls.get(partition)?.transfer === transfer) this.#pulls.delete(partition);
+    else this.#refills.delete(partition);
   }
 
   /** Excludes pauses from the duration of a transfer, which is used to measure the data rate. */
@@ -240,7 +235,6 @@ export class TransferReceiver {
     for (const { transfer } of this.#refills.values()) yield transfer;
   }
 
-  /** While paused, requested pages still arrive, but no further page is requested. */
   get #isPaused(): boolean {
     return this.#layout.change?.isPaused === true;
   }
@@ -249,45 +243,28 @@ export class TransferReceiver {
     this.#transferById(id)?.onFenced(now, from);
   }
 
-  onRows(now: Instant, from: NodeId, response: TransferPageResponse): void {
-    const transfer = this.#transferById(response.id);
-    if (transfer?.isWaitingFor(from, response) !== true) return;
-    if (this.#awaited?.transfer === transfer) this.#awaited = undefined;
-    // Tombstones may have been collected since these rows were read, so the request is repeated.
-    if (this.#deps.isGcEpochStale(from, response.gcEpoch)) return;
-    const { rows, job } = this.#deps;
-    const bytes = response.rows.reduce((sum, { record }) => sum + record.length, 0);
-    job.charge(now, pageCost(response.rows.length, response.kind === "metadata-response"), bytes);
-    for (const { key, record } of response.rows) {
-      if (record.length === 0) {
-        if (rows.get(transfer.partition, key) !== undefined) continue;
-        transfer.damagedAt.add(from);
-        transfer.damagedKeys.add(key);
-      } else if (response.kind === "metadata-response") {
-        if (!rows.dominates(transfer.partition, key, record)) return transfer.onMissingRows(now);
-      } else if (!rows.merge(transfer.partition, key, record)) {
-        // The row cannot be merged now. The whole page will be requested again.
-        return;
-      }
-    }
-    transfer.onRows(now, from, response);
-    this.#finish(now, transfer);
-  }
-
-  onRejected(now: Instant, from: NodeId, { id }: TransferPageRejection): void {
-    this.#transferById(id)?.onRejected(now, from);
+  /** A transfer that waits for a node that is down must not keep the others from starting. */
+  get #runningCount(): number {
+    const { isUp } = this.#deps;
+    return this.report().filter(({ waitsFor }) => waitsFor === undefined || isUp(waitsFor)).length;
   }
 
   #start(now: Instant): void {
     const { self, config } = this.#deps;
     this.#startAt = NEVER;
     if (this.#isPaused) return;
-    while (this.#waiting.length > 0 && this.#transfers.size < config.transfersMax) {
+    while (this.#waiting.length > 0 && this.#runningCount < config.transfersMax) {
       const partition = this.#waiting[0]!;
       this.#waiting = this.#waiting.slice(1);
       const before = this.#layout.owners(partition);
       const sources = sourcesFor(this.#layout, self, partition);
-      const transfer = this.#createTransfer(now, partition, before, sources);
+      const transfer = this.#createTransfer(
+        now,
+        partition,
+        before,
+        sources,
+        !this.#isOwner(partition),
+      );
       this.#transfers.set(partition, transfer);
       transfer.advance(now);
     }
@@ -298,20 +275,15 @@ export class TransferReceiver {
     partition: number,
     before: readonly NodeId[],
     sources: TransferSources,
-    copies: TransferDeps["copies"] = this.#copiesOf(partition),
+    isEmpty: boolean,
   ): Transfer {
-    const { self, config, isUp, downtime, send } = this.#deps;
     const epoch = this.#layout.epochOf(partition);
-    const nextId = (): number => ++this.#lastId;
     // Members can be declared lost during the transfer, so this uses the latest layout.
     const isHalf: QuorumOverlap = (has) => overlapOf(this.#layout, partition, before)(has);
-    const base = { nextId, partition, epoch, before, isHalf, self, sources, copies };
-    return new Transfer(now, { ...base, config, isUp, downtime, send });
-  }
-
-  #copiesOf(partition: number): TransferDeps["copies"] {
-    if (this.#isOwner(partition)) return "none";
-    return this.#layout.regions.length > 1 ? "first" : "all";
+    const isPaused = (): boolean => this.#isPaused && this.#transfers.get(partition) === transfer;
+    const own = { id: ++this.#lastId, partition, epoch, before, isHalf, sources, isEmpty };
+    const transfer = new Transfer(now, { ...this.#deps, ...own, isPaused });
+    return transfer;
   }
 
   #isOwner(partition: number): boolean {
@@ -332,11 +304,12 @@ export class TransferReceiver {
   #finish(now: Instant, transfer: Transfer): void {
     if (!transfer.isComplete) return;
     transfer.store();
+    this.#deps.job.charge(now, COMPLETION_COST_ROWS);
     const { partition } = transfer;
     const pull = this.#pulls.get(partition);
-    if (pull?.transfer === transfer) return this.#finishPull(partition, pull);
+    if (pull?.transfer === transfer) return this.#finishPull(now, pull);
     const refill = this.#refills.get(partition);
-    if (refill?.transfer === transfer) return this.#finishRefill(partition, refill);
+    if (refill?.transfer === transfer) return this.#finishRefill(now, refill);
     this.#reportLostKeys(transfer);
     this.#deps.moveLog(now, partition, () => {
       if (this.#transfers.get(partition) === transfer) this.#persistCompletion(transfer);
@@ -367,25 +340,16 @@ export class TransferReceiver {
     });
   }
 
-  #finishPull(partition: number, pull: StalePull): void {
-    this.#deps.systemRows.putVital("taken", new Uint8Array(1), (now, result) => {
-      if (this.#pulls.get(partition) !== pull) return;
-      this.#pulls.delete(partition);
-      if (result === "durable" && pull.transfer.skipped.length === 0) pull.done();
-      this.#startPulls(now);
-    });
+  #finishPull(now: Instant, { transfer, done }: StalePull): void {
+    this.#drop(transfer);
+    if (transfer.skipped.length === 0) done();
+    this.#startPulls(now);
   }
 
-  #finishRefill(partition: number, running: RefillTransfer): void {
-    const { systemRows, refill } = this.#deps;
-    const { transfer, plan } = running;
-    systemRows.putVital("taken", new Uint8Array(1), (now, result) => {
-      if (this.#refills.get(partition) !== running) return;
-      this.#refills.delete(partition);
-      const isComplete = result === "durable" && transfer.skipped.length === 0;
-      if (isComplete) refill.onTransferred(now, plan, transfer);
-      this.startRefills(now);
-    });
+  #finishRefill(now: Instant, { transfer, plan }: RefillTransfer): void {
+    this.#drop(transfer);
+    if (transfer.skipped.length === 0) this.#deps.refill.onTransferred(now, plan, transfer);
+    this.startRefills(now);
   }
 
   #onTransferred(

@@ -1,7 +1,7 @@
 /**
  * The state machine for one partition that is being transferred to this node.
  *
- *     fencing ──enough old owners fenced────▶ reading ──all sources read──▶ storing ──▶ done
+ *     fencing ──enough old owners fenced────▶ reading ──▶ reading back ──▶ storing ──▶ done
  *        │                                       │ a source is down or has unreadable rows:
  *        └─ retried until then                   └─ the other old owners are read too
  *
@@ -13,45 +13,48 @@
  * ones, so their order and duplicates do not matter. Completion is persisted, so that a restart
  * does not repeat a finished transfer.
  *
- * Each source is read twice: first its rows, then their metadata, to verify that the local rows
- * include everything in the source. A page that fails verification is fetched again. See
+ * Only the first source of an empty partition sends all of its rows. Any other sends the metadata
+ * of the Merkle leaves that differ, and then the leaves in which this node lacks something. At the
+ * end, this node reads its copy back, and fetches the leaves of any damaged rows again. See
  * docs/internals/decisions/0017-transfer-verification.md.
  */
+import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import { keyHash, leafOf } from "../../storage/merkle-tree.ts";
+import { LEAVES } from "../../storage/merkle-shape.ts";
 import { NO_CURSOR } from "../../storage/page-reader.ts";
-import type { DowntimeTracker } from "./downtime-tracker.ts";
-import type { LayoutConfig } from "./layout-config.ts";
-import type { LayoutMessage, TransferPageResponse } from "./messages.ts";
+import { type AddressedRecord, type Block, sizeOfRows } from "../../stream/block.ts";
+import type { OnBlockStored } from "../../stream/stream-receiver.ts";
+import { limitsOf } from "../../stream/stream-sender.ts";
+import type { IncomingStream, Streams } from "../../stream/streams.ts";
+import { PartitionReader } from "./partition-reader.ts";
+import { encodeSubject, type PartitionSubject, summarize } from "./partition-subject.ts";
+import type { RebalanceDeps } from "./rebalance-deps.ts";
 import type { QuorumOverlap, TransferSources } from "./transfer-sources.ts";
 
-export interface TransferDeps {
-  /** Returns a request ID that this node has not used before. */
-  readonly nextId: () => number;
+export interface TransferDeps extends RebalanceDeps {
+  readonly id: number;
   readonly partition: number;
   readonly epoch: number;
   /** The old owners, which must be fenced. Empty for a refill, because no owner changes. */
   readonly before: readonly NodeId[];
   /** Whether some of the old owners are at least half of them. */
   readonly isHalf: QuorumOverlap;
-  readonly self: NodeId;
   readonly sources: TransferSources;
-  /**
-   * The sources that are copied before they are verified. With `none`, this node is expected to
-   * have their rows already. A refill, or a transfer in a cluster with regions, uses `first`,
-   * because the replicas are mostly identical.
-   */
-  readonly copies: "all" | "first" | "none";
-  readonly config: LayoutConfig;
-  readonly isUp: (peer: NodeId) => boolean;
-  readonly downtime: DowntimeTracker;
-  readonly send: (to: NodeId, message: LayoutMessage) => void;
+  /** Whether this node is expected to lack most of the rows. */
+  readonly isEmpty: boolean;
+  readonly streams: Pick<Streams, "open" | "blockBytes">;
+  readonly job: Pick<BackgroundJob, "readyAt" | "charge">;
+  readonly isPaused: () => boolean;
+  /** Called when a stream has ended, so that `nextDeadline` is earlier. */
+  readonly onStreamEnded: (now: Instant) => void;
 }
 
 export class Transfer {
-  /** The ID of the current request. It changes with the cursor, so late pages are ignored. */
-  id: number;
+  /** The ID of the fence requests. */
+  readonly id: number;
   readonly partition: number;
   readonly epoch: number;
   readonly sources: TransferSources;
@@ -62,14 +65,15 @@ export class Transfer {
   readonly #fenced: Set<NodeId>;
   /** The sources still to be read. The first one is being read now. */
   #remaining: NodeId[] = [];
-  readonly #read: NodeId[] = [];
+  #read: NodeId[] = [];
   readonly #skipped: NodeId[] = [];
   #usesFallbacks = false;
-  /** Verification switches to `repairing` for one page when it finds missing rows. */
-  #pass: "copying" | "verifying" | "repairing";
-  #cursor: string = NO_CURSOR;
-  /** Whether a page of the current scan has reported missing rows. */
-  #isDamaged = false;
+  #stream: IncomingStream | undefined = undefined;
+  /** The leaves in which the current source has something that this node lacks. */
+  #missingLeaves: readonly number[] = [];
+  /** Reads the local copy once all sources have been read. It is undefined after that. */
+  #readBack: PartitionReader | undefined;
+  readonly #damagedLeaves: Set<number> = new Set();
   #requestAt: Instant;
   /** The sources that have a damaged row for a key that this node had no row for at the time. */
   readonly damagedAt: Set<NodeId> = new Set();
@@ -79,18 +83,20 @@ export class Transfer {
   bytes = 0;
 
   constructor(now: Instant, deps: TransferDeps) {
-    this.id = deps.nextId();
+    this.id = deps.id;
     this.partition = deps.partition;
     this.epoch = deps.epoch;
     this.sources = deps.sources;
     this.startedAt = now;
     this.#deps = deps;
-    this.#pass = this.#firstPass;
+    const scan = { boot: 0, partition: deps.partition, cursor: NO_CURSOR };
+    this.#readBack = new PartitionReader(deps, { ...scan, filter: { recordOf: () => undefined } });
     this.#requestAt = now;
     this.#fenced = new Set(deps.before.includes(deps.self) ? [deps.self] : []);
   }
 
   get nextDeadline(): Instant {
+    if (this.isReadingBack) return this.#readBack!.readyAt;
     return this.#state === "storing" ? Number.POSITIVE_INFINITY : this.#requestAt;
   }
 
@@ -104,18 +110,21 @@ export class Transfer {
     return this.#skipped;
   }
 
-  /** Whether the transfer is requesting pages. */
   get isReading(): boolean {
     return this.#state === "reading";
   }
 
-  get isVerifying(): boolean {
-    return this.#pass === "verifying";
+  get isReadingBack(): boolean {
+    return this.#readBack !== undefined && this.#hasReadSources;
   }
 
-  /** Whether all rows have been received and only need to become durable. */
+  /** Whether all rows are durable, and have been read back. */
   get isComplete(): boolean {
-    return this.#state === "reading" && this.#remaining.length === 0 && this.#isEnough;
+    return this.#readBack === undefined && this.#hasReadSources;
+  }
+
+  get #hasReadSources(): boolean {
+    return this.isReading && this.#remaining.length === 0 && this.#isEnough;
   }
 
   /** If fallback sources are in use, at least half of the old owners must have been read. */
@@ -127,6 +136,13 @@ export class Transfer {
 
   store(): void {
     this.#state = "storing";
+    this.closeStream();
+  }
+
+  /** Call this before the transfer is dropped. */
+  closeStream(): void {
+    this.#stream?.close();
+    this.#stream = undefined;
   }
 
   /** The node that the transfer is waiting for, if any. */
@@ -136,11 +152,12 @@ export class Transfer {
   }
 
   advance(now: Instant): void {
-    if (now < this.#requestAt || this.#state === "storing") return;
+    if (now < this.nextDeadline) return;
+    if (this.isReadingBack) return this.#readBackBlock(now);
     this.#requestAt = now + this.#deps.config.repeatMs;
     if (this.#state === "fencing") return this.#requestFences(now);
     this.#skipDownSource(now);
-    if (this.#remaining.length > 0) this.#requestPage();
+    if (this.#remaining.length > 0) this.#stream ??= this.#openStream(now);
   }
 
   onFenced(now: Instant, from: NodeId): void {
@@ -149,43 +166,73 @@ export class Transfer {
     this.#startReading(now);
   }
 
-  isWaitingFor(from: NodeId, { kind }: TransferPageResponse): boolean {
-    if ((kind === "metadata-response") !== this.isVerifying) return false;
-    return this.#state === "reading" && from === this.#remaining[0];
+  #nextSubject(source: NodeId): PartitionSubject {
+    const { partition, epoch, rows, isEmpty } = this.#deps;
+    const leaves = this.#read.includes(source) ? [...this.#damagedLeaves] : this.#missingLeaves;
+    if (leaves.length > 0) return { partition, epoch, part: "leaves", numbers: leaves };
+    if (isEmpty && this.#read.length === 0) return { partition, epoch, part: "all", numbers: [] };
+    const tree = rows.tree(partition);
+    const numbers = summarize(tree, Math.min(LEAVES, 1 + 2 * tree.leaves.used().length));
+    return { partition, epoch, part: "differences", numbers };
   }
 
-  /** Called after the expected page has been merged or verified. */
-  onRows(now: Instant, from: NodeId, response: TransferPageResponse): void {
-    if (response.kind === "rows-response") {
-      this.rows += response.rows.length;
-      for (const { key, record } of response.rows) this.bytes += key.length + record.length;
+  #openStream(now: Instant): IncomingStream {
+    const { streams, job, config, isPaused, onStreamEnded } = this.#deps;
+    const source = this.#remaining[0]!;
+    const subject = this.#nextSubject(source);
+    const missing = subject.part === "differences" ? new Set<number>() : undefined;
+    return streams.open(now, source, encodeSubject(subject), {
+      readyAt: () => (isPaused() ? Number.POSITIVE_INFINITY : job.readyAt),
+      store: (at, block, done) => this.#storeBlock(at, block, missing, done),
+      onEnd: (at, result) => {
+        this.#stream = undefined;
+        this.#requestAt = result === "complete" ? at : at + config.repeatMs;
+        if (result === "complete") this.#onRead(source, [...(missing ?? [])]);
+        onStreamEnded(at);
+      },
+    });
+  }
+
+  /** With `missing`, the block has only metadata. The local rows must still become durable. */
+  #storeBlock(
+    now: Instant,
+    block: Block,
+    missing: Set<number> | undefined,
+    done: OnBlockStored,
+  ): void {
+    const { partition, rows, job } = this.#deps;
+    if (block.isIncomplete) this.#addFallbackSources();
+    const records: AddressedRecord[] = [];
+    for (const { key, record } of block.rows) {
+      if (record.length === 0) {
+        if (rows.get(partition, key) !== undefined) continue;
+        this.damagedAt.add(this.#remaining[0]!);
+        this.damagedKeys.add(key);
+      } else if (missing === undefined) records.push({ partition, key, record });
+      else if (!rows.dominates(partition, key, record)) missing.add(leafOf(keyHash(key)));
     }
-    this.#moveTo(response.next, response.isDamaged);
-    this.#requestAt = now;
-    if (this.#pass === "repairing") this.#pass = "verifying";
-    if (response.next !== NO_CURSOR) return;
-    if (response.isDamaged) this.#addFallbackSources();
-    // If only the first source is copied, the next one verifies the same rows.
-    const isVerifiedByNext = this.#deps.copies === "first" && this.#remaining.length > 1;
-    if (this.#pass === "copying" && this.rows > 0 && !isVerifiedByNext) {
-      this.#pass = "verifying";
-      return this.#startScan();
-    }
-    this.#read.push(from);
-    this.#nextSource();
+    const bytes = sizeOfRows(records);
+    job.charge(now, block.rows.length, bytes);
+    this.rows += records.length;
+    this.bytes += bytes;
+    rows.storeBlock(records, done);
   }
 
-  /** Called when the expected metadata page lists data that is missing locally. */
-  onMissingRows(now: Instant): void {
-    this.#pass = "repairing";
-    this.#requestAt = now;
+  #onRead(source: NodeId, missingLeaves: readonly number[]): void {
+    this.#missingLeaves = missingLeaves;
+    if (missingLeaves.length > 0) return;
+    if (!this.#read.includes(source)) this.#read.push(source);
+    this.#remaining.shift();
   }
 
-  /** Restarts the scan, because the source rejected the cursor or the epoch. */
-  onRejected(now: Instant, from: NodeId): void {
-    if (this.#state !== "reading" || from !== this.#remaining[0]) return;
-    this.#startScan();
-    this.#requestAt = now + this.#deps.config.repeatMs;
+  #readBackBlock(now: Instant): void {
+    const page = this.#readBack!.read(now, limitsOf(this.#deps.streams.blockBytes(now)));
+    if (page === "later") return;
+    for (const key of page.damaged) this.#damagedLeaves.add(leafOf(keyHash(key)));
+    if (page.next !== NO_CURSOR) return;
+    this.#readBack = undefined;
+    this.#requestAt = now;
+    if (this.#damagedLeaves.size > 0) this.#remaining = [...this.#read];
   }
 
   #requestFences(now: Instant): void {
@@ -222,30 +269,11 @@ export class Transfer {
     if (!downtime.isLongDown(now, source)) return;
     if (this.sources.fallbacks.length > 0 && !isHalf((node) => node === self || isUp(node))) return;
     this.#skipped.push(source);
-    this.#nextSource();
-    this.#addFallbackSources();
-  }
-
-  #nextSource(): void {
+    this.#read = this.#read.filter((node) => node !== source);
     this.#remaining.shift();
-    this.#pass = this.#firstPass;
-    this.#startScan();
-  }
-
-  get #firstPass(): "copying" | "verifying" {
-    const { copies } = this.#deps;
-    const isCopied = copies === "all" || (copies === "first" && this.#read.length === 0);
-    return isCopied ? "copying" : "verifying";
-  }
-
-  #startScan(): void {
-    this.#moveTo(NO_CURSOR, false);
-  }
-
-  #moveTo(cursor: string, isDamaged: boolean): void {
-    this.id = this.#deps.nextId();
-    this.#cursor = cursor;
-    this.#isDamaged = isDamaged;
+    this.#missingLeaves = [];
+    this.closeStream();
+    this.#addFallbackSources();
   }
 
   /** Adds all other reachable old owners as sources. */
@@ -257,12 +285,5 @@ export class Transfer {
         this.#remaining.push(node);
       }
     }
-  }
-
-  #requestPage(): void {
-    const { partition, epoch, send } = this.#deps;
-    const page = { id: this.id, isDamaged: this.#isDamaged, cursor: this.#cursor };
-    const kind = this.isVerifying ? "metadata-request" : "rows-request";
-    send(this.#remaining[0]!, { kind, partition, epoch, ...page });
   }
 }

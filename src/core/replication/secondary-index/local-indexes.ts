@@ -48,7 +48,7 @@ import { indexWrite, LocalIndex, type RowObjects, STATES } from "./local-index.t
 export interface LocalIndexesDeps {
   readonly self: NodeId;
   readonly actor: ActorId;
-  readonly config: Pick<NodeConfig, "r" | "transferPageRows">;
+  readonly config: Pick<NodeConfig, "r">;
   readonly rows: EngineReader;
   readonly effects: Pick<Effects, "persist">;
   readonly deadlines: DeadlineWheel;
@@ -81,6 +81,9 @@ const HOLDERS_MAX = 256;
 const CHECKED_POSITIONS_MAX = 8_192;
 const RETRY_MS = 1_000;
 const NO_OBJECTS: RowObjects = [];
+
+/** Few rows, because a scan reads them in full however large they are. */
+const BACKFILL_ROWS = 8;
 
 export class LocalIndexes implements Subsystem, DeadlineTarget {
   readonly #deps: LocalIndexesDeps;
@@ -281,12 +284,12 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
 
   /** Adds the next rows of a bucket to an index. */
   #build(index: LocalIndex): Work {
-    const { rows, actor, config } = this.#deps;
+    const { rows, actor } = this.#deps;
     const { bucket, nextPartition: partition } = index;
     const start = { index, kind: "plain", from: undefined, rows: 0 } as const;
     const backfill = this.#backfill?.index === index ? this.#backfill : start;
     const { kind, from } = backfill;
-    const slice = rows.scan(partition, from, config.transferPageRows, keyspace(bucket, kind));
+    const slice = rows.scan(partition, from, BACKFILL_ROWS, keyspace(bucket, kind));
     // The engine has failed, and the node is stopping.
     if (slice.hasGap) return "full";
     const writes: RowWrite[] = [];

@@ -234,10 +234,31 @@ export class LogEngine implements Engine {
     { partition, from, to, isReverse, limit }: RowRange,
     token: number | undefined,
   ): boolean {
-    const { keyspaces } = this.#index.keys;
+    const found = this.#index.keys.keyspaces.range(partition, from, to, isReverse, limit);
+    return this.#loadRows(partition, found, token);
+  }
+
+  loadScan(
+    partition: number,
+    from: ScanPosition | undefined,
+    limit: number,
+    token: number,
+  ): boolean {
+    const { keys } = this.#index;
+    const numbers: number[] = [];
+    keys.walk(partition, from ?? FIRST_POSITION, limit, numbers);
+    const found = numbers.map((number) => [keys.keyOf(number), number] as const);
+    return this.#loadRows(partition, found, token);
+  }
+
+  #loadRows(
+    partition: number,
+    found: readonly (readonly [Key, number])[],
+    token: number | undefined,
+  ): boolean {
     const rowToken = --this.#lastRangeToken;
     let [left, bytes] = [0, 0];
-    for (const [key, number] of keyspaces.range(partition, from, to, isReverse, limit)) {
+    for (const [key, number] of found) {
       if (this.loadRow(partition, key, token === undefined ? token : rowToken)) left++;
       if ((bytes += this.#index.lengthOf(number)) > RANGE_LOAD_BYTES_MAX) break;
     }

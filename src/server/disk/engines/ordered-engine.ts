@@ -144,13 +144,23 @@ export class OrderedEngine implements Engine {
     { partition, from, to, isReverse, limit }: RowRange,
     token: number | undefined,
   ): boolean {
-    if (!this.isSlow || !this.#hasKeyspace(partition, from)) return false;
+    if (!this.isSlow || (to !== KEYS_END && !this.#hasKeyspace(partition, from))) return false;
     if (token === undefined) return true;
     if (this.#reads.takeProbe()) return false;
     const bounds = { from: rowKey(partition, from), to: rowKey(partition, to) };
     const loading = this.store.database.prefetch(bounds, isReverse, limit);
     void loading?.then(() => this.#events.loaded?.(token));
     return loading !== undefined;
+  }
+
+  loadScan(
+    partition: number,
+    from: ScanPosition | undefined,
+    limit: number,
+    token: number,
+  ): boolean {
+    const bounds = { from: String(from ?? ""), to: KEYS_END };
+    return this.loadRange({ partition, ...bounds, isReverse: false, limit }, token);
   }
 
   write(writes: readonly RowWrite[], token: number): boolean {
