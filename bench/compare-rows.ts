@@ -37,9 +37,8 @@ async function copyOf(
   partition: number,
 ): Promise<ReadonlyMap<Key, string | undefined>> {
   const found = new Map<Key, string | undefined>();
-  for await (const { damaged, records } of partitionRows(client, node, partition)) {
-    for (const key of damaged) found.set(key, undefined);
-    for (const { key, record } of records) found.set(key, Buffer.from(record).toString("latin1"));
+  for (const { key, record } of await partitionRows(client, node, partition)) {
+    found.set(key, record.length === 0 ? undefined : Buffer.from(record).toString("latin1"));
   }
   return found;
 }

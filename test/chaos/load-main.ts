@@ -161,9 +161,8 @@ async function rows(): Promise<NonNullable<LoadResponse["rows"]>> {
       const found: CopiedRow[] = [];
       for (let partition = 0; partition < layout.partitionCount; partition++) {
         if (!layout.isOwner(id, partition)) continue;
-        for await (const { damaged, records } of partitionRows(client, id, partition)) {
-          for (const key of damaged) found.push({ key, record: null });
-          for (const { key, record } of records) found.push({ key, record: base64(record) });
+        for (const { key, record } of await partitionRows(client, id, partition)) {
+          found.push({ key, record: record.length === 0 ? null : base64(record) });
         }
       }
       return { node: id, rows: found };

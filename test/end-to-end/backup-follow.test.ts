@@ -19,6 +19,7 @@ import { eventually } from "../support/eventually.ts";
 import { LocalCluster, put } from "../support/local-cluster.ts";
 import { freeBasePort } from "../support/ports.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
+import { withRows } from "../support/partition-rows.ts";
 
 const ACCOUNTS = Array.from({ length: 20 }, (_, at) => `account ${at}`);
 const ELEMENTS = Array.from({ length: 8_000 }, (_, at) => `e${at}`);
@@ -230,10 +231,9 @@ test("follow: an unreadable key does not discard a base backup", async (t) => {
   for (const name of ["good", "bad"]) await put(client, name, Uint8Array.of(1));
   const gateway = copyBackend(client, async (node, request, timeoutMs) => {
     const response = await client.copy(node, request, timeoutMs);
-    if (response.kind !== "rows-response") return response;
-    const records = response.records.filter(({ key }) => key !== keyOf("test", "bad"));
-    const damaged = records.length < response.records.length ? [keyOf("test", "bad")] : [];
-    return { ...response, records, damaged };
+    if (response.kind !== "blocks-response") return response;
+    const bad = { key: keyOf("test", "bad"), record: new Uint8Array() };
+    return withRows(response, (row) => (row.key === bad.key ? bad : row));
   });
   const [dir, stop, lost] = [newDirectory(), new AbortController(), new Array<string>()];
   const archive = await Archive.openOrCreate(new DirectoryStore(dir), { clusterId: "test" });

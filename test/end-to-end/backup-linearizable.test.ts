@@ -12,6 +12,7 @@ import { CLI, Dev } from "../support/cli.ts";
 import { copyBackend } from "../support/copy-backend.ts";
 import { done, get, LocalCluster, put, QUICK_LIMITS, until } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
+import { partitionRows } from "../support/partition-rows.ts";
 
 /** Runs `use` with a cluster and a client, and always closes both. */
 async function withCluster<T>(
@@ -182,17 +183,15 @@ test("backup: a scan or backup directly after a put has it, even if its leader i
   const pid = (await dev.pids()).get(leader!)!;
 
   await locks.put("a", "1");
-  const request = { kind: "rows-request", partition, bytesMax: 10_000, bucket: "locks" } as const;
-  const first = { ...request, epoch: client.layout().epoch, position: new Uint8Array(0) };
   // One of the two other replicas has accepted the put, but the leader has not confirmed it yet.
-  const pages = await Promise.all(
+  const copies = await Promise.all(
     client
       .layout()
       .owners(partition)
       .slice(1)
-      .map((node) => client.copy(node, first, 5_000)),
+      .map((node) => partitionRows(client, node, partition, "locks")),
   );
-  assert.ok(pages.some((page) => page.kind === "rows-response" && page.records.length === 1));
+  assert.ok(copies.some((rows) => rows.length === 1));
 
   await locks.put("b", "2");
   process.kill(pid, "SIGKILL");

@@ -8,12 +8,13 @@ import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { putDelta, REGISTER } from "#src/core/model/causality/record.ts";
-import { type Key, keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
+import { keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { backUp, newDirectory, restore } from "../support/backups.ts";
 import { copyBackend } from "../support/copy-backend.ts";
 import { done, get, LocalCluster, put, QUICK_LIMITS } from "../support/local-cluster.ts";
 import { at, freePorts } from "../support/ports.ts";
+import { withRows } from "../support/partition-rows.ts";
 
 const TIMEOUT_MS = 2_000;
 
@@ -71,11 +72,14 @@ test("backup: rereads a partition from the start if its node restarts midway", a
   const dataDir = newDirectory();
   const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16, dataDir } });
   const { host } = cluster.nodes[0]!;
-  for (let i = 0; i < 30; i++) await put(host, `{same}${i}`, new Uint8Array(30_000));
+  for (let i = 0; i < 30; i++) await put(host, `{same}${i}`, new Uint8Array(100_000));
   const client = await RemoteClient.connect(cluster.addresses);
   let restarts = 0;
   const gateway = copyBackend(client, async (node, request, timeoutMs) => {
-    const isMidway = request.kind === "rows-request" && request.position.length > 0;
+    const isMidway =
+      request.kind === "rows-request" &&
+      request.message.kind === "stream-credit" &&
+      request.message.storedCount > 0;
     if (isMidway && restarts === 0) {
       restarts++;
       await cluster.nodes[0]!.stop();
@@ -124,10 +128,10 @@ test("backup: lost rows are listed even when the list of unreadable rows is full
   const lost = keys.find((key) => layout.partitioner.of(key) === 15)!;
   const gateway = copyBackend(client, async (node, request, timeoutMs) => {
     const response = await client.copy(node, request, timeoutMs);
-    if (response.kind !== "rows-response") return response;
-    const isBad = ({ key }: { readonly key: Key }): boolean => node === "n1" || key === lost;
-    const damaged = response.records.filter(isBad).map(({ key }) => key);
-    return { ...response, damaged, records: response.records.filter((each) => !isBad(each)) };
+    if (response.kind !== "blocks-response") return response;
+    return withRows(response, (row) =>
+      node === "n1" || row.key === lost ? { ...row, record: new Uint8Array() } : row,
+    );
   });
   const { dir, manifest } = await backUp(gateway);
   const rows = manifest.damagedRows;
@@ -158,9 +162,8 @@ test("backup: a value too large for the target cluster does not affect other rec
   // Simulate a source node with a larger `request.valueBytesMax`.
   const gateway = copyBackend(source, async (node, request, timeoutMs) => {
     const response = await source.copy(node, request, timeoutMs);
-    if (response.kind !== "rows-response" || response.records.length === 0) return response;
-    const isFirst = request.kind === "rows-request" && request.position.length === 0;
-    return isFirst ? { ...response, records: [long, ...response.records] } : response;
+    if (response.kind !== "blocks-response") return response;
+    return withRows(response, (row) => (row.key === keyOf("test", "{same}0") ? [long, row] : row));
   });
   const { dir } = await backUp(gateway, "one");
   const to = await LocalCluster.start({ count: 2 });

@@ -5,7 +5,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { targetLayoutOf } from "#src/core/model/ring/desired-layout.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
@@ -19,6 +18,7 @@ import { gramme, RunningProcess, SMALL_RING } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { at, freePorts } from "../support/ports.ts";
 import { RawRedisClient } from "../support/raw-redis-client.ts";
+import { streamOpen } from "../support/partition-rows.ts";
 
 const ENV = { GRAMME_SECRET: "a secret that is long enough for a cluster" };
 const dir = mkdtempSync(join(tmpdir(), "gramme-auth-"));
@@ -178,7 +178,7 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
     assert.ok("stages" in (await admin.admin(node, "layout.status", {}, 5_000)));
     const records = [{ key: "carts/ada" as Key, record: Uint8Array.of(0) }];
     for (const request of [
-      { kind: "rows-request", epoch, partition: 0, bytesMax: 1_000, position: EMPTY_BYTES },
+      { kind: "rows-request", epoch, partition: 0, message: streamOpen() },
       { kind: "merge-request", epoch, records },
       { kind: "record-request", epoch, key: records[0]!.key },
     ] as const) {

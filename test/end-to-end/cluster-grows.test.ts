@@ -136,8 +136,8 @@ async function assertReplicated(
   const held = new Map<string, NodeId[]>();
   for (let partition = 0; partition < PARTITIONS; partition++) {
     for (const owner of layout.owners(partition)) {
-      for await (const { records } of partitionRows(client, owner, partition)) {
-        for (const { key } of records) held.set(key, [...(held.get(key) ?? []), owner]);
+      for (const { key } of await partitionRows(client, owner, partition)) {
+        held.set(key, [...(held.get(key) ?? []), owner]);
       }
     }
   }

@@ -27,6 +27,8 @@ test("hints: delivery keeps its rate on a link that is slower than it has ever b
   await Promise.all([0, 1, 2].map(start));
   await using store = await connect(ports.slice(0, 2).map(at));
   const bucket = store.bucket("load", text);
+  // An outcome can be unknown if one node dies just after another has started.
+  const put = (key: string) => eventually("a put succeeds", () => bucket.put(key, "v"));
   const hintCount = async (): Promise<number> =>
     (await store.status()).reduce((sum, { hints }) => sum + hints, 0);
 
@@ -37,7 +39,7 @@ test("hints: delivery keeps its rate on a link that is slower than it has ever b
   ]) {
     await nodes[2]!.stop("SIGKILL");
     for (let first = 0; first < keys; first += WRITERS) {
-      await Promise.all(Array.from({ length: WRITERS }, (_, n) => bucket.put(`${first + n}`, "v")));
+      await Promise.all(Array.from({ length: WRITERS }, (_, n) => put(`${first + n}`)));
     }
     await eventually("the hints are stored", async () => assert.ok((await hintCount()) >= keys));
     for (const proxy of proxies) proxy.delayMs = delayMs;

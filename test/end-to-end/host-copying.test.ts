@@ -6,19 +6,20 @@ import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { putDelta, REGISTER, type CausalRecord } from "#src/core/model/causality/record.ts";
-import { chunkKeyOf, chunkPrefix, keyOf, type Key } from "#src/core/model/ring/key.ts";
+import { chunkKeyOf, chunkPrefix, keyOf } from "#src/core/model/ring/key.ts";
 import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
 import {
   type BulkResponse,
   type BulkRequestBody,
   type KeyRecord,
-  type BulkRowsResponse,
   encodeBulk,
 } from "#src/core/wire/bulk-codec.ts";
 import { FRAME_KIND } from "#src/core/wire/frame.ts";
+import { copyBackend } from "../support/copy-backend.ts";
 import { done, get, LocalCluster, put, until } from "../support/local-cluster.ts";
 import { RawConnection } from "../support/raw-connection.ts";
 import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
+import { partitionBlocks, partitionRows, streamOpen } from "../support/partition-rows.ts";
 
 const N1 = nodeId("n1");
 const TIMEOUT_MS = 5_000;
@@ -42,24 +43,12 @@ async function sendBulk(
 
 interface Range {
   readonly partition: number;
-  readonly bytesMax?: number;
-  readonly position?: Uint8Array;
   readonly epoch?: number;
 }
 
 function rows(client: RemoteClient, node: NodeId, range: Range): Promise<BulkResponse> {
-  const defaults = { epoch: 1, bytesMax: 1_000, position: EMPTY_BYTES };
+  const defaults = { epoch: 1, message: streamOpen() };
   return sendBulk(client, node, { kind: "rows-request", ...defaults, ...range });
-}
-
-async function readSlice(
-  client: RemoteClient,
-  node: NodeId,
-  range: Range,
-): Promise<BulkRowsResponse> {
-  const response = await rows(client, node, range);
-  assert.equal(response.kind, "rows-response");
-  return response;
 }
 
 function value(low: number, n: number): CausalRecord {
@@ -75,45 +64,41 @@ function join(
   return sendBulk(client, N1, { kind: "merge-request", epoch, records });
 }
 
-test("bulk: a partition is returned in slices, with each stored key once", async () => {
+test("bulk: a stream returns each key once, although responses are lost or corrupt", async () => {
   const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
   const { host } = cluster.nodes[0]!;
-  for (let i = 0; i < 200; i++) await put(host, `key ${i}`, new Uint8Array(100));
-  const keys: Key[] = [];
-  let slices = 0;
-  for (let partition = 0; partition < 16; partition++) {
-    let position = EMPTY_BYTES;
-    do {
-      const { records, next } = await readSlice(client, N1, { partition, bytesMax: 500, position });
-      slices++;
-      position = next;
-      assert.ok(records.length <= 10, `${records.length} records`);
-      for (const { key, record } of records) {
-        assert.equal(decodeRecord(record)!.dots.length, 1);
-        assert.equal(host.layout().partitioner.of(key), partition);
-        keys.push(key);
-      }
-    } while (position.length > 0);
-  }
-  assert.equal(keys.length, 200);
-  assert.equal(new Set(keys).size, 200);
-  assert.ok(slices > 20, `${slices} slices`);
+  const names = Array.from({ length: 200 }, (_, i) => `{a}${i}`);
+  for (const name of names) await put(host, name, new Uint8Array(10_000));
+  const partition = host.layout().partitioner.of(keyOf("test", "{a}"));
+  let [count, opens] = [0, 0];
+  const lossy = copyBackend(client, async (node, request, timeoutMs) => {
+    if (request.kind === "rows-request" && request.message.kind === "stream-open") opens++;
+    const response = await client.copy(node, request, timeoutMs);
+    if (response.kind !== "blocks-response") return response;
+    const messages = response.messages.filter((message) => {
+      if (message.kind !== "stream-block") return true;
+      if (++count === 3) message.block[100]! ^= 1;
+      return opens !== 2 || message.number !== 3;
+    });
+    return { ...response, messages };
+  });
+  const keys = (await partitionRows(lossy, N1, partition)).map(({ key }) => key);
+  assert.deepEqual(keys.sort(), names.map((name) => keyOf("test", name)).sort());
+  assert.ok(opens >= 3, `${opens} streams`);
   await client.close();
   await cluster.stop();
 });
 
-test("bulk: a row larger than a slice is returned alone", async () => {
+test("bulk: a row larger than a block is returned alone", async () => {
   const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
   const { host } = cluster.nodes[0]!;
   for (const name of ["{a}1", "{a}2", "{a}3"]) await put(host, name, new Uint8Array(2_000_000));
   const partition = host.layout().partitioner.of(keyOf("test", "{a}1"));
-  let position = EMPTY_BYTES;
-  for (let i = 0; i < 3; i++) {
-    const slice = await readSlice(client, N1, { partition, bytesMax: 1e9, position });
-    assert.equal(slice.records.length, 1);
-    position = slice.next;
-  }
-  assert.equal(position.length, 0);
+  const sizes = (await partitionBlocks(client, N1, partition)).map(({ length }) => length);
+  assert.deepEqual(
+    sizes.filter((size) => size > 0),
+    [1, 1, 1],
+  );
   await client.close();
   await cluster.stop();
 });
@@ -134,13 +119,7 @@ test("bulk: the node reads few more rows than it returns, at any row size", asyn
       readCount = Math.max(readCount, before + slice.entries.length);
       return slice;
     };
-    let responseCount = 0;
-    let position = EMPTY_BYTES;
-    do {
-      const slice = await readSlice(client, N1, { partition, bytesMax: 128 * 1024, position });
-      responseCount += slice.records.length;
-      position = slice.next;
-    } while (position.length > 0);
+    const responseCount = (await partitionRows(client, N1, partition)).length;
     assert.equal(responseCount, 60);
     assert.ok(
       readCount <= 1.5 * responseCount,
@@ -159,7 +138,7 @@ test("bulk: a listing or backup of one bucket reads no other rows", async () => 
   const plain = keyOf("small", "same");
   const keys = [chunkKeyOf(plain, "1"), tupleKeyOf("small", ["same", 1]), plain];
   const partition = partitioner.of(plain);
-  const { record } = (await readSlice(client, N1, { partition })).records[0]!;
+  const { record } = (await partitionRows(client, N1, partition))[0]!;
   const records = keys.map((key) => ({ key, record }));
   await sendBulk(client, N1, { kind: "merge-request", epoch, records });
   const engine = host.rows!;
@@ -180,7 +159,7 @@ test("bulk: a listing or backup of one bucket reads no other rows", async () => 
     const found: string[] = [];
     let position = EMPTY_BYTES;
     do {
-      const body = { epoch, partition, position, ...request } as BulkRequestBody;
+      const body = { epoch, position, ...request } as BulkRequestBody;
       const slice = await sendBulk(client, N1, body);
       assert.ok(slice.kind === "rows-response");
       found.push(...slice.records.map(({ key }) => key));
@@ -195,7 +174,11 @@ test("bulk: a listing or backup of one bucket reads no other rows", async () => 
     partitions: [partition],
     limit: 1,
   };
-  assert.deepEqual(await read({ kind: "rows-request", bytesMax: 1, bucket: "small" }), keys);
+  const streamed = await partitionRows(client, N1, partition, "small");
+  assert.deepEqual(
+    streamed.map(({ key }) => key),
+    keys,
+  );
   assert.deepEqual(await read({ ...listing, prefix: "small/sa" }), [plain]);
   assert.deepEqual(await read({ ...listing, prefix: tupleKeyOf("small", ["same"]) }), [keys[1]]);
   assert.deepEqual(await read({ ...listing, prefix: "small/x" }), []);
@@ -214,22 +197,21 @@ test("bulk: a client that sends many requests at once does not block others", as
   const partition = host.layout().partitioner.of(keyOf("test", "a"));
   const greedy = new RawConnection(cluster.addresses[0]!);
   greedy.sendHandshake();
-  const request = { kind: "rows-request", epoch: 1, partition, bytesMax: 10 } as const;
+  const request = { kind: "rows-request", epoch: 1, partition } as const;
   greedy.send((writer) => {
-    const position = EMPTY_BYTES;
-    for (let id = 1; id <= 300; id++) encodeBulk(writer, { ...request, id, position });
+    for (let id = 1; id <= 300; id++) encodeBulk(writer, { ...request, id, message: streamOpen() });
   });
   const responses = (): number => greedy.frames.filter(({ kind }) => kind !== 0).length;
   await until("most requests are rejected as busy", () => responses() > 280);
   const rejected = greedy.frames.filter(({ kind }) => kind === FRAME_KIND.bulkRejected);
   assert.ok(rejected.length > 280, `${rejected.length} rejections`);
-  assert.equal((await rows(client, N1, { partition })).kind, "rows-response");
+  assert.equal((await rows(client, N1, { partition })).kind, "blocks-response");
   greedy.close();
   await client.close();
   await cluster.stop();
 });
 
-test("bulk: an unowned partition, a stale epoch or an unknown position is rejected", async () => {
+test("bulk: an unowned partition or a stale epoch is rejected", async () => {
   const settings = { partitions: 16, replicas: 2 };
   const { cluster, client } = await started({ count: 3, settings });
   const layout = client.layout();
@@ -244,8 +226,6 @@ test("bulk: an unowned partition, a stale epoch or an unknown position is reject
   assert.equal(await reasonOf(rows(client, N1, { partition: foreign })), "not-owner");
   assert.equal(await reasonOf(rows(client, own, { partition: 16 })), "not-owner");
   assert.equal(await reasonOf(rows(client, own, { partition: 0, epoch: 0 })), "stale-epoch");
-  const position = new Uint8Array(20);
-  assert.equal(await reasonOf(rows(client, own, { partition: 0, position })), "unknown-position");
   const records = [{ key: keyOf("b", "k"), record: encodeRecord(value(1, 1)) }];
   const response = await join(client, records, 0);
   assert.deepEqual(response.kind === "merge-response" && response.results, ["stale-epoch"]);
@@ -271,7 +251,7 @@ test("bulk: records are merged, each with its own result", async () => {
   const results = response.kind === "merge-response" ? response.results : [];
   assert.deepEqual(results, ["held", "not-owner", "malformed", "held"]);
   const partition = layout.partitioner.of(own);
-  const { records } = await readSlice(client, N1, { partition, bytesMax: 100_000 });
+  const records = await partitionRows(client, N1, partition);
   const held = records.find(({ key }) => key === own)!;
   assert.deepEqual(decodeRecord(held.record), value(1, 1).join(value(2, 1)));
   await client.close();
@@ -284,7 +264,7 @@ test("bulk: a node that receives an unknown dot of its own allocates a new epoch
   await put(host, "a", Uint8Array.of(1));
   const key = keyOf("test", "a");
   const partition = host.layout().partitioner.of(key);
-  const { records } = await readSlice(client, N1, { partition });
+  const records = await partitionRows(client, N1, partition);
   const before = decodeRecord(records[0]!.record)!;
   const { high, low, epoch, n, payload } = before.dots[0]!;
   // Simulates a backup from a time when this node had issued more dots for the key.
@@ -293,7 +273,7 @@ test("bulk: a node that receives an unknown dot of its own allocates a new epoch
   assert.equal(cluster.eventsOf(0, "epoch-allocated").at(-1)!.reason, "replica-ahead");
   await put(host, "a", Uint8Array.of(2));
   assert.deepEqual(await get(host, "a"), Uint8Array.of(2));
-  const after = decodeRecord((await readSlice(client, N1, { partition })).records[0]!.record)!;
+  const after = decodeRecord((await partitionRows(client, N1, partition))[0]!.record)!;
   const dot = after.dots.at(-1)!;
   assert.deepEqual([dot.high, dot.low], [high, low]);
   assert.ok(dot.epoch > epoch);
@@ -307,9 +287,9 @@ test("bulk: a replayed tombstone deletes only the values that it covers", async 
   const key = keyOf("test", "a");
   const partition = host.layout().partitioner.of(key);
   await put(host, "a", Uint8Array.of(1));
-  const alive = (await readSlice(client, N1, { partition })).records;
+  const alive = await partitionRows(client, N1, partition);
   await done(host, { operation: "delete", key });
-  const dead = (await readSlice(client, N1, { partition })).records;
+  const dead = await partitionRows(client, N1, partition);
   await join(client, alive);
   assert.equal((await done(host, { operation: "get", key })).kind, "not-found");
   await put(host, "a", Uint8Array.of(2));
@@ -332,8 +312,8 @@ test("bulk: every concurrent request is served or rejected as busy", async () =>
       response.kind === "bulk-rejected" ? response.reason : response.kind,
     ),
   );
-  assert.deepEqual([...kinds].toSorted(), ["busy", "rows-response"]);
-  assert.equal((await rows(client, N1, { partition })).kind, "rows-response");
+  assert.deepEqual([...kinds].toSorted(), ["blocks-response", "busy"]);
+  assert.equal((await rows(client, N1, { partition })).kind, "blocks-response");
   await client.close();
   await cluster.stop();
 });
@@ -341,11 +321,11 @@ test("bulk: every concurrent request is served or rejected as busy", async () =>
 test("bulk: a request before the handshake or a malformed request closes the connection", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const address = cluster.addresses[0]!;
-  const request = { kind: "rows-request", id: 1, epoch: 1, partition: 0, bytesMax: 10 } as const;
+  const request = { kind: "rows-request", id: 1, epoch: 1, partition: 0 } as const;
   const outsider = new RawConnection(address);
-  outsider.send((writer) => encodeBulk(writer, { ...request, position: EMPTY_BYTES }));
+  outsider.send((writer) => encodeBulk(writer, { ...request, message: streamOpen() }));
   await until("closed", () => outsider.isClosed);
-  assert.ok(!outsider.frames.some(({ kind }) => kind === FRAME_KIND.rowsResponse));
+  assert.ok(!outsider.frames.some(({ kind }) => kind === FRAME_KIND.blocksResponse));
   const wrong: readonly BulkResponse[] = [
     { kind: "merge-response", id: 1, results: [] },
     { kind: "bulk-rejected", id: 1, reason: "busy", epoch: 1 },
@@ -358,7 +338,7 @@ test("bulk: a request before the handshake or a malformed request closes the con
   }
   const raw = new RawConnection(address);
   raw.sendHandshake();
-  raw.send((writer) => encodeBulk(writer, { ...request, position: new Uint8Array(9_000) }));
+  raw.send((writer) => encodeBulk(writer, { ...request, message: streamOpen("x".repeat(9_000)) }));
   await until("closed", () => raw.isClosed);
   await cluster.stop();
 });

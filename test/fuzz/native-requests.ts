@@ -44,6 +44,7 @@ import {
 } from "#src/core/protocol/requests.ts";
 import { encodeAdmin, encodeStatusRequest } from "#src/core/wire/admin.ts";
 import { type BulkRequest, encodeBulk } from "#src/core/wire/bulk-codec.ts";
+import { type ReceiverMessage, SUBJECT_KINDS } from "#src/core/stream/messages.ts";
 import { FRAME_HEADER_BYTES, FRAME_KIND, FrameReader } from "#src/core/wire/frame.ts";
 import { encodeHandshake } from "#src/core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
@@ -344,12 +345,23 @@ function partitionFields(values: FieldValues, { node }: FuzzedNode) {
   return { id: values.unsigned(), epoch, partition: values.bounded(values.random.integer(16)) };
 }
 
+function streamMessage(values: FieldValues): ReceiverMessage {
+  const id = values.pick([1, 2, values.unsigned()]);
+  const grant = { id, credit: values.unsigned(), blockBytes: values.pick([1, 2 ** 40]) };
+  const subject = { subjectKind: values.pick(SUBJECT_KINDS), subject: bytesOf(values.text("")) };
+  const stored = { storedCount: values.unsigned(), skippedCount: 0, skippedRows: [] };
+  return values.pick<ReceiverMessage>([
+    { kind: "stream-open", cursor: values.text(""), ...grant, ...subject },
+    { kind: "stream-credit", senderId: 0, isProbe: values.flag(), ...grant, ...stored },
+    { kind: "stream-close", id },
+  ]);
+}
+
 const BULK_REQUESTS = Object.values({
   "rows-request": (values, target) => ({
     kind: "rows-request",
     ...partitionFields(values, target),
-    bytesMax: values.unsigned(),
-    position: bytesOf(values.text("")),
+    message: streamMessage(values),
     bucket: values.flag() ? values.text("default") : undefined,
   }),
   "keys-request": (values, target) => ({

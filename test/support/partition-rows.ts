@@ -1,34 +1,61 @@
-/** Reads a partition's rows directly from one node, page by page, as a backup does. */
-import { setTimeout as sleep } from "node:timers/promises";
-import type { RemoteClient } from "#src/client/remote/remote-client.ts";
+/** Reads a partition's rows directly from one node, as a backup does. */
+import assert from "node:assert/strict";
+import { PartitionBlocks } from "#src/client/scan/partition-blocks.ts";
+import { streamReplica } from "#src/client/scan/stream-replica.ts";
+import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
+import type { RowBackend } from "#src/client/scan/row-backend.ts";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import type { BulkRowsResponse } from "#src/core/wire/bulk-codec.ts";
+import { type BlockRow, decodeBlock, encodeBlock } from "#src/core/stream/block.ts";
+import type { StreamOpen } from "#src/core/stream/messages.ts";
+import type { BulkBlocksResponse } from "#src/core/wire/bulk-codec.ts";
+import { eventually } from "./eventually.ts";
 
-const SLICE_BYTES = 256 * 1024;
-const TIMEOUT_MS = 5_000;
-/** Attempts per page, since a node may be temporarily busy. */
-const TRIES = 40;
-const PAUSE_MS = 50;
+let lastId = 0;
 
-export async function* partitionRows(
-  client: RemoteClient,
+/** Returns the rows of each block. The record of a damaged row is empty. */
+export function partitionBlocks(
+  client: RowBackend,
   node: NodeId,
   partition: number,
-): AsyncGenerator<BulkRowsResponse, void> {
-  let position = EMPTY_BYTES;
-  for (let tries = 0; tries < TRIES; tries++) {
-    const { epoch } = client.layout();
-    const question = { epoch, partition, bytesMax: SLICE_BYTES, position };
-    const result = await client.copy(node, { kind: "rows-request", ...question }, TIMEOUT_MS);
-    if (result.kind !== "rows-response") {
-      await sleep(PAUSE_MS);
-      continue;
-    }
-    yield result;
-    if (result.next.length === 0) return;
-    position = result.next.slice();
-    tries = 0;
-  }
-  throw new Error(`${node} did not return the rows of partition ${partition}`);
+  bucket?: string,
+): Promise<(readonly BlockRow[])[]> {
+  const read = async (): Promise<(readonly BlockRow[])[]> => {
+    const found: (readonly BlockRow[])[] = [];
+    const failure = await streamReplica(new RetryingCalls(client, { timeoutMs: 5_000 }), node, {
+      blocks: new PartitionBlocks(),
+      partition,
+      bucket,
+      onRows: (rows) => void found.push(rows),
+    });
+    assert.equal(failure, undefined);
+    return found;
+  };
+  // A node may still be refilling.
+  return eventually(`${node} returns the rows of partition ${partition}`, read, 2_000);
+}
+
+export async function partitionRows(
+  ...args: Parameters<typeof partitionBlocks>
+): Promise<BlockRow[]> {
+  return (await partitionBlocks(...args)).flat();
+}
+
+/** Returns the message with which a `rows-request` starts a new stream. */
+export function streamOpen(cursor = ""): StreamOpen {
+  const subject = { subjectKind: "backup", subject: EMPTY_BYTES } as const;
+  return { kind: "stream-open", id: ++lastId, cursor, credit: 1, blockBytes: 1_000, ...subject };
+}
+
+/** Changes the rows in the blocks of a response. */
+export function withRows(
+  response: BulkBlocksResponse,
+  change: (row: BlockRow) => BlockRow | readonly BlockRow[],
+): BulkBlocksResponse {
+  const messages = response.messages.map((message) => {
+    if (message.kind !== "stream-block") return message;
+    const block = decodeBlock(message.block)!;
+    return { ...message, block: encodeBlock({ ...block, rows: block.rows.flatMap(change) }) };
+  });
+  return { ...response, messages };
 }

@@ -1,23 +1,23 @@
 /**
- * Reads one key from one node, or a partition slice by slice.
- *
- *     start ─▶ slice ─▶ slice ─▶ … ─▶ end
- *       ▲        │ the node restarted and lost the position
- *       └────────┘
+ * Reads one key from one node, or a listing slice by slice.
  *
  * A slice is the rows of one response. The position is an opaque token at which the node resumes.
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { BulkRequestBody, BulkRowsResponse } from "../../core/wire/bulk-codec.ts";
+import type {
+  BulkRequestBody,
+  BulkResponse,
+  BulkRowsResponse,
+} from "../../core/wire/bulk-codec.ts";
 import { sleep } from "../request/clock.ts";
-import type { RetryingCalls } from "./retrying-calls.ts";
+import type { NoResponse, RetryingCalls } from "./retrying-calls.ts";
 
 export interface RowReadPlan {
   /** Builds the request for the next slice. */
   readonly nextRequest: (epoch: number, position: Uint8Array) => BulkRequestBody;
-  /** The next slice is requested after this resolves. Slices are repeated if the node restarts. */
+  /** The next slice is requested after this resolves. */
   readonly onSlice: (slice: BulkRowsResponse) => void | Promise<void>;
   /** Ends the read after a slice, although the node has more rows. */
   readonly stopsAfter?: (slice: BulkRowsResponse) => boolean;
@@ -31,8 +31,6 @@ export interface ReadFailure {
   readonly isUnresponsive: boolean;
 }
 
-/** The number of times that a read may start over because the node lost its position. */
-const RESTARTS_MAX = 8;
 /** The number of layout changes that a read of one partition tolerates. */
 export const MOVES_MAX = 8;
 export const MOVE_RETRY_DELAY_MS = 100;
@@ -44,32 +42,39 @@ export async function readReplica(
   { nextRequest, onSlice, stopsAfter, signal }: RowReadPlan,
 ): Promise<ReadFailure | undefined> {
   let position = EMPTY_BYTES;
-  let moves = 0;
-  for (let restarts = 1; ;) {
-    const request = nextRequest(calls.backend.layout().epoch, position);
-    const response = await calls.send(owner, request, signal);
-    if (response.kind === "no-response") return { problem: response.problem, isUnresponsive: true };
-    if (response.kind === "bulk-rejected") {
-      if (response.reason === "stale-epoch" && moves++ < MOVES_MAX) {
-        // The client is already fetching the node's newer layout.
-        await sleep(MOVE_RETRY_DELAY_MS);
-      } else if (response.reason === "unknown-position" && restarts++ <= RESTARTS_MAX) {
-        position = EMPTY_BYTES;
-      } else {
-        return {
-          problem: `${owner} rejected the request: ${response.reason}`,
-          isUnresponsive: false,
-        };
-      }
-      continue;
-    }
-    if (response.kind !== "rows-response") {
-      return { problem: `${owner} sent an unexpected ${response.kind}`, isUnresponsive: false };
-    }
+  const requestAt = (epoch: number): BulkRequestBody => nextRequest(epoch, position);
+  for (;;) {
+    const response = await sendToReplica(calls, owner, requestAt, signal);
+    if (response.kind !== "rows-response") return failureOf(owner, response);
     await onSlice(response);
     position = response.next;
     if (position.length === 0 || stopsAfter?.(response) === true) return undefined;
   }
+}
+
+/** Sends a request with the epoch of the client's layout, and again if that is outdated. */
+export async function sendToReplica(
+  calls: RetryingCalls,
+  owner: NodeId,
+  requestAt: (epoch: number) => BulkRequestBody,
+  signal: AbortSignal | undefined,
+): Promise<BulkResponse | NoResponse> {
+  for (let moves = 0; ; moves++) {
+    const response = await calls.send(owner, requestAt(calls.backend.layout().epoch), signal);
+    const isStale = response.kind === "bulk-rejected" && response.reason === "stale-epoch";
+    if (!isStale || moves === MOVES_MAX) return response;
+    // The client is already fetching the node's newer layout.
+    await sleep(MOVE_RETRY_DELAY_MS);
+  }
+}
+
+export function failureOf(owner: NodeId, response: BulkResponse | NoResponse): ReadFailure {
+  if (response.kind === "no-response") return { problem: response.problem, isUnresponsive: true };
+  const problem =
+    response.kind === "bulk-rejected"
+      ? `${owner} rejected the request: ${response.reason}`
+      : `${owner} sent an unexpected ${response.kind}`;
+  return { problem, isUnresponsive: false };
 }
 
 /** What one replica stores for a key: an encoded record. */

@@ -12,8 +12,7 @@ const REQUEST: BulkRequestBody = {
   kind: "rows-request",
   epoch: 1,
   partition: 0,
-  bytesMax: 1,
-  position: EMPTY_BYTES,
+  message: { kind: "stream-close", id: 7 },
 };
 const RESPONSE: BulkResponse = {
   kind: "rows-response",

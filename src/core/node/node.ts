@@ -336,6 +336,11 @@ export class Node {
     return this.#clocks.read(now, clockMs);
   }
 
+  /** Lets the host supply the sources of the streams that clients open. */
+  get streams(): Pick<Streams, "register"> {
+    return this.#streams;
+  }
+
   get wall(): Pick<WallTime, "ms" | "confirmedMs" | "timeAt" | "offsetMs" | "reading"> {
     return this.#wall;
   }

@@ -10,7 +10,7 @@
  *        │◀───────── stream-rejected ─│  the source cannot serve the subject or the cursor
  *        │── stream-close ───────────▶│  the receiver wants no more blocks under this ID
  */
-export const SUBJECT_KINDS = ["partition", "leaves", "bucket", "hints"] as const;
+export const SUBJECT_KINDS = ["partition", "leaves", "bucket", "hints", "backup"] as const;
 export type SubjectKind = (typeof SUBJECT_KINDS)[number];
 
 /** Names the rows of a stream. */
@@ -90,4 +90,12 @@ export type StreamMessage = StreamOffer | ReceiverMessage | SenderMessage;
 export interface StreamEnvelope {
   readonly kind: "stream";
   readonly payload: StreamMessage;
+}
+
+export function isSenderMessage(message: StreamMessage): message is SenderMessage {
+  return ["stream-block", "stream-position", "stream-rejected"].includes(message.kind);
+}
+
+export function isReceiverMessage(message: StreamMessage): message is ReceiverMessage {
+  return message.kind !== "stream-offer" && !isSenderMessage(message);
 }

@@ -22,6 +22,7 @@ import {
 } from "./messages.ts";
 import { type BlockSink, StreamReceiver, type StreamReceiverDeps } from "./stream-receiver.ts";
 import { type BlockSource, StreamSender } from "./stream-sender.ts";
+import { StreamWindow, WINDOW_BYTES_MAX } from "./stream-window.ts";
 
 export interface StreamConfig {
   /** The size of a block on a node without clients. Its last rows may exceed it. */
@@ -65,13 +66,8 @@ interface Outgoing {
 
 /** A block is handled without interruption, so it is smaller while requests may be waiting. */
 const BUSY_BLOCK_BYTES: number = 16 * 1024;
-/**
- * The streams share a window of the bytes that the node has stored in one period. It grows while
- * the round trip is the limit, and a slow link or disk gets no queue of more than about a period.
- */
-const WINDOW = { periodMs: 250, bytesMin: 512 * 1024, bytesMax: 4 * 1024 * 1024 };
 /** Credit cannot be taken back. Beyond this total, a stream gets one block at a time. */
-const CREDIT_BYTES_MAX: number = 2 * WINDOW.bytesMax;
+const CREDIT_BYTES_MAX: number = 2 * WINDOW_BYTES_MAX;
 const OUTGOING_MAX = 1_024;
 /** A sender ends after this many intervals without a credit or a probe. */
 const SILENT_REPEATS_MAX = 10;
@@ -85,7 +81,7 @@ export class Streams implements Subsystem {
   readonly #outgoing: Map<string, Outgoing> = new Map();
   /** Messages to this node itself. */
   readonly #loopback: StreamMessage[] = [];
-  readonly #stored = { period: 0, bytes: 0, bytesBefore: 0 };
+  readonly #window: StreamWindow = new StreamWindow();
   #lastId: number;
 
   constructor(deps: StreamsDeps) {
@@ -127,7 +123,7 @@ export class Streams implements Subsystem {
       prepare: (at, block) => sink.prepare?.(at, block) !== false,
       onEnd: (at, result) => sink.onEnd(at, result),
       store: (at, block, done) => {
-        this.#countStored(at, sizeOfRows(block.rows));
+        this.#window.onStored(at, sizeOfRows(block.rows));
         sink.store(at, block, (doneAt, isDurable, skipped) => {
           done(doneAt, isDurable, skipped);
           this.update(doneAt);
@@ -235,24 +231,10 @@ export class Streams implements Subsystem {
     if (sender.isDone) this.#closeOutgoing(now, name);
   }
 
-  #countStored(now: Instant, bytes: number): void {
-    const stored = this.#stored;
-    const period = Math.floor(now / WINDOW.periodMs);
-    if (period !== stored.period) {
-      stored.bytesBefore = period === stored.period + 1 ? stored.bytes : 0;
-      stored.bytes = 0;
-      stored.period = period;
-    }
-    stored.bytes += bytes;
-  }
-
   #windowBytes(now: Instant, receiver: StreamReceiver): number {
-    this.#countStored(now, 0);
-    const { bytes, bytesBefore } = this.#stored;
-    const total = Math.min(WINDOW.bytesMax, Math.max(WINDOW.bytesMin, bytes, bytesBefore));
     let unused = CREDIT_BYTES_MAX;
     for (const other of this.#incoming.keys()) if (other !== receiver) unused -= other.openCredit;
-    return Math.max(1, Math.min(unused, Math.floor(total / this.#incoming.size)));
+    return Math.max(1, Math.min(unused, this.#window.share(now, this.#incoming.size)));
   }
 
   #send(to: NodeId, payload: StreamMessage): void {

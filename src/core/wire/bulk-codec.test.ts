@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CURSOR_BYTES_MAX } from "../storage/page-reader.ts";
-import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
+import { ByteWriter } from "../base/bytes.ts";
 import { keyOf } from "../model/ring/key.ts";
 import type { BulkResponse, BulkRequest, KeyRecord } from "./bulk-codec.ts";
 import {
@@ -27,13 +27,15 @@ function again(frame: BulkRequest | BulkResponse): BulkRequest | BulkResponse | 
 test("bulk codec: limits the position size in requests and responses", () => {
   const request = (position: Uint8Array): BulkRequest => {
     return {
-      kind: "rows-request",
+      kind: "keys-request",
       id: 1,
       epoch: 1,
-      partition: 3,
-      bytesMax: 10,
+      partitions: [3],
+      isHinted: false,
+      withTuples: false,
       position,
-      bucket: "b",
+      prefix: "b",
+      limit: 1,
     };
   };
   const response = (next: Uint8Array): BulkResponse => {
@@ -51,8 +53,7 @@ test("bulk codec: rejects a partition beyond the maximum partition count", () =>
     kind: "rows-request",
     id: 1,
     epoch: 1,
-    bytesMax: 10,
-    position: EMPTY_BYTES,
+    message: { kind: "stream-close", id: 7 },
   } as const;
   assert.notEqual(again({ ...request, partition: 16_383 }), undefined);
   assert.equal(again({ ...request, partition: 16_384 }), undefined);

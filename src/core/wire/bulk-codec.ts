@@ -13,6 +13,12 @@ import {
 } from "../storage/key-listing.ts";
 import { CURSOR_BYTES_MAX, DAMAGED_KEYS_MAX } from "../storage/page-reader.ts";
 import {
+  isReceiverMessage,
+  isSenderMessage,
+  type ReceiverMessage,
+  type SenderMessage,
+} from "../stream/messages.ts";
+import {
   type PubSubRequest,
   type PubSubResponse,
   PUBSUB_REQUEST,
@@ -51,6 +57,7 @@ import {
   varint,
   type WireField,
 } from "./schema.ts";
+import { nestedStreamMessage } from "./stream-codec.ts";
 
 /** A key and its encoded record. */
 export interface KeyRecord {
@@ -58,17 +65,22 @@ export interface KeyRecord {
   readonly record: Uint8Array;
 }
 
+/** Carries one message of the stream with which a client reads a partition. */
 export interface BulkRowsRequest {
   readonly kind: "rows-request";
   readonly id: number;
   readonly epoch: number;
   readonly partition: number;
-  /** The approximate limit on the size of the returned keys and records. */
-  readonly bytesMax: number;
-  /** The `next` of the previous response, or empty to start at the beginning. */
-  readonly position: Uint8Array;
+  readonly message: ReceiverMessage;
   /** Limits the rows to those of one bucket. */
   readonly bucket?: string | undefined;
+}
+
+/** Carries the messages that the stream has sent since the previous response, if any. */
+export interface BulkBlocksResponse {
+  readonly kind: "blocks-response";
+  readonly id: number;
+  readonly messages: readonly SenderMessage[];
 }
 
 /** Lists keys with the metadata of their records. See `key-listing.ts`. */
@@ -81,7 +93,7 @@ export interface BulkKeysRequest extends KeySelection {
   readonly position: Uint8Array;
 }
 
-/** Like `rows-request`, but reads only one key. */
+/** Reads the row of one key. */
 export interface BulkRecordRequest {
   readonly kind: "record-request";
   readonly id: number;
@@ -137,14 +149,7 @@ export interface BulkMergeResponse {
 }
 
 /** The index is the wire code. Append only. */
-const BULK_REJECTIONS = [
-  "not-owner",
-  "stale-epoch",
-  "unknown-position",
-  "busy",
-  "refilling",
-  "damaged",
-] as const;
+const BULK_REJECTIONS = ["not-owner", "stale-epoch", "busy", "refilling", "damaged"] as const;
 export type BulkRejectionReason = (typeof BULK_REJECTIONS)[number];
 
 /** The response to a bulk request that the node did not execute. */
@@ -166,6 +171,7 @@ export type BulkRequest =
   | JournalRequest
   | PubSubRequest;
 export type BulkResponse =
+  | BulkBlocksResponse
   | BulkRowsResponse
   | BulkMergeResponse
   | IndexResponse
@@ -197,7 +203,11 @@ const partitionHeader = { id: u64, epoch: varint, partition: partitionIndex };
 const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
   "rows-request": {
     code: FRAME_KIND.rowsRequest,
-    fields: { ...partitionHeader, bytesMax: varint, position, bucket: optionalName },
+    fields: {
+      ...partitionHeader,
+      bucket: optionalName,
+      message: nestedStreamMessage(isReceiverMessage),
+    },
   },
   "keys-request": {
     code: FRAME_KIND.keysRequest,
@@ -230,6 +240,10 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
 });
 
 const RESPONSES = new MessageTable<BulkResponse, FrameKind>({
+  "blocks-response": {
+    code: FRAME_KIND.blocksResponse,
+    fields: { id: u64, messages: restList(nestedStreamMessage(isSenderMessage), Infinity) },
+  },
   "rows-response": {
     code: FRAME_KIND.rowsResponse,
     fields: {

@@ -84,6 +84,7 @@ export const FRAME_KIND = {
   mergeRequest: 68,
   mergeResponse: 69,
   bulkRejected: 70,
+  blocksResponse: 71,
   keysRequest: 81,
   pubSubRequest: 82,
   pubSubResponse: 83,

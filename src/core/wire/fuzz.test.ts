@@ -164,6 +164,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   pubSubRequest: bulkReencoder(FRAME_KIND.pubSubRequest, decodeBulkRequest),
   pubSubResponse: bulkReencoder(FRAME_KIND.pubSubResponse, decodeBulkResponse),
   rowsResponse: bulkReencoder(FRAME_KIND.rowsResponse, decodeBulkResponse),
+  blocksResponse: bulkReencoder(FRAME_KIND.blocksResponse, decodeBulkResponse),
   mergeRequest: bulkReencoder(FRAME_KIND.mergeRequest, decodeBulkRequest),
   mergeResponse: bulkReencoder(FRAME_KIND.mergeResponse, decodeBulkResponse),
   bulkRejected: bulkReencoder(FRAME_KIND.bulkRejected, decodeBulkResponse),

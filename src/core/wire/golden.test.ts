@@ -528,8 +528,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       id: ID,
       epoch: 300,
       partition: 0x3fff,
-      bytesMax: 262_144,
-      position: Uint8Array.of(1, 2, 3),
+      message: { kind: "stream-close", id: 7 },
       bucket: undefined,
     },
   ],
@@ -636,13 +635,17 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       ],
     },
   ],
+  [
+    "blocks-response",
+    { kind: "blocks-response", id: 1, messages: [{ kind: "stream-rejected", id: 7 }] },
+  ],
   ["rows-told-end", { kind: "rows-response", id: 7, next: EMPTY_BYTES, damaged: [], records: [] }],
   [
     "join-ask",
     { kind: "merge-request", id: ID, epoch: 300, records: [{ key: KEY, record: BYTES }] },
   ],
   ["join-told", { kind: "merge-response", id: 7, results: ["held", "damaged", "malformed"] }],
-  ["copy-refused", { kind: "bulk-rejected", id: 7, reason: "unknown-position", epoch: 300 }],
+  ["copy-refused", { kind: "bulk-rejected", id: 7, reason: "busy", epoch: 300 }],
 ];
 
 const ADMIN_FRAMES = [
@@ -929,7 +932,7 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 66]]);
+  const kindsByVersion = new Map([[1, 67]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });
 

@@ -1,4 +1,5 @@
 /** The wire format of the messages of a stream. `stream/block.ts` has the format of a block. */
+import { ByteReader } from "../base/bytes.ts";
 import { CURSOR_BYTES_MAX } from "../storage/page-reader.ts";
 import { SKIPPED_ROWS_MAX, type StreamMessage, SUBJECT_KINDS } from "../stream/messages.ts";
 import {
@@ -11,6 +12,7 @@ import {
   restList,
   u64,
   varint,
+  type WireField,
 } from "./schema.ts";
 
 const subject = { subjectKind: oneOf(SUBJECT_KINDS), subject: rest };
@@ -33,3 +35,24 @@ export const STREAM_MESSAGES: MessageTable<StreamMessage> = new MessageTable<Str
   "stream-rejected": { code: 6, fields: { id: u64 } },
   "stream-close": { code: 7, fields: { id: u64 } },
 });
+
+/** A message behind its `u32` length, inside another frame. */
+export function nestedStreamMessage<M extends StreamMessage>(
+  isAllowed: (message: StreamMessage) => message is M,
+): WireField<M> {
+  return {
+    write(writer, message) {
+      const lengthAt = writer.length;
+      writer.u32(0);
+      const start = writer.length;
+      STREAM_MESSAGES.write(writer, message);
+      writer.patchU32(lengthAt, writer.length - start);
+    },
+    read(reader) {
+      const body = new ByteReader(reader.raw(reader.u32()));
+      const message = STREAM_MESSAGES.read(body);
+      if (message === undefined || !body.finished || !isAllowed(message)) reader.fail();
+      return message as M;
+    },
+  };
+}

@@ -7,7 +7,7 @@ import type { ServiceImpl } from "@connectrpc/connect";
 import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
-import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { PartitionBlocks } from "../../client/scan/partition-blocks.ts";
 import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";
 import { encodeRecord } from "../../core/model/causality/record-codec.ts";
@@ -104,7 +104,6 @@ interface RawRow {
 
 const KEY_KINDS = ["plain", "tuple", "chunk"] as const;
 const KIND_CODES = { plain: KeyKind.UNSPECIFIED, tuple: KeyKind.TUPLE, chunk: KeyKind.CHUNK };
-const SLICE_BYTES = 256 * 1024;
 
 async function mergeRow(caller: AdminCaller, row: RawRow | undefined): Promise<void> {
   if (row === undefined) throw rejection("malformed");
@@ -125,17 +124,17 @@ async function* streamRows(
   partition: number,
 ): AsyncGenerator<{ rows: RawRow[] }> {
   const { epoch } = caller.node.layout();
-  const request = { kind: "rows-request", id: 0, epoch, partition, bytesMax: SLICE_BYTES } as const;
-  let position = EMPTY_BYTES;
-  do {
-    const response = await sendCopyRequest(caller, { ...request, position });
-    if (response.kind !== "rows-response") throw rejection(response.kind);
-    const damaged = response.damaged.map((key) => toRawRow(key, EMPTY_BYTES));
-    yield {
-      rows: [...response.records.map(({ key, record }) => toRawRow(key, record)), ...damaged],
-    };
-    position = response.next;
-  } while (position.length > 0);
+  const request = { kind: "rows-request", id: 0, epoch, partition } as const;
+  const blocks = new PartitionBlocks().read(async (message) => {
+    const response = await sendCopyRequest(caller, { ...request, message });
+    if (response.kind !== "blocks-response") throw rejection(response.kind);
+    return response.messages;
+  });
+  let next = await blocks.next();
+  for (; next.done !== true; next = await blocks.next()) {
+    yield { rows: next.value.map(({ key, record }) => toRawRow(key, record)) };
+  }
+  if (!next.value) throw rejection("damaged");
 }
 
 function treeHashes({ host }: ServedNode, partition: number): { root: bigint; branches: bigint[] } {
@@ -186,7 +185,6 @@ const REJECTIONS: Readonly<Record<string, readonly [problem: string, hint: strin
     "Look up the replicas in the layout, and send the request to one of them",
   ],
   "stale-epoch": ["the layout or the GC epoch changed during the request", "Retry the request"],
-  "unknown-position": ["the position of the scan is no longer valid", "Restart the scan"],
   refilling: ["it is still refilling this partition", "Read another replica, or retry later"],
   busy: ["it is busy", "Retry after a short delay"],
   damaged: [

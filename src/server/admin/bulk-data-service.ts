@@ -1,7 +1,8 @@
 /**
  * Serves backups, restores, scans, journals and pub/sub messages on a node.
  *
- *     rows-request, keys-request ─▶ queue ─▶ read a page, pause ─▶ rows-response
+ *     rows-request ─▶ queue, if it opens a stream ─▶ backup-streams.ts ─▶ blocks-response
+ *     keys-request ─▶ queue ─▶ read a page, pause ─▶ rows-response
  *     record-request ─▶ queue ─▶ read one row ─▶ rows-response
  *     merge-request ─▶ one write message per record ─▶ durable ─▶ merge-response
  *     journal-request, versions-request ─▶ journal-service.ts
@@ -28,7 +29,7 @@ import { recordMetadataAt } from "../../core/model/causality/record-metadata.ts"
 import { OLDEST_STAMP } from "../../core/replication/journal/entry.ts";
 import { isImportable } from "../../core/protocol/imported-record.ts";
 import type { Catalogue } from "../../core/model/ring/catalogue.ts";
-import { type Key, keyspace } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type Message, unbatched } from "../../core/node/messages.ts";
 import { type RejectReason, write } from "../../core/protocol/messages.ts";
@@ -39,7 +40,7 @@ import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { recordBytesOf } from "../../core/storage/row.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import { listRows, parseListingPosition } from "../../core/storage/key-listing.ts";
-import { readRowPage } from "../../core/storage/page-reader.ts";
+import { isSenderMessage, type SenderMessage } from "../../core/stream/messages.ts";
 import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import {
   type BulkKeysRequest,
@@ -50,7 +51,6 @@ import {
   type BulkRejectionReason,
   type BulkMergeRequest,
   type BulkMergeResult,
-  type BulkRowsResponse,
   type KeyRecord,
 } from "../../core/wire/bulk-codec.ts";
 import { clientFields } from "../../net/auth/access-events.ts";
@@ -58,7 +58,7 @@ import { FairLimit } from "../../net/auth/fair-limit.ts";
 import type { Host } from "../runtime/host.ts";
 import { PubSubBuffer } from "./pubsub-buffer.ts";
 import { JournalService } from "./journal-service.ts";
-import { ScanCursorCodec } from "./scan-cursor.ts";
+import { BackupStreams } from "./backup-streams.ts";
 
 /** The sender of the messages that this service injects. It is not a valid node id. */
 export const BULK_SENDER_ID: NodeId = "(copier)" as NodeId;
@@ -121,7 +121,7 @@ export class BulkDataService {
   readonly pubSubBuffer: PubSubBuffer;
   readonly #host: Host;
   readonly #journals: JournalService;
-  readonly #cursors: ScanCursorCodec = new ScanCursorCodec();
+  readonly #backups: BackupStreams;
   readonly #queue: FairLimit<QueuedRequest> = new FairLimit(QUEUE_LENGTH_MAX, (evicted) =>
     this.#reject(evicted.request, evicted.requester, "busy"),
   );
@@ -132,6 +132,11 @@ export class BulkDataService {
   constructor(host: Host) {
     this.#host = host;
     this.#journals = new JournalService(host);
+    this.#backups = new BackupStreams({
+      host,
+      receiver: BULK_SENDER_ID,
+      canServe: ({ partition, epoch }) => this.#refusalOf(partition, epoch) === undefined,
+    });
     this.pubSubBuffer = new PubSubBuffer(host);
   }
 
@@ -152,6 +157,9 @@ export class BulkDataService {
       return this.#journals.read(request, requester.tokenName ?? requester, (response) =>
         requester.respond(response ?? this.#rejection(request, "busy")),
       );
+    }
+    if (request.kind === "rows-request" && request.message.kind !== "stream-open") {
+      return this.#read(request, requester);
     }
     const { client } = requester;
     if (
@@ -181,6 +189,9 @@ export class BulkDataService {
 
   /** Handles a message that the node sent to `BULK_SENDER_ID`. */
   onReply(message: Message): void {
+    if (message.kind === "stream" && isSenderMessage(message.payload)) {
+      return this.#backups.onSent(message.payload);
+    }
     if (message.kind === "ack-batch") {
       for (const ack of unbatched(message)) this.onReply(ack);
     }
@@ -212,9 +223,7 @@ export class BulkDataService {
   /** Returns the partition whose rows the request starts to read, unless it continues a read. */
   #partitionStartedBy(request: QueuedRequest["request"]): number | undefined {
     if (request.kind === "record-request") return this.#host.layout().partitioner.of(request.key);
-    if (request.kind === "rows-request") {
-      return request.position.length > 0 ? undefined : request.partition;
-    }
+    if (request.kind === "rows-request") return request.partition;
     const { first, isContinued } = startOf(request);
     return request.isHinted || isContinued ? undefined : first;
   }
@@ -308,48 +317,29 @@ export class BulkDataService {
   }
 
   #read(request: BulkRowsRequest, requester: BulkRequester): void {
-    const { epoch, partition, position, bucket, bytesMax } = request;
+    const { id, epoch, partition, message } = request;
+    const respond = (messages: readonly SenderMessage[]): void => {
+      const response = { kind: "blocks-response", id, messages } as const;
+      this.#respondOnceDurable(request, requester, response, this.#host.node.clusterTime);
+    };
+    if (this.#host.rows === undefined) return this.#reject(request, requester, "busy");
+    if (message.kind !== "stream-open") return this.#backups.receive(message, respond);
     const refusal = this.#refusalOf(partition, epoch);
     if (refusal !== undefined) return this.#reject(request, requester, refusal);
-    const { rows } = this.#host;
-    if (rows === undefined) return this.#reject(request, requester, "busy");
-    const cursor = this.#cursors.open(position);
-    if (cursor === undefined) return this.#reject(request, requester, "unknown-position");
-    const kinds = ["plain", "tuple", "chunk"] as const;
-    const keyspaces =
-      bucket === undefined ? undefined : kinds.map((kind) => keyspace(bucket, kind));
-    const page = readRowPage(rows, {
-      boot: this.#host.generation,
-      cursor,
-      partition,
-      filter: { keyspaces, recordOf: recordBytesOf },
-      limits: {
-        rows: Infinity,
-        bytes: Math.min(bytesMax, PAGE_BYTES_MAX),
-        isTimeUp: timeLimit(ROWS_MS_MAX),
-      },
-    });
-    if (page === "unknown-cursor") return this.#reject(request, requester, "unknown-position");
-    if (page === "gap") return this.#reject(request, requester, "damaged");
-    const { partitioner } = this.#host.layout();
-    const damaged = page.damaged.filter((key) => !partitioner.isMisplaced(partition, key));
-    const records = page.records.filter(({ key }) => !partitioner.isMisplaced(partition, key));
-    const next = this.#cursors.seal(page.next);
-    const response = { kind: "rows-response", id: request.id, next, damaged, records } as const;
-    this.#respondOnceDurable(request, requester, response, this.#host.node.clusterTime);
+    if (!this.#backups.open(request, message, respond)) this.#reject(request, requester, "busy");
   }
 
   /** A crash could otherwise leave a backup with a row of a transaction, but without its entry. */
   #respondOnceDurable(
     request: BulkRequest,
     requester: BulkRequester,
-    page: BulkRowsResponse,
+    response: BulkResponse,
     time: number,
   ): void {
-    if (this.#host.node.isJournalDurable(time)) return requester.respond(page);
+    if (this.#host.node.isJournalDurable(time)) return requester.respond(response);
     if (this.#host.state === "stopped") return this.#reject(request, requester, "busy");
     setTimeout(
-      () => this.#respondOnceDurable(request, requester, page, time),
+      () => this.#respondOnceDurable(request, requester, response, time),
       SYNC_POLL_MS,
     ).unref();
   }
@@ -434,10 +424,6 @@ function toMergeResult(reason: RejectReason): BulkMergeResult {
   return reason === "late" ? "stale-epoch" : reason;
 }
 
-/** Upper bound on the page size that a client can request. A single row may exceed it. */
-const PAGE_BYTES_MAX: number = 1024 * 1024;
-const ROWS_MS_MAX = 4;
-/** Lower than `ROWS_MS_MAX`, because scans run at any time and backups typically run off-peak. */
 const KEYS_MS_MAX = 1;
 
 function timeLimit(msMax: number): () => boolean {

@@ -162,6 +162,7 @@ export type NodeQueries = Pick<
   | "background"
   | "bucketUsage"
   | "clusterTime"
+  | "streams"
   | "gcEpoch"
   | "isJournalDurable"
   | "isLayoutBehind"

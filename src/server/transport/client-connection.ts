@@ -382,7 +382,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     const denial = access && checkBulkPermission(access, request);
     if (denial !== undefined) return this.#forbid("bulk", request.id, denial);
     this.#inFlightCount++;
-    if (this.#isPaused || (!continuesFeed(request) && access?.checkRate() !== undefined)) {
+    if (this.#isPaused || (!continuesRead(request) && access?.checkRate() !== undefined)) {
       return this.respond(this.#busy(request.id));
     }
     const isRechecked = access !== undefined && isLongPoll(request);
@@ -455,8 +455,9 @@ export function createRelayLimit(limits: ServerLimits): FairLimit<ClientConnecti
   );
 }
 
-/** As on the gateways, only the start of a change feed counts toward the rate limit. */
-function continuesFeed(request: BulkRequest): boolean {
+/** As on the gateways, only the start of a change feed or a stream counts toward the rate limit. */
+function continuesRead(request: BulkRequest): boolean {
+  if (request.kind === "rows-request") return request.message.kind !== "stream-open";
   if (request.kind === "journal-request") return request.after !== FROM_NOW;
   return request.kind === "versions-request";
 }

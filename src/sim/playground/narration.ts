@@ -28,6 +28,7 @@ export const STREAM_TOPICS: Record<SubjectKind, Topic> = {
   bucket: "transfer",
   leaves: "anti-entropy",
   hints: "hint",
+  backup: "transfer",
 };
 
 export function classify(message: Message): { kind: string; topic: Topic } {

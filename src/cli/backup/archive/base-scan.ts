@@ -1,7 +1,7 @@
 /**
  * Copies the rows of a running cluster by reading a few partitions at a time from their replicas.
  *
- *     partition ─▶ all replicas in parallel ─▶ 128 KiB pages, one request at a time per replica
+ *     partition ─▶ all replicas in parallel ─▶ one stream of blocks per replica
  *               └▶ RowMerger ─▶ packs of 4 MiB, one at a time
  *
  * The cluster keeps serving requests. A replica that stays unresponsive is skipped. If no replica
@@ -10,8 +10,10 @@
  * A finished partition is read again if a bucket has moved into it.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { MOVE_RETRY_DELAY_MS, MOVES_MAX, readReplica } from "../../../client/scan/read-replica.ts";
+import { PartitionBlocks } from "../../../client/scan/partition-blocks.ts";
+import { MOVE_RETRY_DELAY_MS, MOVES_MAX } from "../../../client/scan/read-replica.ts";
 import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
+import { streamReplica } from "../../../client/scan/stream-replica.ts";
 import { isTombstoneRecord } from "../../../core/model/causality/record-codec.ts";
 import type { CatalogueEntry } from "../../../core/model/ring/catalogue.ts";
 import { type Key, kindOf } from "../../../core/model/ring/key.ts";
@@ -56,7 +58,6 @@ interface PartitionCopy {
   readonly damaged: Map<Key, Set<NodeId>>;
 }
 
-const PAGE_BYTES: number = 128 * 1024;
 const PACK_BYTES: number = 4 * 1024 * 1024;
 const CONCURRENT_PARTITIONS = 4;
 
@@ -71,6 +72,7 @@ export class BaseScan {
   readonly #base: BaseId;
   readonly #signal: AbortSignal;
   readonly #options: BaseScanOptions;
+  readonly #blocks: PartitionBlocks = new PartitionBlocks();
   #startedAt: string = new Date().toISOString();
   readonly #partitions: Map<number, BackedUpPartition> = new Map();
   #damagedRows: DamagedRow[] = [];
@@ -242,14 +244,13 @@ export class BaseScan {
     replica: NodeId,
   ): Promise<string | undefined> {
     const { bucket } = this.#archive.source;
-    const failure = await readReplica(this.#calls, replica, {
-      nextRequest: (epoch, position) => {
-        return { kind: "rows-request", epoch, partition, bytesMax: PAGE_BYTES, position, bucket };
-      },
-      onSlice: async ({ records, damaged: unreadable }) => {
+    const failure = await streamReplica(this.#calls, replica, {
+      blocks: this.#blocks,
+      partition,
+      bucket,
+      onRows: async (block) => {
         this.#signal.throwIfAborted();
-        const bad = records.filter((record) => !rows.add(record)).map(({ key }) => key);
-        for (const key of [...unreadable, ...bad]) {
+        for (const { key } of block.filter((row) => row.record.length === 0 || !rows.add(row))) {
           damaged.set(key, (damaged.get(key) ?? new Set<NodeId>()).add(replica));
         }
         await rows.spillIfFull();

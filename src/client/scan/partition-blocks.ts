@@ -1,0 +1,82 @@
+/**
+ * Reads the rows of partitions as streams of blocks (see `core/stream/`). Each message of the
+ * receiver is a request, and the responses carry those of the sender.
+ */
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { type Block, type BlockRow, sizeOfRows } from "../../core/stream/block.ts";
+import type { ReceiverMessage, SenderMessage } from "../../core/stream/messages.ts";
+import {
+  type BlockSink,
+  type OnBlockStored,
+  StreamReceiver,
+  type StreamReceiverDeps,
+} from "../../core/stream/stream-receiver.ts";
+import { StreamWindow } from "../../core/stream/stream-window.ts";
+
+/** Sends a message to the node, and returns those in its response. */
+export type StreamCall = (message: ReceiverMessage) => Promise<readonly SenderMessage[]>;
+
+const SUBJECT = { subjectKind: "backup", subject: EMPTY_BYTES } as const;
+/** The node chooses a smaller size. */
+const BLOCK_BYTES_MAX: number = 1024 * 1024;
+
+/** The streams of one instance share a window. */
+export class PartitionBlocks {
+  readonly #window: StreamWindow = new StreamWindow();
+  #streamCount = 0;
+
+  /**
+   * Yields the rows of each block, and returns false if the node cannot read all of its keys. A row
+   * is repeated if the node restarts. The first error of `exchange` ends the stream.
+   */
+  async *read(exchange: StreamCall): AsyncGenerator<readonly BlockRow[], boolean> {
+    const calls = new Set<Promise<void>>();
+    const taken: [Block, OnBlockStored][] = [];
+    const send = (message: ReceiverMessage): void => {
+      const call = exchange(message).then((messages) => {
+        calls.delete(call);
+        for (const each of messages) receiver.receive(performance.now(), each);
+      });
+      // A call that fails stays in the set, so the next wait throws its error.
+      call.catch(() => {});
+      calls.add(call);
+    };
+    const sink: BlockSink = {
+      store: (_now, block, done) => void taken.push([block, done]),
+      readyAt: () => 0,
+      onEnd: () => {},
+    };
+    const receiver = new StreamReceiver(this.#depsOf(send), SUBJECT, sink);
+    this.#streamCount++;
+    try {
+      while (!receiver.isClosed) {
+        if (receiver.storeAt < Infinity) receiver.storeBlock(performance.now());
+        else if (calls.size === 0) receiver.request(performance.now());
+        else await Promise.race(calls);
+        for (const [{ rows, isLast }, done] of taken.splice(0)) {
+          yield rows;
+          this.#window.onStored(performance.now(), sizeOfRows(rows));
+          // The node ends a stream after its last block, or after ten seconds without a request.
+          if (isLast) return true;
+          done(performance.now(), true);
+        }
+      }
+      return false;
+    } finally {
+      this.#streamCount--;
+    }
+  }
+
+  #depsOf(send: StreamReceiverDeps["send"]): StreamReceiverDeps {
+    return {
+      send,
+      nextId: () => Math.floor(Math.random() * Number.MAX_SAFE_INTEGER),
+      windowBytes: (now) => this.#window.share(now, this.#streamCount),
+      blockBytes: () => BLOCK_BYTES_MAX,
+      // A backup keeps the values of its time, whatever is deleted later.
+      isGcEpochExpired: () => false,
+      // The node delays its response to a probe, so `read` needs no timer.
+      repeatMs: 0,
+    };
+  }
+}
