@@ -159,6 +159,8 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
         change,
         settings,
         { flags: "" },
+        { isOn: false },
+        { node: { id: node, address: "", weight: 1, zone: "" }, freeBytes: 0 },
         { partition: 0, keyHash: 0 },
         { action: "backup", result: "started" },
         { keys: 1, slowRequests: 1 },

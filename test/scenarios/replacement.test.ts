@@ -1,6 +1,7 @@
 /** When the countdown to the replacement of a dead node starts, and what stops it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { TRANSFERRING } from "#src/core/model/ring/layout-change.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { Scenario } from "../support/scenario.ts";
@@ -37,6 +38,23 @@ test("replacement: the last node to return from an outage gets the whole time ag
   assert.equal(sim.eventCount("replacement-proposed"), 0);
   sim.runFor(30_000);
   assert.deepEqual(sim.layout.removed, ["n5"]);
+});
+
+test("replacement: a standby that dies during its transfers is replaced in turn", () => {
+  const { sim } = new Scenario({ ...SHORT, members: 4 });
+  const standby = sim.node("n5");
+  standby.crash();
+  standby.setFlags({ isJoining: true });
+  standby.restart();
+  sim.runFor(2_000);
+  sim.node("n4").crash();
+  sim.runFor(1_000);
+  assert.match(status(sim), /by the standby n5/);
+  const isMoving = (): boolean => sim.layout.change?.stages.includes(TRANSFERRING) === true;
+  assert.ok(sim.runUntil(() => standby.isUp && isMoving(), { within: 60_000 }));
+  standby.crash();
+  sim.runFor(60_000);
+  assert.deepEqual(sim.layout.removed, ["n4", "n5"]);
 });
 
 for (const loss of ["its disk", "a row"]) {

@@ -13,6 +13,7 @@ import { FIRST_SEED as first } from "../support/seeds.ts";
 /** One in this many seeds runs twice to check that the traces match. */
 const TWICE_EVERY = 20;
 const ELASTIC_SEEDS = 20;
+const DEATH_SEEDS = 4;
 const count = Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const MIXED_SEEDS = Math.ceil(count / 5);
 
@@ -49,6 +50,12 @@ test(`${MIXED_SEEDS} mixed seeds starting at ${first} violate no invariant`, () 
     violations.push(...violationsOf(runSeed(seed, drawRunOf(seed, drawKinds(seed))), " --mixed"));
   }
   assert.deepEqual(violations, []);
+});
+
+test(`${DEATH_SEEDS} seeds with deaths starting at ${first} violate no invariant`, () => {
+  for (let seed = first; seed < first + DEATH_SEEDS; seed++) {
+    assert.deepEqual(violationsOf(runSeed(seed, drawRunOf(seed, ["deaths"])), " --deaths"), []);
+  }
 });
 
 function violationsOf({ seed, findings }: RunResult, flags: string): readonly string[] {

@@ -188,3 +188,10 @@ test("settings: a joining node needs valid seeds and cannot set cluster-defined 
   rejected({ join: ["db1:0"] }, "join[0]");
   rejected({ autoJoin: true }, "autoJoin");
 });
+
+test("settings: kademlia shortens only the default of the replacement time", () => {
+  const times = [{}, { kademlia: true }, { kademlia: true, replacement: { afterMs: 5_000 } }].map(
+    (own) => resolveSettings({ id: "n0", listen: "127.0.0.1:7400", ...own }).config.replaceAfterMs,
+  );
+  assert.deepEqual(times, [900_000, 60_000, 5_000]);
+});
