@@ -77,6 +77,31 @@ test("databases: a mapping neither changes a mode nor takes another bucket's pla
   assert.equal(db.bucket("db3").mode, "linearizable");
 });
 
+test("databases: a database is sharded and unsharded again while a client writes", async () => {
+  await using db = await connect(cluster.addresses);
+  const keys = Array.from({ length: 200 }, (_, at) => `key${at}`);
+  using client = new RawRedisClient(cluster.ports[0]!);
+  await client.send("SELECT 5", ...keys.map((key) => `SET ${key} 1`), "EXPIRE key0 9999");
+  await client.send(`SADD set ${keys.join(" ")}`, "XADD stream * a 1");
+  let count = 0;
+  for (const isSharded of [true, false]) {
+    const move = { isDone: false };
+    const write = async (): Promise<void> => {
+      while (!move.isDone) assert.equal(await client.send("INCR n"), `:${++count}\r\n`);
+    };
+    const moved = cluster.setBucket(`db5 --sharded ${isSharded}`);
+    await Promise.all([write(), moved.finally(() => (move.isDone = true))]);
+    // The removal of all settings moves no key back.
+    await gramme(["bucket", "unset", "db5", "--node", cluster.addresses[0]!]);
+    const replies = await client.send("DBSIZE", "SCARD set", "XLEN stream", "TTL key0", "INCR n");
+    assert.match(replies, new RegExp(`^:203\r\n:200\r\n:1\r\n:9\\d{3}\r\n:${++count}\r\n$`));
+    assert.equal(await client.send(`EXISTS ${keys.join(" ")}`), ":200\r\n");
+    const block = await client.send("MULTI", "INCR key1", "INCR key2", "EXEC");
+    assert.equal(block.includes("CROSSSLOT"), isSharded, block);
+    assert.equal(await db.bucket("db5").get("key3"), 1);
+  }
+});
+
 test("databases: two of three in-memory nodes restart, and no operator is needed", async () => {
   assert.equal(await sendTo(0, "SET n 41", "WAIT 2 0"), "+OK\r\n:2\r\n");
   await Promise.all([1, 2].map((node) => cluster.kill(node)));
@@ -89,4 +114,13 @@ test("databases: two of three in-memory nodes restart, and no operator is needed
     assert.match(cluster.nodes.map(({ log }) => log).join(), /reset .*writes may be missing/);
   });
   await eventually("settings can change", () => cluster.setBucket("db0 --max-keys 1000"));
+});
+
+test("databases: the cluster listener serves database 0 once it is sharded and mapped", async () => {
+  await sendTo(0, "SET shared 1");
+  await cluster.setBucket("db0 --sharded true --database 0");
+  using client = new RawRedisClient(cluster.slotPorts[0]!);
+  await eventually("the key has moved", async () => {
+    assert.equal(await client.send("GET shared"), "$1\r\n1\r\n");
+  });
 });

@@ -118,7 +118,8 @@ function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
   const after = { ...settings, ...change };
   const isLimitEdited = "policy" in change || "maxBytes" in change || "maxKeys" in change;
   const mayEvict = isLimitEdited && after.policy === "lru" && (after.maxBytes ?? after.maxKeys);
-  const isMove = (after.sharded === false) !== (settings.sharded === false);
+  const byDefault = !DATABASES.some((database) => bucket === `db${database}`);
+  const isMove = (after.sharded ?? byDefault) !== (settings.sharded ?? byDefault);
   const save = () =>
     run(async () => {
       await changeSettings(bucket, change);

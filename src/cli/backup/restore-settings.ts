@@ -35,7 +35,8 @@ export async function restorePlacements(
   { dryRun }: SettingsOptions,
 ): Promise<void> {
   for (const [bucket, { sharded, group }] of entries) {
-    if (sharded !== false || client.layout().catalogue.declared(bucket) !== undefined) continue;
+    const isPlaced = sharded === false || (sharded === true && databaseOf(bucket) !== undefined);
+    if (!isPlaced || client.layout().catalogue.declared(bucket) !== undefined) continue;
     await restoreBucket(client, [bucket, changedSettings({}, { sharded, group })], { dryRun });
   }
 }

@@ -197,7 +197,7 @@ function defineUnset(command: Command): void {
   clusterFlags(command.argument("<bucket>")).argument("[setting...]", `${names} (default: all)`);
   addExamples(command, [
     ["gramme bucket unset cache max-bytes", "remove the size limit"],
-    ["gramme bucket unset cache", "remove all settings except sharded false"],
+    ["gramme bucket unset cache", "remove all settings, but move no keys"],
   ]);
   command.action(async (bucket: string, given: readonly string[], flags: ClusterFlags) => {
     const removals = given.map((text) => {
@@ -205,7 +205,8 @@ function defineUnset(command: Command): void {
       if (name !== undefined) return [name, null] as const;
       throw new CommandError(EXIT.usage, `unknown setting ${text}`, `choose from ${names}`);
     });
-    const changeOf = given.length === 0 ? removalOf : () => Object.fromEntries(removals);
+    const changeOf = (current: BucketSettings): BucketSettingsChange =>
+      given.length === 0 ? removalOf(bucket, current) : Object.fromEntries(removals);
     await changeSettings(bucket, changeOf, flags);
   });
 }

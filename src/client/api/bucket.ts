@@ -928,7 +928,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     const deleted = await bucket.#clear(
       mode === "linearizable" ? options : { ...options, ...levels },
     );
-    if (isDeclared) await this.configure(removalOf(this.settings()));
+    if (isDeclared) await this.configure(removalOf(this.name, this.settings()));
     return deleted;
   }
 

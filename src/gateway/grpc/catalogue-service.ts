@@ -49,7 +49,7 @@ export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue
     setBucketSettings: async (request, call) => {
       const { settings } = request;
       const bucket = bucketFor(backend, request, call);
-      const removal = { ...removalOf(bucket.settings()), indexes: {} };
+      const removal = { ...removalOf(bucket.name, bucket.settings()), indexes: {} };
       const change = { ...removal, ...(settings && toReplacement(settings)) };
       return { settings: toMessage(await bucket.configure(change)) };
     },

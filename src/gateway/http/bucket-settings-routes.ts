@@ -51,12 +51,12 @@ export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
     path: PATH,
     auth: "admin",
     name: "removeBucketSettings",
-    description: "Removes all settings of a bucket except sharded: false, and keeps its keys",
+    description: "Removes all settings of a bucket except sharded, and keeps its keys",
     parameters: [BUCKET, PATH_ENCODING],
     responses: RESPONSES,
     handle: async (request, ctx) => {
       const bucket = ctx.bucket(bucketParam(request), undefined);
-      return jsonResponse(await bucket.configure(removalOf(bucket.settings())));
+      return jsonResponse(await bucket.configure(removalOf(bucket.name, bucket.settings())));
     },
   },
 ];

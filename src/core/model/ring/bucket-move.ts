@@ -12,6 +12,7 @@ import {
   type BucketMove,
   type BucketPlacement,
   type Catalogue,
+  databaseOf,
   DECLARED_BUCKETS_MAX,
   type MoveFailure,
 } from "./catalogue.ts";
@@ -53,7 +54,8 @@ export function withMoveSwitched(layout: Layout, bucket: string, fences: CallFen
   const settings = settingsAfter(layout.catalogue, bucket, move);
   if ("problem" in settings) return withMoveCanceled(layout, bucket);
   const at = layout.epoch + 1;
-  const moved = { ...fences, partition: move.partition, movedAt: at, endedAt: at, move: undefined };
+  const partition = databaseOf(bucket) === undefined ? move.partition : undefined;
+  const moved = { ...fences, partition, movedAt: at, endedAt: at, move: undefined };
   return nextLayout(layout, settings.withPlacement(bucket, moved), true);
 }
 
@@ -86,7 +88,8 @@ function settingsAfter(
   bucket: string,
   { partition, group }: BucketMove,
 ): Catalogue | { readonly problem: string } {
-  const sharded = partition === undefined ? null : false;
+  const isSharded = partition === undefined;
+  const sharded = isSharded === (databaseOf(bucket) === undefined) ? null : isSharded;
   return catalogue.with(bucket, { sharded, group: group ?? null });
 }
 

@@ -114,7 +114,7 @@ export const REPLICAS_MAX = 16;
 
 export const KEYSPACE_EVENT_FLAGS: RegExp = /^g?\$?l?s?h?z?x?e?t?d?K?E?$/;
 
-/** The buckets `db0` to `db15`, which hold the Redis databases, are always unsharded. */
+/** The buckets `db0` to `db15`, which hold the Redis databases, are unsharded by default. */
 export const DATABASES = 16;
 const DATABASE_OF_BUCKET = new Map(
   Array.from({ length: DATABASES }, (_, at) => [databaseBucket(at), at]),
@@ -251,7 +251,7 @@ export class Catalogue {
   }
 
   isSharded(bucket: string): boolean {
-    return databaseOf(bucket) === undefined && this.get(bucket)?.sharded !== false;
+    return this.get(bucket)?.sharded ?? databaseOf(bucket) === undefined;
   }
 
   placementOf(bucket: string): BucketPlacement {
@@ -305,7 +305,8 @@ export class Catalogue {
     const move = this.moves.get(bucket);
     if (move === undefined) return false;
     if (group !== undefined && (group ?? undefined) !== move.group) return true;
-    return sharded !== undefined && (sharded ?? true) !== (move.partition === undefined);
+    if (sharded === undefined) return false;
+    return (sharded ?? databaseOf(bucket) === undefined) !== (move.partition === undefined);
   }
 
   /** Whether the change names settings, and the bucket has all of them already. */
@@ -383,9 +384,10 @@ export function replacementBy(settings: BucketSettings): BucketSettingsChange {
   return Object.fromEntries(SETTING_NAMES.map((name) => [name, settings[name] ?? null]));
 }
 
-/** Returns the change that removes all settings but `sharded: false`, so that no key moves. */
-export function removalOf({ sharded }: BucketSettings): BucketSettingsChange {
-  return { ...replacementBy({}), sharded: sharded === true ? null : undefined };
+/** Returns the change that removes all settings, but keeps `sharded` if keys would have to move. */
+export function removalOf(bucket: string, { sharded }: BucketSettings): BucketSettingsChange {
+  const isDefault = sharded === (databaseOf(bucket) === undefined);
+  return { ...replacementBy({}), sharded: isDefault ? null : undefined };
 }
 
 /** Returns an error message unless exactly the declared unsharded buckets have a partition. */
@@ -417,7 +419,7 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
     if (SETTING_NAMES.every((name) => settings[name] === undefined)) {
       return "a declared bucket needs at least one setting";
     }
-    const isSharded = settings.sharded !== false && databaseOf(bucket) === undefined;
+    const isSharded = settings.sharded ?? databaseOf(bucket) === undefined;
     const problem =
       checkKey(bucket, "any") ??
       checkSettings(withDefaultMode(bucket, settings)) ??
@@ -425,9 +427,6 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
       checkDatabase(bucket, withDefaultMode(bucket, settings), entries) ??
       checkIndexes(settings.indexes ?? {}, isSharded);
     if (problem !== undefined) return problem;
-    if (settings.sharded === true && databaseOf(bucket) !== undefined) {
-      return `bucket ${bucket} is always unsharded: give another bucket the setting database`;
-    }
     if (bucket <= previous) return `buckets must be unique and sorted, got ${bucket} too late`;
     previous = bucket;
   }

@@ -41,11 +41,13 @@ export class Partitioner {
   readonly slotsPerPartition: number;
   readonly #shift: number;
   readonly #placements: Catalogue["placements"];
+  readonly #catalogue: Catalogue;
   #lastKeyspace = NO_KEYSPACE;
   #lastPartition: number | undefined = undefined;
 
-  constructor(count: number, { placements }: Catalogue = Catalogue.EMPTY) {
-    this.#placements = placements;
+  constructor(count: number, catalogue: Catalogue = Catalogue.EMPTY) {
+    this.#catalogue = catalogue;
+    this.#placements = catalogue.placements;
     const problem = checkPartitionCount(count);
     assert(problem === undefined, problem ?? "");
     this.count = count;
@@ -77,9 +79,14 @@ export class Partitioner {
     const database = databaseOf(bucket);
     this.#lastKeyspace = keyspaceOf(key) || NO_KEYSPACE;
     return (this.#lastPartition =
-      database === undefined
+      database === undefined || this.#catalogue.isSharded(bucket)
         ? this.#placements.get(bucket)?.partition
-        : (database * this.count) / DATABASES);
+        : this.partitionOfDatabase(database));
+  }
+
+  /** Returns the partition of a bucket from `db0` to `db15` while it is unsharded. */
+  partitionOfDatabase(database: number): number {
+    return (database * this.count) / DATABASES;
   }
 
   /** Whether one program can use both keys: they share a slot, or an unsharded bucket. */

@@ -59,7 +59,7 @@ test("unsharded: keys of every kind have one partition, and other buckets are un
       );
     }
   }
-  assert.ok("problem" in withBucketSettings(before, "db0", { sharded: true }));
+  assert.ok("problem" in withBucketSettings(before, "db0", { sharded: false, group: "g" }));
 });
 
 test("unsharded: a move survives other settings, and the current placement cancels it", () => {

@@ -3,7 +3,7 @@
  * have the same one. `bucket-move.ts` has the steps with which a placement changes.
  */
 import { hash32OfString } from "../../base/hash.ts";
-import { type Catalogue, DATABASES, databaseBucket } from "./catalogue.ts";
+import { type Catalogue, DATABASES, databaseBucket, databaseOf } from "./catalogue.ts";
 import { keyspace } from "./key.ts";
 import type { Layout } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
@@ -26,7 +26,7 @@ export function declaredUnsharded(layout: Layout): UnshardedBucket[] {
   );
 }
 
-/** Like `declaredUnsharded`, and includes the buckets of all Redis databases. */
+/** Like `declaredUnsharded`, and includes the buckets of unsharded Redis databases. */
 export function allUnsharded({ catalogue, partitioner }: Layout): UnshardedBucket[] {
   const databases = Array.from({ length: DATABASES }, (_, database) => databaseBucket(database));
   const names = new Set([...databases, ...catalogue.entries.map(([bucket]) => bucket)]);
@@ -58,6 +58,8 @@ export function partitionFor(
   { sharded, group }: PlacementSettings,
 ): number | undefined {
   if (sharded) return undefined;
+  const database = databaseOf(bucket);
+  if (database !== undefined) return layout.partitioner.partitionOfDatabase(database);
   return partitionOfGroup(layout.catalogue, group) ?? choosePartition(layout, bucket);
 }
 
