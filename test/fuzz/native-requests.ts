@@ -402,6 +402,7 @@ const BULK_REQUESTS = Object.values({
     leaseMs: values.unsigned(1_000),
     consumer: values.pick(["", "mirror"]),
     consumerTime: values.unsigned(),
+    knownStep: 0,
     waits: false,
   }),
   "index-request": (values) => ({

@@ -6,8 +6,8 @@ import type { TombstoneGcReport } from "#src/core/replication/tombstone-gc/tombs
 import { keyIn, type OperationOptions } from "#src/sim/cluster/clients.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../support/answered.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 import { cluster, FAST_GC, ID, KEY } from "../support/gc-cluster.ts";
-import { trustOwnClocks } from "../support/own-clocks.ts";
 
 const KEYS = 600;
 
@@ -102,8 +102,7 @@ test("gc backlog: an anti-entropy round outlives several GC epochs", () => {
   assert.ok(!results.includes("late"));
 });
 
-test("gc backlog: the status shows the backlog, the reason for waiting and the rate", (t) => {
-  trustOwnClocks(t);
+test("gc backlog: the status shows the backlog, the reason for waiting and the rate", () => {
   const sim = cluster();
   const [leader, , down] = sim.replicas(ID);
   const report = (): TombstoneGcReport => sim.node(leader!).tombstoneGc!;
@@ -113,7 +112,8 @@ test("gc backlog: the status shows the backlog, the reason for waiting and the r
   sim.runFor(20_000);
   assert.deepEqual([report().state, report().waitingFor], ["waiting-for-members", [down]]);
   assert.ok(report().lagMs > 10_000);
-  sim.node(down!).jumpClock(-30_000);
+  // The member lacks the tombstone until it is repaired.
+  const heal = dropMessages(sim, ({ kind }) => kind === "anti-entropy");
   sim.node(down!).restart();
   for (const state of ["blocked", "waiting-for-epochs", "idle"]) {
     assert.ok(
@@ -121,6 +121,7 @@ test("gc backlog: the status shows the backlog, the reason for waiting and the r
       state,
     );
     assert.equal(report().blocked, state === "blocked" ? 1 : 0);
+    heal();
   }
   assert.deepEqual([report().collected, report().collectedPerSecond, report().lagMs], [1, 1, 0]);
 });

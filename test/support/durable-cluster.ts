@@ -20,6 +20,7 @@ export interface DurableOptions {
   readonly args?: readonly string[];
   /** Extra arguments for one node, such as the address of a listener. */
   readonly ownArgs?: (index: number) => readonly string[];
+  readonly zoneOf?: (index: number) => string;
   /** Overrides a node's data directory. Return undefined for an in-memory node. */
   readonly dirOf?: (index: number) => string | undefined;
 }
@@ -34,6 +35,7 @@ export class DurableCluster {
   readonly ports: readonly number[];
   readonly #running: (RunningProcess | undefined)[];
   readonly #argsOf: (index: number) => readonly string[];
+  readonly #zoneOf: DurableOptions["zoneOf"];
   readonly #dirOf: (index: number) => string | undefined;
   /** The stderr output of each node's earlier boots. */
   readonly #stderr: string[];
@@ -50,7 +52,11 @@ export class DurableCluster {
     }
   }
 
-  private constructor(ports: readonly number[], { args = [], ownArgs, dirOf }: DurableOptions) {
+  private constructor(
+    ports: readonly number[],
+    { args = [], ownArgs, dirOf, zoneOf }: DurableOptions,
+  ) {
+    this.#zoneOf = zoneOf;
     this.ports = ports;
     this.#argsOf = (index) => [...args, ...(ownArgs?.(index) ?? [])];
     this.#dirOf = dirOf ?? ((index) => join(this.root, `n${index}`));
@@ -82,7 +88,10 @@ export class DurableCluster {
   }
 
   argsOf(index: number): readonly string[] {
-    const peers = this.addresses.map((address, each) => `n${each}=${address}`).join(",");
+    const zone = (each: number): string => (this.#zoneOf ? `@${this.#zoneOf(each)}` : "");
+    const peers = this.addresses
+      .map((address, each) => `n${each}=${address}${zone(each)}`)
+      .join(",");
     const listen = ["--listen", this.addresses[index]!, "--peers", peers];
     const path = this.#dirOf(index);
     const dir = path === undefined ? ["--memory"] : ["--data-dir", path];

@@ -1064,7 +1064,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
       return readParts(parts, handle, { signal, r });
     };
     const source = { ...journals, bucket: this.name, rules, leaseMs, consumer, contents };
-    return new Changes<V, Keys>({ ...source, readParts: read }, options);
+    const hasSiblings = this.#hasSiblings;
+    return new Changes<V, Keys>({ ...source, hasSiblings, readParts: read }, options);
   }
 
   async *#contents({ prefix, signal }: ChangesOptions): AsyncGenerator<readonly KeyChange[]> {
@@ -1132,7 +1133,12 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
       refuseInCallback(this.name);
       if (this.#scope.isClosed) throw closed();
     };
-    return new Scan({ pages, bucket: this.name, withTypes, read, assertOpen }, options);
+    const [bucket, hasSiblings] = [this.name, this.#hasSiblings];
+    return new Scan({ pages, bucket, hasSiblings, withTypes, read, assertOpen }, options);
+  }
+
+  get #hasSiblings(): boolean {
+    return this.mode === "siblings" || this.mode === "merge";
   }
 
   #getLocal(key: UserKey): Promise<V | undefined> | undefined {

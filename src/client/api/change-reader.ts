@@ -81,8 +81,10 @@ export class ChangeReader<V> {
   }
 
   #open(cursor: string | undefined): Promise<JournalReader> {
-    const { bucket, rows, leaseMs } = this.#source;
+    const { bucket, rows, leaseMs, hasSiblings } = this.#source;
+    const { mode, quorums } = rows.layout().catalogue.get(bucket) ?? {};
     return JournalReader.open(rows, {
+      isSloppy: hasSiblings && (mode ?? quorums) === undefined,
       journal: bucket,
       leaseMs,
       prefix: this.prefix,

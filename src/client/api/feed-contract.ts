@@ -58,6 +58,8 @@ export interface ChangesSource<V> {
   readonly bucket: string;
   readonly rows: RowBackend;
   readonly rules: ValueDecoding<V>;
+  /** Whether the bucket was opened in the mode `siblings` or `merge`. */
+  readonly hasSiblings: boolean;
   /** See `JournalReaderOptions`. */
   readonly leaseMs: number;
   /** The open feeds of the store, which closes them. */

@@ -35,6 +35,8 @@ export interface JournalReaderOptions {
   readonly leaseMs: number;
   /** Selects the rows whose key starts with this. It includes the bucket. */
   readonly prefix?: string | undefined;
+  /** Whether the bucket is known to have sloppy quorums. */
+  readonly isSloppy?: boolean;
   /** The default is the present moment. */
   readonly cursor?: string | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -94,7 +96,7 @@ export class JournalReader {
       reader.close();
       throw error;
     }
-    reader.#merge = new JournalMerge(reader.#start);
+    reader.#merge = new JournalMerge(reader.#start, options.isSloppy);
     return reader;
   }
 
@@ -182,7 +184,7 @@ export class JournalReader {
       const members = this.#members();
       const responses = await Promise.all(
         members.map((node) => {
-          const read = { node, author: "", after: FROM_NOW, bytesMax: 0 } as const;
+          const read = { node, author: "", after: FROM_NOW, bytesMax: 0, knownStep: 0 } as const;
           return this.#send(read, false, attempt * TIMEOUT_MS.round);
         }),
       );
@@ -205,7 +207,7 @@ export class JournalReader {
 
   #plan(): readonly PlannedRead[] {
     this.#plannedEpoch = this.#backend.layout().epoch;
-    return this.#merge!.plan(this.#members());
+    return this.#merge!.plan(this.#members(), this.#backend.layout().removed);
   }
 
   async #round(): Promise<void> {
@@ -266,12 +268,12 @@ export class JournalReader {
 
   /** Returns undefined if the request has failed. It never rejects. */
   async #send(
-    { node, author, after, bytesMax }: PlannedRead,
+    { node, ...read }: PlannedRead,
     waits: boolean,
     timeoutMs: number,
   ): Promise<JournalResponse | undefined> {
     const { journal, leaseMs, prefix = "" } = this.#options;
-    const query = { journal, author, after, bytesMax, prefix, leaseMs, ...this.#report };
+    const query = { journal, ...read, prefix, leaseMs, ...this.#report };
     try {
       const request = { kind: "journal-request", ...query, waits } as const;
       const response = await this.#backend.copy(node, request, timeoutMs);

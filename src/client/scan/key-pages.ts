@@ -37,6 +37,8 @@ export interface KeyQuery {
   readonly prefix?: string;
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r?: Level;
+  /** Whether the bucket was opened in the mode `siblings` or `merge`. */
+  readonly hasSiblings?: boolean;
   /** Restricts the query to some partitions. */
   readonly includes?: PartitionFilter;
   /** Without this, only plain keys are listed. */
@@ -158,8 +160,11 @@ export class KeyPages {
     start: string,
     wanted: () => number,
   ): AsyncGenerator<KeyUnion, void> {
-    const { withTuples = false, signal } = query;
-    const listing = { prefix: keyPrefixOf(query), withTuples, r: this.#levelOf(query), signal };
+    const { withTuples = false, hasSiblings = false, bucket, signal } = query;
+    const isSloppy =
+      hasSiblings && this.#backend.layout().catalogue.get(bucket)?.quorums !== "strict";
+    const [prefix, r] = [keyPrefixOf(query), this.#levelOf(query)];
+    const listing = { prefix, withTuples, r, isSloppy, signal };
     const all = this.#partitionsOf(query);
     for (let from = start, growth = 1; ; growth = Math.min(2 * growth, LISTED_ROWS_MAX)) {
       const { partition } = parseListingPosition(from);

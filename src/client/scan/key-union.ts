@@ -23,6 +23,8 @@ import type { BulkRowsResponse } from "../../core/wire/bulk-codec.ts";
 const UNREADABLE: Uint8Array = EMPTY_BYTES;
 
 export class KeyUnion {
+  /** Whether every slice has said that the bucket has strict quorums. */
+  isStrict = true;
   readonly #partitioner: Partitioner;
   readonly #metadataByKey: Map<Key, Uint8Array> = new Map();
   #end: string;
@@ -42,7 +44,12 @@ export class KeyUnion {
     if (position < this.#end) this.#end = position;
   }
 
-  add({ records, damaged }: Pick<BulkRowsResponse, "records" | "damaged">): void {
+  add({
+    isStrict = false,
+    records,
+    damaged,
+  }: Pick<BulkRowsResponse, "isStrict" | "records" | "damaged">): void {
+    this.isStrict &&= isStrict;
     for (const { key, record } of records) this.#join(key, record);
     for (const key of damaged) {
       if (!this.#metadataByKey.has(key)) this.#metadataByKey.set(key, UNREADABLE);

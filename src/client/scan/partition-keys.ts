@@ -10,6 +10,8 @@
  * replica. While a replica is down, the hints on fallbacks must therefore be included. Hints are
  * listed first: a hint that has been delivered by then is found on its replica, which is queried
  * afterwards. Each node gets one request for all its partitions.
+ *
+ * With strict quorums, the replicas alone have every such write, so only they need to respond.
  */
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { Level } from "../../core/protocol/requests.ts";
@@ -37,6 +39,8 @@ export interface KeyListing extends KeySelection {
   readonly from: string;
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r: Level;
+  /** Whether the bucket is known to have sloppy quorums, even if no node says so. */
+  readonly isSloppy?: boolean;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -81,8 +85,11 @@ export class PartitionKeys {
         ...(await this.#read(sources, listing, union, true)),
         ...(await this.#read(sources, listing, union, false)),
       ];
-      const failuresOf = ({ partition }: PartitionSources): readonly NodeFailure[] =>
-        failures.filter((failure) => failure.partitions.includes(partition));
+      const isStrict = union.isStrict && listing.isSloppy !== true;
+      const failuresOf = ({ partition, owners }: PartitionSources): readonly NodeFailure[] =>
+        failures.filter(({ node, partitions: unlisted }) => {
+          return unlisted.includes(partition) && (!isStrict || owners.includes(node));
+        });
       const incomplete = sources.find((each) => !isComplete(layout, r, each, failuresOf(each)));
       if (incomplete === undefined) return union;
       union.endAt(listingPosition(incomplete.partition));

@@ -2,18 +2,23 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
+import { encodeHistory } from "../replication/journal/copyset-history.ts";
 import { NO_STAMP, writeEntry } from "../replication/journal/entry.ts";
 import type { JournalResult } from "../replication/journal/reads.ts";
 import { stateAt } from "./cursor.ts";
 import { JournalMerge, type MergedEntries } from "./journal-merge.ts";
 
-const [A, B] = ["a", "b"] as [NodeId, NodeId];
+const [A, B, C] = ["a", "b", "c"] as [NodeId, NodeId, NodeId];
 const SECOND = 1_000_000;
-const MEMBER = { isKept: true, copies: 2, inherited: [], logs: [], hasLostLogs: false };
+const history = encodeHistory({
+  steps: [{ time: 1, epoch: 1, hasSloppyWrites: false }],
+  sets: [{ members: [A, B, C], copies: 2, isSloppy: false, from: 1, until: Infinity }],
+});
+const MEMBER = { isKept: true, history, inherited: [], logs: [], hasLostLogs: false };
 
 /** Reads until the time `upTo`. A member without times is unreachable. */
 function round(merge: JournalMerge, upTo: number, times: Record<string, number[]>): MergedEntries {
-  for (const read of merge.plan([A, B])) {
+  for (const read of merge.plan([A, B], [])) {
     const writer = new ByteWriter();
     for (const time of times[read.node] ?? []) {
       writeEntry(writer, { time, stamp: time, origin: "rows", rows: [] }, 0);
@@ -55,7 +60,7 @@ test("merge: a feed starts with the sequence of each log that may have a commit 
     return { ...MEMBER, ...slice, time: SECOND, logs: [{ partition: 3, sequence, isActive }] };
   };
   const start = (...results: readonly (JournalResult | undefined)[]) => {
-    const byMember = new Map(results.map((result, index) => [`n${index}` as NodeId, result]));
+    const byMember = new Map(results.map((result, index) => [[A, B, C][index]!, result]));
     return JournalMerge.positionNow("orders", byMember, true)?.sequences;
   };
   assert.deepEqual(start(at(8), at(8), at(8)), new Map());

@@ -7,18 +7,29 @@
  *     n2   ────a│                             unreachable: skipped, and read when it returns
  *                               ▲ time        a, b and c are passed on; d waits for n0
  *
- * An acknowledged write is in the journals of W nodes. The merge therefore advances past a moment
- * only if it has read all but W - 1 nodes for that moment. If more are unreachable, it waits. If W
- * of them have a hole there, it reports a gap. See docs/internals/journal.md.
+ * An acknowledged write is in the journals of W nodes of one copyset. The merge therefore advances
+ * past a moment only if it has read all but W - 1 nodes of each copyset of that moment. If more are
+ * unreachable, it waits. If W of them have a hole there, it reports a gap. See
+ * docs/internals/journal.md.
  */
+import { neededMembers } from "../model/ring/copysets.ts";
 import { type NodeId, nodeOf } from "../model/ring/node-id.ts";
 import { US_PER_MS } from "../replication/journal/cluster-clock.ts";
+import {
+  type CopysetHistory,
+  copysetsDuring,
+  decodeHistory,
+  NO_HISTORY,
+} from "../replication/journal/copyset-history.ts";
 import { decodeEntries, type JournalEntry, NO_STAMP } from "../replication/journal/entry.ts";
 import type { JournalQuery, JournalResult } from "../replication/journal/reads.ts";
 import { type FeedPosition, type FilterState, stateAt } from "./cursor.ts";
 
 /** One read of a round. */
-export interface PlannedRead extends Pick<JournalQuery, "author" | "after" | "bytesMax"> {
+export interface PlannedRead extends Pick<
+  JournalQuery,
+  "author" | "after" | "bytesMax" | "knownStep"
+> {
   /** The member to ask. */
   readonly node: NodeId;
 }
@@ -49,6 +60,9 @@ class Source {
   /** The time of the last entry and the size of each response that has entries left. */
   responses: (readonly [time: number, bytes: number])[] = [];
   holes: Hole[] = [];
+  history: CopysetHistory = NO_HISTORY;
+  /** The time of the member's last response, up to which `history` is complete. */
+  historyEnd = 0;
   /** False if the last read has reached the end, or has failed. */
   hasMore = true;
   /** Set if entries were passed on before its replay had ended, so that it is too late for that. */
@@ -82,11 +96,17 @@ export class JournalMerge {
   #members: readonly NodeId[] = [];
   readonly #resumedAt: number;
   #time: number;
-  #copies = 1;
+  readonly #isSloppy: boolean;
+  /** The members in the copysets of the unread time that may have no source yet. */
+  readonly #named: Set<NodeId> = new Set();
+  /** The removed members whose journals have been passed on to their end. */
+  readonly #finished: Set<NodeId> = new Set();
   /** The latest time that a member has reported. */
   #clusterTime = 0;
 
-  constructor({ journal, time, horizon, members }: FeedPosition) {
+  /** `isSloppy` says that the bucket has sloppy quorums, even if no member knows that. */
+  constructor({ journal, time, horizon, members }: FeedPosition, isSloppy = false) {
+    this.#isSloppy = isSloppy;
     this.#journal = journal;
     this.#resumedAt = this.#time = time;
     for (const [member, done] of members) {
@@ -106,16 +126,18 @@ export class JournalMerge {
     const responses = [...results.values()].filter((result) => result !== undefined);
     const kept = responses.filter(({ isKept }) => isKept);
     if (kept.length === 0) return undefined;
-    const missing = new Set(
-      [...results].flatMap(([member, each]) => (each?.hasLostLogs === false ? [] : nodeOf(member))),
-    );
-    if (isLinearizable && missing.size >= kept[0]!.copies) return undefined;
+    const missing = [...results].flatMap(([id, each]) => (each?.hasLostLogs === false ? [] : id));
+    if (isLinearizable && missing.length > 0) {
+      const histories = kept.map(({ history }) => decodeHistory(history));
+      const sets = copysetsDuring(histories, Infinity, Infinity)?.sets;
+      if (sets === undefined || neededMembers(sets, missing, false).length > 0) return undefined;
+    }
     const time = Math.min(...kept.map((each) => each.time));
     const logs = responses.flatMap((each) => each.logs);
     // A quiet log needs no place in the cursor, because the stamps of its commits are enough.
     const sequences = new Map<number, number>();
     for (const { partition, sequence, isActive } of logs) {
-      if (isActive || sequence > time || missing.size > 0) sequences.set(partition, sequence);
+      if (isActive || sequence > time || missing.length > 0) sequences.set(partition, sequence);
     }
     for (const { partition, sequence } of logs) {
       if (sequence > (sequences.get(partition) ?? Infinity)) sequences.set(partition, sequence);
@@ -137,8 +159,13 @@ export class JournalMerge {
   }
 
   /** Returns the next reads, one for each journal whose place is known. */
-  plan(members: readonly NodeId[]): readonly PlannedRead[] {
+  plan(members: readonly NodeId[], removed: readonly NodeId[]): readonly PlannedRead[] {
     this.#members = members;
+    // A member may have joined since the position, and have been removed without an heir.
+    for (const id of this.#named) {
+      if (this.#sources.has(id) || this.#finished.has(id)) this.#named.delete(id);
+      else if (removed.includes(id)) this.#add(id);
+    }
     for (const member of members) if (!this.#sources.has(member)) this.#add(member);
     const reads: PlannedRead[] = [];
     for (const source of this.#sources.values()) {
@@ -146,7 +173,8 @@ export class JournalMerge {
       const bytesMax =
         responses.reduce((sum, [, bytes]) => sum + bytes, 0) < READ_BYTES ? READ_BYTES : 0;
       if (members.includes(member)) {
-        reads.push({ node: member, author: "", after, bytesMax });
+        const knownStep = source.history.steps.at(-1)?.time ?? 0;
+        reads.push({ node: member, author: "", after, bytesMax, knownStep });
       } else if (heir !== undefined && members.includes(heir)) {
         if (source.known < Infinity) reads.push({ node: heir, author: member, after, bytesMax });
       } else {
@@ -164,6 +192,7 @@ export class JournalMerge {
     if (result !== undefined) this.#onMemberState(read.node, result, isAfterPlan);
     const source = this.#sources.get(read.author || read.node);
     if (source === undefined || source.fetched !== read.after) return;
+    if (result?.isKept === true && read.author === "") this.#onHistory(source, result);
     const entries = result?.isKept ? decodeEntries(result.entries) : undefined;
     source.hasMore = entries !== undefined && result!.hasMore;
     if (result === undefined || entries === undefined) {
@@ -193,9 +222,12 @@ export class JournalMerge {
     const unreplayed = sources.filter((each) => {
       return isSkipped(each) && each.known < Math.min(each.done, this.#resumedAt);
     });
-    const { upTo, hasGap, waitsFor } = this.isTooMany(unreplayed)
-      ? { upTo: 0, hasGap: false, waitsFor: unreplayed.map(({ member }) => member) }
-      : this.#advance(sources, knowsAllMembers ? limit : 0);
+    const replayFrom = Math.min(...unreplayed.map(({ known }) => known));
+    const needed = this.needed(unreplayed, replayFrom, this.#resumedAt);
+    const { upTo, hasGap, waitsFor } =
+      needed.length > 0
+        ? { upTo: 0, hasGap: false, waitsFor: needed }
+        : this.#advance(sources, knowsAllMembers ? limit : 0);
     for (const each of unreplayed) each.hasMissedReplay ||= upTo >= this.#resumedAt;
     const timeBefore = this.#time;
     const before = new Map(sources.map(({ member, done }) => [member, done]));
@@ -222,7 +254,10 @@ export class JournalMerge {
     sources: readonly Source[],
     limit: number,
   ): Pick<MergedEntries, "hasGap" | "waitsFor"> & { upTo: number } {
-    const edges = sources.flatMap(({ holes, known }) => [known, ...holes.flat()]);
+    const edges = sources.flatMap(({ holes, known, history: { steps } }) => {
+      const later = steps.slice(steps.findLastIndex(({ time }) => time <= this.#time) + 1);
+      return [known, ...holes.flat(), ...later.map(({ time }) => time)];
+    });
     const ends = edges.filter((edge) => edge > this.#time && edge < limit);
     let upTo = Math.min(this.#time, limit);
     let hasGap = false;
@@ -231,20 +266,46 @@ export class JournalMerge {
         return end > done && holes.some(([from, to]) => from < end && end <= to);
       });
       const unread = sources.filter(({ known, done }) => Math.max(known, done) < end);
-      const isGap = this.isTooMany(lost);
+      const isGap = this.needed(lost, end, end).length > 0;
       if (hasGap && !isGap) break;
-      if (!isGap && this.isTooMany([...lost, ...unread])) {
-        return { upTo, hasGap, waitsFor: unread.map(({ member }) => member) };
-      }
+      const needed = isGap ? [] : this.needed([...lost, ...unread], end, end);
+      const waitsFor = unread.map(({ member }) => member).filter((id) => needed.includes(id));
+      if (waitsFor.length > 0) return { upTo, hasGap, waitsFor };
       hasGap = isGap;
       upTo = end;
     }
     return { upTo, hasGap, waitsFor: [] };
   }
 
-  /** Whether these journals could be the only ones that have some acknowledged write. */
-  isTooMany(missing: readonly { readonly member: NodeId }[]): boolean {
-    return new Set(missing.map(({ member }) => nodeOf(member))).size >= this.#copies;
+  /** Returns the missing members that may have the only entries of a write in this period. */
+  needed(
+    missing: readonly { readonly member: NodeId }[],
+    start: number,
+    end: number,
+  ): readonly NodeId[] {
+    const ids = missing.map(({ member }) => member);
+    if (ids.length === 0) return ids;
+    const sources = [...this.#sources.values()];
+    const histories = sources.flatMap((each) => (each.historyEnd >= end ? each.history : []));
+    const known = copysetsDuring(histories, start, end);
+    if (known) return neededMembers(known.sets, ids, known.hasSloppyWrites || this.#isSloppy);
+    // Nobody remembers that time, so any nodes may have shared a partition.
+    const present = copysetsDuring(
+      sources.map(({ history }) => history),
+      Infinity,
+      Infinity,
+    );
+    const copies = present?.sets.find(({ isSloppy }) => isSloppy)?.copies ?? 1;
+    return new Set(ids.map(nodeOf)).size < copies ? [] : ids;
+  }
+
+  #onHistory(source: Source, { history, time }: JournalResult): void {
+    source.historyEnd = time;
+    if (history.length === 0) return;
+    source.history = decodeHistory(history);
+    for (const { members, from } of source.history.sets) {
+      if (from > this.#time) for (const id of members) this.#named.add(id);
+    }
   }
 
   #takeFrom(source: Source, upTo: number, replayed: JournalEntry[]): readonly JournalEntry[] {
@@ -260,7 +321,10 @@ export class JournalMerge {
     source.responses = source.responses.filter(([time]) => time > upTo);
     source.holes = source.holes.filter(([, to]) => to > this.#time);
     const isFinished = source.known === Infinity && source.end <= upTo;
-    if (isFinished) this.#sources.delete(source.member);
+    if (isFinished) {
+      this.#sources.delete(source.member);
+      this.#finished.add(source.member);
+    }
     return taken;
   }
 
@@ -284,7 +348,6 @@ export class JournalMerge {
   }
 
   #onMemberState(node: NodeId, result: JournalResult, isAfterPlan: boolean): void {
-    this.#copies = result.copies;
     this.#clusterTime = Math.max(this.#clusterTime, result.time);
     for (const { author, end } of result.inherited) {
       if (this.#members.includes(author)) continue;

@@ -4,8 +4,10 @@
  * health renders the result of `assessCluster`.
  */
 import { formatCount } from "../base/format-count.ts";
+import { copysetsOf, neededMembers } from "../model/ring/copysets.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import { formatNames, type NodeId, nodeName, nodeOf } from "../model/ring/node-id.ts";
+import { ALL_BUCKETS } from "../replication/journal/entry.ts";
 import type { ClusterVerdict, MemberPresence } from "./cluster-view.ts";
 import type { DefaultLevel, NodeCondition } from "./condition.ts";
 import { type Problem, PROBLEM_CODES, PROBLEM_KINDS, type ProblemCode } from "./problems.ts";
@@ -114,6 +116,7 @@ class Assessment {
     this.#checkRegions();
     this.#checkDamage();
     this.#checkLinks();
+    this.#checkJournals();
     this.#checkHints();
     this.#checkQuorumKinds();
     for (const { id } of this.#layout.nodes) this.#checkMember(id);
@@ -265,6 +268,31 @@ class Assessment {
     for (const [name, nodes] of groups) {
       this.#add("link-down", name, nodes, `The link between ${name} is down.`);
     }
+  }
+
+  #checkJournals(): void {
+    const layout = this.#layout;
+    const { running, runs } = this.#replicas;
+    const missing = layout.nodes.map(({ id }) => id).filter((id) => !runs(id));
+    if (missing.length === 0) return;
+    const journals = new Map<string, boolean>();
+    for (const [name, isSloppy] of running.flatMap((each) => each.journals)) {
+      journals.set(name, isSloppy || journals.get(name) === true);
+    }
+    const waitFor = (ids: readonly string[]): string =>
+      `wait for ${formatNames(ids.toSorted())}, which may have the only copies of a write.`;
+    const feeds = new Map<string, readonly string[]>();
+    for (const [name, isSloppy] of journals) {
+      const sets = levelsOf(running, "w").flatMap((w) => copysetsOf(layout, name, w));
+      const needed = neededMembers(sets, missing, isSloppy);
+      if (needed.length === 0) continue;
+      if (name !== ALL_BUCKETS) feeds.set(name, needed);
+      else this.#add("backups-waiting", "", needed, `Backups ${waitFor(needed)}`);
+    }
+    if (feeds.size === 0) return;
+    const nodes = [...feeds.values()].flat();
+    const message = `The change feeds of ${formatCount(feeds.size, "bucket")} ${waitFor(nodes)}`;
+    this.#add("feeds-waiting", "", nodes, message);
   }
 
   #checkHints(): void {

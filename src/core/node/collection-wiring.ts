@@ -16,7 +16,6 @@ import { type BackgroundDeps, expiryCutoffMs } from "./subsystems.ts";
 export interface CollectionsDeps extends BackgroundDeps {
   readonly coordinator: () => Coordinator;
   readonly pending: PendingRows;
-  readonly completeLog: (now: Instant, partition: number) => boolean;
   readonly hasLostKeys: (partition: number) => boolean;
   readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
 }
@@ -27,13 +26,15 @@ export function createCollections(
   node: CollectionsDeps,
 ): Collections {
   const { rows, effects } = deps;
-  const { replica, mergeCopy, wallMs, confirmedWallMs } = node.keepers;
+  const { replica, mergeCopy, wallMs, confirmedWallMs, completeLog, canExpireWithout } =
+    node.keepers;
   const env = {
     ...node,
     self: deps.id,
     config,
     job: node.scheduler.job("scans"),
     isConnected: node.isUp,
+    canExpireWithout,
     wallMs,
     expiryCutoffMs: () => Math.floor(expiryCutoffMs(confirmedWallMs())),
   };
@@ -53,14 +54,14 @@ export function createCollections(
         merge: (partition, key, record) => mergeCopy(partition, key, record) === "merged",
       },
       send: (to, payload) => effects.send(to, { kind: "collection", payload }),
-      normalize: (now, key, asOfMs, done) => {
+      normalize: (now, key, asOfMs, r, done) => {
         const value = encodeMutation({ dataType: undefined, steps: [] });
         const { catalogue, partitioner } = node.layout();
         const mode = catalogue.of(key)?.mode;
         // Without a declared mode, the key may have a linearizable write that no row shows yet.
-        if (mode === undefined && !node.completeLog(now, partitioner.of(key))) return done(now);
+        if (mode === undefined && !completeLog(now, partitioner.of(key))) return done(now);
         const isLinearizable = mode === "linearizable";
-        const reading = isLinearizable ? { mode: "linearizable" as const } : { r: "all" as const };
+        const reading = isLinearizable ? { mode: "linearizable" as const } : { r, pr: r };
         const request = clientRequest({
           operation: "mutate",
           key,

@@ -47,6 +47,8 @@ export interface CoreCondition {
   readonly hasLostLogs: boolean;
   /** The hints that are blocked, or are too many to be routine. */
   readonly hintBacklogs: readonly (readonly [target: string, count: number])[];
+  /** The journals that are on. They are listed only while a member is disconnected. */
+  readonly journals: readonly (readonly [name: string, hasSloppyWrites: boolean])[];
   /** The end of a sentence that says why tombstone GC is behind. Empty if it is not. */
   readonly gcDelay: string;
   /** The end of a sentence that says what is wrong with the wall clock. Empty if nothing is. */
@@ -92,6 +94,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   recoveringLogs: [],
   hasLostLogs: false,
   hintBacklogs: [],
+  journals: [],
   gcDelay: "",
   clockProblem: "",
   replacements: [],

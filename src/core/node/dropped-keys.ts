@@ -6,7 +6,7 @@ import type { Key } from "../model/ring/key.ts";
 import { decodeRow, isDeadRow } from "../storage/row.ts";
 import type { RowRead } from "../storage/engine.ts";
 
-/** It is emitted only while `Catalogue.notifies` its class, and only by the key's first owner. */
+/** It is emitted only while `Catalogue.notifies` its class, by the node that removes the key. */
 export interface KeyDropped {
   readonly kind: "key-dropped";
   readonly key: Key;

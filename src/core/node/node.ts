@@ -27,6 +27,7 @@ import { layoutResponse } from "../cluster/rebalance/messages.ts";
 import type { RefillReport } from "../cluster/rebalance/refill.ts";
 import { BARRIER_WRITE } from "../cluster/rebalance/system-rows.ts";
 import { bucketOf, type Key } from "../model/ring/key.ts";
+import { copysetsOf, neededMembers } from "../model/ring/copysets.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { Completions } from "../protocol/completions.ts";
@@ -46,6 +47,7 @@ import {
 } from "../protocol/messages.ts";
 import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
 import { PendingRows } from "../protocol/pending-rows.ts";
+import { SloppyBuckets } from "../protocol/sloppy-buckets.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
 import type { ProgramEnd } from "../protocol/transaction.ts";
 import type { Failed, LocalValue, Outcome } from "../protocol/outcomes.ts";
@@ -113,7 +115,6 @@ import { Pushes } from "../stream/pushes.ts";
 import { Streams } from "../stream/streams.ts";
 import type { Standby } from "../cluster/rebalance/admin.ts";
 import type { ReplacementEnv } from "../cluster/rebalance/replacer.ts";
-import { choosesSloppyQuorum } from "../replication/coordinator/replica-set.ts";
 import { checkSpace } from "./check-space.ts";
 import {
   type CoreCondition,
@@ -126,6 +127,7 @@ import { partitionsWhere } from "./quorums.ts";
 
 export class Node {
   readonly id: NodeId;
+  readonly sloppyBuckets: SloppyBuckets;
   generation: number;
   /** Schedules all background work, including that of the host. */
   readonly background: BackgroundScheduler;
@@ -174,8 +176,10 @@ export class Node {
     },
     loadScan: (partition, from, limit) => this.#loader.loadScan(partition, from, limit),
     load: (keys) => this.#loader.load(keys),
-    hasHint: (partition, key) =>
-      this.#handoff.hasHint(partition, key) ||
+    canExpireWithout: (key, absent) => this.#canExpireWithout(key, absent),
+    completeLog: (now, partition) => this.logs.complete(now, partition),
+    hasHint: (partition, key, ignored) =>
+      this.#handoff.hasHint(partition, key, ignored) ||
       this.logs.holds(partition, key) ||
       this.mayHaveMisplacedRows(bucketOf(key)),
     mergeCopy: (partition, key, record, isTransfer) => {
@@ -199,8 +203,6 @@ export class Node {
   };
   readonly #settings: CoreSettings & { readonly collections: CollectionsConfig };
   #isStarted = false;
-  /** A request can choose a sloppy quorum without any declared setting. */
-  #hasSeenSloppyRequest = false;
   /** The time of the input that is being processed. */
   #now: Instant = 0;
   /** See `TimerEnv.inputSource`. */
@@ -223,6 +225,7 @@ export class Node {
     this.background = new BackgroundScheduler(deps.config.backgroundPercentMax / 100);
     this.#streams = this.#createStreams(deps);
     this.#pushes = this.#createPushes(deps);
+    this.sloppyBuckets = new SloppyBuckets(deps.config, () => this.layout);
     this.#layouts = this.#createLayouts(deps);
     this.background.setMemberCount(this.layout.nodes.length);
     this.#membership = this.#createMembership(deps);
@@ -357,7 +360,7 @@ export class Node {
     this.background.onClientOperation(now, requests.length);
     for (const request of requests) {
       this.#sizeLimits.onRequest(now, request);
-      this.#hasSeenSloppyRequest ||= choosesSloppyQuorum(this.layout, request);
+      if (this.sloppyBuckets.onRequest(request)) this.#journals.onSloppyBucket();
     }
     // A single request has nothing to share.
     if (requests.length === 1) this.#coordinator.request(now, requests[0]!, undefined);
@@ -378,6 +381,7 @@ export class Node {
   #startForwarded(now: Instant, batch: readonly Forwarded[]): void {
     const timely = batch.filter(({ from, request }) => {
       const { timeoutMs, mode } = request;
+      if (this.sloppyBuckets.onRequest(request)) this.#journals.onSloppyBucket();
       // A forwarder sends no such request to a silent node, so it is probably new.
       if (mode === "linearizable" || (isOrderedMode(mode) && canResend(request))) return true;
       // A timeout of 0 selects the default. It does not mean that the request has expired.
@@ -616,14 +620,13 @@ export class Node {
     const { disk, shares } = this.load(now);
     const { remaining, waitsFor, damagedAt } = this.refillReport(now);
     const backlogs = this.#handoff.execute(now, { kind: "list" }).targets.filter(isBacklog);
+    const disconnected = this.#disconnected();
     return {
       id,
       r: this.#deps.config.r,
       w: this.#deps.config.w,
       sloppyQuorums: this.#deps.config.sloppyQuorums,
-      disconnected: layout.nodes.flatMap((peer) =>
-        peer.id === id || this.isConnected(peer.id) ? [] : [peer.id],
-      ),
+      disconnected,
       full: this.#deps.rows.isFull === true ? "disk" : null,
       isSlow: this.#slowNodes.isSlow(now, id),
       isDiskSlow: disk.isDegraded,
@@ -637,9 +640,30 @@ export class Node {
       hasLostLogs: recovery.needsForce,
       hintBacklogs: backlogs.map(({ target, keys }) => [target, keys]),
       replacements: this.#isStarted ? this.#layouts.replacements(now) : [],
+      journals: disconnected.length === 0 ? [] : this.#journals.inUse(),
       clockProblem: this.#clocks.problem,
       gcDelay: describeGcDelay(this.#tombstoneGc.report(now)),
     };
+  }
+
+  #disconnected(): readonly NodeId[] {
+    return this.layout.nodes.flatMap(({ id }) =>
+      id === this.id || this.isConnected(id) ? [] : id,
+    );
+  }
+
+  /**
+   * Whether an expired value can be removed without these members. They must not be the only ones
+   * that know of a longer TTL.
+   */
+  #canExpireWithout(key: Key, absent: readonly NodeId[]): boolean {
+    if (absent.length === 0) return true;
+    const { layout } = this;
+    const [bucket, partition] = [bucketOf(key), layout.partitioner.of(key)];
+    const owners = layout.owners(partition);
+    if (2 * owners.filter((id) => absent.includes(id)).length >= owners.length) return false;
+    const sets = copysetsOf(layout, bucket, this.#deps.config.w, partition);
+    return neededMembers(sets, absent, this.sloppyBuckets.has(bucket)).length === 0;
   }
 
   /** Returns some of the unreadable rows that this node has found and not yet repaired. */
@@ -968,7 +992,7 @@ export class Node {
     return {
       afterMs: () => config.replaceAfterMs,
       freeBytes: () => (rows.isFull === true ? 0 : (freeBytes?.() ?? Infinity)),
-      usesSloppyQuorums: () => config.sloppyQuorums || this.#hasSeenSloppyRequest,
+      usesSloppyQuorums: () => config.sloppyQuorums || this.sloppyBuckets.hasSeenRequest,
       undamaged: () => {
         const { recovery } = this.logs;
         const damaged = new Set(recovery.usesLogs ? recovery.lost() : []);
@@ -1070,6 +1094,7 @@ export class Node {
         const hasLostLogs = recovery.usesLogs && recovery.lost().length > 0;
         return { logs: this.logs.progress(bucket), hasLostLogs };
       },
+      sloppyBuckets: this.sloppyBuckets,
       isClockDisputed: () => this.#clocks.waitReason !== undefined,
       now: () => this.#now,
       wall: this.#wall,
@@ -1173,7 +1198,9 @@ export class Node {
           this.#antiEntropy.onChanged(this.#now, partition, key);
         }
         if (after !== before) this.#keyWatches.onWritten(key);
-        if (!layout.catalogue.notifies("x") || layout.owners(partition)[0] !== this.id) return;
+      },
+      onOwnWrite: (key, before, after) => {
+        if (!this.layout.catalogue.notifies("x")) return;
         if (!dropsExpiredValue(before, after, this.#wall.ms)) return;
         deps.effects.emit({ kind: "key-dropped", key, cause: "expired" });
       },
@@ -1261,7 +1288,6 @@ export class Node {
       ...this.#backgroundDeps(),
       coordinator: () => this.#coordinator,
       pending: this.#pending,
-      completeLog: (now, partition) => this.logs.complete(now, partition),
       hasLostKeys: (partition) => this.#lostKeys.affects(partition),
       onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
     });

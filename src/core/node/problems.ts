@@ -17,6 +17,8 @@ export type ProblemCode =
   | "region-down"
   | "node-down"
   | "link-down"
+  | "feeds-waiting"
+  | "backups-waiting"
   | "disk-full"
   | "memory-full"
   | "refill-blocked"
@@ -92,6 +94,8 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   "region-down": kind("warning", "PeerUnreachable", "Start the region, or repair its network."),
   "node-down": kind("warning", "PeerUnreachable", "Start the node."),
   "link-down": kind("warning", "PeerUnreachable", "Check the network, DNS and the certificates."),
+  "feeds-waiting": kind("warning", "PeerUnreachable", "Start or reconnect those nodes."),
+  "backups-waiting": kind("warning", "PeerUnreachable", "Start or reconnect those nodes."),
   "disk-full": kind("warning", "DiskFull", "Enlarge the volume, add nodes, or delete keys."),
   "memory-full": kind("warning", "OutOfMemory", MORE_MEMORY),
   "refill-blocked": kind(

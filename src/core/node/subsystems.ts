@@ -85,7 +85,7 @@ export function createTombstoneGc(
     self: deps.id,
     config: deps.tombstoneGc,
     random: deps.random.fork("purge"),
-    store: tombstoneGcStore(deps, keepers),
+    store: tombstoneGcStore(deps, keepers, layout),
     effects: deps.effects,
     layout,
     isUp,
@@ -153,7 +153,10 @@ export interface RowAccess extends KeyLoader {
   readonly loadScan: RowStore["loadScan"];
   /** Writes a row that has no record. */
   readonly persist: (write: RowWrite, onCompleted: OnCompleted) => void;
-  readonly hasHint: (partition: number, key: Key) => boolean;
+  readonly hasHint: (partition: number, key: Key, ignored: readonly NodeId[]) => boolean;
+  readonly canExpireWithout: (key: Key, absent: readonly NodeId[]) => boolean;
+  /** See `CommitLogs.complete`. */
+  readonly completeLog: (now: Instant, partition: number) => boolean;
   readonly hasHintsFor: (peer: NodeId) => boolean;
   /** Merges the record of a single other node. */
   readonly mergeCopy: ReplicaHandler["repair"];
@@ -205,7 +208,11 @@ export function expiryCutoffMs(wallMs: number): number {
   return Math.max(0, wallMs - EXPIRY_MARGIN_MS);
 }
 
-function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
+function tombstoneGcStore(
+  deps: NodeDeps,
+  access: RowAccess,
+  layout: () => Layout,
+): TombstoneGcStore {
   const { rows } = deps;
   const { deadEntriesMin } = deps.tombstoneGc;
   const { replica, hasHint, confirmedWallMs } = access;
@@ -223,7 +230,17 @@ function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
     kindOf,
     digestOf: rowDigest,
     onVisit: access.onVisit,
-    expiresInLog: (key) => keyKindOf(key) !== "chunk" && access.hasCommitFeed(key),
+    expiryOf: (now, partition, key, absent) => {
+      if (!access.canExpireWithout(key, absent)) return "needs-members";
+      const isChunk = keyKindOf(key) === "chunk";
+      if (!isChunk && access.hasCommitFeed(key)) return "log";
+      if (!absent.some((id) => layout().isHolder(id, partition))) return "round";
+      // The absent replica may have a log entry of the key that can still be chosen.
+      const mode = layout().catalogue.of(key)?.mode;
+      if (mode === "linearizable" && !isChunk) return "log";
+      const mayUseLog = mode === undefined || mode === "linearizable";
+      return !mayUseLog || access.completeLog(now, partition) ? "round" : "later";
+    },
     expireInLog: (now, key, onOutcome) => {
       // Any linearizable request first deletes the expired keys that it finds.
       const wallMs = access.wallMs();
@@ -232,8 +249,8 @@ function tombstoneGcStore(deps: NodeDeps, access: RowAccess): TombstoneGcStore {
     },
     match: (partition, key, digest) => kindOf(replica().rowWithDigest({ partition, key }, digest)),
     hasHint,
-    collect: (partition, key, digest, kind, isConfirmed) =>
-      replica().collect({ partition, key }, digest, kind, isConfirmed),
+    collect: (partition, key, digest, kind, isConfirmed, isLeader) =>
+      replica().collect({ partition, key }, digest, kind, isConfirmed, isLeader),
     persist: access.persist,
   };
 }

@@ -39,7 +39,7 @@ test("bulk codec: limits the position size in requests and responses", () => {
     };
   };
   const response = (next: Uint8Array): BulkResponse => {
-    return { kind: "rows-response", id: 1, next, damaged: [], records: [ROW] };
+    return { kind: "rows-response", id: 1, isStrict: false, next, damaged: [], records: [ROW] };
   };
   for (const frame of [request, response]) {
     const longest = frame(new Uint8Array(CURSOR_BYTES_MAX));

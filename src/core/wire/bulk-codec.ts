@@ -41,6 +41,7 @@ import {
   MessageTable,
   binary,
   blob,
+  bool,
   firstFlag,
   inRange,
   key,
@@ -51,6 +52,7 @@ import {
   nextFlag,
   nonEmpty,
   oneOf,
+  optional,
   partitionIndex,
   restList,
   u64,
@@ -117,6 +119,8 @@ export interface BulkRowsResponse {
   readonly id: number;
   /** The position of the next page, or empty if this is the last page. */
   readonly next: Uint8Array;
+  /** In a listing of keys, whether the node knows of no sloppy quorums in their bucket. */
+  readonly isStrict?: boolean | undefined;
   /** Keys whose rows cannot be read. */
   readonly damaged: readonly Key[];
   readonly records: readonly KeyRecord[];
@@ -248,6 +252,7 @@ const RESPONSES = new MessageTable<BulkResponse, FrameKind>({
     code: FRAME_KIND.rowsResponse,
     fields: {
       id: u64,
+      isStrict: optional(bool),
       next: position,
       damaged: list(inRange(varint, 0, DAMAGED_KEYS_MAX), key),
       records: restList(keyRecord, Infinity),

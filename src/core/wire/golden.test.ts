@@ -334,7 +334,14 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ["repair-talk", antiEntropyEnvelope({ kind: "root-match", id: 7 })],
   [
     "gc-watch",
-    gcEnvelope({ kind: "gc-watch", id: 7, epoch: 300, rowKind: "expired", rows: GC_ROWS }),
+    gcEnvelope({
+      kind: "gc-watch",
+      id: 7,
+      epoch: 300,
+      absent: [nodeId("n1")],
+      rowKind: "expired",
+      rows: GC_ROWS,
+    }),
   ],
   ["gc-confirm", gcEnvelope({ kind: "gc-confirm", id: 7, watch: 0x8000_0001 })],
   [
@@ -577,6 +584,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       consumer: "c",
       consumerTime: 1,
       waits: true,
+      knownStep: 3,
     },
   ],
   [
@@ -588,7 +596,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       isKept: true,
       hasMore: false,
       time: 5,
-      copies: 2,
+      history: BYTES,
       inherited: [{ author: nodeId("n1"), end: 3 }],
       logs: [{ partition: 7, sequence: 9, isActive: true }],
       hasLostLogs: true,
@@ -626,6 +634,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
     "rows-told",
     {
       kind: "rows-response",
+      isStrict: true,
       id: 7,
       next: Uint8Array.of(9),
       damaged: [KEY],
@@ -639,7 +648,17 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
     "blocks-response",
     { kind: "blocks-response", id: 1, messages: [{ kind: "stream-rejected", id: 7 }] },
   ],
-  ["rows-told-end", { kind: "rows-response", id: 7, next: EMPTY_BYTES, damaged: [], records: [] }],
+  [
+    "rows-told-end",
+    {
+      kind: "rows-response",
+      id: 7,
+      isStrict: undefined,
+      next: EMPTY_BYTES,
+      damaged: [],
+      records: [],
+    },
+  ],
   [
     "join-ask",
     { kind: "merge-request", id: ID, epoch: 300, records: [{ key: KEY, record: BYTES }] },

@@ -15,6 +15,7 @@ import type {
 import { FRAME_KIND, type FrameKind } from "./frame.ts";
 import {
   binary,
+  blob,
   bool,
   firstFlag,
   inRange,
@@ -25,6 +26,7 @@ import {
   nextFlag,
   nodeName,
   nodeNameOrEmpty,
+  optional,
   partitionIndex,
   rest,
   struct,
@@ -85,6 +87,7 @@ export const JOURNAL_REQUEST: MessageSchema<JournalRequest, FrameKind> = {
     consumer: nameOrEmpty,
     consumerTime: time,
     waits: bool,
+    knownStep: optional(time),
   },
   isValid: ({ journal: name, prefix }) =>
     prefix === "" || prefix.startsWith(`${name}/`) || prefix.startsWith(`${name},/`),
@@ -99,7 +102,7 @@ export const JOURNAL_RESPONSE: MessageSchema<JournalResponse, FrameKind> = {
     hasMore: nextFlag(1),
     hasLostLogs: nextFlag(2),
     time,
-    copies: varint,
+    history: blob,
     inherited: list(varint, struct<InheritedJournal>({ author: nodeName, end: time })),
     logs: list(
       varint,

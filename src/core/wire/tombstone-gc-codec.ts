@@ -11,6 +11,8 @@ import {
   MessageTable,
   assertMaxLength,
   key,
+  list,
+  nodeName,
   oneOf,
   restList,
   struct,
@@ -30,7 +32,10 @@ const blocked = where(restList(u16, GC_KEYS_MAX), (positions) =>
 );
 
 const MESSAGES = new MessageTable<GcMessage>({
-  "gc-watch": { code: 1, fields: { id: u64, epoch: varint, rowKind, rows } },
+  "gc-watch": {
+    code: 1,
+    fields: { id: u64, epoch: varint, absent: list(varint, nodeName), rowKind, rows },
+  },
   "gc-confirm": { code: 2, fields: { id: u64, watch: u32 } },
   "gc-response": {
     code: 3,

@@ -29,7 +29,7 @@ import { recordMetadataAt } from "../../core/model/causality/record-metadata.ts"
 import { OLDEST_STAMP } from "../../core/replication/journal/entry.ts";
 import { isImportable } from "../../core/protocol/imported-record.ts";
 import type { Catalogue } from "../../core/model/ring/catalogue.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { type Message, unbatched } from "../../core/node/messages.ts";
 import { type RejectReason, write } from "../../core/protocol/messages.ts";
@@ -313,7 +313,8 @@ export class BulkDataService {
       if (record !== undefined) records.push({ key, record: recordMetadataAt(record, wallMs) });
     }
     const next = binaryToBytes(listed.next);
-    requester.respond({ kind: "rows-response", id, next, damaged, records });
+    const isStrict = !node.sloppyBuckets.has(bucketOf(request.prefix));
+    requester.respond({ kind: "rows-response", id, isStrict, next, damaged, records });
   }
 
   #read(request: BulkRowsRequest, requester: BulkRequester): void {

@@ -161,6 +161,7 @@ export type NodeQueries = Pick<
   Node,
   | "background"
   | "bucketUsage"
+  | "sloppyBuckets"
   | "clusterTime"
   | "streams"
   | "gcEpoch"

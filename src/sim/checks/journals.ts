@@ -5,7 +5,7 @@
  *
  * `change-feeds`, for each change feed:
  *
- *     gaps      there is none, unless as many nodes as the write quorum have lost data
+ *     gaps      there is none, unless nodes that could have formed a write quorum have lost data
  *     writes    every acknowledged put arrives, and so does every value of a linearizable bucket
  *     order     a put arrives after those of its key that were acknowledged before it began,
  *               unless its coordinator has missed them and its cluster time may be behind
@@ -78,10 +78,15 @@ class StoredEvidence {
   /** The last epochs in which each member was leaving, and had nothing left to hand over. */
   readonly #leavingIn: Map<NodeId, number> = new Map();
   readonly #readyIn: Map<NodeId, number> = new Map();
+  /** Every list of owners that a partition has had. */
+  readonly #ownerLists: Map<string, readonly NodeId[]> = new Map();
+  readonly #founders: readonly NodeId[];
   readonly #run: RunView;
 
   constructor(run: RunView) {
     this.#run = run;
+    this.#founders = run.layout.nodes.map(({ id }) => id);
+    this.#addOwnerLists();
     this.observer = {
       onRestart: (node, kind) => {
         this.hasRestarts = true;
@@ -90,6 +95,7 @@ class StoredEvidence {
       onFault: (kind, node) => void (DAMAGE.test(kind) && this.lostNodes.add(node!)),
       onEvent: (_node, { kind }) => {
         if (kind !== "layout-adopted") return;
+        this.#addOwnerLists();
         const { change, epoch, nodes } = run.layout;
         for (const node of change?.lost ?? []) this.lostNodes.add(node);
         for (const node of change?.leaving ?? []) this.#leavingIn.set(node, epoch);
@@ -114,6 +120,28 @@ class StoredEvidence {
         }
       },
     };
+  }
+
+  /** Whether the nodes that have lost data could have acknowledged a write of the bucket. */
+  hasLostQuorum(bucket: string): boolean {
+    const { lostNodes, quorum } = this;
+    const { layout, config } = this.#run;
+    const { quorums } = layout.catalogue.get(bucket) ?? {};
+    const isSloppy = config.sloppyQuorums || quorums === "sloppy" || /siblings|merge/.test(bucket);
+    // The earlier layouts are known only to the members that have kept their journals since then.
+    const isKnown = this.#founders.some((id) => layout.node(id) && !lostNodes.has(id));
+    if ((isSloppy || !isKnown) && lostNodes.size >= quorum) return true;
+    return [...this.#ownerLists.values()].some((owners) => {
+      const { length } = owners.filter((id) => lostNodes.has(id));
+      return length >= quorum || 2 * length > owners.length;
+    });
+  }
+
+  #addOwnerLists(): void {
+    const { layout } = this.#run;
+    for (const partition of layout.epochs.keys()) {
+      this.#ownerLists.set(layout.owners(partition).join(), layout.owners(partition));
+    }
   }
 
   /** Whether a node that has kept its data has stored the record. */
@@ -192,14 +220,14 @@ class FeedChecker extends BaseChecker {
 
   protected override checkFinalState({ journalHistory }: RunView): void {
     for (const feed of journalHistory.feeds) {
-      const { lostNodes, quorum } = this.#evidence;
+      const { lostNodes } = this.#evidence;
       if (feed.gaps === 0) {
         this.#checkWrites(feed);
         this.#checkState(feed);
         this.#checkRepeats(feed);
         if (feed.isLinearizable) this.#checkCommits(feed);
         if (lostNodes.size === 0) this.#checkRewinds(feed);
-      } else if (lostNodes.size < quorum) {
+      } else if (!this.#evidence.hasLostQuorum(feed.bucket)) {
         this.violations.push(`the feed of ${feed.bucket} has a gap after ${lostNodes.size} losses`);
       }
     }

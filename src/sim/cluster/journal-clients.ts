@@ -73,7 +73,7 @@ abstract class JournalClient {
   protected abstract onMerged(merged: MergedEntries, done: () => void): void;
 
   protected readNow(): ReadonlyMap<NodeId, JournalResult | undefined> {
-    const read = { author: "", after: FROM_NOW, bytesMax: 0 } as const;
+    const read = { author: "", after: FROM_NOW, bytesMax: 0, knownStep: 0 } as const;
     return new Map(this.sim.members.map((node) => [node, this.#read({ ...read, node })]));
   }
 
@@ -91,9 +91,14 @@ abstract class JournalClient {
     if (position === undefined || !isReady) {
       return this.sim.after(OPEN_RETRY_MS, () => this.open(onOpened));
     }
-    this.merge = new JournalMerge(position);
+    this.mergeFrom(position);
     onOpened(position);
     this.#pause();
+  }
+
+  /** A simulated bucket has the name of its mode. */
+  protected mergeFrom(position: FeedPosition): void {
+    this.merge = new JournalMerge(position, ["siblings", "merge"].includes(this.#journal));
   }
 
   protected canReach(node: NodeId): boolean {
@@ -110,7 +115,7 @@ abstract class JournalClient {
     const msMean = sim.phase === "safety" ? this.#pauseMsMean : PAUSE_MS.meanWhenHealed;
     if (this.#isStopped) return;
     sim.after(PAUSE_MS.min + Math.min(PAUSE_MS.max, random.exponential(msMean)), () => {
-      this.#continueRound([...this.merge!.plan(sim.members)], sim.layout.epoch);
+      this.#continueRound([...this.merge!.plan(sim.members, sim.layout.removed)], sim.layout.epoch);
     });
   }
 
@@ -118,7 +123,7 @@ abstract class JournalClient {
     const { sim, random } = this;
     const merge = this.merge!;
     if (reads.length === 0) {
-      merge.plan(sim.members);
+      merge.plan(sim.members, sim.layout.removed);
       return this.onMerged(merge.take(true), () => this.#pause());
     }
     const [read] = reads.splice(random.integer(reads.length), 1);
@@ -222,7 +227,7 @@ export class FeedConsumer extends JournalClient {
     this.record.resumes.add(this.record.writes.length);
     this.#resumedAt = position.time;
     this.hasMissedRead = false;
-    this.merge = new JournalMerge(position);
+    this.mergeFrom(position);
     this.#filter = new ChangeFilter(position);
     this.#delivered = new DeliveredStates();
   }

@@ -23,7 +23,7 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
     {
       description: "a change feed goes on however many members are unreachable",
       checker: "change-feeds",
-      apply: () => patchMethod(JournalMerge.prototype, "isTooMany", () => () => false),
+      apply: () => patchMethod(JournalMerge.prototype, "needed", () => () => []),
       provoke: onPausedMembers,
     },
   ],

@@ -46,11 +46,14 @@ export interface CollectionsEnv {
   readonly wallMs: () => number;
   /** The time before which an expired key may be collected. */
   readonly expiryCutoffMs: () => number;
-  /** Runs a mutation without steps on this node as of `wallMs`, with a read of all replicas. */
+  /** Whether an expired key can be removed while these members are down. */
+  readonly canExpireWithout: (key: Key, absent: readonly NodeId[]) => boolean;
+  /** Runs a mutation without steps on this node as of `wallMs`, with a read of `r` replicas. */
   readonly normalize: (
     now: Instant,
     key: Key,
     wallMs: number,
+    r: number,
     done: (now: Instant) => void,
   ) => void;
 }

@@ -17,13 +17,16 @@
  * A check reads only local rows, which may mislead, because repair delivers a header and its chunks
  * in any order. The repair is therefore a mutation (`normalize`) that reads all replicas first. It
  * judges expiry by the earliest of their clocks, so that a fast clock cannot clear a live key.
+ * Expiry alone does not wait for a replica that is down, even if it is the preferred coordinator.
  */
 import { SLICE_ROWS } from "../../base/background-scheduler.ts";
 import { Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import { decodeRecord } from "../../model/causality/record-codec.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
 import { keyExpiryOf } from "../../model/causality/register.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
+import { expiryLeaderOf } from "../../model/ring/copysets.ts";
 import { chunkPrefix, type Key, kindOf, headerKeyOf, prefixBounds } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { LiveChunks } from "./live-chunks.ts";
@@ -64,10 +67,10 @@ export class MarkerChecks {
 
   /** Call this at startup and after every layout change. */
   onLayout(now: Instant, searchesAll: boolean): void {
-    const { layout, store, deadlines, config } = this.#env;
+    const { self, layout, store, deadlines, config } = this.#env;
     const led = new Set<number>();
     for (let partition = 0; partition < layout().partitionCount; partition++) {
-      if (!this.#isLed(partition)) continue;
+      if (layout().owners(partition)[0] !== self) continue;
       led.add(partition);
       if (this.#led.has(partition) && !searchesAll) continue;
       for (const name of store.keyspaces(partition)) {
@@ -83,7 +86,8 @@ export class MarkerChecks {
   }
 
   #isLed(partition: number): boolean {
-    return this.#env.layout().owners(partition)[0] === this.#env.self;
+    const { self, layout, isConnected } = this.#env;
+    return expiryLeaderOf(layout(), partition, (id) => id === self || isConnected(id)) === self;
   }
 
   /** Reads one chunk of each collection, and skips the others. */
@@ -128,17 +132,18 @@ export class MarkerChecks {
     if (this.#liveChunks.find(partition, key) === "unknown") this.schedule(now, partition, key);
     if (!this.#isSuspect(partition, key, expiryCutoffMs())) return;
     const owners = layout().owners(partition);
-    if (!owners.every((node) => node === self || isConnected(node))) {
-      return this.schedule(now, partition, key);
-    }
-    const peers = owners.filter((node) => node !== self);
+    const absent = layout().nodes.flatMap(({ id }) => (id === self || isConnected(id) ? [] : id));
+    const peers = owners.filter((node) => node !== self && !absent.includes(node));
+    const isRepairable = (atMs: number): boolean =>
+      peers.length + 1 === owners.length
+        ? this.#isSuspect(partition, key, atMs)
+        : this.#isExpired(partition, key, atMs) && this.#env.canExpireWithout(key, absent);
+    if (!isRepairable(expiryCutoffMs())) return this.schedule(now, partition, key);
     const cutoffs = peers.map((peer) => this.#cutoffOf(now, peer));
     const cutoffMs = Math.min(expiryCutoffMs(), ...cutoffs);
-    if (cutoffMs < 0 || !this.#isSuspect(partition, key, cutoffMs)) {
-      return this.schedule(now, partition, key);
-    }
+    if (cutoffMs < 0 || !isRepairable(cutoffMs)) return this.schedule(now, partition, key);
     this.#running.add(key);
-    normalize(now, key, cutoffMs, (doneAt) => {
+    normalize(now, key, cutoffMs, peers.length + 1, (doneAt) => {
       this.#running.delete(key);
       this.schedule(doneAt, partition, key);
       if (this.#dueAt.size > 0) deadlines.set(this.#deadline, doneAt);
@@ -159,11 +164,18 @@ export class MarkerChecks {
   }
 
   #isSuspect(partition: number, key: Key, cutoffMs: number): boolean {
-    const { store } = this.#env;
-    const bytes = store.record(partition, key);
-    const header = typeof bytes === "object" ? decodeRecord(bytes) : undefined;
+    const header = this.#headerOf(partition, key);
     const chunks = this.#liveChunks.find(partition, key);
-    if (header === undefined || !hasMarker(header)) return chunks === "found";
+    if (!hasMarker(header)) return chunks === "found";
     return chunks === "none" || keyExpiryOf(header) <= cutoffMs;
+  }
+
+  #isExpired(partition: number, key: Key, cutoffMs: number): boolean {
+    return keyExpiryOf(this.#headerOf(partition, key)) <= cutoffMs;
+  }
+
+  #headerOf(partition: number, key: Key): CausalRecord {
+    const bytes = this.#env.store.record(partition, key);
+    return (typeof bytes === "object" ? decodeRecord(bytes) : undefined) ?? EMPTY_RECORD;
   }
 }

@@ -100,15 +100,6 @@ function defaultsOf(
   return { r, w, isSloppy: sloppyQuorums || mode === "siblings" || mode === "merge" };
 }
 
-/** Whether the request's own mode or PW may let fallbacks count toward its quorum. */
-export function choosesSloppyQuorum(
-  { catalogue }: Layout,
-  { key, mode, pw }: ClientRequest,
-): boolean {
-  if (pw !== "default") return pw !== "quorum" && pw !== "all";
-  return (mode === "siblings" || mode === "merge") && catalogue.of(key)?.quorums !== "strict";
-}
-
 /**
  * Returns the levels of the read phase and the write phase. A session read writes back to the
  * replicas that it reads. A linearizable request ignores the node's defaults.

@@ -228,8 +228,8 @@ export class Handoff implements Subsystem, DeadlineTarget {
   }
 
   /** Whether a hint exists for this key, for any target. */
-  hasHint(partition: number, key: Key): boolean {
-    return this.#hints.hasHint(partition, key);
+  hasHint(partition: number, key: Key, ignored: readonly NodeId[]): boolean {
+    return this.#hints.hasHint(partition, key, ignored);
   }
 
   onPeerUp(now: Instant, peer: NodeId): void {

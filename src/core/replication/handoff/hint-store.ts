@@ -175,13 +175,13 @@ export class HintStore {
    * Whether a hint exists for this key, for any target. An unreadable row counts, because it may
    * become readable. It is also removed, so the next call returns false.
    */
-  hasHint(partition: number, key: Key): boolean {
+  hasHint(partition: number, key: Key, ignored: readonly NodeId[]): boolean {
     const row = this.#deps.rows.get(HINT_PARTITIONS + partition, key);
-    const isUnreadable = row !== undefined && this.#decode(row) === undefined;
-    if (isUnreadable) {
-      this.#replace(partition, [{ key, before: undefined, after: undefined }], () => {});
-    }
-    return row !== undefined;
+    if (row === undefined) return false;
+    const hint = this.#decode(row);
+    if (hint !== undefined) return hint.targets.some((target) => !ignored.includes(target));
+    this.#replace(partition, [{ key, before: undefined, after: undefined }], () => {});
+    return true;
   }
 
   hasHintsOf(bucket: string): boolean {

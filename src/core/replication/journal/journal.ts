@@ -2,6 +2,7 @@
  * Stores one journal in a reserved partition that replication never reads.
  *
  *     @,/orders          the head: what is not in the entries
+ *     @orders/copysets   the copyset history
  *     @orders,/TIME      a page of entries, under the time of its last one
  *     @orders/0 … 127    the tail: the entries since the last page, one per row
  *
@@ -24,6 +25,12 @@ import {
   type RowWrite,
 } from "../../storage/engine.ts";
 import { US_PER_MS } from "./cluster-clock.ts";
+import {
+  type CopysetHistory,
+  decodeHistory,
+  encodeHistory,
+  NO_HISTORY,
+} from "./copyset-history.ts";
 import { type JournalEntry, readEntryHead, writeEntry } from "./entry.ts";
 
 export type JournalRows = Pick<EngineReader, "get" | "range" | "keyspaces" | "hasLostKeys">;
@@ -77,6 +84,8 @@ export class Journal {
   };
   /** The time of the last entry, or the floor if that is later. */
   last = 0;
+  /** An inherited journal has none. */
+  history: CopysetHistory = NO_HISTORY;
   readonly #rows: JournalRows;
   readonly #actor: ActorId;
   readonly #pages: string;
@@ -98,6 +107,8 @@ export class Journal {
       const journal = new Journal(rows, actor, name, author as NodeId | undefined);
       const isIntact = row !== DAMAGED && journal.#decodeHead(row) && journal.#loadTail();
       if (!isIntact || rows.hasLostKeys === true) journal.head.retentionMs = 0;
+      const history = journal.isOn ? rows.get(JOURNAL_PARTITION, journal.#historyKey) : undefined;
+      if (typeof history === "object") journal.history = decodeHistory(history);
       return journal;
     });
   }
@@ -130,7 +141,13 @@ export class Journal {
   reset(floor: number): readonly RowWrite[] {
     this.head.floor = this.last = floor;
     this.#clearTail();
-    return [...this.#tailRemovals(), this.headWrite()];
+    this.history = NO_HISTORY;
+    return [...this.#removals([...this.#tailKeys, this.#historyKey]), this.headWrite()];
+  }
+
+  historyWrite(): RowWrite {
+    const row = encodeHistory(this.history);
+    return { partition: JOURNAL_PARTITION, key: this.#historyKey, row, canUseReserve: true };
   }
 
   /** Returns the write that stores the entry. Call `commit` with its result next. */
@@ -206,7 +223,7 @@ export class Journal {
     const removal = { partition: JOURNAL_PARTITION, key: this.#pageKey(oldest), row: undefined };
     // The rows of the tail still hold copies of the last page.
     const isEmpty = oldest === this.last;
-    return [removal, ...(isEmpty ? this.#tailRemovals() : []), this.headWrite()];
+    return [removal, ...(isEmpty ? this.#removals(this.#tailKeys) : []), this.headWrite()];
   }
 
   pageWrite(time: number, row: Uint8Array): RowWrite {
@@ -227,7 +244,7 @@ export class Journal {
 
   /** Removes what remains of a journal without pages. */
   removal(): readonly RowWrite[] {
-    return [...this.#tailRemovals(), this.#headRemoval()];
+    return [...this.#removals([...this.#tailKeys, this.#historyKey]), this.#headRemoval()];
   }
 
   /** The groups of a log entry have one stamp, and are journaled in one step. */
@@ -263,8 +280,12 @@ export class Journal {
     return [page];
   }
 
-  #tailRemovals(): readonly RowWrite[] {
-    return this.#tailKeys
+  get #historyKey(): Key {
+    return `@${journalId(this.name, this.author)}/copysets` as Key;
+  }
+
+  #removals(keys: readonly Key[]): readonly RowWrite[] {
+    return keys
       .filter((key) => this.#rows.get(JOURNAL_PARTITION, key) !== undefined)
       .map((key) => ({ partition: JOURNAL_PARTITION, key, row: undefined }));
   }

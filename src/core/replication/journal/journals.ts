@@ -15,17 +15,18 @@ import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
 import { JOURNAL_BYTES_DEFAULT } from "../../model/ring/catalogue.ts";
+import { copysetsOf } from "../../model/ring/copysets.ts";
 import { bucketOf, type Key, headerKeyOf } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { isLocalLevel } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { regionsOf } from "../../model/ring/regions.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
 import { type Completions, NO_TOKEN, type OnCompleted } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
+import type { SloppyBuckets } from "../../protocol/sloppy-buckets.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import { JOURNAL_PARTITION, type RowWrite } from "../../storage/engine.ts";
 import { ClusterClock, US_PER_MS } from "./cluster-clock.ts";
+import { encodeHistory, NO_HISTORY, withCopysets } from "./copyset-history.ts";
 import {
   ALL_BUCKETS,
   decodeEntries,
@@ -58,6 +59,7 @@ export interface JournalsDeps {
   /** The time of the current input. */
   readonly now: () => Instant;
   readonly wall: WallTime;
+  readonly sloppyBuckets: SloppyBuckets;
   readonly logsOf: (bucket: string) => Pick<JournalResult, "logs" | "hasLostLogs">;
   /** Whether the member has no agreed time, and most clocks that it reaches differ from its own. */
   readonly isClockDisputed: () => boolean;
@@ -110,6 +112,8 @@ export class Journals implements Subsystem, DeadlineTarget {
   readonly #begunAlone: Journal[] = [];
   /** The peers whose time has arrived since then. They may be down again. */
   readonly #heard: Set<NodeId> = new Set();
+  /** The inputs from which the copysets of each journal were last computed. */
+  readonly #recorded: WeakMap<Journal, string> = new WeakMap();
   #startedAt: Instant = 0;
   #shedAt: Instant = Number.NEGATIVE_INFINITY;
   /** Set after a start or a layout change, until the journals have their settings. */
@@ -135,7 +139,9 @@ export class Journals implements Subsystem, DeadlineTarget {
   start(now: Instant): void {
     this.#startedAt = now;
     this.clock.observe(now, this.#reserved.durable);
-    for (const { last } of this.#all.values()) this.clock.observe(now, last);
+    for (const { last, history } of this.#all.values()) {
+      this.clock.observe(now, Math.max(last, history.steps.at(-1)?.time ?? 0));
+    }
     this.onLayout(now);
   }
 
@@ -149,6 +155,16 @@ export class Journals implements Subsystem, DeadlineTarget {
 
   onTimeAgreed(): void {
     if (this.#all.size > 0) this.#applySettings();
+  }
+
+  /** Call this when another bucket turns out to have sloppy quorums. */
+  onSloppyBucket(): void {
+    for (const journal of this.#on.values()) this.#recordCopysets(journal);
+  }
+
+  /** Lists the journals that are on. */
+  inUse(): readonly (readonly [name: string, hasSloppyWrites: boolean])[] {
+    return [...this.#on.keys()].map((name) => [name, this.#hasSloppyWrites(name)]);
   }
 
   /** Whether a write of this key must go through `persist`. */
@@ -262,7 +278,10 @@ export class Journals implements Subsystem, DeadlineTarget {
     });
     const logs =
       after === FROM_NOW && this.#mayFeedCommits(name) ? this.#deps.logsOf(name) : NO_LOGS;
-    const result = { isKept, time, copies: this.#copies(name), inherited, ...logs };
+    const own = this.#on.get(name)?.history ?? NO_HISTORY;
+    const lastStep = own.steps.at(-1)?.time ?? 0;
+    const history = (query.knownStep ?? lastStep) === lastStep ? EMPTY_BYTES : encodeHistory(own);
+    const result = { isKept, time, history, inherited, ...logs };
     if (isKept) this.#reserve(time);
     if (!isKept || after === FROM_NOW) {
       return { ...result, from: after, upTo: after, entries: EMPTY_BYTES, hasMore: false };
@@ -348,7 +367,10 @@ export class Journals implements Subsystem, DeadlineTarget {
     }
     const wasBehind = begun.length > 0 && this.#time() < time;
     this.clock.observe(now, time);
-    if (wasBehind) for (const journal of begun) this.#write(journal.reset(this.#time()));
+    for (const journal of wasBehind ? begun : []) {
+      this.#write(journal.reset(this.#time()));
+      this.#recordCopysets(journal);
+    }
   }
 
   #time(): number {
@@ -424,8 +446,10 @@ export class Journals implements Subsystem, DeadlineTarget {
     head.maxBytes = setting?.maxBytes ?? JOURNAL_BYTES_DEFAULT;
     if (retentionMs > 0) this.#on.set(name, journal);
     else this.#on.delete(name);
-    if (isOn === retentionMs > 0) return;
-    this.#write(journal.reset(isNew ? 0 : time));
+    const isSwitched = isOn !== retentionMs > 0;
+    if (isSwitched) this.#write(journal.reset(isNew ? 0 : time));
+    this.#recordCopysets(journal);
+    if (!isSwitched) return;
     const { self, layout, isUp } = this.#deps;
     const isAlone =
       layout().nodes.length > 1 && !layout().nodes.some(({ id }) => id !== self && isUp(id));
@@ -497,16 +521,23 @@ export class Journals implements Subsystem, DeadlineTarget {
     });
   }
 
-  /** Returns the least number of nodes that acknowledge a write with the bucket's own quorum. */
-  #copies(name: string): number {
-    const layout = this.#deps.layout();
-    const settings = layout.catalogue.get(name);
-    const level =
-      settings?.mode === "linearizable" ? "quorum" : (settings?.w ?? this.#deps.config.w);
-    if (level === "one" || level === "local-one") return 1;
-    const regions = isLocalLevel(level) ? regionsOf(layout.nodes, layout) : [layout];
-    const replicas = Math.min(...regions.map(({ ownersEach }) => Math.max(1, ownersEach)));
-    return Math.min(typeof level === "number" ? level : Infinity, Math.floor(replicas / 2) + 1);
+  #recordCopysets(journal: Journal): void {
+    const { layout, config, wall } = this.#deps;
+    const { name, head, history, isOn } = journal;
+    // Without an agreed time, a step could be dated before its layout existed.
+    if (!isOn || !wall.isAgreed) return;
+    const [{ epoch }, hasSloppyWrites] = [layout(), this.#hasSloppyWrites(name)];
+    const inputs = `${epoch} ${config.w} ${hasSloppyWrites}`;
+    if (history !== NO_HISTORY && this.#recorded.get(journal) === inputs) return;
+    this.#recorded.set(journal, inputs);
+    const step = { time: this.#time(), epoch, hasSloppyWrites };
+    journal.history = withCopysets(history, step, copysetsOf(layout(), name, config.w), head.floor);
+    if (journal.history !== history) this.#write([journal.historyWrite()]);
+  }
+
+  #hasSloppyWrites(journal: string): boolean {
+    const { sloppyBuckets } = this.#deps;
+    return journal === ALL_BUCKETS ? sloppyBuckets.hasAny : sloppyBuckets.has(journal);
   }
 
   #inherit(from: NodeId, part: JournalPart): void {

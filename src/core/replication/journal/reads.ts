@@ -39,6 +39,8 @@ export interface JournalQuery {
   /** Records that the consumer with this name is done up to `consumerTime`. 0 removes it. */
   readonly consumer: string;
   readonly consumerTime: number;
+  /** Asks for the member's copyset history, unless its last step has this time. */
+  readonly knownStep?: number | undefined;
 }
 
 export interface InheritedJournal {
@@ -52,8 +54,8 @@ export interface JournalResult extends JournalSlice {
   readonly isKept: boolean;
   /** The member's cluster time. */
   readonly time: number;
-  /** The number of nodes that have an acknowledged write in their journals, by default. */
-  readonly copies: number;
+  /** The encoded copyset history, if the query has asked for it. Otherwise it is empty. */
+  readonly history: Uint8Array;
   /** The journals of the same name that the member has inherited. */
   readonly inherited: readonly InheritedJournal[];
   /** It is empty unless the query has `FROM_NOW`, and is for a bucket that can have commits. */

@@ -127,6 +127,8 @@ export interface ReplicaDeps {
   readonly onRow: (rowId: RowId, before: RowRead, row: Uint8Array | undefined) => void;
   /** Called right after the write of each row. After a rejected write, `after` is `before`. */
   readonly onWritten: (rowId: RowId, before: RowRead, after: RowRead) => void;
+  /** Called after a write that may remove values, but only on the replica that has decided it. */
+  readonly onOwnWrite?: (key: Key, before: RowRead, after: RowRead) => void;
 }
 
 interface RowId {
@@ -194,6 +196,7 @@ export class Replica {
   readonly #proposed: ReplicaDeps["proposed"];
   readonly #onRow: ReplicaDeps["onRow"];
   readonly #onWritten: ReplicaDeps["onWritten"];
+  readonly #onOwnWrite: ReplicaDeps["onOwnWrite"];
   readonly #onAwaited: ReplicaDeps["onAwaited"];
   readonly #onRejected: ReplicaDeps["onRejected"];
   readonly #onDamaged: ReplicaDeps["onDamaged"];
@@ -231,6 +234,7 @@ export class Replica {
     this.#proposed = deps.proposed;
     this.#onRow = deps.onRow;
     this.#onWritten = deps.onWritten;
+    this.#onOwnWrite = deps.onOwnWrite;
     this.#onAwaited = deps.onAwaited;
     this.#onRejected = deps.onRejected;
     this.#onDamaged = deps.onDamaged;
@@ -433,6 +437,8 @@ export class Replica {
         return { key, delta: isReplaced ? recordBytesOf(row) : encodeRecord(delta) };
       });
     this.#persistRows(partition, merged, waiter, deltas, waiter.stamp ?? OWN_STAMP);
+    if (this.wasRejected) return deltas;
+    for (const { key, before, row } of merged) this.#onOwnWrite?.(key, before, row);
     return deltas;
   }
 
@@ -492,7 +498,12 @@ export class Replica {
    * cannot be stored. The rows are written one by one, because no limit may block a chosen entry,
    * and the log still has it after a crash. A damaged row is left to its repair.
    */
-  storeChosen(partition: number, changes: readonly RowChange[], canUseReserve = false): boolean {
+  storeChosen(
+    partition: number,
+    changes: readonly RowChange[],
+    canUseReserve = false,
+    isOwn = true,
+  ): boolean {
     for (const change of changes) {
       const { key, delta, isMinted } = change;
       const merged = this.#merge(partition, change);
@@ -510,6 +521,7 @@ export class Replica {
       ) {
         return false;
       }
+      if (isOwn) this.#onOwnWrite?.(key, merged.before, merged.row);
     }
     return true;
   }
@@ -537,6 +549,7 @@ export class Replica {
         partition,
         [{ key, delta, isMinted: false }],
         canUseReserve,
+        false,
       );
       if (this.skippedChanges > skippedChanges) this.#rowsWithoutEntry.add(key);
       return isStored;
@@ -630,13 +643,19 @@ export class Replica {
   }
 
   /**
-   * Collects the row with this digest as the kind that all members confirmed in a GC round. The
+   * Collects the row with this digest as the kind that the members confirmed in a GC round. The
    * local clock has no part in this, because it may have changed since.
    *
    * A tombstone that this node confirmed is removed even if it has become unreadable. It could
    * never be repaired, because the other replicas remove theirs.
    */
-  collect(rowId: RowId, digest: RecordDigest, kind: Collectable, isConfirmed: boolean): void {
+  collect(
+    rowId: RowId,
+    digest: RecordDigest,
+    kind: Collectable,
+    isConfirmed: boolean,
+    isLeader = false,
+  ): void {
     const row = this.load(rowId.partition, rowId.key);
     if (row === DAMAGED) {
       if (isConfirmed && kind === "tombstone") {
@@ -644,7 +663,8 @@ export class Replica {
       }
       return;
     }
-    if (this.rowWithDigest(rowId, digest) === undefined) return;
+    const before = this.rowWithDigest(rowId, digest);
+    if (before === undefined) return;
     if (kind === "prunable") return this.#prune(rowId, row);
     const { context, dots, isTombstone } = row.record;
     if (isTombstone !== (kind === "tombstone")) return;
@@ -652,7 +672,9 @@ export class Replica {
       const deleted = row.record.join(deleteDelta(context, resetsFor(dots)));
       const bytes = encodeRow(row.reservedEpoch, deleted);
       const entry = this.#entryOf(rowId, recordBytesOf(bytes), NO_STAMP);
-      this.#persist(rowId, bytes, undefined, undefined, entry && { ...entry, origin: "expiry" });
+      const expiry = entry && ({ ...entry, origin: "expiry" } as const);
+      const isStored = this.#persist(rowId, bytes, undefined, undefined, expiry);
+      if (isStored && isLeader) this.#onOwnWrite?.(rowId.key, before, bytes);
       return;
     }
     this.#persist(rowId, undefined, undefined, undefined);

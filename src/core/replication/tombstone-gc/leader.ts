@@ -1,5 +1,6 @@
 /**
- * Leads the GC rounds for the keys of which this node is the preferred coordinator.
+ * Leads the GC rounds for the keys of which this node is the preferred coordinator. While that
+ * one is down, the next owner removes the expired values.
  *
  *     TombstoneIndex ─▶ watch ─▶ GcEpochBarrier ─▶ confirm ─▶ collect ─▶ retire
  *            ▲                                                             │
@@ -12,6 +13,7 @@
 import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
+import { expiryLeaderOf } from "../../model/ring/copysets.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -131,7 +133,8 @@ export class GcLeader {
   #nextId: number;
   /** Since when all members have been up, or NEVER. Lag from before then is not a backlog. */
   #allUpSince: Instant = NEVER;
-  #checkMembersAt: Instant = Number.NEGATIVE_INFINITY;
+  /** The members that were down at the last check. */
+  #absent: readonly NodeId[] = [];
   #checkedAt: Instant = Number.NEGATIVE_INFINITY;
   #collected = 0;
   /** The number of tombstones that were collected in each recent second. */
@@ -172,13 +175,33 @@ export class GcLeader {
   }
 
   onLayout(now: Instant): void {
+    this.#absent = this.#downMembers();
+    this.#choosePartitions(now);
+    this.#index.resume(now);
+    this.#abortAll(now, "rejected", undefined);
+  }
+
+  #choosePartitions(now: Instant): void {
     const { self, layout } = this.#deps;
+    const isUp = (id: NodeId): boolean => !this.#absent.includes(id);
     const led: number[] = [];
     for (let partition = 0; partition < layout().partitionCount; partition++) {
-      if (layout().owners(partition)[0] === self) led.push(partition);
+      if (expiryLeaderOf(layout(), partition, isUp) === self) led.push(partition);
     }
     this.#index.setPartitions(now, led);
-    this.#abortAll(now, "rejected", undefined);
+  }
+
+  #checkMembers(now: Instant): void {
+    const [before, absent] = [this.#absent, this.#downMembers()];
+    if (before.length + absent.length === 0) return;
+    this.#absent = absent;
+    this.#allUpSince = NEVER;
+    if (before.join() !== absent.join()) this.#choosePartitions(now);
+    if (before.some((id) => !absent.includes(id))) this.#index.resume(now);
+    // The rounds that wait for such a member would keep those of expired values from starting.
+    const silent = this.#unresponsive(now - this.#deps.config.resendMs);
+    const awaited = silent.find((id) => absent.includes(id));
+    if (awaited !== undefined) this.#abortAll(now, "unresponsive", awaited);
   }
 
   onRow(
@@ -218,6 +241,7 @@ export class GcLeader {
   advance(now: Instant): void {
     this.#checkedAt = now;
     this.#index.observeWall(now, this.#deps.wallMs());
+    this.#checkMembers(now);
     if (now >= this.#timeoutAt()) this.#abortAll(now, "unresponsive", this.#unresponsive(now)[0]);
     for (const request of this.#requests.values()) {
       if (now >= request.resendAt) this.#send(now, request);
@@ -268,7 +292,7 @@ export class GcLeader {
     if (this.#released.length > 0) return 0;
     if (this.#expiring >= this.#deps.config.keysMax) return NEVER;
     if (this.#watchedBytes > 0 && this.#watchedBytes >= this.#watchedBytesMax()) return NEVER;
-    return Math.max(this.#batch.size > 0 ? 0 : this.#index.dueAt, this.#checkMembersAt);
+    return this.#batch.size > 0 ? 0 : this.#index.dueAt;
   }
 
   /** This leader's share. The rest is left for its last round and for abandoned rounds. */
@@ -314,12 +338,7 @@ export class GcLeader {
       });
     }
     const { config, job } = this.#deps;
-    if (this.#downMembers().length > 0) {
-      this.#allUpSince = NEVER;
-      this.#checkMembersAt = now + config.resendMs;
-      return;
-    }
-    this.#allUpSince = Math.min(this.#allUpSince, now);
+    this.#allUpSince = this.#absent.length > 0 ? NEVER : Math.min(this.#allUpSince, now);
     if (this.#batch.size === 0) this.#batchStartedAt = now;
     job.charge(now, this.#index.take(now, this.#batch));
     // A scan may find only a few rows per slice, so they are gathered for up to one interval.
@@ -363,21 +382,32 @@ export class GcLeader {
         this.#index.onRow(now, partition, key, row);
         continue;
       }
-      if (kind === "expired" && store.expiresInLog(key)) {
-        this.#expireInLog(now, { partition, key, attempts });
-        continue;
-      }
+      if (!this.#admit(now, kind, { partition, key, attempts })) continue;
       const { high, low } = store.digestOf(row);
       if (!byKind.has(kind)) byKind.set(kind, []);
       byKind.get(kind)!.push({ key, high, low, partition, attempts });
     }
     job.charge(now, count, bytes);
     for (const [kind, rows] of byKind) {
-      const round = new GcRound(now, ++this.#nextId, layout(), kind, rows);
+      const round = new GcRound(now, ++this.#nextId, layout(), kind, rows, this.#absent);
       this.#rounds.add(round);
       this.#watchedBytes += watchBytes(rows);
       this.#request(now, round);
     }
+  }
+
+  /** Returns true if the row can enter a round now, and otherwise deals with it. */
+  #admit(now: Instant, kind: Collectable, row: TrackedRow): boolean {
+    const absent = this.#absent;
+    if (kind !== "expired") {
+      if (absent.length > 0) this.#index.defer(now, row);
+      return absent.length === 0;
+    }
+    const method = this.#deps.store.expiryOf(now, row.partition, row.key, absent);
+    if (method === "log") this.#expireInLog(now, row);
+    else if (method === "later") this.#index.retry(now, row);
+    else if (method === "needs-members") this.#index.defer(now, row);
+    return method === "round";
   }
 
   #expireInLog(now: Instant, tracked: TrackedRow): void {
@@ -406,7 +436,7 @@ export class GcLeader {
     for (const member of request.round.waiting) send(member, request.round.requestFor(member));
   }
 
-  /** Every round needs every member and the same layout, so they all fail together. */
+  /** The rounds need the same members and the same layout, so they all fail together. */
   #abortAll(now: Instant, result: GcResult, waitedFor: NodeId | undefined): void {
     this.#barrier.clear();
     this.#released = [];
@@ -420,7 +450,7 @@ export class GcLeader {
     this.#finished.push(round);
     const collected = round.collectable.length;
     // This node no longer tracks the rows that it has collected, so only a repair finds them.
-    for (const member of collected > 0 ? round.waiting : []) {
+    for (const member of collected > 0 ? [...round.waiting, ...round.absent] : []) {
       this.#deps.onCollectMissed(now, member);
     }
     if (round.rowKind === "tombstone") this.#countCollected(now, collected);

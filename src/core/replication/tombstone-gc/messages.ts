@@ -15,6 +15,7 @@
  * delayed, so those of a round carry its ID, and `gc-collect` lists the exact rows to collect.
  */
 import type { Key } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Collectable } from "../../model/causality/collectable.ts";
 
 export const GC_KEYS_MAX = 4_096;
@@ -36,6 +37,8 @@ interface GcRowList {
 
 export interface GcWatchRequest extends GcRowList {
   readonly kind: "gc-watch";
+  /** The members that take no part. Only a round of expired values can have any. */
+  readonly absent: readonly NodeId[];
 }
 
 export interface GcConfirmRequest {

@@ -16,7 +16,7 @@ const [SELF, LEADER] = [nodeId("a"), nodeId("b")];
 const [X, Y] = [keyOf("b", "x"), keyOf("b", "y")];
 const ROWS = [X, Y].map((key) => ({ key, high: 1, low: 2 }));
 const CONFIG = { ...DEFAULT_TOMBSTONE_GC_CONFIG, watchedBytesMax: 2 * watchBytes(ROWS) };
-const LIST = { epoch: 1, rowKind: "tombstone", rows: ROWS } as const;
+const LIST = { epoch: 1, absent: [], rowKind: "tombstone", rows: ROWS } as const;
 
 const LAYOUT = new Layout({
   epoch: 1,
@@ -49,6 +49,7 @@ class Fixture {
       persist: (write, done) => this.persisted.push({ write, done }),
     },
     layout: () => LAYOUT,
+    isUp: () => true,
     onPersisted: () => {},
     send: (_to, message) => {
       if (message.kind === "gc-response") this.watches.set(message.id, message.watch);

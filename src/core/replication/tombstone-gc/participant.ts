@@ -13,12 +13,15 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
+import type { Collectable } from "../../model/causality/collectable.ts";
+import { expiryLeaderOf } from "../../model/ring/copysets.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { roundLifetimeMs, type TombstoneGcConfig } from "./config.ts";
 import type { GcEpochs } from "./gc-epochs.ts";
 import {
+  type GcCandidate,
   type GcCollectRequest,
   type GcConfirmRequest,
   type GcEpochRequest,
@@ -36,6 +39,7 @@ export interface GcParticipantDeps {
   readonly random: Random;
   readonly store: Pick<TombstoneGcStore, "get" | "match" | "hasHint" | "collect" | "persist">;
   readonly layout: () => Layout;
+  readonly isUp: (peer: NodeId) => boolean;
   readonly send: (to: NodeId, message: GcMessage) => void;
   /** Called after the completion of each write of the GC epoch has been handled. */
   readonly onPersisted: (now: Instant) => void;
@@ -128,23 +132,24 @@ export class GcParticipant {
   }
 
   onCollect(from: NodeId, { id, epoch, rowKind, rows }: GcCollectRequest): void {
-    const { store, layout, send } = this.#deps;
+    const { self, store, layout, send } = this.#deps;
     if (epoch !== layout().epoch) return this.#reject(from, id);
     const { partitioner } = layout();
     const round = this.#rounds.get(roundName(from, id));
     for (const row of rows) {
       const partition = partitioner.of(row.key);
+      if (rowKind === "expired" && !layout().isHolder(self, partition)) continue;
       const isConfirmed =
         round?.state === "confirmed" && this.#watched[partition]?.get(row.key) === round;
-      store.collect(partition, row.key, row, rowKind, isConfirmed);
+      store.collect(partition, row.key, row, rowKind, isConfirmed, from === self);
     }
     this.endRound(from, id);
     send(from, { kind: "gc-response", id, watch: 0, step: "collect", blocked: [] });
   }
 
-  /** Whether the key is in a round, and this member has not blocked it. */
+  /** Whether the key is in a round that this member leads, and has not blocked. */
   isWatching(partition: number, key: Key): boolean {
-    return this.#watched[partition]?.has(key) === true;
+    return this.#watched[partition]?.get(key)?.leader === this.#deps.self;
   }
 
   /** Blocks the key, because its row was written or a hint was stored for it. */
@@ -179,19 +184,39 @@ export class GcParticipant {
   }
 
   /** Watches the keys that this member can confirm. That blocks them in any earlier round. */
-  #watchMatching(round: WatchedRound, { rowKind, rows }: GcWatchRequest): void {
-    const { store, layout, self } = this.#deps;
+  #watchMatching(round: WatchedRound, { rowKind, rows, absent }: GcWatchRequest): void {
+    const { store } = this.#deps;
     for (const [index, row] of rows.entries()) {
-      const { key } = row;
       const partition = round.partitions[index]!;
-      // A former replica blocks the key if it has a row, which may be the deleted value. An
-      // unreadable row is harmless there, because it is never sent to another node.
-      const isMatch = layout().isHolder(self, partition)
-        ? store.match(partition, key, row) === rowKind
-        : typeof store.get(partition, key) !== "object";
-      if (!isMatch || store.hasHint(partition, key)) continue;
-      (this.#watched[partition] ??= new Map()).set(key, round);
+      const isMatch =
+        rowKind === "expired"
+          ? this.#agreesToExpiry(round.leader, partition, row)
+          : this.#hasNoOtherRow(partition, row, rowKind);
+      if (!isMatch || store.hasHint(partition, row.key, absent)) continue;
+      (this.#watched[partition] ??= new Map()).set(row.key, round);
     }
+  }
+
+  /**
+   * A former replica blocks the key if it has a row, which may be the deleted value. An unreadable
+   * row is harmless there, because it is never sent to another node.
+   */
+  #hasNoOtherRow(partition: number, row: GcCandidate, kind: Collectable): boolean {
+    const { store, layout, self } = this.#deps;
+    return layout().isHolder(self, partition)
+      ? store.match(partition, row.key, row) === kind
+      : typeof store.get(partition, row.key) !== "object";
+  }
+
+  /**
+   * Every acknowledged write is on the owners, so the rows of other members do not matter. An owner
+   * accepts only one leader, so that two which cannot reach each other do not both report the key.
+   */
+  #agreesToExpiry(leader: NodeId, partition: number, row: GcCandidate): boolean {
+    const { store, layout, self, isUp } = this.#deps;
+    if (!layout().isOwner(self, partition)) return true;
+    const accepted = expiryLeaderOf(layout(), partition, (id) => id === self || isUp(id));
+    return leader === accepted && store.match(partition, row.key, row) === "expired";
   }
 
   #end(round: WatchedRound): void {

@@ -13,10 +13,10 @@
  * replicas may then collect the rows in any order, and it is safe if some never do.
  *
  * Expired values skip the wait and the confirmation. Collecting them is an ordinary delete, which
- * needs only the agreement of all replicas' clocks. Another round removes the resulting tombstones.
+ * needs only the agreement of the replicas' clocks. Another round removes the resulting tombstones.
  *
  * Every member must respond, including those that own none of the keys, because they may store
- * hints.
+ * hints. Only a round of expired values leaves out the members that are down.
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
@@ -29,6 +29,7 @@ export class GcRound<Row extends GcCandidate = GcCandidate> {
   readonly startedAt: Instant;
   readonly rowKind: Collectable;
   readonly rows: readonly Row[];
+  readonly absent: readonly NodeId[];
   readonly #layout: Layout;
   readonly #waiting: Set<NodeId> = new Set();
   readonly #blocked: Set<number> = new Set();
@@ -36,7 +37,15 @@ export class GcRound<Row extends GcCandidate = GcCandidate> {
   readonly #watches: Map<NodeId, number> = new Map();
   #step: GcStep = "watch";
 
-  constructor(now: Instant, id: number, layout: Layout, kind: Collectable, rows: readonly Row[]) {
+  constructor(
+    now: Instant,
+    id: number,
+    layout: Layout,
+    kind: Collectable,
+    rows: readonly Row[],
+    absent: readonly NodeId[] = [],
+  ) {
+    this.absent = absent;
     this.id = id;
     this.startedAt = now;
     this.rowKind = kind;
@@ -66,13 +75,13 @@ export class GcRound<Row extends GcCandidate = GcCandidate> {
 
   startStep(step: GcStep): void {
     this.#step = step;
-    for (const { id } of this.#layout.nodes) this.#waiting.add(id);
+    for (const { id } of this.#layout.nodes) if (!this.absent.includes(id)) this.#waiting.add(id);
   }
 
   requestFor(member: NodeId): GcMessage {
-    const { id, rowKind } = this;
+    const { id, rowKind, rows, absent } = this;
     const { epoch } = this.#layout;
-    if (this.#step === "watch") return { kind: "gc-watch", id, epoch, rowKind, rows: this.rows };
+    if (this.#step === "watch") return { kind: "gc-watch", id, epoch, absent, rowKind, rows };
     if (this.#step === "confirm") {
       return { kind: "gc-confirm", id, watch: this.#watches.get(member)! };
     }

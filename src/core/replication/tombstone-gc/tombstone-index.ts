@@ -9,6 +9,8 @@
  * a row that a round has failed to collect, with a growing delay. If too many rows are tracked, the
  * cursor later starts again from the beginning.
  *
+ * A row that needs a member that is down is deferred, so that it costs nothing until then.
+ *
  * The scan and the tracked rows take turns in the order of their due times, so neither can starve
  * the other. A row may change after it is tracked, so the caller must check it.
  */
@@ -51,11 +53,19 @@ export class TombstoneIndex {
   /** The current entry of each tracked key. The heap may also have entries that were replaced. */
   readonly #entries: Map<Key, Entry> = new Map();
   readonly #heap: Heap<Entry> = new Heap(isEarlier);
+  readonly #deferred: Map<Key, TrackedRow> = new Map();
+  #deferredSince = NEVER;
+  /** Set if there were too many rows to defer, so that only a scan finds them again. */
+  #hasDroppedRows = false;
+  /** How many of the oldest deferred rows are due again. */
+  #resumed = 0;
   #sequence = 0;
   /** The last row that the scan has passed. */
   #cursor: DueRow | undefined = undefined;
   /** When the scan goes on. */
   #scanAt = NEVER;
+  /** The earliest due second ahead of the cursor that is known. */
+  #nextSecond = NEVER;
   /** Whether the scan has stopped because of the slice's size, and not at a row of the future. */
   #isScanning = false;
   /** Since when the next row of the scan has been due. */
@@ -76,7 +86,7 @@ export class TombstoneIndex {
 
   /** When `take` next has work to do. */
   get dueAt(): Instant {
-    return Math.min(this.#entryAt, this.#sliceAt) - this.#offsetMs;
+    return this.#resumed > 0 ? 0 : Math.min(this.#entryAt, this.#sliceAt) - this.#offsetMs;
   }
 
   /**
@@ -94,6 +104,10 @@ export class TombstoneIndex {
     const highest = this.#wallOffsetMs ?? offsetMs;
     this.#offsetMs += Math.max(0, offsetMs - highest);
     this.#wallOffsetMs = Math.max(highest, offsetMs);
+    // The cutoff also jumps when the other members confirm the time.
+    if (this.#isDue({ dueSecond: this.#nextSecond })) {
+      this.#scanAt = Math.min(this.#scanAt, this.#batchTime(this.#clock(now)));
+    }
   }
 
   /** Sets the partitions to track. If one of them is new, the cursor starts again. */
@@ -117,11 +131,13 @@ export class TombstoneIndex {
   /** Makes sure that a row is taken once it is collectable. */
   onRow(now: Instant, partition: number, key: Key, row: Uint8Array): void {
     if (!this.isTracking(partition)) return;
+    if (this.#deferred.size > 0) this.#deferred.delete(key);
     const inMs = this.#store.collectableInMs(row);
     if (inMs === NEVER) return;
     const at = this.#clock(now);
     const dueSecond = inMs === 0 ? 0 : dueSecondOf(Math.floor(this.#store.cutoffMs() + inMs));
     if (dueSecond > (this.#cursor?.dueSecond ?? 0)) {
+      this.#nextSecond = Math.min(this.#nextSecond, dueSecond);
       this.#scanAt = Math.min(this.#scanAt, this.#scanTime(at, dueSecond));
     } else this.#track({ partition, key, attempts: 0 }, at + inMs, this.#batchTime(at + inMs));
   }
@@ -134,6 +150,19 @@ export class TombstoneIndex {
     const delayMs = Math.min(intervalMs * (1 << Math.min(attempts, DOUBLINGS_MAX)), retryMsMax);
     const dueAt = Math.ceil((at + delayMs) / intervalMs) * intervalMs;
     this.#track({ partition, key, attempts: attempts + 1 }, at, dueAt);
+  }
+
+  /** Keeps a row until `resume` is called, or until it is written again. */
+  defer(now: Instant, row: TrackedRow): void {
+    if (this.#deferred.size === 0) this.#deferredSince = this.#clock(now);
+    if (this.#deferred.size < this.#config.trackedMax) this.#deferred.set(row.key, row);
+    else this.#hasDroppedRows = true;
+  }
+
+  resume(now: Instant): void {
+    this.#resumed = this.#deferred.size;
+    if (this.#hasDroppedRows) this.#rewindAt = Math.min(this.#rewindAt, this.#clock(now));
+    this.#hasDroppedRows = false;
   }
 
   /**
@@ -153,6 +182,13 @@ export class TombstoneIndex {
       this.#entries.delete(entry.key);
       batch.set(entry.key, entry);
     }
+    this.#resumed = Math.min(this.#resumed, this.#deferred.size);
+    for (const [key, row] of this.#deferred) {
+      if (this.#resumed === 0 || batch.size >= keysMax) break;
+      this.#resumed--;
+      this.#deferred.delete(key);
+      batch.set(key, row);
+    }
     return cost;
   }
 
@@ -161,14 +197,15 @@ export class TombstoneIndex {
     const scanSince = this.#isScanning ? this.#overdueSince : this.#sliceAt;
     // Until the first scan starts, only the rows that this node has written are known to be due.
     const since = { due: this.#scanAt, running: NEVER, done: scanSince }[this.#firstScan];
-    return Math.max(0, this.#clock(now) - Math.min(this.#entryAt, since));
+    const deferredSince = this.#deferred.size > 0 ? this.#deferredSince : NEVER;
+    return Math.max(0, this.#clock(now) - Math.min(this.#entryAt, since, deferredSince));
   }
 
   /** Counts the known rows that are collectable. There may be more unless `isScanned`. */
   report(now: Instant): { collectable: number; blocked: number; isScanned: boolean } {
     const at = this.#clock(now);
-    const isScanned = this.#firstScan === "done" && this.#sliceAt > at;
-    const report = { collectable: 0, blocked: 0, isScanned };
+    const isScanned = this.#firstScan === "done" && this.#sliceAt > at && !this.#hasDroppedRows;
+    const report = { collectable: this.#deferred.size, blocked: 0, isScanned };
     for (const { collectableAt, attempts } of this.#entries.values()) {
       if (collectableAt <= at) report.collectable++;
       if (attempts > 0) report.blocked++;
@@ -206,12 +243,12 @@ export class TombstoneIndex {
     return Math.ceil((at + dueSecond * 1_000 - this.#store.cutoffMs()) / intervalMs) * intervalMs;
   }
 
-  #isDue({ dueSecond }: DueRow): boolean {
+  #isDue({ dueSecond }: Pick<DueRow, "dueSecond">): boolean {
     return dueSecond * 1_000 <= this.#store.cutoffMs();
   }
 
   #isWanted({ partition, key }: DueRow): boolean {
-    return this.isTracking(partition) && !this.#entries.has(key);
+    return this.isTracking(partition) && !this.#entries.has(key) && !this.#deferred.has(key);
   }
 
   #scan(at: number, batch: Map<Key, TrackedRow>): number {
@@ -227,6 +264,7 @@ export class TombstoneIndex {
       this.#cursor = row;
       if (this.#isWanted(row)) batch.set(row.key, { ...row, attempts: 0 });
     }
+    this.#nextSecond = future?.dueSecond ?? NEVER;
     this.#isScanning = future === undefined && rows.length === limit;
     if (this.#isScanning) {
       this.#scanAt = at;

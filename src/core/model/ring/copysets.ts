@@ -1,0 +1,87 @@
+/**
+ * Says which members can have the only copies of an acknowledged write. Change feeds, backups and
+ * expiry go on without any other members.
+ */
+import type { DeclaredLevel } from "./catalogue.ts";
+import { keyspace } from "./key.ts";
+import type { Layout } from "./layout.ts";
+import { isLocalLevel, levelCount } from "./level.ts";
+import { type NodeId, nodeOf } from "./node-id.ts";
+
+/** Members of which any `copies` nodes can acknowledge a write. */
+export interface Copyset {
+  readonly members: readonly NodeId[];
+  readonly copies: number;
+  /** Set if that applies only to sloppy quorums. The copyset then has all members. */
+  readonly isSloppy: boolean;
+}
+
+/**
+ * Returns the distinct copysets of a bucket, or of one of its partitions. `w` is the default of the
+ * nodes. The co-owners of a moving partition form none, because its writes need the owners too.
+ */
+export function copysetsOf(
+  layout: Layout,
+  bucket: string,
+  w: DeclaredLevel,
+  partition: number | undefined = layout.partitioner.unshardedPartitionOf(
+    keyspace(bucket, "plain"),
+  ),
+): readonly Copyset[] {
+  const settings = layout.catalogue.get(bucket);
+  const level = settings?.mode === "linearizable" ? "quorum" : (settings?.w ?? w);
+  const ownerLists =
+    partition === undefined
+      ? new Set(Array.from(layout.epochs, (_, each) => layout.owners(each)))
+      : [layout.owners(partition)];
+  const sets = new Map<string, Copyset>();
+  let least = Infinity;
+  for (const owners of ownerLists) {
+    const groups =
+      isLocalLevel(level) && layout.regions.length > 1
+        ? layout.regions.map((name) => owners.filter((id) => layout.regionOf(id) === name))
+        : [owners];
+    for (const group of groups.filter(({ length }) => length > 0)) {
+      const members = group.toSorted();
+      const majority = levelCount("quorum", members.length)!;
+      const copies = Math.min(levelCount(level, members.length) ?? majority, majority);
+      sets.set(members.join(), { members, copies, isSloppy: false });
+      least = Math.min(least, copies);
+    }
+  }
+  const members = layout.nodes.map(({ id }) => id);
+  return [...sets.values(), { members, copies: least, isSloppy: true }];
+}
+
+/** Returns the missing members that may have a write which no other member has. */
+export function neededMembers(
+  sets: readonly Copyset[],
+  missing: readonly NodeId[],
+  hasSloppyWrites: boolean,
+): readonly NodeId[] {
+  // Even a sloppy quorum includes an owner.
+  const lacksOwner = sets.some(({ members, isSloppy }) => {
+    return !isSloppy && members.some((id) => missing.includes(id));
+  });
+  if (!lacksOwner) return [];
+  const needed = sets.flatMap(({ members, copies, isSloppy }) => {
+    const absent = missing.filter((id) => members.includes(id));
+    if (absent.length < copies || (isSloppy && !hasSloppyWrites)) return [];
+    return new Set(absent.map(nodeOf)).size < copies ? [] : absent;
+  });
+  return missing.filter((id) => needed.includes(id));
+}
+
+/**
+ * Returns the member that removes the expired values of a partition. Another owner stands in for
+ * the preferred coordinator only if it reaches a majority of the owners.
+ */
+export function expiryLeaderOf(
+  layout: Layout,
+  partition: number,
+  isUp: (member: NodeId) => boolean,
+): NodeId {
+  const owners = layout.owners(partition);
+  const up = owners.filter(isUp);
+  return 2 * up.length > owners.length ? up[0]! : owners[0]!;
+}
