@@ -42,7 +42,7 @@ test("slow link: a node of a Redis database is replaced while 400 keys per secon
     );
     keys.push(...added);
   };
-  while (keys.length < 5_000) await insert(500);
+  while (keys.length < 5_000) await insert(100);
 
   const change = new AbortController();
   const write = async (): Promise<void> => {
@@ -53,9 +53,9 @@ test("slow link: a node of a Redis database is replaced while 400 keys per secon
 
   // The remaining quorum needs the new node.
   await cluster.running(1).stop("SIGTERM");
-  for (let from = 0; from < keys.length; from += 500) {
+  for (let from = 0; from < keys.length; from += 200) {
     const values = await eventually("the keys are read", () =>
-      redis.mget(keys.slice(from, from + 500)),
+      redis.mget(keys.slice(from, from + 200)),
     );
     assert.deepEqual(new Set(values), new Set([VALUE]));
   }

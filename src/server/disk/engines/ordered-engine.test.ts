@@ -282,3 +282,18 @@ test("ordered engine: a full disk rejects growth, but accepts tombstones and rem
   fixture.freeBytes = 20 * MIB;
   assert.equal(await fixture.write(added, rowOf(1, 1)), "durable");
 });
+
+test("ordered engine: ascending keys fill an empty partition without reads", async (t) => {
+  const { engine, database } = await Fixture.start(t);
+  const row = encodeRow(0, deleteDelta([]));
+  const keys = Array.from({ length: 40 }, (_, index) => keyOf("b", `${100 + index}`));
+  const writes = keys.map((key) => ({ partition: 1, key, row }));
+  database.readKeys.length = 0;
+  engine.write(writes, 1);
+  engine.flush();
+  await nextTick();
+  assert.deepEqual(database.readKeys, []);
+  engine.write(writes.toReversed(), 2);
+  assert.equal(engine.stats().keys, keys.length);
+  for (const key of keys) assert.deepEqual(engine.get(1, key), row);
+});

@@ -43,6 +43,7 @@ import {
   leafKeyOf,
   parseDueKey,
   parseKey,
+  partitionBounds,
   rowKey,
 } from "./database-keys.ts";
 import { type DatabaseEntry, REMOVED } from "./database.ts";
@@ -67,6 +68,11 @@ export class OrderedEngine implements Engine {
   readonly #reads: DiskReads;
   /** The rows that were unreadable at their last read, with their stored length if it is known. */
   readonly #damaged: Map<number, Map<Key, number>> = new Map();
+  /**
+   * The highest key of each partition that a large write has found empty. A transfer arrives in key
+   * order, so its keys are known to be new without a read.
+   */
+  readonly #highestKeys: Map<number, string> = new Map();
   #damagedCount = 0;
   #newlyDamaged: RowAddress[] = [];
   #hasReadFailed = false;
@@ -82,6 +88,7 @@ export class OrderedEngine implements Engine {
   }
 
   get(partition: number, key: Key): RowRead {
+    if (this.#isAboveAll(partition, key)) return undefined;
     const cached = this.#cache.get(partition, key);
     if (cached !== NOT_CACHED) return cached;
     const row = this.read(partition, key);
@@ -169,6 +176,7 @@ export class OrderedEngine implements Engine {
     const hasSpace = this.store.space.tryReserve(writes.length, bytes, () =>
       writes.every((write) => this.#mayUseHeadroom(write)),
     );
+    if (writes.length >= SEEK_ENTRIES) this.#trackIfEmpty(writes[0]!.partition);
     if (hasSpace) for (const write of writes) this.#put(write);
     this.#committer.endWrite(token, hasSpace ? "durable" : "full");
     return hasSpace;
@@ -284,6 +292,17 @@ export class OrderedEngine implements Engine {
     this.#committer.close(closed);
   }
 
+  #trackIfEmpty(partition: number): void {
+    if (!isIndexed(partition) || this.keyspaces(partition).size > 0 || this.#hasReadFailed) return;
+    const isEmpty = this.#entries(partitionBounds(partition), false, 1).length === 0;
+    if (isEmpty && !this.hasRangeFailed) this.#highestKeys.set(partition, "");
+  }
+
+  #isAboveAll(partition: number, key: Key): boolean {
+    const highest = this.#highestKeys.get(partition);
+    return highest !== undefined && key > highest;
+  }
+
   /** The totals may be wrong after the database has failed to read a row. */
   #hasKeyspace(partition: number, bound: string): boolean {
     return this.#hasReadFailed || this.keyspaces(partition).has(keyspaceOf(bound));
@@ -334,6 +353,7 @@ export class OrderedEngine implements Engine {
   #put({ partition, key, row }: RowWrite): void {
     const before = this.get(partition, key);
     if (before === undefined && row === undefined) return;
+    if (this.#isAboveAll(partition, key)) this.#highestKeys.set(partition, key);
     const lengthBefore =
       before === DAMAGED ? (this.#damaged.get(partition)?.get(key) ?? 0) : before?.length;
     const existed = isIndexed(partition)

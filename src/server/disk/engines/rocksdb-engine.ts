@@ -61,6 +61,29 @@ const RESIZE_INTERVAL_MS = 1_000;
 const BATCH_KEYS_MAX = 4;
 const DATA_FILE = /^\d+\.(log|sst|blob)$/;
 const LOG_LEVEL_WARN = 2;
+/**
+ * The library would allocate a buffer for each key and value of a range, which takes longer than
+ * reading them. With these codecs it reuses one buffer, from which they are copied to Node's pool.
+ */
+const POOLED_READS = {
+  decoder: {
+    decode: (value: Buffer, { end }: { readonly end: number | undefined }): Buffer =>
+      end === undefined ? value : pooledCopy(value, 0, end),
+  },
+  keyEncoder: {
+    readKey: pooledCopy,
+    writeKey: (key: Uint8Array, target: Buffer, start: number): number => {
+      target.set(key, start);
+      return start + key.length;
+    },
+  },
+};
+
+function pooledCopy(source: Buffer, start: number, end: number): Buffer {
+  const copy = Buffer.allocUnsafe(end - start);
+  source.copy(copy, 0, start, end);
+  return copy;
+}
 
 export function rocksDbEngine(options: RocksDbOptions): StorageEngine {
   return { name: "rocksdb", open: (path) => open(path, options) };
@@ -91,7 +114,7 @@ async function open(path: string, settings: RocksDbOptions): Promise<EngineDatab
     infoLogLevel: LOG_LEVEL_WARN,
     maxLogFileSize: MIB,
   };
-  const database = RocksDatabase.open(path, options);
+  const database = RocksDatabase.open(path, { ...options, ...POOLED_READS });
   const ranges = new LibraryRanges({
     database,
     reversesFlags: false,
