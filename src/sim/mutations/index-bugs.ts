@@ -100,8 +100,8 @@ function withIsolation(base: RunOptions): RunOptions {
 
 function omitCopiedRows(): Undo {
   let isCopying = false;
-  const whileCopying = <Args extends unknown[]>(original: (...args: Args) => boolean) => {
-    return function (this: Replica, ...args: Args): boolean {
+  const whileCopying = <Args extends unknown[], Result>(original: (...args: Args) => Result) => {
+    return function (this: Replica, ...args: Args): Result {
       isCopying = true;
       const result = original.apply(this, args);
       isCopying = false;
@@ -111,6 +111,7 @@ function omitCopiedRows(): Undo {
   return undoAll([
     patchMethod(Replica.prototype, "repair", whileCopying),
     patchMethod(Replica.prototype, "storeIfNew", whileCopying),
+    patchMethod(Replica.prototype, "storeBlock", whileCopying),
     patchMethod(LocalIndexes.prototype, "withIndexRows", (original) => {
       return function (this: LocalIndexes, writes) {
         return isCopying ? writes : original.call(this, writes);

@@ -109,6 +109,11 @@ export class RegionOutage {
         if (message.kind !== "write" || sim.regionOf(from) === sim.regionOf(to)) return;
         crossings.get(message.key)?.push(sim.regionOf(to));
       },
+      onEvent: (from, event) => {
+        if (event.kind !== "hint-delivered") return;
+        const region = sim.regionOf(event.target);
+        if (region !== sim.regionOf(from)) crossings.get(event.key)?.push(region);
+      },
     });
     // Two writes at once can take the fast path.
     const put = (name: string): ClientOperation => this.#client.put(name, name, { ...LOCAL, node });
