@@ -249,7 +249,7 @@ async function openNode(options: NodeOptions, onFatal: FatalListener): Promise<S
     const served = redis === undefined ? running.host : await withRedis(running, redis);
     // This comes last, so that `/readyz` fails until every listener is open.
     http?.serve(running);
-    const backend = http === undefined ? served : withHttp(served, http);
+    const backend = closingAfter(running.leave, closingAfter(http?.close.bind(http), served));
     const rows = new MemberRows(running);
     return new Store({ backend, rows, status: async () => [running.status()] });
   } catch (error) {
@@ -369,14 +369,16 @@ async function openHttp(
   }
 }
 
-/** Wraps a backend so that closing it first closes the HTTP gateway. */
-function withHttp(backend: Backend, http: HttpGateway): Backend {
+/** Wraps a backend so that closing it takes another step first, if there is one. */
+function closingAfter(step: (() => Promise<void>) | undefined, backend: Backend): Backend {
+  if (step === undefined) return backend;
   return {
     submit: (request, settle) => backend.submit(request, settle),
+    wallMs: () => backend.wallMs?.(),
     cancel: (id) => backend.cancel(id),
     layout: () => backend.layout(),
     close: async () => {
-      await http.close();
+      await step();
       await backend.close();
     },
   };

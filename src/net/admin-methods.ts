@@ -30,9 +30,9 @@ import {
 } from "../core/model/ring/catalogue.ts";
 import {
   CONTACTS_MAX,
+  type Contact,
   type KademliaReply,
   type KademliaRequest,
-  type OverlayRecord,
   RECORD_BYTES_MAX,
 } from "../core/kademlia/messages.ts";
 import type { OverlayId } from "../core/kademlia/overlay-id.ts";
@@ -119,23 +119,23 @@ export interface OperationReport {
   readonly code?: string | undefined;
 }
 
-export interface NodeAddress {
-  readonly node: NodeId;
-  readonly address: string;
+export interface RoutingTableReport {
+  readonly kind: "table";
+  readonly self: Contact;
+  /** The closest first. `bucket` is the number of leading bits that an id shares with `self`. */
+  readonly contacts: readonly (Contact & {
+    readonly bucket: number;
+    readonly lastSeenMs: number;
+    readonly isStale: boolean;
+  })[];
 }
 
 interface KademliaReplied {
   readonly kind: "replied";
-  readonly sender: NodeAddress;
+  readonly sender: Contact;
   /** The number of partitions, from which a client computes the position of a key. */
   readonly partitions: number;
-  readonly reply:
-    | Exclude<KademliaReply, { readonly kind: "nodes" }>
-    | {
-        readonly kind: "nodes";
-        readonly contacts: readonly NodeAddress[];
-        readonly record?: OverlayRecord | undefined;
-      };
+  readonly reply: KademliaReply;
 }
 
 interface AdminApi {
@@ -208,12 +208,13 @@ interface AdminApi {
   /** Adds the report to the audit log, under the name of the caller's token. */
   "audit.report": (params: OperationReport) => NoParams;
   "upgrade.finalize": (params: NoParams) => UpgradeFinalized | LayoutRejection;
-  /** A request of the Kademlia overlay, with its target in hex and its value in base64. */
+  /** A request of the Kademlia overlay, with its ids in hex and its value in base64. */
   "kademlia.rpc": (params: {
     /** Set by a node, which the receiver may add to its routing table. */
-    readonly sender?: NodeAddress | undefined;
+    readonly sender?: Contact | undefined;
     readonly request: KademliaRequest;
   }) => KademliaReplied | { readonly kind: "no-overlay" } | LayoutRejection;
+  "kademlia.table": (params: NoParams) => RoutingTableReport | LayoutRejection;
 }
 
 export type AdminMethod = keyof AdminApi;
@@ -448,11 +449,12 @@ const FINALIZE_RESULT = v.variant("kind", [
   LAYOUT_REJECTION,
 ]);
 
-const NODE_ADDRESS = v.object({
+const OVERLAY_ID = v.custom<OverlayId>((id) => typeof id === "string" && /^[0-9a-f]{40}$/.test(id));
+const CONTACT = v.object({
+  id: OVERLAY_ID,
   node: NODE_ID,
   address: v.pipe(v.string(), v.nonEmpty(), v.maxBytes(ADDRESS_BYTES_MAX)),
 });
-const TARGET = v.custom<OverlayId>((id) => typeof id === "string" && /^[0-9a-f]{40}$/.test(id));
 const OVERLAY_RECORD = v.object({
   value: v.pipe(v.string(), v.maxLength(4 * Math.ceil(RECORD_BYTES_MAX / 3)), v.base64()),
   remainingMs: AMOUNT,
@@ -460,14 +462,14 @@ const OVERLAY_RECORD = v.object({
 
 const KADEMLIA_REQUEST = v.variant("kind", [
   v.strictObject({ kind: v.literal("ping") }),
-  v.strictObject({ kind: v.picklist(["find-node", "find-value"]), target: TARGET }),
-  v.strictObject({ kind: v.literal("store"), target: TARGET, record: OVERLAY_RECORD }),
+  v.strictObject({ kind: v.picklist(["find-node", "find-value"]), target: OVERLAY_ID }),
+  v.strictObject({ kind: v.literal("store"), target: OVERLAY_ID, record: OVERLAY_RECORD }),
 ]);
 
 const KADEMLIA_RESULT = v.variant("kind", [
   v.object({
     kind: v.literal("replied"),
-    sender: NODE_ADDRESS,
+    sender: CONTACT,
     partitions: v.pipe(
       COUNT,
       v.check((count) => checkPartitionCount(count) === undefined),
@@ -476,13 +478,24 @@ const KADEMLIA_RESULT = v.variant("kind", [
       v.object({ kind: v.literal("pong") }),
       v.object({
         kind: v.literal("nodes"),
-        contacts: list(NODE_ADDRESS, CONTACTS_MAX),
+        contacts: list(CONTACT, CONTACTS_MAX),
         record: v.optional(OVERLAY_RECORD),
       }),
       v.object({ kind: v.literal("stored"), isStored: v.boolean() }),
     ]),
   }),
   v.object({ kind: v.literal("no-overlay") }),
+  LAYOUT_REJECTION,
+]);
+
+const ROUTING_TABLE = v.variant("kind", [
+  v.object({
+    kind: v.literal("table"),
+    self: CONTACT,
+    contacts: v.array(
+      v.object({ ...CONTACT.entries, bucket: COUNT, lastSeenMs: COUNT, isStale: v.boolean() }),
+    ),
+  }),
   LAYOUT_REJECTION,
 ]);
 
@@ -640,9 +653,10 @@ const METHODS: {
   "upgrade.finalize": { permission: "admin", params: NO_PARAMS, result: FINALIZE_RESULT },
   "kademlia.rpc": {
     permission: "admin",
-    params: v.strictObject({ sender: v.optional(NODE_ADDRESS), request: KADEMLIA_REQUEST }),
+    params: v.strictObject({ sender: v.optional(CONTACT), request: KADEMLIA_REQUEST }),
     result: KADEMLIA_RESULT,
   },
+  "kademlia.table": { permission: "monitor", params: NO_PARAMS, result: ROUTING_TABLE },
 };
 
 export const ADMIN_METHODS = Object.keys(METHODS) as readonly AdminMethod[];

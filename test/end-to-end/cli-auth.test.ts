@@ -170,7 +170,7 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
         { bucket: "b", epoch: 0 },
         { args: [], caller: 0, after: 0 },
         { node, listener: "a", sequence: 0, counts: [] },
-        { sender: { node, address: "db-0:1" }, request: { kind: "ping" } },
+        { sender: { id: "0".repeat(40), node, address: "db-0:1" }, request: { kind: "ping" } },
       ]
         .map((params) => checkAdminParams(method, params))
         .find((checked) => "params" in checked);

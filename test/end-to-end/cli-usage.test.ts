@@ -69,6 +69,8 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["start --kademlia --join db0", /join: cannot be combined with kademlia/],
   ["start --kademlia --placement ring", /placement: cannot be combined with kademlia/],
   ["start --kademlia --seeds db0 --replicas 5", /replicas: applies only to the first node/],
+  ["start --kademlia --weight 2", /weight: cannot be combined with kademlia/],
+  ["dev --kademlia --regions eu", /--regions cannot be combined with --kademlia/],
   ["start --set overlay.k=8", /overlay\.k: requires kademlia/],
   ["bench --operation scan", /--operation.*'scan' is invalid/],
 ];

@@ -51,7 +51,7 @@ async function startNodes(
 }
 
 test("kademlia: a client finds the owners of any key from one address, in several hops", async (t) => {
-  const overlay = { k: 3, refreshIntervalMs: 1_000 };
+  const overlay = { k: 3, alpha: 2, rpcTimeoutMs: 10_000, refreshIntervalMs: 1_000 };
   const { stores, addresses } = await startNodes(t, 7, () => ({ overlay }));
   const keys = Array.from({ length: 40 }, (_, index) => `key ${index}`);
   await eventually(
@@ -72,7 +72,8 @@ test("kademlia: a client finds the owners of any key from one address, in severa
   for (const key of keys) await db.put(key, key);
   await db.bucket("locks", text, { mode: "linearizable" }).put("leader", "n1");
   assert.equal(await db.update("total", (total) => Number(total ?? 0) + 1), 1);
-  await stores[0]!.close();
+  // These nodes are in memory, so they hand over their keys.
+  await Promise.all([0, 2, 4, 6].map((index) => stores[index]!.close()));
   for (const key of keys) assert.equal(await db.get(key), key);
   assert.equal(await db.bucket("locks", text, { mode: "linearizable" }).get("leader"), "n1");
   assert.throws(() => db.scan(), { code: "INVALID_ARGUMENT" });
@@ -180,6 +181,8 @@ test("kademlia: a node and a client refuse a cluster that does not run it", asyn
   const node = { id: "n1", listen: "127.0.0.1:0", kademlia: true, seeds };
   await assert.rejects(open({ node }), /started without --kademlia/);
   await assert.rejects(connectKademlia(seeds), /started without --kademlia/);
+  const { stderr } = await gramme(["kademlia", "table", "--node", seeds[0]!]);
+  assert.match(stderr, /started without --kademlia/);
 });
 
 test("kademlia: the CLI stores and finds a record, and the metrics count the requests", async (t) => {
@@ -243,7 +246,9 @@ test("kademlia: a first node keeps running if it has grown during its check", as
 });
 
 test("kademlia: a first node without its data stops, and rejoins with a seed", async (t) => {
-  const { stores, addresses } = await startNodes(t, 3);
+  const dataDir = mkdtempSync(join(tmpdir(), "gramme-kademlia-"));
+  const { stores, addresses } = await startNodes(t, 3, (id) => (id === "n0" ? { dataDir } : {}));
+  t.after(() => rmSync(dataDir, { recursive: true, force: true }));
   await stores[0]!.put("key", "value", { w: "all" });
   await stores[0]!.close();
   const node = { id: "n0", listen: addresses[0]!, kademlia: true };
@@ -262,9 +267,10 @@ test("kademlia: a first node without its data stops, and rejoins with a seed", a
 test("kademlia: a first node without its data stops, even if its layout is newer", async (t) => {
   const [port, other] = (await freePorts(2)).map(at) as [string, string];
   const node = { id: "n0", listen: port, kademlia: true, partitions: 16 };
-  const dataDir = mkdtempSync(join(tmpdir(), "gramme-kademlia-"));
-  t.after(() => rmSync(dataDir, { recursive: true, force: true }));
-  const first = await open({ node });
+  const root = mkdtempSync(join(tmpdir(), "gramme-kademlia-"));
+  const dataDir = join(root, "new");
+  t.after(() => rmSync(root, { recursive: true, force: true }));
+  const first = await open({ node: { ...node, dataDir: join(root, "lost") } });
   await using second = await open({
     node: { id: "n1", listen: other, kademlia: true, seeds: [port] },
   });

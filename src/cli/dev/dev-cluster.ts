@@ -35,6 +35,7 @@ export interface DevClusterOptions {
   /** The ports of n0. Each further node uses the next port. */
   readonly basePort: number;
   readonly gateways: Readonly<Record<"http" | "grpc" | "redis", number | undefined>>;
+  readonly isKademlia: boolean;
   readonly canCutLinks: boolean;
 }
 
@@ -51,7 +52,11 @@ export class DevCluster {
   constructor(options: DevClusterOptions) {
     this.#options = options;
     const { members, dataDir } = options;
-    this.local = new LocalCluster(members, (member) => this.#argsOf(members.indexOf(member)));
+    this.local = new LocalCluster(
+      members,
+      (member, isJoining) => this.#argsOf(members.indexOf(member), isJoining),
+      options.isKademlia,
+    );
     // Nodes that were added in an earlier run are still members.
     while (dataDir !== undefined && existsSync(addedMarker(dataDir, this.local.nodes.length))) {
       this.#appendNode();
@@ -197,18 +202,18 @@ export class DevCluster {
   #appendNode(): DevNode {
     const index = this.local.nodes.length;
     const address = `${DEV_HOST}:${this.#options.basePort + index}`;
-    return this.local.add({ id: `n${index}`, address }, this.#argsOf(index));
+    return this.local.add({ id: `n${index}`, address }, this.#argsOf(index, true));
   }
 
   #portOf(node: DevNode): number {
     return this.#options.basePort + this.local.nodes.indexOf(node);
   }
 
-  #argsOf(index: number): readonly string[] {
+  #argsOf(index: number, isJoining: boolean): readonly string[] {
     const { members, initialArgs, addedArgs, dataDir, gateways } = this.#options;
     const { region } = members.at(-1)!;
     const added = region === undefined ? addedArgs : [...addedArgs, "--region", region];
-    const args = index < members.length ? initialArgs : added;
+    const args = isJoining ? added : initialArgs;
     const storage = dataDir ? ["--data-dir", resolve(dataDir, `n${index}`)] : ["--memory"];
     const listeners = Object.entries(gateways).flatMap(([name, port]) =>
       port === undefined ? [] : [`--${name}`, `${DEV_HOST}:${port + index}`],

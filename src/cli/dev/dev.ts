@@ -7,7 +7,7 @@
  */
 import { Option, type Command } from "commander";
 import { CLUSTER_DEFINED_FIELDS } from "../../server/config/node-settings.ts";
-import { SHARED_SETTINGS } from "../../server/config/process-settings.ts";
+import { SETTINGS, SHARED_SETTINGS } from "../../server/config/process-settings.ts";
 import { DevControl, devLogPath, stopDevCluster } from "../shared/dev-control.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { BASE_PORT_DEFAULT, addExamples, integerIn, NODE_DEFAULT } from "../shared/flags.ts";
@@ -42,6 +42,10 @@ interface DevFlags extends HttpPortFlags, GrpcPortFlags, RedisPortFlags {
   readonly stop?: true;
 }
 
+const DEV_SETTINGS = [
+  ...SHARED_SETTINGS,
+  ...SETTINGS.filter(({ name, section }) => name === "kademlia" || section === "overlay"),
+];
 const DIR_DEFAULT = ".gramme/dev";
 const CONSOLE_PORT_DEFAULT = 7479;
 const PORT_MAX = 65_535;
@@ -82,7 +86,7 @@ export function defineDev(command: Command): void {
   httpPortFlag(command);
   grpcPortFlag(command);
   redisPortFlag(command);
-  addSettingFlags(command, SHARED_SETTINGS);
+  addSettingFlags(command, DEV_SETTINGS);
   addExamples(command, [
     ["gramme dev", "three nodes at 127.0.0.1:7400, 7401 and 7402"],
     ["gramme dev --nodes 5 --base-port 9000 --data-dir five", "a second cluster"],
@@ -101,12 +105,19 @@ export function defineDev(command: Command): void {
     const consolePort = consolePortOf(flags);
     const dataDir = flags.memory === true ? undefined : flags.dataDir;
     const members = membersOf(flags);
-    const configured = await readSettings(command, SHARED_SETTINGS);
+    const configured = await readSettings(command, DEV_SETTINGS);
+    const isKademlia = configured.get("kademlia")?.value === true;
+    if (isKademlia) rejectFlags(command, ["--regions"], "cannot be combined with --kademlia");
     // Report an invalid setting once, before any node starts.
     const { id, address: listen } = members[0]!;
     // The nodes get the addresses of their gateways later, and then check this setting.
     const early = new Map([...configured].filter(([name]) => name !== "http.corsOrigins"));
-    checkSettings(early, { id, listen, peers: members, ...(dataDir && { dataDir }) });
+    checkSettings(early, {
+      id,
+      listen,
+      ...(!isKademlia && { peers: members }),
+      ...(dataDir && { dataDir }),
+    });
     const httpPorts = httpPortsOf(flags);
     const redisPorts = await redisPortsOf(flags);
     // The nodes share this machine's memory.
@@ -124,6 +135,7 @@ export function defineDev(command: Command): void {
       addedArgs: argsOf(forJoining),
       basePort: flags.basePort,
       gateways: { http: httpPorts[0], grpc: flags.grpcPort, redis: redisPorts[0] },
+      isKademlia,
       canCutLinks: consolePort !== undefined,
     });
     await dev(cluster, flags, { consolePort, httpPorts, redisPorts });

@@ -4,7 +4,8 @@ import { bytes } from "../../client/request/codec.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { KademliaStore } from "../../kademlia/kademlia-store.ts";
 import { bucketFlag, keyArgument, parseKey } from "../kv/request-flags.ts";
-import { EXIT } from "../shared/exit-codes.ts";
+import { withCluster } from "../shared/cluster.ts";
+import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {
   addExamples,
   type AdminFlags,
@@ -14,7 +15,14 @@ import {
   tokenOf,
 } from "../shared/flags.ts";
 import { readInput } from "../shared/input.ts";
-import { formatCount, formatTable, print, printJson, printStderr } from "../shared/output.ts";
+import {
+  formatCount,
+  formatDuration,
+  formatTable,
+  print,
+  printJson,
+  printStderr,
+} from "../shared/output.ts";
 import { addSubcommand } from "../shared/subcommands.ts";
 
 interface KeyFlags extends AdminFlags {
@@ -22,6 +30,7 @@ interface KeyFlags extends AdminFlags {
   readonly tuple?: true;
 }
 
+const ID_DIGITS = 12;
 const TIMEOUT_MS = 5_000;
 const TIMEOUT_HELP = "time to wait for each node";
 const EXTRA_HELP = `
@@ -33,6 +42,7 @@ Exit codes: 0 success, 1 not found, 2 usage error, 3 unavailable.`;
 
 export function defineKademlia(command: Command): void {
   defineLookup(addSubcommand(command, "lookup", "Find the nodes of a key, and show the hops"));
+  defineTable(addSubcommand(command, "table", "Show the routing table of a node"));
   defineStore(addSubcommand(command, "store", "Store an expiring overlay record"));
   defineFindValue(addSubcommand(command, "find-value", "Read an overlay record"));
   command.addHelpText("after", EXTRA_HELP);
@@ -62,6 +72,33 @@ function defineLookup(command: Command): void {
     if (!exists) process.exitCode = EXIT.notFound;
     if (flags.json) printJson({ ...lookup, exists });
     else print(`\nThe closest nodes report that the key ${exists ? "exists" : "does not exist"}.`);
+  });
+}
+
+function defineTable(command: Command): void {
+  command.argument("[member]", "the name of a member; by default, the node in --node");
+  addExamples(networkFlags(command, TIMEOUT_HELP, TIMEOUT_MS), [["gramme kademlia table n1", ""]]);
+  command.action(async (name: string | undefined, flags: AdminFlags) => {
+    const table = await withCluster(flags, (client) => {
+      const member = name === undefined ? undefined : client.layout().nodeNamed(name);
+      if (name !== undefined && member === undefined) {
+        throw new CommandError(EXIT.usage, `${name} is not a member`, "see gramme status");
+      }
+      return client.admin(member?.id, "kademlia.table", {}, flags.timeout);
+    });
+    if (table.kind !== "table") {
+      const problem = table.kind === "failed" ? table.detail : table.problem;
+      throw new CommandError(EXIT.unavailable, problem, "see gramme status");
+    }
+    const { self, contacts } = table;
+    if (flags.json) return printJson({ ...self, contacts });
+    const rows = contacts.map(({ bucket, id, node, address, lastSeenMs, isStale }) => {
+      const seen = `${formatDuration(lastSeenMs)} ago${isStale ? ", stale" : ""}`;
+      return [`${bucket}`, id.slice(0, ID_DIGITS), node, address, seen];
+    });
+    const count = formatCount(contacts.length, "contact");
+    print(`${self.node} has the overlay id ${self.id.slice(0, ID_DIGITS)} and ${count}.\n`);
+    print(formatTable({ head: ["K-BUCKET", "OVERLAY ID", "NODE", "ADDRESS", "LAST SEEN"], rows }));
   });
 }
 

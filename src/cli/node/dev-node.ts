@@ -26,7 +26,7 @@ const ERROR_PREFIX = /^(?:error|hint): +/;
 export class DevNode {
   readonly id: string;
   readonly address: string;
-  readonly #args: readonly string[];
+  readonly #args: () => readonly string[];
   #errors: string[] = [];
   #process: ChildProcess | undefined = undefined;
   #exited: Promise<void> = Promise.resolve();
@@ -42,10 +42,10 @@ export class DevNode {
   /** Undefined if the process runs without the link filter. */
   #blockedPorts: readonly number[] | undefined = undefined;
 
-  constructor(id: string, address: string, args: readonly string[]) {
+  constructor(id: string, address: string, args: () => readonly string[]) {
     this.id = id;
     this.address = address;
-    this.#args = ["start", "--id", id, "--listen", address, ...args];
+    this.#args = () => ["start", "--id", id, "--listen", address, ...args()];
   }
 
   get state(): DevNodeState {
@@ -76,12 +76,12 @@ export class DevNode {
   }
 
   get commandLine(): string {
-    return grammeCommand(this.#args);
+    return grammeCommand(this.#args());
   }
 
   /** `onExit` receives the signal or exit code, unless `stop` or `kill` ended the process. */
   start(onExit: (status: string) => void): void {
-    const args = [...process.execArgv, ...this.#filterArgs(), process.argv[1]!, ...this.#args];
+    const args = [...process.execArgv, ...this.#filterArgs(), process.argv[1]!, ...this.#args()];
     const child = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "pipe", "ipc"] });
     [this.#process, this.#errors, this.#isReady, this.#isStopping] = [child, [], false, false];
     this.#progress = new StartupProgress(this.id, child.pid);

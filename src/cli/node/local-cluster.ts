@@ -38,18 +38,26 @@ const PROBE = keyOf("gramme.dev", "ready");
 
 export class LocalCluster {
   readonly #nodes: DevNode[];
+  readonly #isKademlia: boolean;
   #isStopping = false;
   #onExit: ExitListener = () => {};
 
-  /** `argsFor` returns the arguments of a node in addition to its id, address and peers. */
+  /** `argsFor` returns the arguments of a node in addition to its id, address and membership. */
   constructor(
     members: readonly LocalClusterMember[],
-    argsFor: (member: LocalClusterMember) => readonly string[],
+    argsFor: (member: LocalClusterMember, isJoining: boolean) => readonly string[],
+    isKademlia = false,
   ) {
-    const peers = members.map(formatMember).join(",");
-    this.#nodes = members.map(
-      (member) => new DevNode(member.id, member.address, ["--peers", peers, ...argsFor(member)]),
-    );
+    const peers = ["--peers", members.map(formatMember).join(",")];
+    this.#isKademlia = isKademlia;
+    this.#nodes = members.map((member, index) => {
+      return new DevNode(member.id, member.address, () => {
+        if (!isKademlia) return [...peers, ...argsFor(member, false)];
+        // The first node creates the cluster. If it starts again later, it joins the others.
+        const isJoining = index > 0 || this.#nodes.some(({ state }) => state !== "stopped");
+        return [...(isJoining ? this.#joinArgs(member) : []), ...argsFor(member, isJoining)];
+      });
+    });
   }
 
   get nodes(): readonly DevNode[] {
@@ -61,9 +69,8 @@ export class LocalCluster {
   }
 
   /** Adds a node that joins the cluster once it is started. */
-  add({ id, address }: LocalClusterMember, args: readonly string[]): DevNode {
-    const join = ["--join", this.addresses.join(","), "--auto-join"];
-    const node = new DevNode(id, address, [...join, ...args]);
+  add(member: LocalClusterMember, args: readonly string[]): DevNode {
+    const node = new DevNode(member.id, member.address, () => [...this.#joinArgs(member), ...args]);
     this.#nodes.push(node);
     return node;
   }
@@ -110,6 +117,11 @@ export class LocalCluster {
     await Promise.all(this.#nodes.map((node) => node.stop()));
   }
 
+  #joinArgs({ address }: LocalClusterMember): readonly string[] {
+    const others = this.addresses.filter((each) => each !== address).join(",");
+    return this.#isKademlia ? ["--seeds", others] : ["--join", others, "--auto-join"];
+  }
+
   /**
    * Reads the probe key through each member, and returns the problem, or "" on success. A node that
    * was removed in an earlier run never becomes ready, so the layout decides which nodes count.
@@ -119,9 +131,14 @@ export class LocalCluster {
     if (first === undefined) return describeLate(this.#nodes);
     try {
       const layout = await probe(first.address);
-      const members = this.#nodes.filter(({ id }) => layout.nodeNamed(id) !== undefined);
+      const members = this.#nodes.filter(({ id }) => {
+        const isNew = this.#isKademlia && layout.idForName(id) === id;
+        return isNew || layout.nodeNamed(id) !== undefined;
+      });
       const late = members.filter(({ state }) => state !== "running");
       if (late.length > 0) return describeLate(late);
+      const isGrowing = this.#isKademlia && layout.change?.isPaused === false;
+      if (isGrowing || layout.nodes.length < members.length) return "The nodes are joining.";
       for (const node of members) if (node !== first) await probe(node.address);
       return "";
     } catch (error) {

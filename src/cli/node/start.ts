@@ -122,11 +122,13 @@ async function start(
   const signal = waitForStopSignal(NODE_STOP_SIGNALS);
   // Worker 0 acts for its pod.
   const scaler = worker === 0 ? await createScaler(config, log) : undefined;
+  let running: RunningNode | undefined;
+  const onStarted = (node: RunningNode): void => void (running = node);
   const prepare = scaler?.prepareToStop.bind(scaler);
   // The shutdown timeout does not apply to a handover or to the wait for a safe restart.
   const stop =
     group?.waitForStop(signal, prepare) ??
-    Promise.race([signal, waitForParentExit()]).then(prepare);
+    Promise.race([signal, waitForParentExit()]).then(prepare ?? (() => running?.leave?.()));
   void stop.then(() => {
     log.onEvent({ kind: "stopping" });
     beginStopping(log, config.process.shutdownTimeoutMs);
@@ -140,7 +142,7 @@ async function start(
     const groupMetrics = group?.metrics.bind(group);
     for (let removedIn: Layout | undefined; ; gateways = new Gateways(log)) {
       await gateways.open(all, config.resolved.config.valueBytesMax, { groupMetrics });
-      removedIn = await run(config, gateways, { stop, log, scaler, group, reloader, removedIn });
+      removedIn = await run(config, gateways, { stop, log, scaler, group, reloader, onStarted, removedIn });
       if (removedIn === undefined) break;
     }
   } finally {
@@ -161,6 +163,7 @@ interface RunDeps {
   readonly scaler: StatefulSetScaler | undefined;
   readonly group: WorkerGroup | undefined;
   readonly reloader: SettingsReloader;
+  readonly onStarted: (node: RunningNode) => void;
   readonly removedIn: Layout | undefined;
 }
 
@@ -186,7 +189,7 @@ async function createScaler(
 async function run(
   { node: settings, process: { statefulset } }: ResolvedConfig,
   gateways: Gateways,
-  { stop, log, scaler, group, reloader, removedIn }: RunDeps,
+  { stop, log, scaler, group, reloader, onStarted, removedIn }: RunDeps,
 ): Promise<Layout | undefined> {
   const reportStopped = (): undefined => {
     log.flush();
@@ -213,6 +216,7 @@ async function run(
     ...(scaler && { joinBlocker: () => scaler.joinBlocker }),
   });
   if (node === undefined) return reportStopped();
+  onStarted(node);
   reloader.attach(node);
   try {
     await gateways.serve(node);

@@ -18,7 +18,7 @@ import type { Instant } from "../base/instant.ts";
 import { type RoutingEntry, isStale } from "./k-bucket.ts";
 import { type RpcHandler, RpcTable } from "./rpc-table.ts";
 import { type Contact, PING } from "./messages.ts";
-import type { OverlayId } from "./overlay-id.ts";
+import type { NodeId } from "../model/ring/node-id.ts";
 import type { OverlayDestination, KademliaEnv } from "./env.ts";
 
 /** Limit on concurrent pings. */
@@ -33,7 +33,7 @@ export class ContactManager implements RpcHandler, DeadlineTarget {
   readonly #env: KademliaEnv;
   readonly #onAdded: (now: Instant, contact: Contact) => void;
   readonly #deadline: Deadline = new Deadline(this);
-  readonly #pendingPings: Set<OverlayId> = new Set();
+  readonly #pendingPings: Set<NodeId> = new Set();
   #lastReplyAt: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(env: KademliaEnv, onAdded: (now: Instant, contact: Contact) => void) {
@@ -50,8 +50,9 @@ export class ContactManager implements RpcHandler, DeadlineTarget {
   onReply(now: Instant, from: Contact): void {
     const { table, self } = this.#env;
     this.#lastReplyAt = now;
-    this.#pendingPings.delete(from.id);
-    if (from.id !== self.id && table.admit(now, from)) this.#onAdded(now, from);
+    this.#pendingPings.delete(from.node);
+    table.removeOldId(from);
+    if (from.node !== self.node && table.admit(now, from)) this.#onAdded(now, from);
   }
 
   /** Handles the sender of an incoming request. */
@@ -74,7 +75,7 @@ export class ContactManager implements RpcHandler, DeadlineTarget {
     if (to.node === undefined) return;
     const { table } = this.#env;
     const { id } = to;
-    this.#pendingPings.delete(id);
+    this.#pendingPings.delete(to.node);
     const known = table.get(id);
     if (known === undefined) return;
     const wasStale = isStale(known);
@@ -104,8 +105,8 @@ export class ContactManager implements RpcHandler, DeadlineTarget {
   }
 
   #ping(now: Instant, contact: Contact, isRetry = false): void {
-    if (this.#pendingPings.size >= PINGS_MAX || this.#pendingPings.has(contact.id)) return;
-    this.#pendingPings.add(contact.id);
+    if (this.#pendingPings.size >= PINGS_MAX || this.#pendingPings.has(contact.node)) return;
+    this.#pendingPings.add(contact.node);
     this.rpcs.send(now, contact, PING, NO_OP_HANDLER, isRetry);
   }
 

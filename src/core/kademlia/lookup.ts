@@ -82,11 +82,13 @@ export class Lookup implements RpcHandler, DeadlineTarget {
     this.#advance(now);
   }
 
-  onReply(now: Instant, from: Contact, reply: KademliaReply): void {
-    if (this.#isDone) return;
-    const candidate = this.#queried.get(from.id)!;
+  onReply(now: Instant, from: Contact, reply: KademliaReply, to: OverlayDestination): void {
+    if (this.#isDone || to.node === undefined) return;
+    const candidate = this.#queried.get(to.id)!;
     this.#inFlight--;
-    candidate.state = "responded";
+    // A node that has changed its position becomes a new candidate.
+    candidate.state = from.id === to.id ? "responded" : "failed";
+    this.#add(from, candidate.hop);
     if (reply.kind === "nodes") {
       for (const contact of reply.contacts.slice(0, this.#env.config.bucketSize)) {
         this.#add(contact, candidate.hop + 1);
@@ -115,7 +117,7 @@ export class Lookup implements RpcHandler, DeadlineTarget {
   /** Distinct ids never have equal distances, so the search also detects duplicates. */
   #add(contact: Contact, hop: number): void {
     const { config, self } = this.#env;
-    if (contact.id === self.id || this.#queried.has(contact.id)) return;
+    if (contact.node === self.node || this.#queried.has(contact.id)) return;
     const shortlist = this.#shortlist;
     let [at, end] = [0, shortlist.length];
     while (at < end) {

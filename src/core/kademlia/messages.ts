@@ -18,7 +18,7 @@ export const CONTACTS_MAX = 32;
 export const RECORD_BYTES_MAX: number = 8 * 1024;
 
 export interface Contact {
-  /** Derived from `node`. It is not sent on the wire. */
+  /** It changes when the node gets another position. */
   readonly id: OverlayId;
   readonly node: NodeId;
   /** Empty for a client, which sends requests but receives none. */

@@ -1,7 +1,7 @@
 /**
  * Overlay ids: one 160-bit space for nodes, partitions and records.
  *
- *     node "n7"                ──▶ sha256("node/n7")          the first 20 bytes
+ *     node "n7"                ──▶ sha256("node/n7")          20 bytes; a position replaces the first 4
  *     partition 3 of 16        ──▶ 0011 0000 …                its position in the placement `xor`
  *     record "greeting"        ──▶ sha256("record/greeting")
  *
@@ -11,15 +11,16 @@ import type { Random } from "../base/random.ts";
 import { sha256 } from "../base/sha256.ts";
 import { toBinary } from "../base/utf8.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import { hashOfNode } from "../model/ring/token-placement.ts";
 
 export type OverlayId = string & { readonly __brand: "OverlayId" };
 
 export const OVERLAY_ID_BYTES = 20;
 export const OVERLAY_ID_BITS: number = OVERLAY_ID_BYTES * 8;
 
-export function overlayIdOfNode(node: NodeId): OverlayId {
-  return overlayIdOfBytes(hashOfNode(node));
+export function overlayIdOfNode(node: NodeId, position?: number): OverlayId {
+  const bytes = sha256(`node/${node}`);
+  if (position !== undefined) bytes.set([24, 16, 8, 0].map((shift) => position >>> shift));
+  return overlayIdOfBytes(bytes);
 }
 
 export function overlayIdOfPartition(partition: number, partitionCount: number): OverlayId {

@@ -203,3 +203,12 @@ test("overlay: republishes a large backlog of records within one interval", () =
   harness.run(DEFAULT_OVERLAY.republishIntervalMs * 1.05);
   assert.equal(stored.size, 3_000);
 });
+
+test("overlay: a lookup finds a contact that has changed its position, under its new id", () => {
+  const old = contact("moved");
+  const node = { ...old, id: overlayIdOfNode(old.node, 0) };
+  const harness = new Harness(() => ({ node, reply: { kind: "nodes", contacts: [old] } }), []);
+  harness.overlay.table.admit(0, old);
+  assert.deepEqual(harness.lookup(old.id, 10)?.closest, [node]);
+  assert.deepEqual(harness.overlay.table.closest(old.id, 2), [node]);
+});

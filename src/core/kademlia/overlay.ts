@@ -51,12 +51,19 @@ export class Overlay {
 
   /**
    * Starts the background work of a node. A client does not call this, and learns its contacts from
-   * its own lookups. A node whose table is empty queries the seeds.
+   * its own lookups. A node whose table is empty queries the seeds. A node that has changed its
+   * position passes its `previous` overlay, and its lookups then tell its new neighbors.
    */
-  start(now: Instant): void {
+  start(now: Instant, previous?: Overlay): void {
+    for (const contact of previous?.table.closest(this.#env.self.id, Infinity) ?? []) {
+      this.table.admit(now, contact);
+    }
+    for (const [key, entry] of previous?.records.entries ?? []) {
+      this.records.entries.set(key, { ...entry, republishAt: now });
+    }
     this.#contacts.start(now);
     this.#republisher.start(now);
-    if (this.table.isEmpty) this.#refresher.onDeadline(now);
+    if (this.table.isEmpty || previous !== undefined) this.#refresher.onDeadline(now);
     else this.#refresher.postpone(now);
   }
 

@@ -53,6 +53,15 @@ export class RoutingTable {
     return this.bucketOf(contact.id).admit(now, contact);
   }
 
+  /** Removes the entry that a node had before it changed its position. */
+  removeOldId({ id, node }: Contact): void {
+    if (this.get(id) !== undefined) return;
+    for (const bucket of this.#buckets) {
+      const old = bucket.entries.find(({ contact }) => contact.node === node);
+      if (old !== undefined) bucket.remove(old.contact.id);
+    }
+  }
+
   /** Returns the bucket for any id other than the local one. */
   bucketOf(id: OverlayId): KBucket {
     const index = Math.min(sharedBits(this.#self, id), OVERLAY_ID_BITS - 1);

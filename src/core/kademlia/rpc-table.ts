@@ -13,7 +13,8 @@ import type { Contact, KademliaRequest, KademliaReply } from "./messages.ts";
 import type { OverlayDestination, KademliaEnv } from "./env.ts";
 
 export interface RpcHandler {
-  onReply(now: Instant, from: Contact, reply: KademliaReply): void;
+  /** If the node has changed its position, `from` has another id than `to`. */
+  onReply(now: Instant, from: Contact, reply: KademliaReply, to: OverlayDestination): void;
   onTimeout(now: Instant, to: OverlayDestination): void;
 }
 
@@ -79,8 +80,8 @@ export class RpcTable {
     this.#pending.take(id);
     this.#env.deadlines.cancel(rpc.deadline);
     this.#rtt.onSample(now - rpc.sentAt);
-    this.#observer.onReply(now, sender, reply);
-    rpc.handler.onReply(now, sender, reply);
+    this.#observer.onReply(now, sender, reply, rpc.to);
+    rpc.handler.onReply(now, sender, reply, rpc.to);
   }
 
   onUnreachable(now: Instant, id: number): void {

@@ -148,6 +148,8 @@ function createHandlers(host: Host): AdminHandlers {
     "upgrade.finalize": () => counted(finalizeUpgrade(host)),
     "kademlia.rpc": (params) =>
       host.overlay?.respond(params, host.layout().partitionCount) ?? { kind: "no-overlay" },
+    "kademlia.table": () =>
+      host.overlay?.routingTable() ?? rejection("the node was started without --kademlia"),
   };
 }
 
@@ -194,6 +196,7 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "audit.report": () => ({}),
     "upgrade.finalize": layout,
     "kademlia.rpc": layout,
+    "kademlia.table": layout,
   };
 }
 

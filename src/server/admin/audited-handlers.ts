@@ -29,6 +29,7 @@ const UNRECORDED: ReadonlySet<AdminMethod> = new Set([
   "bucket.await",
   "subscribers.report",
   "kademlia.rpc",
+  "kademlia.table",
   // This method emits its own event.
   "audit.report",
 ] as const);

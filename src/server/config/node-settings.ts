@@ -223,7 +223,7 @@ export const LOCAL_ENTRIES = {
   kademlia: setting(
     BOOLEAN,
     false,
-    "Find the other nodes by Kademlia lookups from the seeds, join them, and own the closest keys",
+    "Let nodes join by Kademlia lookups from their seeds, and own the keys closest to them",
     { flag: "--kademlia", isClusterWide: true },
   ),
   join: setting(SEEDS, undefined, "Members of an existing cluster to join", {
@@ -461,7 +461,7 @@ function withKademlia(input: NodeSettings): NodeSettings {
   }
   const membership = ["peers", "join", "autoJoin", "bootstrapExpect"] as const;
   rejectProvided(input, membership, "cannot be combined with kademlia, which joins through seeds");
-  const placement = ["placement", "virtualNodes", "region", "regionReplicas"] as const;
+  const placement = ["placement", "virtualNodes", "weight", "region", "regionReplicas"] as const;
   rejectProvided(
     input,
     placement,

@@ -14,6 +14,16 @@ export const OVERLAY = section({
     "Contacts per k-bucket and per reply, and the number of nodes that store a record",
     { isClusterWide: true },
   ),
+  alpha: setting(
+    integer(1, CONTACTS_MAX),
+    DEFAULT_OVERLAY.lookupConcurrency,
+    "Number of nodes that a lookup of this node queries at the same time",
+  ),
+  rpcTimeoutMs: setting(
+    duration(100, DEFAULT_OVERLAY.lookupTimeoutMs),
+    DEFAULT_OVERLAY.rpcTimeoutMs,
+    "Longest wait for one reply; on a fast network, the timeout falls to a tenth of it",
+  ),
   refreshIntervalMs: setting(
     duration(1_000, DAY),
     DEFAULT_OVERLAY.refreshIntervalMs,
@@ -32,11 +42,12 @@ export const OVERLAY = section({
   ),
 });
 
-export function toOverlayConfig({ k, ...others }: OverlaySettings): OverlayConfig {
+export function toOverlayConfig({ k, alpha, ...others }: OverlaySettings): OverlayConfig {
   return {
     ...DEFAULT_OVERLAY,
     ...others,
     bucketSize: k,
+    lookupConcurrency: alpha,
     neighborIntervalMs: Math.min(DEFAULT_OVERLAY.neighborIntervalMs, others.refreshIntervalMs),
     republishIntervalMs: Math.min(DEFAULT_OVERLAY.republishIntervalMs, others.recordTtlMs / 4),
   };

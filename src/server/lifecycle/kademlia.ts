@@ -1,6 +1,7 @@
 /** The two startup steps of a node with the setting `kademlia`. Other nodes do not load them. */
 import { overlayIdOfNode } from "../../core/kademlia/overlay-id.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
+import { positionsIn } from "../../core/model/ring/positions.ts";
 import { SettingsError } from "../config/settings-error.ts";
 import type { Host } from "../runtime/host.ts";
 import { NO_OVERLAY, OverlayHost } from "../transport/overlay-host.ts";
@@ -10,7 +11,7 @@ import type { StartupContext } from "./startup-context.ts";
 const ENTRY_NODES = 3;
 
 /**
- * Looks up the id of a joining node, and returns the addresses of its closest nodes. The join then
+ * Looks up the hash of the node's name, and returns the addresses that it finds. The join then
  * goes on even if the seed stops. The node acts as a client, because it cannot serve keys yet.
  */
 export async function findNeighbors(context: StartupContext): Promise<readonly string[]> {
@@ -53,11 +54,17 @@ export function startOverlay(context: StartupContext, host: Host, layout: () => 
       .sort((one, other) => one.order - other.order)
       .slice(0, ENTRY_NODES)
       .map((each) => each.address);
-  host.overlay = new OverlayHost({
-    self: { node, address },
+  const overlay = new OverlayHost({
+    self: { id: overlayIdOfNode(node, positionsIn(host.layout()).get(node)), node, address },
     seeds,
     config: settings.overlay!,
     socketEnv,
     clusterId,
+  });
+  host.overlay = overlay;
+  host.onEvent((event) => {
+    if (event.kind !== "members-updated") return;
+    const position = positionsIn(event.layout).get(node);
+    if (position !== undefined) overlay.moveTo(overlayIdOfNode(node, position));
   });
 }

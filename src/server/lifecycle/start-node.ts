@@ -42,6 +42,7 @@ import { removeLocalSocket } from "../transport/local-socket.ts";
 import { TcpTransport } from "../transport/tcp-transport.ts";
 import { type CreatedNode, createNode, openStorage, resolveAdvertise } from "./create-node.ts";
 import { watchHandover } from "./handover-watch.ts";
+import { leaveCluster } from "./leave-cluster.ts";
 import { NodeReadiness } from "./node-readiness.ts";
 import { reloadNode, watchAccessFiles } from "./reload-node.ts";
 import { RestartGate } from "./restart-gate.ts";
@@ -76,6 +77,8 @@ export interface RunningNode {
    * checks the certificate and the token file for changes.
    */
   reload(next: ResolvedSettings): void;
+  /** Set if the node must leave its cluster before `stop`. See `leave-cluster.ts`. */
+  readonly leave: (() => Promise<void>) | undefined;
   /** Rejects new requests, waits up to `limits.drainMs` for open ones, and closes the node. */
   stop(): Promise<void>;
 }
@@ -310,6 +313,7 @@ async function serve(
     readiness,
     restartGate,
     reload: (next) => reloadNode({ host, settings, socketEnv }, next),
+    leave: kademlia && !storage ? () => leaveCluster(host, !startsAlone(settings)) : undefined,
     stop: () => host.close(),
   };
 }

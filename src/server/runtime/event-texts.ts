@@ -157,7 +157,13 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
   // Membership
   "join-waiting": ({ reason }, { self }) => info(`${self} is waiting: ${reason}.`),
   "neighbors-found": ({ neighbors }, { self }) =>
-    info(`${self} found its closest nodes by a Kademlia lookup: ${formatNames(neighbors)}.`),
+    info(`${self} found members by a Kademlia lookup: ${formatNames(neighbors)}.`),
+  "leave-started": ({ hasSeeds }, { self }) => {
+    const text = `${self} hands over its keys before it stops, because they are only in memory.`;
+    return hasSeeds ? info(text) : warn(`${text} It needs --seeds to join this cluster again.`);
+  },
+  "leave-failed": ({ problem }, { self }) =>
+    warn(`${self} stops before it has handed over its keys: ${problem}.`),
   "seed-probed": perNode(({ seed, found, problem }, { self }) => {
     if (problem !== "") return info(`${self} cannot use the seed ${seed}: ${problem}.`);
     return info(`${self} found ${formatNames(found) || "no new node"} at the seed ${seed}.`);

@@ -58,6 +58,9 @@ export type ClusterEvent =
       readonly neighbors: readonly NodeId[];
       readonly queries: number;
     }
+  /** A Kademlia node without a data directory hands over its keys, because it is stopping. */
+  | { readonly kind: "leave-started"; readonly hasSeeds: boolean }
+  | { readonly kind: "leave-failed"; readonly problem: string }
   /** The node has joined again, and has quarantined the rows of the removed member. */
   | { readonly kind: "removed-data-set-aside"; readonly member: string; readonly path: string }
   /** The node has joined again, and has deleted the rows that the removed member handed over. */

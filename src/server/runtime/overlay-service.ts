@@ -1,6 +1,6 @@
 /** The part of a node's Kademlia overlay that its admin methods and its metrics use. */
 import type { RpcType } from "../../core/kademlia/messages.ts";
-import type { AdminParams, AdminResult } from "../../net/admin-methods.ts";
+import type { AdminParams, AdminResult, RoutingTableReport } from "../../net/admin-methods.ts";
 
 export interface OverlayStats {
   /** The nodes in the routing table that respond. */
@@ -14,6 +14,7 @@ export interface OverlayStats {
 
 export interface OverlayService {
   respond(params: AdminParams<"kademlia.rpc">, partitions: number): AdminResult<"kademlia.rpc">;
+  routingTable(): RoutingTableReport;
   stats(): OverlayStats;
   close(): void;
 }

@@ -8,11 +8,14 @@
 import { randomBytes } from "node:crypto";
 import type { Instant } from "../../core/base/instant.ts";
 import { Random } from "../../core/base/random.ts";
+import { compareDistance, sharedBits } from "../../core/kademlia/distance.ts";
+import { isStale } from "../../core/kademlia/k-bucket.ts";
 import type { OverlayDestination } from "../../core/kademlia/env.ts";
 import type { LookupResult } from "../../core/kademlia/lookup.ts";
 import type {
   Contact,
   FindRequest,
+  KademliaReply,
   KademliaRequest,
   RpcType,
 } from "../../core/kademlia/messages.ts";
@@ -20,7 +23,7 @@ import type { OverlayConfig } from "../../core/kademlia/overlay-config.ts";
 import { type OverlayId, overlayIdOfNode } from "../../core/kademlia/overlay-id.ts";
 import { Overlay } from "../../core/kademlia/overlay.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { AdminParams, AdminResult, NodeAddress } from "../../net/admin-methods.ts";
+import type { AdminParams, AdminResult, RoutingTableReport } from "../../net/admin-methods.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import type { OverlayService, OverlayStats } from "../runtime/overlay-service.ts";
@@ -33,7 +36,7 @@ import {
 
 export interface OverlayHostDeps extends Pick<OneShotOptions, "socketEnv" | "clusterId"> {
   /** Undefined for a client, which is in no routing table and stores no records. */
-  readonly self: NodeAddress | undefined;
+  readonly self: Contact | undefined;
   readonly seeds: () => readonly string[];
   readonly config: OverlayConfig;
 }
@@ -51,7 +54,8 @@ export class OverlayHost implements OverlayService {
     | { readonly address: string; readonly reason: string; readonly code: string | undefined }
     | undefined = undefined;
   readonly #deps: OverlayHostDeps;
-  readonly #overlay: Overlay;
+  #self: Contact | undefined;
+  #overlay: Overlay;
   readonly #timer: DeadlineTimer = new DeadlineTimer(() => {
     this.#run((now) => this.#overlay.advance(now));
   });
@@ -65,17 +69,19 @@ export class OverlayHost implements OverlayService {
   #isClosed = false;
 
   constructor(deps: OverlayHostDeps) {
-    const { self, seeds, config } = deps;
-    const name = randomBytes(20).toString("hex") as NodeId;
     this.#deps = deps;
-    this.#overlay = new Overlay({
-      self: contactOf(self ?? { node: name, address: "" }),
-      seeds,
-      config,
-      random: new Random(name),
-      send: (to, id, request) => void this.#send(to, id, request),
-    });
-    if (self !== undefined) this.#run((now) => this.#overlay.start(now));
+    this.#self = deps.self;
+    this.#overlay = this.#createOverlay();
+    if (deps.self !== undefined) this.#run((now) => this.#overlay.start(now));
+  }
+
+  /** Gives a node another id. It keeps its contacts and its records. */
+  moveTo(id: OverlayId): void {
+    if (id === this.#self!.id || this.#isClosed) return;
+    const previous = this.#overlay;
+    this.#self = { ...this.#self!, id };
+    this.#overlay = this.#createOverlay();
+    this.#run((now) => this.#overlay.start(now, previous));
   }
 
   /** Resolves to true if a seed responds. */
@@ -104,18 +110,25 @@ export class OverlayHost implements OverlayService {
     const reply = this.#run((now) => {
       return this.#overlay.respond(
         now,
-        sender && contactOf(sender),
-        withTarget(request, "hex", "latin1"),
+        sender && withId(sender, fromHex),
+        withTarget(request, fromHex),
       );
     });
-    const contacts =
-      reply.kind === "nodes" ? reply.contacts.map(({ node, address }) => ({ node, address })) : [];
-    return {
-      kind: "replied",
-      sender: this.#deps.self!,
-      partitions,
-      reply: reply.kind === "nodes" ? { ...reply, contacts } : reply,
-    };
+    const self = withId(this.#self!, toHex);
+    return { kind: "replied", sender: self, partitions, reply: withContacts(reply, toHex) };
+  }
+
+  routingTable(): RoutingTableReport {
+    const self = this.#self!;
+    const contacts = [...this.#overlay.table.entries()]
+      .sort((one, other) => compareDistance(self.id, one.contact.id, other.contact.id))
+      .map((entry) => ({
+        ...withId(entry.contact, toHex),
+        bucket: sharedBits(self.id, entry.contact.id),
+        lastSeenMs: Math.round(performance.now() - entry.lastSeenAt),
+        isStale: isStale(entry),
+      }));
+    return { kind: "table", self: withId(self, toHex), contacts };
   }
 
   stats(): OverlayStats {
@@ -130,6 +143,18 @@ export class OverlayHost implements OverlayService {
     for (const request of this.#requests) request.cancel("the overlay was closed");
   }
 
+  #createOverlay(): Overlay {
+    const { seeds, config } = this.#deps;
+    const node = randomBytes(20).toString("hex") as NodeId;
+    return new Overlay({
+      self: this.#self ?? { id: overlayIdOfNode(node), node, address: "" },
+      seeds,
+      config,
+      random: new Random(node),
+      send: (to, id, request) => void this.#send(to, id, request),
+    });
+  }
+
   #run<Result>(input: (now: Instant) => Result): Result {
     const result = input(performance.now());
     this.#timer.schedule(this.#overlay.nextDeadline);
@@ -138,33 +163,34 @@ export class OverlayHost implements OverlayService {
 
   async #send(to: OverlayDestination, id: number, request: KademliaRequest): Promise<void> {
     const counts = this.#rpcs[request.kind];
+    const overlay = this.#overlay;
     const startedAt = performance.now();
     const result = await this.#call(to, request);
     counts.sent++;
     counts.elapsedMs += performance.now() - startedAt;
+    if (overlay !== this.#overlay) return;
     if ("problem" in result || result.response.kind !== "replied") {
       counts.failed++;
       this.lastFailure = { address: to.address, ...failureOf(result) };
       return this.#run((now) => this.#overlay.onUnreachable(now, id));
     }
     const { sender, partitions, reply } = result.response;
-    const complete =
-      reply.kind === "nodes" ? { ...reply, contacts: reply.contacts.map(contactOf) } : reply;
+    const decoded = withContacts(reply, fromHex);
     this.partitions = partitions;
-    this.#run((now) => this.#overlay.onReply(now, id, contactOf(sender), complete));
+    this.#run((now) => this.#overlay.onReply(now, id, withId(sender, fromHex), decoded));
   }
 
   async #call(
     { node, address }: OverlayDestination,
     request: KademliaRequest,
   ): Promise<QueryResult<RpcResult>> {
-    const { self: sender, socketEnv, clusterId, config } = this.#deps;
+    const { socketEnv, clusterId, config } = this.#deps;
     const endpoint = parseAddress(address);
     if ("problem" in endpoint) return endpoint;
     if (this.#isClosed) return { problem: "the overlay was closed" };
     const query = adminQuery("kademlia.rpc", {
-      sender,
-      request: withTarget(request, "latin1", "hex"),
+      sender: this.#self && withId(this.#self, toHex),
+      request: withTarget(request, toHex),
     });
     const options = { socketEnv, clusterId, timeoutMs: config.rpcTimeoutMs, ...(node && { node }) };
     const call = new OneShotRequest(query, endpoint, options);
@@ -177,18 +203,23 @@ function noRpcs(): OverlayStats["rpcs"][RpcType] {
   return { sent: 0, failed: 0, received: 0, elapsedMs: 0 };
 }
 
-function contactOf({ node, address }: NodeAddress): Contact {
-  return { id: overlayIdOfNode(node), node, address };
+/** An overlay id is a binary string in the core, and hex digits on the wire. */
+type IdConversion = (id: OverlayId) => OverlayId;
+
+const toHex: IdConversion = (id) => Buffer.from(id, "latin1").toString("hex") as OverlayId;
+const fromHex: IdConversion = (id) => Buffer.from(id, "hex").toString("latin1") as OverlayId;
+
+function withId(contact: Contact, convert: IdConversion): Contact {
+  return { ...contact, id: convert(contact.id) };
 }
 
-/** An overlay id is a binary string in the core, and hex digits on the wire. */
-function withTarget(
-  request: KademliaRequest,
-  from: BufferEncoding,
-  to: BufferEncoding,
-): KademliaRequest {
-  if (request.kind === "ping") return request;
-  return { ...request, target: Buffer.from(request.target, from).toString(to) as OverlayId };
+function withTarget(request: KademliaRequest, convert: IdConversion): KademliaRequest {
+  return request.kind === "ping" ? request : { ...request, target: convert(request.target) };
+}
+
+function withContacts(reply: KademliaReply, convert: IdConversion): KademliaReply {
+  if (reply.kind !== "nodes") return reply;
+  return { ...reply, contacts: reply.contacts.map((contact) => withId(contact, convert)) };
 }
 
 function failureOf(result: QueryResult<RpcResult>): { reason: string; code: string | undefined } {

@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { createHash } from "node:crypto";
 import { test, type TestContext } from "node:test";
 import fc from "fast-check";
 import { balanceOf } from "./balance.ts";
@@ -8,6 +7,7 @@ import { fairShares } from "./fair-shares.ts";
 import { Layout, type LayoutNode } from "./layout.ts";
 import { nodeId } from "./node-id.ts";
 import { movement, planLayout, type PlacementStrategy } from "./placement.ts";
+import { positionsIn } from "./positions.ts";
 import { ringPlacement, xorPlacement } from "./token-placement.ts";
 import { checkZones, zonesOf } from "./zones.ts";
 
@@ -127,7 +127,7 @@ test("placement, xor: the owners are the nodes with the nearest tokens", () => {
     const distances = layout.nodes.map(({ id }) => {
       return {
         id,
-        distance: (createHash("sha256").update(`node/${id}`).digest().readUInt32BE() ^ place) >>> 0,
+        distance: (positionsIn(layout).get(id)! ^ place) >>> 0,
       };
     });
     distances.sort((one, other) => one.distance - other.distance);

@@ -23,6 +23,7 @@ import { zonesOf } from "./zones.ts";
 
 export interface PlacementStrategy {
   readonly name: string;
+  readonly ignoresWeights?: true;
   /**
    * Returns the owner table in the format of `LayoutData.ownerIndexes`, with indexes into
    * `request.nodes`.
@@ -66,6 +67,9 @@ export function planLayout(
   const worker = spec.nodes.find(({ id }) => workerOf(id) > 0);
   if (worker !== undefined) return { problem: `${worker.id} is a worker: name its node instead` };
   const nodes = spec.nodes.toSorted(compareIds);
+  if (strategy.ignoresWeights && nodes.some(({ weight }) => weight !== nodes[0]!.weight)) {
+    return { problem: `the placement ${strategy.name} needs the same weight on all nodes` };
+  }
   const members = nodes.flatMap(membersOf).sort(compareIds);
   const header = {
     epoch,

@@ -12,13 +12,12 @@
  */
 import { assert } from "../../base/assert.ts";
 import { hash32OfString } from "../../base/hash.ts";
-import { sha256 } from "../../base/sha256.ts";
 import type { LayoutNode } from "./layout.ts";
 import type { PlacementStrategy, PlacementRequest } from "./placement.ts";
+import { choosePositions, POSITIONS } from "./positions.ts";
 import { TOKENS_PER_NODE_DEFAULT } from "./strategies.ts";
 import { zonesOf } from "./zones.ts";
 
-const POSITIONS = 0x1_0000_0000;
 const TOKEN_SEED = 0x746f6b65;
 /**
  * A token is encoded as `position * NODES + node`, so that a numeric sort orders tokens by
@@ -28,9 +27,6 @@ const NODES = 0x400;
 
 /** Yields the tokens in order of distance from a position, nearest first. `tokens` is sorted. */
 export type TokenWalk = (tokens: Float64Array, position: number) => Iterable<number>;
-
-/** Returns the position of one of a node's tokens. */
-type TokenPosition = (node: string, token: number) => number;
 
 /** Returns the index of the first token at or after the position, or `high` if there is none. */
 function firstTokenFrom(
@@ -52,12 +48,7 @@ function firstTokenFrom(
  * tokens (virtual nodes) each. A non-default count becomes part of the strategy name and thus of
  * the layout, so that later changes use the same count.
  */
-function tokenPlacement(
-  kind: string,
-  walk: TokenWalk,
-  positionOf: TokenPosition,
-  tokensPerNode: number,
-): PlacementStrategy {
+function tokenPlacement(kind: string, walk: TokenWalk, tokensPerNode: number): PlacementStrategy {
   assert(
     Number.isInteger(tokensPerNode) && tokensPerNode > 0,
     "a node must have at least one token",
@@ -65,8 +56,7 @@ function tokenPlacement(
   const name = tokensPerNode === TOKENS_PER_NODE_DEFAULT ? kind : `${kind}-${tokensPerNode}`;
   return {
     name,
-    place: (request) =>
-      place(request, walk, generateTokens(request.nodes, positionOf, tokensPerNode)),
+    place: (request) => place(request, walk, generateTokens(request.nodes, tokensPerNode)),
   };
 }
 
@@ -100,25 +90,17 @@ function place(request: PlacementRequest, walk: TokenWalk, tokens: Float64Array)
  * below the maximum weight. Unlike the mean, it rarely changes when a node joins or leaves, so the
  * other nodes keep their tokens.
  */
-function generateTokens(
-  nodes: readonly LayoutNode[],
-  positionOf: TokenPosition,
-  tokensPerNode: number,
-): Float64Array {
+function generateTokens(nodes: readonly LayoutNode[], tokensPerNode: number): Float64Array {
   const heaviest = nodes.reduce((weight, node) => Math.max(weight, node.weight), 1);
   const unit = 1 << (31 - Math.clz32(heaviest));
   const tokens: number[] = [];
   for (const [index, { id, weight }] of nodes.entries()) {
     const count = Math.max(1, Math.round((tokensPerNode * weight) / unit));
     for (let token = 0; token < count; token++) {
-      tokens.push(positionOf(id, token) * NODES + index);
+      tokens.push(hash32OfString(`${id}#${token}`, TOKEN_SEED) * NODES + index);
     }
   }
   return Float64Array.from(tokens).sort();
-}
-
-function hashedPosition(node: string, token: number): number {
-  return hash32OfString(`${node}#${token}`, TOKEN_SEED);
 }
 
 /**
@@ -130,7 +112,7 @@ function hashedPosition(node: string, token: number): number {
  */
 
 export function ringPlacement(tokensPerNode: number = TOKENS_PER_NODE_DEFAULT): PlacementStrategy {
-  return tokenPlacement("ring", clockwise, hashedPosition, tokensPerNode);
+  return tokenPlacement("ring", clockwise, tokensPerNode);
 }
 
 function* clockwise(tokens: Float64Array, position: number): Generator<number> {
@@ -145,24 +127,22 @@ function* clockwise(tokens: Float64Array, position: number): Generator<number> {
  *          0 ── b ───── a ── c ──|── a ── b ────── c ── 2^32       tokens
  *                   ^ partition 5: its own half first, then the other
  *
- * The first token of a node is the start of its overlay id. With one token per node, the owners are
- * therefore the nodes that a Kademlia lookup of the partition's position finds.
+ * With one token per node, the positions are chosen and not hashed (see `positions.ts`). They are
+ * the start of the overlay ids, so a Kademlia lookup of a partition's position finds its owners.
  */
 
 export function xorPlacement(tokensPerNode: number = TOKENS_PER_NODE_DEFAULT): PlacementStrategy {
-  return tokenPlacement("xor", nearestFirst, xorPosition, tokensPerNode);
-}
-
-/** The overlay id of a node starts with these bytes. */
-export function hashOfNode(node: string): Uint8Array {
-  return sha256(`node/${node}`);
-}
-
-function xorPosition(node: string, token: number): number {
-  if (token > 0) return hashedPosition(node, token);
-  return hashOfNode(node)
-    .subarray(0, 4)
-    .reduce((position, byte) => position * 256 + byte, 0);
+  if (tokensPerNode !== 1) return tokenPlacement("xor", nearestFirst, tokensPerNode);
+  return {
+    name: "xor-1",
+    ignoresWeights: true,
+    place: (request) => {
+      const ids = request.nodes.map(({ id }) => id);
+      const positions = choosePositions(ids, request.previous);
+      const tokens = Float64Array.from(ids, (id, index) => positions.get(id)! * NODES + index);
+      return place(request, nearestFirst, tokens.sort());
+    },
+  };
 }
 
 /** Halves the range repeatedly and visits the nearer half first. */
