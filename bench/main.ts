@@ -15,12 +15,14 @@ import { parseArgs } from "node:util";
 import { benchChanges, formatChanges } from "./changes.ts";
 import { benchCollections, COLLECTION_TYPES, formatCollections } from "./collections.ts";
 import { benchCommands, COMMAND_NAMES, formatCommands, publishCommands } from "./commands.ts";
+import { benchSize, formatSizes, publishSizes, type SizeResult } from "./cluster-sizes.ts";
+import { benchHealing, formatHealing, publishHealing } from "./healing.ts";
 import { benchMemory, formatMemory } from "./memory.ts";
 import { benchEmbedded, formatEmbedded } from "./embedded.ts";
 import { benchScaling, formatScaling } from "./scaling.ts";
 import { benchIndexes, formatIndexes } from "./indexes.ts";
 import { benchJournal, formatJournal } from "./journal.ts";
-import { benchLarge } from "./large/steps.ts";
+import { benchLarge, publishLarge } from "./large/steps.ts";
 import { benchLua } from "./lua.ts";
 import { benchMicro, type MicroResult } from "./micro.ts";
 import { benchDrain, formatDrain } from "./drain.ts";
@@ -69,6 +71,8 @@ const { values, positionals } = parseArgs({
     "expired-keys": { type: "string", default: "200000" },
     "console-nodes": { type: "string", default: "3,100" },
     members: { type: "string", default: "100,10000,1000000" },
+    sizes: { type: "string", default: "3,6,12,24" },
+    rate: { type: "string", default: "1000" },
     churn: { type: "string", default: "600" },
     backlog: { type: "string", default: "200" },
     "large-keys": { type: "string", default: "20000000" },
@@ -169,6 +173,12 @@ switch (name) {
   case "scaling":
     scaling();
     break;
+  case "sizes":
+    await clusterSizes();
+    break;
+  case "healing":
+    await healing();
+    break;
   case "cache":
     await cache();
     break;
@@ -195,7 +205,7 @@ switch (name) {
       `unknown benchmark ${name}; use stores, commands, drain, failures, changes, joins, ` +
         "attacks, cache, collections, embedded, memory, pauses, ranges, regions, workers, jobs, " +
         "import, updates, journal, indexes, refill, scaling, console, expiry, gateways, package, " +
-        "storage, contention, overload, failover, lua, micro or simulation",
+        "storage, contention, overload, failover, sizes, healing, large, lua, micro or simulation",
     );
     process.exitCode = 2;
 }
@@ -333,6 +343,29 @@ async function embedded(): Promise<void> {
   record("embedded", [result]);
 }
 
+async function clusterSizes(): Promise<void> {
+  exitOnSignals();
+  const keys = Math.ceil(positive("keys", values.keys, 1e8));
+  const plan = { ...rounds("10"), keys, perSecond: positive("rate", values.rate, 1e6) };
+  const results: SizeResult[] = [];
+  for (const size of values.sizes.split(",")) {
+    results.push(await benchSize(Math.ceil(positive("sizes", size)), plan));
+  }
+  console.log(formatSizes(results));
+  record("sizes", results);
+  if (!values["no-record"]) publishSizes(results);
+}
+
+async function healing(): Promise<void> {
+  exitOnSignals();
+  const keys = Math.ceil(positive("keys", values.keys, 1e8));
+  const { seconds } = rounds("10");
+  const result = await withDataDirectory((dir) => benchHealing({ keys, seconds }, dir));
+  console.log(formatHealing(result));
+  record("healing", [result]);
+  if (!values["no-record"]) publishHealing(result);
+}
+
 function scaling(): void {
   const results = benchScaling();
   console.log(formatScaling(results));
@@ -389,6 +422,7 @@ async function large(steps: readonly string[]): Promise<void> {
   const options = { keys: Number(values["large-keys"]), seconds: Number(values.seconds ?? 20) };
   const results = await benchLarge(steps, { ...options, dir: values["large-dir"] });
   record("large", results);
+  if (!values["no-record"]) publishLarge(results);
 }
 
 async function joins(engines: readonly string[]): Promise<void> {

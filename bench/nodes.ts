@@ -1,5 +1,5 @@
 /**
- * Runs a three-node cluster on this machine. Each node is a `gramme start` process that can be
+ * Runs a cluster on this machine. Each node is a `gramme start` process that can be
  * killed and restarted at the same address.
  *
  * Each node has an IPC channel to this process, so it exits when this process ends for any reason.
@@ -29,8 +29,9 @@ export async function startNodes(
   more: readonly string[] = [],
   execArgs: readonly string[] = [],
   cli: string = CLI,
+  count: number = NODE_COUNT,
 ): Promise<Nodes> {
-  const ports = await freePorts(NODE_COUNT);
+  const ports = await freePorts(count);
   const members = ports.map((port, index) => ({ id: `n${index}`, address: `127.0.0.1:${port}` }));
   const peers = members.map(({ id, address }) => `${id}=${address}`).join(",");
   const processes = members.map(({ id, address }) => {
@@ -39,7 +40,7 @@ export async function startNodes(
       ...more,
     ];
     const args = ["--id", id, "--listen", address, "--peers", peers, ...extraArgs];
-    return new NodeProcess(id, args, READY_WITHIN_MS, execArgs, cli);
+    return new NodeProcess(id, args, (READY_WITHIN_MS * count) / NODE_COUNT, execArgs, cli);
   });
   const stop = async (): Promise<void> => {
     await Promise.all(processes.map((node) => node.stop()));

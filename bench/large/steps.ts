@@ -12,6 +12,7 @@ import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
 import { CLI } from "../nodes.ts";
 import { cpuMicroseconds, residentMiB, versionOf } from "../stores/processes.ts";
+import { duration, machineAndVersions, replaceResults, table } from "../stores/report.ts";
 import { RespClient } from "../stores/resp-client.ts";
 import { bytesRead, diskBytes, ioCounter } from "./cgroup.ts";
 import { Cluster, type LimitedNode, untilIdle } from "./cluster.ts";
@@ -49,6 +50,27 @@ export interface LargeOptions {
 
 type Options = LargeOptions & { readonly dir: string };
 
+interface StepResult {
+  readonly step: string;
+  readonly keys: number;
+}
+
+interface LoadResult extends StepResult {
+  readonly perSecond: number;
+  readonly residentByTenth: readonly number[];
+}
+
+interface JoinResult {
+  readonly seconds: number;
+  readonly isComplete: boolean;
+  readonly rows: number;
+  readonly mibPerSecond: number;
+  readonly p99BeforeMs: number;
+  readonly p99Ms: number;
+  readonly requests: number;
+  readonly failed: number;
+}
+
 const STEPS: Readonly<Record<string, (options: Options) => Promise<object>>> = {
   load,
   restart,
@@ -73,15 +95,17 @@ const EXPIRING_KEYS = 20_000;
 const SMALL_STORE_KEYS = 20_000;
 const CONNECTIONS = 256;
 const PACED_PER_SECOND = 5_100;
-/** The longest join, in multiples of `LargeOptions.seconds`. */
-const JOIN_LENGTHS_MAX = 10;
+const JOIN_STALL_SECONDS_MAX = 600;
 const MIB = 2 ** 20;
 
-export async function benchLarge(names: readonly string[], given: LargeOptions): Promise<object[]> {
+export async function benchLarge(
+  names: readonly string[],
+  given: LargeOptions,
+): Promise<StepResult[]> {
   const unknown = names.find((name) => !(name in STEPS));
   if (unknown) throw new Error(`${unknown} is not one of ${Object.keys(STEPS).join(", ")}`);
   const dir = given.dir ?? mkdtempSync(join(tmpdir(), "gramme-large-"));
-  const results: object[] = [];
+  const results: StepResult[] = [];
   try {
     for (const step of names.length > 0 ? names : Object.keys(STEPS)) {
       results.push({ step, keys: given.keys, ...(await STEPS[step]!({ ...given, dir })) });
@@ -91,6 +115,25 @@ export async function benchLarge(names: readonly string[], given: LargeOptions):
     if (given.dir === undefined) rmSync(dir, { recursive: true, force: true });
   }
   return results;
+}
+
+/** Updates the benchmarks page if this run has loaded the keys and completed a join. */
+export function publishLarge(results: readonly StepResult[]): void {
+  const loaded = results.find(({ step }) => step === "load") as LoadResult | undefined;
+  const joined = results.find(({ step }) => step === "join") as JoinResult | undefined;
+  if (loaded === undefined || joined?.isComplete !== true) return;
+  const count = (value: number): string => Math.round(value).toLocaleString("en-US");
+  const { seconds, mibPerSecond, requests, failed, p99Ms, p99BeforeMs } = joined;
+  const rows = [
+    [`Load of ${count(loaded.keys)} keys`, `${count(loaded.perSecond)} per second`],
+    ["Largest resident memory during the load", `${Math.max(...loaded.residentByTenth)} MiB`],
+    ["Join", `${count(joined.rows)} keys in ${count(seconds)} s, at ${mibPerSecond} MiB/s`],
+    ["Requests during the join", `${count(requests / seconds)} per second, and ${failed} failed`],
+    ["Their p99", `${duration(p99Ms)}, and ${duration(p99BeforeMs)} before the join`],
+  ];
+  const date = new Date().toISOString().slice(0, 10);
+  const conditions = `Measured on ${date} in one run.\n${machineAndVersions([])}`;
+  replaceResults("large", [], [table(["Measurement", "Result"], rows), conditions]);
 }
 
 /** Any failed write ends the run. */
@@ -276,8 +319,8 @@ async function runWorkloads(target: Target, { keys, seconds }: Options): Promise
   return results;
 }
 
-/** This step changes the cluster for good. The load is workload B. A slow join is cut short. */
-async function joinNode({ dir, keys, seconds: length }: Options): Promise<object> {
+/** This step changes the cluster for good. The load is workload B. */
+async function joinNode({ dir, keys, seconds: length }: Options): Promise<JoinResult> {
   await using cluster = await startWithoutScrub(dir);
   const run = operationsOf(grammeTarget(cluster), "B", keys / 2);
   const counts = { requests: 0, failed: 0 };
@@ -291,14 +334,20 @@ async function joinNode({ dir, keys, seconds: length }: Options): Promise<object
       await sleep(5);
     }
   });
+  await sleep(length * 1_000);
+  const p99BeforeMs = p99Of(latencies.splice(0));
+  counts.requests = 0;
   const startedAt = performance.now();
   const node = await cluster.join();
   const isChanging = async (): Promise<boolean> =>
     (await node.metric("gramme_rows ")) === 0 ||
     (await cluster.metric("gramme_layout_changing")) > 0;
-  while (secondsSince(startedAt) < JOIN_LENGTHS_MAX * length && (await isChanging())) {
+  let progress = { rows: 0, at: startedAt };
+  while (secondsSince(progress.at) < JOIN_STALL_SECONDS_MAX && (await isChanging())) {
     await sleep(2_000);
-    console.error(`${await node.metric("gramme_rows ")} rows, ${secondsSince(startedAt)} s`);
+    const received = await node.metric("gramme_rows ");
+    if (received > progress.rows) progress = { rows: received, at: performance.now() };
+    console.error(`${received} rows, ${secondsSince(startedAt)} s`);
   }
   const seconds = secondsSince(startedAt);
   isDone.abort();
@@ -307,7 +356,15 @@ async function joinNode({ dir, keys, seconds: length }: Options): Promise<object
   const rowMiB = (await node.metric("gramme_row_bytes ")) / MIB;
   const isComplete = !(await isChanging());
   const mibPerSecond = round(rowMiB / seconds);
-  return { seconds, isComplete, rows, mibPerSecond, p99Ms: p99Of(latencies), ...counts };
+  return {
+    seconds,
+    isComplete,
+    rows,
+    mibPerSecond,
+    p99BeforeMs,
+    p99Ms: p99Of(latencies),
+    ...counts,
+  };
 }
 
 /** Puts plain keys one by one, and tuple keys in batches. Returns the time of the slowest write. */

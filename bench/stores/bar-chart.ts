@@ -13,7 +13,7 @@ export interface Bar {
   readonly isHighlighted: boolean;
 }
 
-const WIDTH = 720;
+export const WIDTH = 720;
 const ROW = 24;
 const BARS_LEFT = 250;
 const BARS_WIDTH = 390;
@@ -38,9 +38,13 @@ export function barChart(title: string, groups: readonly BarGroup[]): string {
       );
     }
   }
-  const size = `width="${WIDTH}" height="${y + ROW}"`;
+  return svgOf(title, y + ROW, shapes);
+}
+
+export function svgOf(title: string, height: number, shapes: readonly string[]): string {
+  const size = `width="${WIDTH}" height="${height}"`;
   return [
-    `<svg xmlns="http://www.w3.org/2000/svg" ${size} viewBox="0 0 ${WIDTH} ${y + ROW}" role="img">`,
+    `<svg xmlns="http://www.w3.org/2000/svg" ${size} viewBox="0 0 ${WIDTH} ${height}" role="img">`,
     `<title>${title}</title>`,
     `<rect ${size} fill="#fff"/>`,
     `<g font-family="sans-serif" font-size="13" fill="#1f2328">`,

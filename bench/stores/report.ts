@@ -93,10 +93,10 @@ function barOf(store: StoreResult, value: Measured): Bar {
 }
 
 /** Writes the image and returns its Markdown. */
-function plot(title: string, svg: string): string {
+export function plot(title: string, svg: string): string {
   const path = `images/benchmark-${title.toLowerCase().replaceAll(" ", "-")}.svg`;
   writeFileSync(`docs/${path}`, svg);
-  return `![${title}: a bar chart of the figures in the tables](../${path})`;
+  return `![${title}: a chart of the figures in the tables](../${path})`;
 }
 
 /** Replaces the blocks that a benchmark has written to the README and to the benchmarks page. */
@@ -111,6 +111,7 @@ export function replaceResults(
     ["README.md", readme],
     [PAGE, page],
   ] as const) {
+    if (blocks.length === 0) continue;
     const text = readFileSync(path, "utf8");
     if (!results.test(text)) throw new Error(`${path} lacks the comments that enclose the results`);
     writeFileSync(path, text.replace(results, `$1\n${blocks.join("\n\n")}\n\n$2`));
