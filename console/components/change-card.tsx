@@ -4,7 +4,7 @@ import type { ChangeProgress, TransferView } from "#src/core/node/cluster-view.t
 import { Badge } from "./badge.tsx";
 import { Card } from "./card.tsx";
 import { formatBytes, formatCount } from "./format.ts";
-import { Meter } from "./meter.tsx";
+import { CopyMeter, formatCopied } from "./copy-meter.tsx";
 import { Member, Members } from "./member.tsx";
 import { Pending } from "./pending.tsx";
 import { type Column, Table } from "./table.tsx";
@@ -25,12 +25,10 @@ const COLUMNS: readonly Column<TransferView>[] = [
 ];
 
 export function ChangeCard({ title, change, controls, children }: ChangeCardProps) {
-  const { waiting, transferring, draining, moved } = change.stages;
-  const total = waiting + transferring + draining + moved;
   return (
     <Card
       title={title}
-      description={`${formatCount(moved)} of ${formatCount(total)} partitions have moved.`}
+      description={`The change has copied ${formatCopied(change)}.`}
       actions={
         <>
           {change.joining.length > 0 && (
@@ -48,7 +46,7 @@ export function ChangeCard({ title, change, controls, children }: ChangeCardProp
         </>
       }
     >
-      <Meter label="Partitions moved" fraction={moved / total} />
+      <CopyMeter label="Bytes copied" of={change} />
       <Pending work={change} />
       {children}
       {change.transfers.length > 0 && (

@@ -378,6 +378,11 @@ const WORK_REPORT = v.object({
   repair: REPAIR_REPORT,
   layout: LAYOUT_REPORT,
   verified: list(v.tuple([COUNT, COUNT]), PARTITION_COUNT_MAX),
+  sizes: list(v.tuple([COUNT, COUNT, COUNT]), PARTITION_COUNT_MAX),
+  incomingBytesPerSecond: COUNT,
+  bucketMoves: v.array(
+    v.object({ bucket: v.string(), keys: COUNT, bytes: COUNT, share: v.number() }),
+  ),
 });
 
 const EVENT = v.object({

@@ -230,6 +230,8 @@ async function stubLargeCluster(page: Page): Promise<void> {
     change: {
       reason: "Partitions are moving.",
       etaMs: 90_000,
+      copied: { keys: 5, bytes: 2_048 },
+      total: { keys: 10, bytes: 4_096 },
       isPaused: false,
       id: 1,
       joining: ["n99"],

@@ -112,7 +112,8 @@ test("cluster view: locate agrees with the CLI, and a plan shows what moves", as
   const members = [{ id: "n0" }, { id: "n1" }, { id: "n2" }, { id: "n3", address: "db3:7400" }];
   const plan = await call<LayoutPlan>("layout/plan", { desired: { members } });
   assert.deepEqual([plan.moved, plan.members[3]!.gained], [12, 12]);
-  assert.ok(plan.movedBytes > 0 && plan.etaMs > 0);
+  const full = await call<LayoutPlan>("layout/plan", { desired: { members, replicas: 4 } });
+  assert.ok(full.movedBytes > 0 && full.etaMs > 0);
 });
 
 test("cluster view: reports a paused node, its hints, and the recovery", async () => {

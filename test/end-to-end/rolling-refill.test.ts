@@ -50,7 +50,6 @@ test("safe-to-stop: fails while a peer is down, and succeeds once it is refilled
       remaining: 0,
       completed: 256,
       rows: 1,
-      etaMs: null,
       waitsFor: [],
       damagedAt: [],
       damagedKeys: [],

@@ -7,6 +7,7 @@ import type {
   MemberOverview,
   MemberStats,
 } from "#src/core/node/cluster-view.ts";
+import { formatCopied } from "../../components/copy-meter.tsx";
 import { useCluster, useGrants } from "../../api/session.ts";
 import { Card, Stat } from "../../components/card.tsx";
 import {
@@ -107,10 +108,7 @@ function Properties({ cluster, node }: NodeProps) {
       )}
       {refill && (
         <div>
-          <strong>
-            The refill has copied {formatCount(refill.completed)} of{" "}
-            {plural(refill.completed + refill.remaining, "partition")}.
-          </strong>
+          <strong>The refill has copied {formatCopied(refill)}.</strong>
           <Pending work={refill} />
         </div>
       )}

@@ -3,9 +3,9 @@ import type { ClusterView, TargetBacklog } from "#src/core/node/cluster-view.ts"
 import { useCluster } from "../../api/session.ts";
 import { Badge, type Tone } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";
+import { CopyMeter, formatCopied } from "../../components/copy-meter.tsx";
 import { ChangeCard } from "../../components/change-card.tsx";
 import { formatBytes, formatCount, plural } from "../../components/format.ts";
-import { Meter } from "../../components/meter.tsx";
 import { Member } from "../../components/member.tsx";
 import { Pending } from "../../components/pending.tsx";
 import { EmptyState, Loading } from "../../components/states.tsx";
@@ -49,6 +49,15 @@ export function ReplicationView() {
         <RefillsCard cluster={cluster} />
       </div>
       {cluster.change && <ChangeCard title="Transfers" change={cluster.change} />}
+      {cluster.bucketMoves.map((move) => (
+        <Card
+          key={move.bucket}
+          title={`Move of bucket ${move.bucket}`}
+          description={`The move has copied ${formatCopied(move)}.`}
+        >
+          <CopyMeter label="Bytes copied" of={move} />
+        </Card>
+      ))}
     </>
   );
 }
@@ -100,14 +109,14 @@ function RefillsCard({ cluster: { nodes } }: Props) {
     >
       {refills.length === 0 && <EmptyState title="No node is refilling" />}
       {refills.map((refill) => {
-        const { id, completed, remaining } = refill;
+        const { id } = refill;
         return (
           <div key={id} class="refill">
             <p class="row">
               <Member id={id} />
-              {formatCount(completed)} of {plural(completed + remaining, "partition")}
+              {formatCopied(refill)}
             </p>
-            <Meter label={`Refill of ${id}`} fraction={completed / (completed + remaining)} />
+            <CopyMeter label={`Refill of ${id}`} of={refill} />
             <Pending work={refill} />
           </div>
         );

@@ -20,7 +20,7 @@ import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import type { AdminFlags } from "../shared/flags.ts";
 import { print, printJson, printStderr, formatCount, formatDuration } from "../shared/output.ts";
-import { Progress } from "../shared/progress.ts";
+import { ProgressLine } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import {
   type ApplyFlags,
@@ -30,7 +30,7 @@ import {
   addressMismatches,
   memberIdOf,
 } from "./layout-flags.ts";
-import { formatChange, ClusterLayoutView, layoutDocument } from "./layout-view.ts";
+import { formatChange, formatCopied, ClusterLayoutView, layoutDocument } from "./layout-view.ts";
 import { planOrThrow } from "./layout-plan.ts";
 
 const POLL_INTERVAL_MS = 250;
@@ -196,16 +196,14 @@ async function watchChange(
     view = await poll();
   }
   isStopped ||= !wait;
-  const total = view.remaining;
-  const progress = new Progress(total, "partitions");
-  let done = 0;
-  while (view.layout.change !== undefined && !isStopped) {
+  const progress = new ProgressLine();
+  while (view.progress !== undefined && !isStopped) {
+    const { copied, total } = view.progress;
+    const parts = [formatCopied(view.progress), ...(view.isBlocked ? ["blocked"] : [])];
+    const line = [...parts, ...view.waitReasons].join("; ");
+    progress.show(copied.bytes / Math.max(1, total.bytes), () => line);
     await sleep(POLL_INTERVAL_MS);
     view = await poll();
-    const reason = view.waitReasons.join("; ");
-    progress.isBlocked = view.isBlocked;
-    for (; done < total - view.remaining; done++) progress.step(reason);
-    progress.update(reason);
   }
   progress.end();
   const elapsedMs = Math.round(performance.now() - startedAt);
@@ -224,7 +222,7 @@ async function watchChange(
         `${layout.epoch}`,
     );
   }
-  print(`cluster ${layout.clusterId} is ${formatChange(layout)}`);
+  print(`cluster ${layout.clusterId} is ${formatChange(layout, view.progress)}`);
   if (layout.change.isPaused) return view.waitReasons.forEach(printStderr);
   printStderr("the change continues in the background; check it with gramme layout");
 }

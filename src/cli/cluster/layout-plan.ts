@@ -31,14 +31,16 @@ export async function planLayoutChange(
   flags: PlanFlags,
   timeoutMs: number,
 ): Promise<void> {
-  const { layout, problems } = await ClusterLayoutView.fetch(client, timeoutMs);
+  const view = await ClusterLayoutView.fetch(client, timeoutMs);
+  const { layout, problems } = view;
   const desired = desiredLayoutFrom(layout, flags);
   for (const problem of addressMismatches(layout, flags)) printStderr(problem);
   const isNoop = matchesTarget(layout, desired);
   const planned = isNoop ? layout : planOrThrow(planChange(layout, desired));
   const statuses = await fetchStatuses(client, layout);
   const down = new Set(problems.keys());
-  const report = planReport(layout, planned, (node) => statuses.get(node)?.bytes, down);
+  const sizes = await view.fetchSizes(client, timeoutMs);
+  const report = planReport(layout, planned, sizes.partitions, down);
   const moves = new Map([...statuses].map(([id, { lastTransfer }]) => [id, lastTransfer]));
   const estimate = estimateMove(report, moves);
   const { epoch, clusterId } = layout;
@@ -82,8 +84,8 @@ function printReport(report: PlanReport, estimate: MoveEstimate): void {
   print("");
   const { moved, movedMin, movedBytes, maxOverMeanBefore, maxOverMeanAfter } = report;
   print(
-    `moves     ${formatCount(moved, "partition")}, ${formatBytes(movedBytes)} (minimum possible: ` +
-      `${movedMin})`,
+    `moves     ${formatCount(moved, "partition")}, ${formatCount(report.movedKeys, "key")}, ` +
+      `${formatBytes(movedBytes)} (minimum possible: ${movedMin})`,
   );
   const { etaMs, bytesPerSecond, isMeasured } = estimate;
   const basis = isMeasured ? ", the rate of the last transfer" : "";

@@ -26,10 +26,15 @@ import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import { adviseRemoval } from "../../core/node/removal-advice.ts";
 import { describeReplicas } from "../../core/model/ring/regions.ts";
 import { resolveStrategy } from "../../core/model/ring/strategies.ts";
+import type { CopyProgress } from "../../core/node/cluster-view.ts";
+import { ClusterSizes } from "../../core/node/copy-progress.ts";
+import type { WorkReport } from "../../core/node/status.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import {
   colorize,
+  formatBytes,
   formatCount,
+  formatDuration,
   print,
   printJson,
   printStderr,
@@ -48,6 +53,7 @@ export class ClusterLayoutView {
   readonly reports: ReadonlyMap<NodeId, LayoutReport>;
   /** The reason why each other node did not respond. */
   readonly problems: ReadonlyMap<NodeId, string>;
+  #progress: CopyProgress | undefined = undefined;
 
   private constructor(
     layout: Layout,
@@ -77,7 +83,22 @@ export class ClusterLayoutView {
     while (client.layout().epoch < epoch && performance.now() < endsAt) {
       await sleep(POLL_INTERVAL_MS);
     }
-    return new ClusterLayoutView(client.layout(), reports, problems);
+    const view = new ClusterLayoutView(client.layout(), reports, problems);
+    if (view.layout.change === undefined) return view;
+    view.#progress = (await view.fetchSizes(client, timeoutMs)).changeProgress();
+    return view;
+  }
+
+  /** Queries only the members that have responded, so that no timeout is repeated. */
+  async fetchSizes(client: RemoteClient, timeoutMs: number): Promise<ClusterSizes> {
+    const members = this.layout.nodes.filter(({ id }) => this.reports.has(id));
+    const replies = await queryAllNodes<WorkReport>(members, (id) =>
+      client.admin(id, "work.status", {}, timeoutMs),
+    );
+    const work = replies.flatMap(({ node, report }) =>
+      report ? [[node.id, report] as const] : [],
+    );
+    return new ClusterSizes(this.layout, new Map(work));
   }
 
   /** The conditions that block the change in progress, as reported by its leader. */
@@ -117,9 +138,9 @@ export class ClusterLayoutView {
     );
   }
 
-  /** The number of partitions that have not finished moving. */
-  get remaining(): number {
-    return remainingPartitions(this.layout);
+  /** Undefined unless a change is in progress. */
+  get progress(): CopyProgress | undefined {
+    return this.#progress && { ...this.#progress, ...(this.isBlocked && { etaMs: null }) };
   }
 
   get changeDocument(): object | null {
@@ -136,28 +157,28 @@ export class ClusterLayoutView {
       lost,
       isPaused,
       ...stages,
+      ...this.progress,
       waits: this.waits,
       transfers: this.transfers,
     };
   }
 }
 
-function remainingPartitions(layout: Layout): number {
-  const { waiting, transferring, draining } = countStages(layout);
-  return waiting + transferring + draining;
+export function formatCopied({ copied, total, etaMs }: CopyProgress): string {
+  const bytes = `${formatBytes(copied.bytes)} of ${formatBytes(total.bytes)}`;
+  const eta = etaMs === null ? "" : `, ${formatDuration(Math.max(1_000, etaMs))} left`;
+  return `copied ${bytes} and ${copied.keys} of ${formatCount(total.keys, "key")}${eta}`;
 }
 
 /** Describes the progress of a change, as a clause that can follow "cluster X is". */
-export function formatChange(layout: Layout): string {
-  const { change, partitionCount, nodes } = nodeLayoutOf(layout);
+export function formatChange(layout: Layout, progress?: CopyProgress): string {
+  const { change, nodes } = nodeLayoutOf(layout);
   const leaving = change?.leaving ?? [];
   const members = nodes.length - leaving.length;
   const phase = change?.isPaused === true ? "paused while changing" : "changing";
   const end = `${phase} to ${formatCount(members, "node")}`;
-  const remaining = remainingPartitions(layout);
   const out = leaving.length === 0 ? "" : `, removing ${leaving.map(nodeName).join(", ")}`;
-  if (remaining === 0) return `${end}${out}: all partitions are in place`;
-  return `${end}${out}: ${remaining} of ${partitionCount} partitions left to move`;
+  return `${end}${out}${progress === undefined ? "" : `: ${formatCopied(progress)}`}`;
 }
 
 /** `gramme layout show`: prints the members, their partitions and any change in progress. */
@@ -182,7 +203,7 @@ export async function printLayout(
     printStderr("no dead node is replaced until you run gramme layout maintenance off");
   }
   if (change === undefined) return;
-  printStderr(formatChange(view.layout));
+  printStderr(formatChange(view.layout, view.progress));
   for (const reason of view.waitReasons) printStderr(reason);
   if (change.lost.length > 0) return;
   printStderr(`to undo this change, run gramme layout revert --change ${change.id}`);

@@ -14,7 +14,7 @@ import {
   formatTableWithin,
   type TextTable,
 } from "../shared/output.ts";
-import { formatChange } from "./layout-view.ts";
+import { formatChange, formatCopied } from "./layout-view.ts";
 
 /** Listed in place of the status of a node that did not respond. */
 interface DownNode {
@@ -55,10 +55,22 @@ export function formatStatus(
     ...formatProblems(cluster),
     `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${describeReplicas(layout)}, ` +
       `${formatCount(partitionCount, "partition")} (${strategy})`,
-    ...(change === null ? [] : [`layout: ${formatChange(layout)}`, `  ${change.reason}`]),
+    ...(change === null ? [] : [`layout: ${formatChange(layout, change)}`, `  ${change.reason}`]),
+    ...formatCopies(cluster),
     "",
     formatTableWithin(nodeTable(nodes), COLUMNS_MAX),
   ].join("\n");
+}
+
+function formatCopies({ nodes, bucketMoves }: ClusterView): readonly string[] {
+  const refills = nodes.flatMap(({ id, stats }) => {
+    return stats?.refill ? `refill of ${id}: ${formatCopied(stats.refill)}` : [];
+  });
+  const moves = bucketMoves.map((move) => {
+    const place = move.isSharded ? "all partitions" : "one partition";
+    return `bucket ${move.bucket}: moving to ${place}: ${formatCopied({ ...move, etaMs: null })}`;
+  });
+  return [...refills, ...moves];
 }
 
 /** Formats what `--details` adds: the totals, and a table for each topic. */
@@ -99,8 +111,9 @@ function formatProblems({ problems }: ClusterView): string[] {
     const label = problems[at - 1]?.code === code ? "" : code;
     const line = `  ${colorize(PROBLEM_COLORS[level], label.padEnd(CODE_COLUMNS))}${message}`;
     const indent = " ".repeat(2 + CODE_COLUMNS);
+    const percent = share < 0.001 ? "under 0.1 %" : formatPercent(share);
     const details = [
-      ...(share === 0 ? [] : [`Affects ${formatPercent(share)} of the keys.`]),
+      ...(share === 0 ? [] : [`Affects ${percent} of the keys.`]),
       ...(problems[at + 1]?.code === code ? [] : [nextStep]),
     ].join(" ");
     return [line, ...[details, replacement].flatMap((text) => (text === "" ? [] : indent + text))];

@@ -96,50 +96,52 @@ export function defineDev(command: Command): void {
     ["gramme dev --memory", "no data is written to disk"],
     ["gramme dev --placement ring --virtual-nodes 8", "use another placement strategy"],
   ]);
-  command.action(async (flags: DevFlags) => {
-    if (flags.stop) return stop(command, flags.basePort);
-    if (flags.detach && !isBackgroundProcess()) return runInBackground(flags.basePort);
-    if (flags.memory) {
-      rejectFlags(command, ["--data-dir", "--engine"], "has no effect with --memory");
-    }
-    const consolePort = consolePortOf(flags);
-    const dataDir = flags.memory === true ? undefined : flags.dataDir;
-    const members = membersOf(flags);
-    const configured = await readSettings(command, DEV_SETTINGS);
-    const isKademlia = configured.get("kademlia")?.value === true;
-    if (isKademlia) rejectFlags(command, ["--regions"], "cannot be combined with --kademlia");
-    // Report an invalid setting once, before any node starts.
-    const { id, address: listen } = members[0]!;
-    // The nodes get the addresses of their gateways later, and then check this setting.
-    const early = new Map([...configured].filter(([name]) => name !== "http.corsOrigins"));
-    checkSettings(early, {
-      id,
-      listen,
-      ...(!isKademlia && { peers: members }),
-      ...(dataDir && { dataDir }),
-    });
-    const httpPorts = httpPortsOf(flags);
-    const redisPorts = await redisPortsOf(flags);
-    // The nodes share this machine's memory.
-    const share = ["--max-memory", `${defaultMaxMemory(members.length)}B`];
-    const argsOf = (settings: typeof configured): readonly string[] => [
-      ...toArgs(settings),
-      ...(configured.has("maxMemory") ? [] : share),
-    ];
-    const forJoining = new Map(configured);
-    for (const name of CLUSTER_DEFINED_FIELDS) forJoining.delete(name);
-    const cluster = new DevCluster({
-      members,
-      dataDir,
-      initialArgs: argsOf(configured),
-      addedArgs: argsOf(forJoining),
-      basePort: flags.basePort,
-      gateways: { http: httpPorts[0], grpc: flags.grpcPort, redis: redisPorts[0] },
-      isKademlia,
-      canCutLinks: consolePort !== undefined,
-    });
-    await dev(cluster, flags, { consolePort, httpPorts, redisPorts });
+  command.action((flags: DevFlags) => run(command, flags));
+}
+
+async function run(command: Command, flags: DevFlags): Promise<void> {
+  if (flags.stop) return stop(command, flags.basePort);
+  if (flags.detach && !isBackgroundProcess()) return runInBackground(flags.basePort);
+  if (flags.memory) {
+    rejectFlags(command, ["--data-dir", "--engine"], "has no effect with --memory");
+  }
+  const consolePort = consolePortOf(flags);
+  const dataDir = flags.memory === true ? undefined : flags.dataDir;
+  const members = membersOf(flags);
+  const configured = await readSettings(command, DEV_SETTINGS);
+  const isKademlia = configured.get("kademlia")?.value === true;
+  if (isKademlia) rejectFlags(command, ["--regions"], "cannot be combined with --kademlia");
+  // Report an invalid setting once, before any node starts.
+  const { id, address: listen } = members[0]!;
+  // The nodes get the addresses of their gateways later, and then check this setting.
+  const early = new Map([...configured].filter(([name]) => name !== "http.corsOrigins"));
+  checkSettings(early, {
+    id,
+    listen,
+    ...(!isKademlia && { peers: members }),
+    ...(dataDir && { dataDir }),
   });
+  const httpPorts = httpPortsOf(flags);
+  const redisPorts = await redisPortsOf(flags);
+  // The nodes share this machine's memory.
+  const share = ["--max-memory", `${defaultMaxMemory(members.length)}B`];
+  const argsOf = (settings: typeof configured): readonly string[] => [
+    ...toArgs(settings),
+    ...(configured.has("maxMemory") ? [] : share),
+  ];
+  const forJoining = new Map(configured);
+  for (const name of CLUSTER_DEFINED_FIELDS) forJoining.delete(name);
+  const cluster = new DevCluster({
+    members,
+    dataDir,
+    initialArgs: argsOf(configured),
+    addedArgs: argsOf(forJoining),
+    basePort: flags.basePort,
+    gateways: { http: httpPorts[0], grpc: flags.grpcPort, redis: redisPorts[0] },
+    isKademlia,
+    canCutLinks: consolePort !== undefined,
+  });
+  await dev(cluster, flags, { consolePort, httpPorts, redisPorts });
 }
 
 /** Like the gateways, the console leaves its default port to the default cluster. */

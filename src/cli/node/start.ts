@@ -142,7 +142,15 @@ async function start(
     const groupMetrics = group?.metrics.bind(group);
     for (let removedIn: Layout | undefined; ; gateways = new Gateways(log)) {
       await gateways.open(all, config.resolved.config.valueBytesMax, { groupMetrics });
-      removedIn = await run(config, gateways, { stop, log, scaler, group, reloader, onStarted, removedIn });
+      removedIn = await run(config, gateways, {
+        stop,
+        log,
+        scaler,
+        group,
+        reloader,
+        onStarted,
+        removedIn,
+      });
       if (removedIn === undefined) break;
     }
   } finally {
@@ -267,7 +275,7 @@ async function reportReadiness(node: RunningNode, log: NodeLog, stop: AbortSigna
   const { host, readiness, address } = node;
   let reported = "";
   const timer = setInterval(() => {
-    const { completed, rows } = host.node.refillReport(performance.now());
+    const { completed, rows } = host.node.refillReport();
     const reason = readiness.reasons.join("; ");
     const event = { kind: "not-ready", reason, refilled: completed + rows } as const;
     if (reason !== "" && JSON.stringify(event) !== reported) log.onEvent(event);

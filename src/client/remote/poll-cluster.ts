@@ -19,6 +19,7 @@ export interface PolledCluster {
   readonly nodes: readonly NodeReply<NodeStatus>[];
   /** The status of each member that responded. */
   readonly members: readonly NodeStatus[];
+  readonly work: ReadonlyMap<string, WorkReport>;
 }
 
 /** Queries all members, and describes the cluster. `servedBy` is empty for a client. */
@@ -37,5 +38,5 @@ export async function pollCluster(
     reports.flatMap(({ node: { id }, report }) => (report ? [[id, report] as const] : [])),
   );
   const view = describeCluster({ layout, servedBy, time, statuses, work });
-  return { view, nodes: repliesByNode(layout, replies), members: statuses };
+  return { view, nodes: repliesByNode(layout, replies), members: statuses, work };
 }

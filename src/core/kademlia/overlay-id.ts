@@ -1,7 +1,7 @@
 /**
  * Overlay ids: one 160-bit space for nodes, partitions and records.
  *
- *     node "n7"                ──▶ sha256("node/n7")          20 bytes; a position replaces the first 4
+ *     node "n7"                ──▶ sha256("node/n7")          with its position in 4 of 20 bytes
  *     partition 3 of 16        ──▶ 0011 0000 …                its position in the placement `xor`
  *     record "greeting"        ──▶ sha256("record/greeting")
  *

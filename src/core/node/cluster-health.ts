@@ -3,6 +3,7 @@
  * writes succeed, so a replica counts only for what it can really do. Everything that reports
  * health renders the result of `assessCluster`.
  */
+import type { DataSize } from "../model/ring/plan-report.ts";
 import { formatCount } from "../base/format-count.ts";
 import { copysetsOf, neededMembers } from "../model/ring/copysets.ts";
 import type { Layout } from "../model/ring/layout.ts";
@@ -53,11 +54,18 @@ const CAUSED_BY_ABSENCE: readonly ProblemCode[] = [
 ];
 const LINK_PROBLEMS_MAX = 10;
 
-/** `conditions` holds the members that responded. No other member counts as usable. */
-export function assessCluster(layout: Layout, conditions: readonly NodeCondition[]): ClusterHealth {
+/**
+ * `conditions` holds the members that responded. No other member counts as usable. `sizes` has the
+ * size of each partition, and only the shares of the problems depend on it.
+ */
+export function assessCluster(
+  layout: Layout,
+  conditions: readonly NodeCondition[],
+  sizes: readonly DataSize[] = [],
+): ClusterHealth {
   const members = new Set<string>(layout.nodes.map(({ id }) => id));
   const known = conditions.filter(({ id }) => members.has(id));
-  return new Assessment(layout, new Replicas(known)).result();
+  return new Assessment(layout, new Replicas(known), sizes).result();
 }
 
 export interface DamagedKey {
@@ -91,6 +99,7 @@ function rulesOf(levels: readonly DefaultLevel[], counts: QuorumRule["counts"]):
 
 class Assessment {
   readonly #layout: Layout;
+  readonly #sizes: readonly DataSize[];
   readonly #replicas: Replicas;
   readonly #states: Map<string, MemberPresence> = new Map();
   readonly #problems: Map<string, Problem> = new Map();
@@ -99,7 +108,8 @@ class Assessment {
   /** The partitions of each member. It is filled on first use. */
   readonly #owned: Map<string, number[]> = new Map();
 
-  constructor(layout: Layout, replicas: Replicas) {
+  constructor(layout: Layout, replicas: Replicas, sizes: readonly DataSize[]) {
+    this.#sizes = sizes;
     this.#layout = layout;
     this.#replicas = replicas;
     for (const { id } of layout.nodes) {
@@ -377,10 +387,10 @@ class Assessment {
       this.#layout.holders(partition).all.filter((id) => !counts(id, partition)),
     );
     const message = text(`${partitions.length} of ${partitionCount} partitions`);
-    this.#add(code, subject, nodes, message, partitions.length / partitionCount);
+    this.#add(code, subject, nodes, message, this.#shareOf(partitions));
   }
 
-  /** The default `share` is that of the partitions which have a replica on one of the members. */
+  /** The default `share` is that of the keys which have a replica on one of the members. */
   #add(
     code: ProblemCode,
     subject: string,
@@ -391,7 +401,7 @@ class Assessment {
     const id = subject === "" ? code : `${code} ${subject}`;
     if (this.#problems.has(id)) return;
     const nodes = new Set<string>([...new Set(members)].map(nodeOf));
-    share ??= this.#countPartitionsOn(nodes) / this.#layout.partitionCount;
+    share ??= this.#shareOf(this.#partitionsOn(nodes));
     const { level, nextStep, alert } = PROBLEM_KINDS[code];
     const problem = { id, code, level, message, nodes: [...nodes].sort(), share, nextStep, alert };
     const known = code === "node-down" ? this.#replicas.running : [];
@@ -401,7 +411,7 @@ class Assessment {
   }
 
   /** Every node may have a problem at once, so one pass over the partitions serves them all. */
-  #countPartitionsOn(nodes: ReadonlySet<string>): number {
+  #partitionsOn(nodes: ReadonlySet<string>): readonly number[] {
     const layout = this.#layout;
     if (this.#owned.size === 0) {
       for (const { id } of layout.nodes) this.#owned.set(id, []);
@@ -410,7 +420,14 @@ class Assessment {
       }
     }
     const members = layout.nodes.filter(({ id }) => nodes.has(nodeOf(id)));
-    return new Set(members.flatMap(({ id }) => this.#owned.get(id)!)).size;
+    return [...new Set(members.flatMap(({ id }) => this.#owned.get(id)!))];
+  }
+
+  /** The next new key counts too, so that a problem of empty partitions has a share above 0. */
+  #shareOf(partitions: readonly number[]): number {
+    const affected = partitions.reduce((sum, each) => sum + (this.#sizes[each]?.keys ?? 0), 0);
+    const all = this.#sizes.reduce((sum, { keys }) => sum + keys, 0);
+    return (affected + partitions.length / this.#layout.partitionCount) / (all + 1);
   }
 
   #verdict(worst: Problem | undefined): ClusterVerdict {

@@ -2,6 +2,7 @@
  * The documents that describe a whole cluster, as the HTTP API returns them. Their size grows with
  * the number of nodes plus the number of partitions, and never with the number of node pairs.
  */
+import type { DataSize } from "../model/ring/plan-report.ts";
 import type { PlanReport } from "../model/ring/plan-report.ts";
 import type { JournalReport } from "../replication/journal/reads.ts";
 import type { RequestsStatus } from "./status.ts";
@@ -42,6 +43,7 @@ export interface ClusterView {
   readonly backupAgeMs: number | null;
   /** Null unless a layout change is in progress. */
   readonly change: ChangeProgress | null;
+  readonly bucketMoves: readonly BucketMoveProgress[];
 }
 
 export interface RegionOverview {
@@ -136,10 +138,8 @@ export interface MemberStats {
   /** Hints that this node stores for other nodes. */
   readonly hints: number;
   readonly tombstones: number;
-  /** Null unless the node is refilling. The counts are partitions. */
-  readonly refill:
-    | (PendingWork & { readonly remaining: number; readonly completed: number })
-    | null;
+  /** Null unless the node is refilling. */
+  readonly refill: (PendingWork & CopyProgress) | null;
 }
 
 /** The hints that all responding nodes store for one target. */
@@ -168,7 +168,19 @@ export interface TombstonesView extends PendingWork {
   readonly count: number;
 }
 
-export interface ChangeProgress extends PendingWork {
+/** Each replica that receives or sends a key counts it once. */
+export interface CopyProgress extends Pick<PendingWork, "etaMs"> {
+  readonly copied: DataSize;
+  readonly total: DataSize;
+}
+
+export interface BucketMoveProgress extends Omit<CopyProgress, "etaMs"> {
+  readonly bucket: string;
+  /** Whether the bucket is sharded after the move. */
+  readonly isSharded: boolean;
+}
+
+export interface ChangeProgress extends PendingWork, CopyProgress {
   /** Stays the same while the change runs, and changes if it is reverted. */
   readonly id: number;
   readonly isPaused: boolean;

@@ -4,15 +4,15 @@
  */
 import { formatCount } from "../base/format-count.ts";
 import { countStages, formatWait, isBlocking } from "../cluster/rebalance/change-progress.ts";
-import { DRAINING } from "../model/ring/layout-change.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import { formatNames, type NodeId, nodeOf } from "../model/ring/node-id.ts";
+import { formatNames, nodeOf } from "../model/ring/node-id.ts";
 import { nodeLayoutOf } from "../model/ring/node-layout.ts";
 import { pendingPairCount, type RepairReport } from "../replication/anti-entropy/admin.ts";
 import { assessCluster, type ClusterHealth } from "./cluster-health.ts";
 import { addedBy } from "../model/ring/layout-change.ts";
 import type {
   ActivityTotals,
+  BucketMoveProgress,
   ChangeProgress,
   ClusterView,
   MemberStats,
@@ -23,7 +23,7 @@ import type {
   TombstonesView,
 } from "./cluster-view.ts";
 import { backupAgeMs, combineJournals } from "./journal-totals.ts";
-import { estimateMove } from "./move-estimate.ts";
+import { ClusterSizes } from "./copy-progress.ts";
 import { nodeStatuses } from "./node-statuses.ts";
 import { ownReplicas } from "../model/ring/regions.ts";
 import type { LatencyTotal, NodeStatus, WorkReport } from "./status.ts";
@@ -55,7 +55,8 @@ export function describeCluster(poll: ClusterPoll): ClusterView {
   const statuses = nodeStatuses(poll.layout, poll.statuses);
   const { clusterId, epoch, replicas, partitionCount } = layout;
   const conditions = poll.statuses.map(({ condition }) => condition);
-  const health = assessCluster(poll.layout, conditions);
+  const sizes = new ClusterSizes(poll.layout, poll.work);
+  const health = assessCluster(poll.layout, conditions, sizes.partitions);
   const { verdict, problems, quorum, unavailablePartitions, states } = health;
   const byId = new Map(statuses.map((status) => [status.id, status]));
   const lastSeen = new Map<string, number>();
@@ -65,7 +66,8 @@ export function describeCluster(poll: ClusterPoll): ClusterView {
   const nodes = layout.nodes.map(({ id, address, region = "", zone, weight }) => {
     const status = byId.get(id);
     const lastSeenMs = status === undefined ? (lastSeen.get(id) ?? null) : 0;
-    const stats = status === undefined ? null : statsOf(status);
+    const stats =
+      status === undefined ? null : statsOf(status, describeRefill(status, poll, sizes));
     return { id, address, region, zone, weight, state: states.get(id)!, lastSeenMs, stats };
   });
   const serving = nodes.filter(({ id }) => isServing(health, id));
@@ -90,7 +92,8 @@ export function describeCluster(poll: ClusterPoll): ClusterView {
     tombstones: describeTombstones(statuses),
     journals,
     backupAgeMs: backupAgeMs(journals),
-    change: describeChange({ ...poll, statuses }),
+    change: describeChange(poll, sizes),
+    bucketMoves: describeBucketMoves(poll),
   };
 }
 
@@ -134,10 +137,9 @@ function describeRegion(
   };
 }
 
-function statsOf(status: NodeStatus): MemberStats {
+function statsOf(status: NodeStatus, refill: MemberStats["refill"]): MemberStats {
   const { version, uptimeMs, requests, openRequests, cpuMs, residentBytes } = status;
-  const { keys, bytes, hints, refill } = status;
-  const { remaining, completed } = refill;
+  const { keys, bytes, hints } = status;
   return {
     version,
     uptimeMs,
@@ -154,7 +156,7 @@ function statsOf(status: NodeStatus): MemberStats {
     disk: status.storage?.disk ?? null,
     hints,
     tombstones: status.tombstones.tombstones,
-    refill: remaining === 0 ? null : { remaining, completed, ...describeRefill(refill) },
+    refill,
   };
 }
 
@@ -176,7 +178,25 @@ function etaAtRate(count: number, perSecond: number): number | undefined {
   return perSecond > 0 ? (count * 1_000) / perSecond : undefined;
 }
 
-function describeRefill({ waitsFor, damagedAt, etaMs }: NodeStatus["refill"]): PendingWork {
+function describeRefill(
+  { id, refill }: NodeStatus,
+  { statuses }: ClusterPoll,
+  sizes: ClusterSizes,
+): MemberStats["refill"] {
+  if (refill.remaining === 0) return null;
+  const workers = statuses.filter((each) => nodeOf(each.id) === id);
+  const refilling = new Set(workers.flatMap(({ condition }) => condition.refilling));
+  const progress = sizes.refillProgress(
+    workers.map((each) => each.id),
+    refilling,
+  );
+  return { ...progress, ...explainRefill(refill, progress.etaMs) };
+}
+
+function explainRefill(
+  { waitsFor, damagedAt }: NodeStatus["refill"],
+  etaMs: number | null,
+): PendingWork {
   if (waitsFor.length > 0) return blocked(`The refill waits for ${formatNames(waitsFor)}.`);
   if (damagedAt.length === 0) return { reason: "The node is copying its partitions.", etaMs };
   return blocked(`The only copy of a key is damaged on ${formatNames(damagedAt)}.`);
@@ -290,7 +310,7 @@ function describeTombstones(statuses: readonly NodeStatus[]): TombstonesView {
   return { count, reason, etaMs };
 }
 
-function describeChange(poll: ClusterPoll): ChangeProgress | null {
+function describeChange(poll: ClusterPoll, sizes: ClusterSizes): ChangeProgress | null {
   const { layout, work } = poll;
   if (layout.change === undefined) return null;
   const change = nodeLayoutOf(layout).change!;
@@ -305,11 +325,13 @@ function describeChange(poll: ClusterPoll): ChangeProgress | null {
       })),
     )
     .slice(0, TRANSFERS_MAX);
+  const progress = sizes.changeProgress();
+  const explanation = explainChange(poll, progress.etaMs);
   const stages = countStages(layout);
-  return { id, isPaused, joining, leaving, stages, transfers, ...explainChange(poll) };
+  return { id, isPaused, joining, leaving, stages, transfers, ...progress, ...explanation };
 }
 
-function explainChange(poll: ClusterPoll): PendingWork {
+function explainChange(poll: ClusterPoll, etaMs: number | null): PendingWork {
   const { layout, work } = poll;
   if (layout.change?.isPaused === true) return blocked("An operator has paused the change.");
   const waits = [...work.values()].flatMap((report) => report.layout.waits);
@@ -320,25 +342,18 @@ function explainChange(poll: ClusterPoll): PendingWork {
     .map((wait) => formatWait(wait, downVoters));
   if (blocking.length > 0) return blocked(`The change is blocked: ${texts.join("; ")}.`);
   const details = texts.length === 0 ? "" : `: ${texts.join("; ")}`;
-  return { reason: `The change is running${details}.`, etaMs: estimateRest(poll) };
+  return { reason: `The change is running${details}.`, etaMs };
 }
 
-/** Assumes that all partitions have the mean size. */
-function estimateRest({ layout, statuses }: ClusterPoll): number {
-  const gains = new Map<NodeId, number>();
-  for (const [partition, stage] of layout.change!.stages.entries()) {
-    if (stage >= DRAINING) continue;
-    for (const id of layout.nextOwners(partition)) {
-      if (!layout.isOwner(id, partition)) gains.set(id, (gains.get(id) ?? 0) + 1);
-    }
-  }
-  const copies = layout.partitionCount * layout.ownersEach;
-  const bytesEach = sum(statuses, ({ bytes }) => bytes) / copies;
-  const nodes = [...gains].map(([id, gained]) => ({
-    id,
-    gained,
-    incomingBytes: gained * bytesEach,
-  }));
-  const moves = new Map(statuses.map(({ id, lastTransfer }) => [id, lastTransfer]));
-  return estimateMove({ nodes }, moves).etaMs;
+function describeBucketMoves({ layout, work }: ClusterPoll): readonly BucketMoveProgress[] {
+  const all = [...work.values()].flatMap(({ bucketMoves }) => bucketMoves);
+  return [...layout.catalogue.moves].map(([bucket, { partition }]) => {
+    const parts = all.filter((part) => part.bucket === bucket);
+    const total = { keys: sum(parts, ({ keys }) => keys), bytes: sum(parts, ({ bytes }) => bytes) };
+    const copied = {
+      keys: sum(parts, ({ keys, share }) => Math.floor(keys * share)),
+      bytes: sum(parts, ({ bytes, share }) => Math.floor(bytes * share)),
+    };
+    return { bucket, isSharded: partition === undefined, copied, total };
+  });
 }

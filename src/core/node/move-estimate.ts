@@ -18,7 +18,7 @@ export interface MoveEstimate {
 
 /** The per-partition overhead, measured on a busy two-core machine. It is only a rough guide. */
 const PARTITIONS_PER_SECOND = 8;
-/** The default throughput: one 32 KiB page every 16 ms, the transfer rate under client load. */
+/** A cautious throughput, for a cluster that has not measured one yet. */
 const BYTES_PER_SECOND = 2_000_000;
 /** In smaller transfers, round trips dominate the elapsed time. */
 const SAMPLE_BYTES_MIN = 10_000_000;

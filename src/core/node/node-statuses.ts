@@ -56,7 +56,7 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
     state: worst(({ state }) => state !== "running").state,
     restoreCheck: worst(({ restoreCheck }) => restoreCheck !== null).restoreCheck,
     notReady: [...new Set(total.notReady)],
-    refill: { ...total.refill, etaMs: worst(({ refill }) => refill.etaMs).refill.etaMs },
+    refill: total.refill,
     peers: [...peers].flatMap(([id, links]) => (id === first.id ? [] : [worstLink(id, links)])),
     memory,
     repair: { ...total.repair, oldestVerifiedMs: oldest.oldestVerifiedMs },

@@ -618,7 +618,7 @@ export class Node {
     const { id, layout } = this;
     const { recovery } = this.logs;
     const { disk, shares } = this.load(now);
-    const { remaining, waitsFor, damagedAt } = this.refillReport(now);
+    const { remaining, waitsFor, damagedAt } = this.refillReport();
     const backlogs = this.#handoff.execute(now, { kind: "list" }).targets.filter(isBacklog);
     const disconnected = this.#disconnected();
     return {
@@ -818,6 +818,10 @@ export class Node {
     return this.#layouts.misplaced.mayHave(bucket);
   }
 
+  incomingBytesPerSecond(now: Instant): number {
+    return this.#streams.storedBytes.perSecond(now);
+  }
+
   /** See `BucketMover.shareOf`. */
   movedShare(bucket: string): number {
     return this.#layouts.mover.shareOf(bucket);
@@ -852,8 +856,8 @@ export class Node {
     });
   }
 
-  refillReport(now: Instant): RefillReport {
-    return this.#layouts.refillReport(now);
+  refillReport(): RefillReport {
+    return this.#layouts.refillReport();
   }
 
   /** The time at which the host must call `advance` next. An earlier call is harmless. */

@@ -49,7 +49,7 @@ export interface Problem {
   readonly message: string;
   /** The nodes that have the problem, or that cause it. */
   readonly nodes: readonly string[];
-  /** The affected share of the partitions, from 0 to 1. It is 0 for a problem of single keys. */
+  /** The affected share of the keys, from 0 to 1. It is 0 for a problem of single keys. */
   readonly share: number;
   readonly nextStep: string;
   /** For a node that is down: when the cluster replaces it, or why it does not. */

@@ -3,6 +3,7 @@
  * status` displays it. Later releases may add fields but never remove them. Code that reads the
  * status of another node must treat such a field as optional.
  */
+import type { DataSize } from "../model/ring/plan-report.ts";
 import type { BootReason } from "../cluster/identity/boot.ts";
 import type { LayoutReport } from "../cluster/rebalance/admin.ts";
 import type { RefillReport } from "../cluster/rebalance/refill.ts";
@@ -199,6 +200,12 @@ export interface WorkReport {
   readonly layout: LayoutReport;
   /** The partitions that the node has verified with all other replicas, and the time since. */
   readonly verified: readonly (readonly [partition: number, ageMs: number])[];
+  /** The partitions that the member holds, except empty ones. */
+  readonly sizes: readonly (readonly [partition: number, keys: number, bytes: number])[];
+  /** The recent rate at which the member has stored the blocks of streams. */
+  readonly incomingBytesPerSecond: number;
+  /** For each bucket move, the member's rows in their old place, and the share that it has sent. */
+  readonly bucketMoves: readonly (DataSize & { readonly bucket: string; readonly share: number })[];
 }
 
 /** The use of a node's memory budget. */

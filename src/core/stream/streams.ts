@@ -7,6 +7,7 @@
 import type { DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import { WorkTimer } from "../base/work-timer.ts";
+import { RateMeter } from "../base/rate-meter.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
@@ -68,11 +69,13 @@ interface Outgoing {
 const BUSY_BLOCK_BYTES: number = 16 * 1024;
 /** Credit cannot be taken back. Beyond this total, a stream gets one block at a time. */
 const CREDIT_BYTES_MAX: number = 2 * WINDOW_BYTES_MAX;
+const RATE_WINDOW_MS = 10_000;
 const OUTGOING_MAX = 1_024;
 /** A sender ends after this many intervals without a credit or a probe. */
 const SILENT_REPEATS_MAX = 10;
 
 export class Streams implements Subsystem {
+  readonly storedBytes: RateMeter = new RateMeter(RATE_WINDOW_MS);
   readonly #deps: StreamsDeps;
   readonly #timer: WorkTimer;
   readonly #handlers: Map<SubjectKind, SubjectHandler> = new Map();
@@ -123,7 +126,9 @@ export class Streams implements Subsystem {
       prepare: (at, block) => sink.prepare?.(at, block) !== false,
       onEnd: (at, result) => sink.onEnd(at, result),
       store: (at, block, done) => {
-        this.#window.onStored(at, sizeOfRows(block.rows));
+        const bytes = sizeOfRows(block.rows);
+        this.#window.onStored(at, bytes);
+        this.storedBytes.add(at, bytes);
         sink.store(at, block, (doneAt, isDurable, skipped) => {
           done(doneAt, isDurable, skipped);
           this.update(doneAt);

@@ -21,6 +21,7 @@ import type {
   DesiredMemberInput,
   LayoutPlan,
 } from "../../core/node/cluster-view.ts";
+import { ClusterSizes, type SizeReports } from "../../core/node/copy-progress.ts";
 import { estimateMove } from "../../core/node/move-estimate.ts";
 import type { NodeStatus } from "../../core/node/status.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
@@ -109,11 +110,12 @@ export function validParams<Method extends AdminMethod>(
   return checked.params;
 }
 
-/** The estimates of size and time come from `statuses`. */
+/** The estimates of time and size come from `statuses` and `work`. */
 export function planLayout(
   node: ServedNode,
   desired: DesiredLayoutInput | undefined,
   statuses: readonly NodeStatus[],
+  work: SizeReports,
 ): LayoutPlan {
   const layout = node.layout();
   const { epoch } = layout;
@@ -121,8 +123,7 @@ export function planLayout(
   const isNoop = matchesTarget(layout, target);
   const planned = isNoop ? layout : planChange(layout, target);
   if ("problem" in planned) throw invalidRequest(planned.problem);
-  const bytes = new Map(statuses.map((status) => [status.id, status.bytes]));
-  const report = planReport(layout, planned, (id) => bytes.get(id));
+  const report = planReport(layout, planned, new ClusterSizes(layout, work).partitions);
   const { nodes, moved, movedMin, movedBytes, risks } = report;
   const { etaMs } = estimateMove(
     report,

@@ -84,6 +84,10 @@ export class ClusterMonitor {
     });
   }
 
+  async work(): Promise<PolledCluster["work"]> {
+    return (await this.#poll()).work;
+  }
+
   async view(): Promise<ClusterView> {
     return (await this.#poll()).view;
   }

@@ -50,7 +50,7 @@ export function admin(backend: GatewayBackend): ServiceImpl<typeof Admin> {
       };
     },
     getCluster: () => toClusterResponse(backend.node),
-    planLayout: ({ desired }) => planLayout(backend.node, desired, []),
+    planLayout: ({ desired }) => planLayout(backend.node, desired, [], new Map()),
     applyLayout: ({ desired, epoch }, call) =>
       applyLayout(adminCallerOf(backend, call), desired, epoch),
     pauseLayout: (_request, call) => controlLayoutChange(adminCallerOf(backend, call), "pause"),

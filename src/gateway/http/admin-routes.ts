@@ -55,7 +55,7 @@ export const ADMIN_ROUTES: readonly Route[] = [
       component("LayoutPlan"),
     ),
     execute: async ({ node, monitor }, { desired }) =>
-      planLayout(node, desired, await monitor.statuses()),
+      planLayout(node, desired, await monitor.statuses(), await monitor.work()),
   }),
   route({
     path: "/v1/layout/apply",

@@ -165,6 +165,7 @@ const DATA: Fields = {
 };
 
 const PENDING_WORK = { reason: STRING, etaMs: nullable(NUMBER) };
+const COPIED = all(object(all(INTEGER, "keys", "bytes")), "copied", "total");
 const DISK = nullable(object(all(INTEGER, "sizeBytes", "freeBytes")));
 const LOAD = {
   ...all(NUMBER, "readsPerSecond", "writesPerSecond", "failedPerSecond", "cpuShare"),
@@ -216,7 +217,7 @@ const NODES: Fields = {
     ...all(INTEGER, "residentBytes", "memoryLimitBytes", "rowBytes", "rowBytesMax"),
     ...all(INTEGER, "openRequests", "keys", "bytes", "hints", "tombstones"),
     disk: DISK,
-    refill: nullable(object({ ...PENDING_WORK, ...all(INTEGER, "remaining", "completed") })),
+    refill: nullable(object({ ...PENDING_WORK, ...COPIED })),
   }),
   NodeOverview: object({
     ...all(STRING, "id", "address", "region", "zone"),
@@ -240,6 +241,7 @@ const NODES: Fields = {
   }),
   LayoutChange: object({
     ...PENDING_WORK,
+    ...COPIED,
     id: INTEGER,
     isPaused: BOOLEAN,
     ...all(STRINGS, "joining", "leaving"),
@@ -274,6 +276,7 @@ const NODES: Fields = {
     journals: list(component("Journal")),
     backupAgeMs: nullable(NUMBER),
     change: nullable(component("LayoutChange")),
+    bucketMoves: list(object({ bucket: STRING, isSharded: BOOLEAN, ...COPIED })),
   }),
   Event: object({
     time: NUMBER,

@@ -41,6 +41,7 @@ import {
 } from "../../net/admin-methods.ts";
 import { clientFields } from "../../net/auth/access-events.ts";
 import type { Host } from "../runtime/host.ts";
+import { reportSizes } from "../runtime/node-status.ts";
 import { withAudit } from "./audited-handlers.ts";
 
 /**
@@ -78,12 +79,7 @@ function createHandlers(host: Host): AdminHandlers {
   };
   const queueChange = createChangeQueue(host);
   return {
-    "work.status": () => ({
-      hints: truncateHints(host.hints({ kind: "list" })),
-      repair: host.repair({ kind: "status", partition: undefined, from: 0 }),
-      layout: truncateLayoutReport(host.layoutReport()),
-      verified: host.node.verifiedPartitions(performance.now()),
-    }),
+    "work.status": () => reportWork(host),
     "events.list": ({ limit = EVENTS_MAX, ...filter }) => host.log.list(limit, filter),
     "history.list": ({ span }) => ({ readings: host.history.list(span) }),
     "top.report": async ({ keys, slowRequests }) => ({
@@ -165,6 +161,9 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
       repair: repair(),
       layout: emptyReport(0),
       verified: [],
+      sizes: [],
+      incomingBytesPerSecond: 0,
+      bucketMoves: [],
     }),
     "events.list": () => ({ events: [], kinds: [] }),
     "history.list": () => ({ readings: [] }),
@@ -197,6 +196,16 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "upgrade.finalize": layout,
     "kademlia.rpc": layout,
     "kademlia.table": layout,
+  };
+}
+
+function reportWork(host: Host): AdminResult<"work.status"> {
+  return {
+    hints: truncateHints(host.hints({ kind: "list" })),
+    repair: host.repair({ kind: "status", partition: undefined, from: 0 }),
+    layout: truncateLayoutReport(host.layoutReport()),
+    verified: host.node.verifiedPartitions(performance.now()),
+    ...reportSizes(host),
   };
 }
 

@@ -11,7 +11,6 @@ const REFILLED: RefillReport = {
   remaining: 0,
   completed: 0,
   rows: 0,
-  etaMs: null,
   waitsFor: [],
   damagedAt: [],
   damagedKeys: [],
@@ -74,8 +73,8 @@ test("readiness: the wait for peers is bounded, but the wait for a refill is not
   node.refill = { ...REFILLED, remaining: 1, damagedAt: ["n2"], damagedKeys: ["b/secret"] };
   assert.doesNotMatch(node.reasonsAt(30_000), /secret/);
   assert.match(node.reasonsAt(30_000), /only copy of a key is damaged on n2; write the key/);
-  node.refill = { ...REFILLED, remaining: 6, completed: 2, etaMs: 1_500 };
-  assert.equal(node.reasonsAt(30_000), "refilling: 2 of 8 partitions done, about 2 s left");
+  node.refill = { ...REFILLED, remaining: 6, completed: 2 };
+  assert.equal(node.reasonsAt(30_000), "refilling: 2 of 8 partitions done");
   node.refill = REFILLED;
   assert.equal(node.reasonsAt(30_001), "");
 });

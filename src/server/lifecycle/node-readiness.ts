@@ -58,7 +58,7 @@ export class NodeReadiness {
   get ownReasons(): readonly string[] {
     const waitReason = this.#hasWaited ? undefined : this.#waitReason();
     this.#hasWaited = waitReason === undefined;
-    const refill = this.#deps.host.node.refillReport(performance.now());
+    const refill = this.#deps.host.node.refillReport();
     const reasons = waitReason === undefined ? [] : [waitReason];
     if (refill.remaining > 0) return [...reasons, formatRefill(refill)];
     const { layoutWaitReason } = this.#deps.host.node;
@@ -75,7 +75,7 @@ export class NodeReadiness {
     let progress = { completed: 0, at: now() };
     while (host.state === "running" && signal?.aborted !== true) {
       if (this.reasons.length === 0) return true;
-      const { remaining, completed, waitsFor } = host.node.refillReport(performance.now());
+      const { remaining, completed, waitsFor } = host.node.refillReport();
       if (completed > progress.completed) progress = { completed, at: now() };
       const isRefilling = remaining > 0 && waitsFor.length === 0;
       if (now() >= endsAt && !(isRefilling && now() < progress.at + WAIT_MS_MAX)) break;
@@ -121,7 +121,7 @@ export class NodeReadiness {
 }
 
 function formatRefill(refill: RefillReport): string {
-  const { remaining, completed, etaMs, waitsFor, damagedAt } = refill;
+  const { remaining, completed, waitsFor, damagedAt } = refill;
   const progress = `refilling: ${completed} of ${completed + remaining} partitions done`;
   if (waitsFor.length > 0) return `${progress}, waiting for ${waitsFor.map(nodeName).join(", ")}`;
   if (damagedAt.length > 0) {
@@ -130,5 +130,5 @@ function formatRefill(refill: RefillReport): string {
     // The key is omitted, because these reasons are logged and served without a token.
     return `${progress}, but ${problem}; ${remedy} to accept the loss; see gramme status`;
   }
-  return etaMs === null ? progress : `${progress}, about ${Math.ceil(etaMs / 1_000)} s left`;
+  return progress;
 }

@@ -22,7 +22,6 @@ export type ProblemEvent = {
   | {
       readonly kind: "problem-started";
       readonly severity: ProblemLevel;
-      readonly share: number;
       readonly nextStep: string;
       /** Whether all of `nodes` were shut down on purpose. */
       readonly isDeliberate: boolean;

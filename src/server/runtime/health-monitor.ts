@@ -255,11 +255,11 @@ export class HealthMonitor {
       } else if (!isReported && now - firstSeenAt >= SETTLE_MS) {
         if (now < this.#startupEndsAt && isStartup(problem)) continue;
         tracked.isReported = true;
-        const { level: severity, nodes, share, nextStep } = problem;
+        const { level: severity, nodes, nextStep } = problem;
         const isDeliberate =
           nodes.length > 0 &&
           nodes.every((node) => this.#peers.get(node as NodeId)?.state === "stopping");
-        const details = { severity, share, nextStep, isDeliberate };
+        const details = { severity, nextStep, isDeliberate };
         this.#deps.emit({ kind: "problem-started", ...fieldsOf(problem), ...details });
       }
     }

@@ -178,6 +178,7 @@ export type NodeQueries = Pick<
   | "openRequests"
   | "wall"
   | "refillReport"
+  | "incomingBytesPerSecond"
   | "regionLag"
   | "tombstones"
   | "verifiedPartitions"

@@ -1,4 +1,5 @@
 /** Builds the status document of a node, which `core/node/status.ts` defines. */
+import type { DataSize } from "../../core/model/ring/plan-report.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
 import { allUnsharded } from "../../core/model/ring/unsharded.ts";
 import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
@@ -7,7 +8,7 @@ import type { Shortage } from "../../core/node/condition.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import { engineKindOf } from "../disk/storage-settings.ts";
 import type { Host } from "./host.ts";
-import type { NodeStatus, PeerStatus, StorageStatus } from "../../core/node/status.ts";
+import type { NodeStatus, PeerStatus, StorageStatus, WorkReport } from "../../core/node/status.ts";
 import { VERSION } from "../version.ts";
 
 /** The fields that the caller supplies because the host does not know them. */
@@ -37,7 +38,7 @@ export function buildNodeStatus(
   const layout = host.layout();
   const { keys, bytes } = host.stats();
   const { pairs, verified, oldestMs } = host.repair(REPAIR_STATUS_COMMAND);
-  const refill = host.node.refillReport(performance.now());
+  const refill = host.node.refillReport();
   const { targets } = host.hints({ kind: "list" });
   const condition = host.condition();
   const { user, system } = process.cpuUsage();
@@ -86,12 +87,40 @@ export function buildNodeStatus(
   };
 }
 
+export function reportSizes(
+  host: Host,
+): Pick<WorkReport, "sizes" | "incomingBytesPerSecond" | "bucketMoves"> {
+  const layout = host.layout();
+  const held = [...layout.epochs.keys()].filter((each) => layout.isHolder(host.id, each));
+  const sizes = held.flatMap((partition) => {
+    const { keys, bytes } = sizeOf(host, [partition]);
+    return keys === 0 ? [] : [[partition, keys, bytes] as const];
+  });
+  const bucketMoves = [...layout.catalogue.moves].map(([bucket, move]) => {
+    const from = allUnsharded(layout).find((each) => each.bucket === bucket)?.partition;
+    const old = held.filter((each) => each === (from ?? each) && each !== move.partition);
+    return { bucket, ...sizeOf(host, old, bucket), share: host.node.movedShare(bucket) };
+  });
+  const incomingBytesPerSecond = host.node.incomingBytesPerSecond(performance.now());
+  return { sizes, incomingBytesPerSecond, bucketMoves };
+}
+
+/** Adds up the totals that the engine keeps, so it reads no rows. */
+function sizeOf(host: Host, partitions: readonly number[], bucket?: string): DataSize {
+  const size = { keys: 0, bytes: 0 };
+  for (const partition of partitions) {
+    for (const [name, { keys, bytes }] of host.rows?.keyspaces(partition) ?? []) {
+      if (bucket !== undefined && bucketOf(name) !== bucket) continue;
+      size.keys += keys;
+      size.bytes += bytes;
+    }
+  }
+  return size;
+}
+
 function unshardedSizes(host: Host): NodeStatus["unsharded"] {
   return allUnsharded(host.layout()).flatMap(({ bucket, partition }) => {
-    let bytes = 0;
-    for (const [name, totals] of host.rows?.keyspaces(partition) ?? []) {
-      if (bucketOf(name) === bucket) bytes += totals.bytes;
-    }
+    const { bytes } = sizeOf(host, [partition], bucket);
     return bytes === 0 ? [] : [{ bucket, bytes }];
   });
 }

@@ -239,7 +239,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   get refillReport(): RefillReport | undefined {
-    return this.#node?.refillReport(this.#scheduler.now + this.#originMs);
+    return this.#node?.refillReport();
   }
 
   get isPaused(): boolean {

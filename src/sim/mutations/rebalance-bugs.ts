@@ -1,6 +1,7 @@
 /** Injected bugs in rebalancing. Each omits or breaks one step of a layout change. */
 import { bitCount } from "../../core/base/bit-count.ts";
 import { QuorumTracker } from "../../core/replication/coordinator/quorum.ts";
+import { TransferReceiver } from "../../core/cluster/rebalance/transfer-receiver.ts";
 import { TransferSender } from "../../core/cluster/rebalance/transfer-sender.ts";
 import { PartitionCleanup } from "../../core/cluster/rebalance/partition-cleanup.ts";
 import { ClusterLayout } from "../../core/cluster/rebalance/cluster-layout.ts";
@@ -65,17 +66,28 @@ function emptyReplicaCounts(): Undo {
 
 /** A partition counts as refilled as soon as its transfer starts. */
 function refillEndsEarly(): Undo {
-  return patchMethod(
+  let now = 0;
+  const undoStart = patchMethod(
+    TransferReceiver.prototype,
+    "startRefills",
+    (original) =>
+      function (this: TransferReceiver, at) {
+        now = at;
+        original.call(this, at);
+      },
+  );
+  const undoTake = patchMethod(
     Refill.prototype,
     "take",
     (original) =>
-      function (this: Refill, now) {
-        const plan = original.call(this, now);
+      function (this: Refill) {
+        const plan = original.call(this);
         if (plan === undefined) return undefined;
         this.onTransferred(now, plan, { rows: 0, damagedAt: new Set(), damagedKeys: new Set() });
         return undefined;
       },
   );
+  return undoAll([undoStart, undoTake]);
 }
 
 /** Members join and leave frequently, and all operations use quorum. */

@@ -245,8 +245,8 @@ export class ClusterLayout implements Subsystem {
     return this.#cleanup.isAllVerified && this.#deps.handoffCount() === 0;
   }
 
-  refillReport(now: Instant): RefillReport {
-    return this.#refill.report(now);
+  refillReport(): RefillReport {
+    return this.#refill.report();
   }
 
   /** See `Replacer.describe`. Only the leader knows. */

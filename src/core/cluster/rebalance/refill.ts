@@ -57,8 +57,6 @@ export interface RefillReport {
   readonly completed: number;
   /** Number of rows received for those partitions. */
   readonly rows: number;
-  /** The estimated time to completion, or null if there is no estimate. */
-  readonly etaMs: number | null;
   /** Replicas whose response the refill is waiting for. */
   readonly waitsFor: readonly string[];
   /** Replicas on which the only row of a key is damaged, which blocks the refill. */
@@ -106,8 +104,6 @@ export class Refill {
   #remaining = 0;
   #completed = 0;
   #rows = 0;
-  #transferredCount = 0;
-  #transfersStartedAt: Instant = NEVER;
   #startedAt: Instant = 0;
   #planAt: Instant = NEVER;
   /** The partitions that are read again although this node has lost none of their rows. */
@@ -149,11 +145,8 @@ export class Refill {
     this.plan(now);
   }
 
-  report(now: Instant): RefillReport {
+  report(): RefillReport {
     const remaining = this.#remaining;
-    const hasEstimate = remaining > 0 && this.#transferredCount > 0 && this.#waitsFor.size === 0;
-    const msEach = (now - this.#transfersStartedAt) / this.#transferredCount;
-    const etaMs = hasEstimate ? Math.round(remaining * msEach) : null;
     const waitsFor = [...this.#waitsFor];
     // The first retry normally succeeds, because a later source has supplied the row.
     const blocked = [...this.#blocked.values()].filter(({ delayMs }) => delayMs > 0);
@@ -162,7 +155,7 @@ export class Refill {
       .flatMap((each) => each.damagedKeys)
       .slice(0, REPORTED_KEYS_MAX)
       .map((key) => fromBinary(key.slice(0, REPORTED_KEY_BYTES_MAX)));
-    const progress = { remaining, completed: this.#completed, rows: this.#rows, etaMs };
+    const progress = { remaining, completed: this.#completed, rows: this.#rows };
     return { ...progress, waitsFor, damagedAt, damagedKeys };
   }
 
@@ -244,10 +237,9 @@ export class Refill {
   }
 
   /** Returns the next partition to transfer. A plan that is not completed is made again later. */
-  take(now: Instant): RefillPlan | undefined {
+  take(): RefillPlan | undefined {
     let plan = this.#plans.pop();
     while (plan !== undefined && !this.isRefilling(plan.partition)) plan = this.#plans.pop();
-    if (plan !== undefined) this.#transfersStartedAt = Math.min(this.#transfersStartedAt, now);
     return plan;
   }
 
@@ -261,7 +253,6 @@ export class Refill {
     if (transfer.damagedAt.size > 0 && config.waitsForDamagedRows && !isTrusted) {
       return this.#block(now, partition, transfer);
     }
-    this.#transferredCount++;
     this.#rows += transfer.rows;
     this.#complete(now, [partition], without);
   }

@@ -157,7 +157,7 @@ export class TransferReceiver {
   startRefills(now: Instant): void {
     const { config, refill } = this.#deps;
     while (this.#refills.size < config.transfersMax) {
-      const plan = refill.take(now);
+      const plan = refill.take();
       if (plan === undefined) return;
       const { partition, sources: all } = plan;
       if (this.#refills.has(partition)) continue;

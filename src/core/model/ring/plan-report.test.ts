@@ -32,10 +32,12 @@ function layoutOf(text: string, previous?: Layout, replicas = 3): Layout {
   return layout;
 }
 
+const SIZES = Array.from({ length: PARTITIONS }, () => ({ keys: 10, bytes: 1_000 }));
+
 test("plan report: a fourth node gains its share from the other nodes", () => {
   const from = layoutOf("a b c");
   const to = layoutOf("a b c d", from);
-  const report = planReport(from, to, () => PARTITIONS * 1_000);
+  const report = planReport(from, to, SIZES);
   const joiningNode = report.nodes.find(({ id }) => id === nodeId("d"))!;
   assert.deepEqual(joiningNode, {
     id: nodeId("d"),
@@ -47,7 +49,7 @@ test("plan report: a fourth node gains its share from the other nodes", () => {
   });
   assert.equal(report.moved, 12);
   assert.equal(report.movedMin, 12);
-  assert.equal(report.movedBytes, 12_000);
+  assert.deepEqual([report.movedKeys, report.movedBytes], [120, 12_000]);
   assert.equal(report.maxOverMeanAfter, 1);
   const given = report.nodes.reduce((sum, { lost }) => sum + lost, 0);
   assert.equal(given, 12);
@@ -56,7 +58,7 @@ test("plan report: a fourth node gains its share from the other nodes", () => {
 
 test("plan report: warns about reduced fault tolerance", () => {
   const from = layoutOf("a b c d");
-  const risks = (to: Layout): string => planReport(from, to, () => 0).risks.join("; ");
+  const risks = (to: Layout): string => planReport(from, to, SIZES).risks.join("; ");
   assert.match(risks(layoutOf("a b c", from)), /every node owns every key/);
   assert.match(risks(layoutOf("a b", from, 2)), /two replicas.*2 replicas instead of 3/);
   assert.match(risks(layoutOf("a", from, 1)), /one replica/);
@@ -65,5 +67,5 @@ test("plan report: warns about reduced fault tolerance", () => {
     /up to 2 of the 3 replicas of a key are in one zone/,
   );
   assert.equal(risks(layoutOf("a@x b@y c@z d@x", from)), "");
-  assert.equal(planReport(from, layoutOf("a b", from, 2), () => 0).downMaxAfter, 0);
+  assert.equal(planReport(from, layoutOf("a b", from, 2), SIZES).downMaxAfter, 0);
 });

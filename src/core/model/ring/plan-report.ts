@@ -3,9 +3,6 @@
  * failures that the cluster tolerates.
  *
  *     n3   0 ─▶ 192 partitions   192 gained, 0 lost
- *
- * Sizes are estimates based on the total bytes of each node, which the caller supplies. The size of
- * a partition is taken as the average bytes per partition of those owners whose total is known.
  */
 import { balanceOf } from "./balance.ts";
 import type { Layout, LayoutNode } from "./layout.ts";
@@ -16,6 +13,12 @@ import { inRegion, type Region, regionsOf } from "./regions.ts";
 import { type StepRisk, stepRisks } from "./step-risks.ts";
 import { zonesOf } from "./zones.ts";
 
+export interface DataSize {
+  /** Tombstones and the chunks of large collections count as keys too. */
+  readonly keys: number;
+  readonly bytes: number;
+}
+
 export interface PlannedNode {
   readonly id: NodeId;
   /** The number of partitions that the node owns before and after the change. */
@@ -24,7 +27,7 @@ export interface PlannedNode {
   /** The number of partitions that the node must fetch. `lost` counts those that it gives up. */
   readonly gained: number;
   readonly lost: number;
-  /** The estimated size of the partitions that the node must fetch. */
+  /** The size of the partitions that the node must fetch. */
   readonly incomingBytes: number;
 }
 
@@ -35,6 +38,7 @@ export interface PlanReport {
   readonly moved: number;
   readonly movedMin: number;
   readonly movedBytes: number;
+  readonly movedKeys: number;
   /** The largest weighted load divided by the mean. 1 is perfectly even. */
   readonly maxOverMeanBefore: number;
   readonly maxOverMeanAfter: number;
@@ -50,23 +54,25 @@ export interface PlanReport {
   readonly risks: readonly string[];
 }
 
-/** The report, `bytesOf` and `down` refer to whole nodes. */
+/** The report and `down` refer to whole nodes. `sizes` has an entry for each partition. */
 export function planReport(
   current: Layout,
   planned: Layout,
-  bytesOf: (node: NodeId) => number | undefined,
+  sizes: readonly DataSize[],
   down?: ReadonlySet<NodeId>,
 ): PlanReport {
   const [from, to] = [nodeLayoutOf(current), nodeLayoutOf(planned)];
-  const meanBytes = bytesByPartition(from, bytesOf);
   const ids = new Set([...from.nodes, ...to.nodes].map(({ id }) => id));
-  const nodes = [...ids].sort().map((id) => plannedNode(from, to, id, meanBytes));
+  const nodes = [...ids].sort().map((id) => plannedNode(from, to, id, sizes));
   const { moved, minimum } = movement(from, to);
   return {
     nodes,
     moved,
     movedMin: minimum,
     movedBytes: nodes.reduce((sum, { incomingBytes }) => sum + incomingBytes, 0),
+    movedKeys: sizes.reduce((sum, { keys }, partition) => {
+      return sum + keys * to.owners(partition).filter((id) => !from.isOwner(id, partition)).length;
+    }, 0),
     maxOverMeanBefore: balanceOf(from).maxOverMean,
     maxOverMeanAfter: balanceOf(to).maxOverMean,
     downMaxBefore: downMax(from),
@@ -80,10 +86,10 @@ function plannedNode(
   from: Layout,
   to: Layout,
   id: NodeId,
-  meanBytes: readonly number[],
+  sizes: readonly DataSize[],
 ): PlannedNode {
   let [before, after, gained, lost, incomingBytes] = [0, 0, 0, 0, 0];
-  for (const [partition, bytes] of meanBytes.entries()) {
+  for (const [partition, { bytes }] of sizes.entries()) {
     const had = from.isOwner(id, partition);
     const has = to.isOwner(id, partition);
     if (had) before++;
@@ -94,25 +100,7 @@ function plannedNode(
       incomingBytes += bytes;
     }
   }
-  return { id, before, after, gained, lost, incomingBytes: Math.round(incomingBytes) };
-}
-
-function bytesByPartition(
-  layout: Layout,
-  bytesOf: (node: NodeId) => number | undefined,
-): readonly number[] {
-  const { perNode } = balanceOf(layout);
-  const each = new Map<NodeId, number>();
-  for (const [id, { partitions }] of perNode) {
-    const bytes = bytesOf(id);
-    if (bytes !== undefined) each.set(id, bytes / Math.max(1, partitions));
-  }
-  return Array.from({ length: layout.partitionCount }, (_, partition) => {
-    const reporting = layout.owners(partition).filter((owner) => each.has(owner));
-    return (
-      reporting.reduce((sum, owner) => sum + each.get(owner)!, 0) / Math.max(1, reporting.length)
-    );
-  });
+  return { id, before, after, gained, lost, incomingBytes };
 }
 
 /** A quorum needs a majority of the replicas, and a local quorum of those in its region. */

@@ -23,6 +23,7 @@ import { type BackgroundJob, SLICE_ROWS } from "../../base/background-scheduler.
 import { bytesEqual } from "../../base/bytes.ts";
 import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
+import { RateMeter } from "../../base/rate-meter.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -325,38 +326,4 @@ export class HintDelivery implements DeadlineTarget {
 
 function majorityOf(owners: readonly NodeId[]): number {
   return (owners.length >> 1) + 1;
-}
-
-const SECOND_MS = 1_000;
-
-/**
- * Estimates the events in the last second from the current and the previous whole second. It
- * assumes that the events of the previous second were evenly spread.
- *
- *     ├─ 40 in the second before ─┼─ 10 so far ─┤
- *                      └──── a second ──────────┘      half of 40, plus 10: 30 per second
- */
-export class RateMeter {
-  #second = 0;
-  #count = 0;
-  #countBefore = 0;
-
-  add(now: Instant): void {
-    this.#advance(now);
-    this.#count++;
-  }
-
-  perSecond(now: Instant): number {
-    this.#advance(now);
-    const passed = now / SECOND_MS - this.#second;
-    return Math.round(this.#countBefore * (1 - passed) + this.#count);
-  }
-
-  #advance(now: Instant): void {
-    const second = Math.floor(now / SECOND_MS);
-    if (second === this.#second) return;
-    this.#countBefore = second === this.#second + 1 ? this.#count : 0;
-    this.#count = 0;
-    this.#second = second;
-  }
 }

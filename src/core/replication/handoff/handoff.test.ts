@@ -4,7 +4,6 @@ import { test } from "node:test";
 import { keyOf } from "../../model/ring/key.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import type { JournalWriter } from "../journal/journals.ts";
-import { RateMeter } from "./delivery.ts";
 import { HandoffFixture, recordOf } from "./handoff-fixture.test.ts";
 
 const RECORD = recordOf(1, 10);
@@ -152,17 +151,6 @@ test("handoff: drop and deliver do nothing for a target without hints", () => {
   assert.deepEqual(fixture.drop("a").targets, []);
   assert.deepEqual(fixture.deliver("a").targets, []);
   assert.equal(fixture.deadlines.count, 0);
-});
-
-test("rate meter: estimates the rate over the last second", () => {
-  const rate = new RateMeter();
-  assert.equal(rate.perSecond(10_000), 0);
-  for (let at = 10_000; at < 11_000; at += 25) rate.add(at);
-  assert.equal(rate.perSecond(10_999), 40);
-  assert.equal(rate.perSecond(11_500), 20);
-  for (let at = 11_000; at < 11_500; at += 50) rate.add(at);
-  assert.equal(rate.perSecond(11_500), 30);
-  assert.equal(rate.perSecond(13_000), 0);
 });
 
 test("handoff: a local hint of a transaction is journaled whole", () => {

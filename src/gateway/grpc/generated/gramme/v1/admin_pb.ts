@@ -198,7 +198,7 @@ export type Problem = Message<"gramme.v1.Problem"> & {
   nodes: string[];
 
   /**
-   * The share of the partitions that is affected, from 0 to 1.
+   * The share of the keys that is affected, from 0 to 1.
    *
    * @generated from field: double share = 5;
    */
