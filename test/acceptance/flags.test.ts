@@ -37,6 +37,7 @@ const ARGUMENTS: Readonly<Record<string, readonly string[]>> = {
   "bucket drop": ["x", "--yes"],
   "hints drop": ["--target", "x"],
   "finalize-upgrade": ["--yes"],
+  "layout maintenance": ["on"],
   backup: [join(tmpdir(), "gramme-never-made")],
 };
 
