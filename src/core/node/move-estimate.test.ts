@@ -10,7 +10,7 @@ const planned = (id: NodeId, gained: number, incomingBytes: number) => {
 };
 
 test("move estimate: uses the slowest node, at its own throughput or the cluster's mean", () => {
-  const nodes = [planned(A, 8, 100_000_000), planned(B, 8, 100_000_000), planned(C, 0, 0)];
+  const nodes = [planned(A, 64, 100_000_000), planned(B, 64, 100_000_000), planned(C, 0, 0)];
   const fast = { partitions: 9, bytes: 90_000_000, elapsedMs: 1_000 };
   const slow = { partitions: 9, bytes: 10_000_000, elapsedMs: 1_000 };
   const none = { partitions: 9, bytes: 1_000, elapsedMs: 60_000 };

@@ -16,8 +16,8 @@ export interface MoveEstimate {
   readonly isMeasured: boolean;
 }
 
-/** The per-partition overhead, measured on a busy two-core machine. It is only a rough guide. */
-const PARTITIONS_PER_SECOND = 8;
+/** The per-partition overhead on an idle cluster. It is only a rough guide. */
+const PARTITIONS_PER_SECOND = 64;
 /** A cautious throughput, for a cluster that has not measured one yet. */
 const BYTES_PER_SECOND = 2_000_000;
 /** In smaller transfers, round trips dominate the elapsed time. */
