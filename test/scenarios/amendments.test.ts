@@ -11,6 +11,7 @@ import { HEALTHY } from "#src/core/node/condition.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { done } from "../support/answered.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 
 const MODES = ["overwrite", "linearizable"] as const;
 const KEYS = MODES.flatMap((mode) =>
@@ -67,6 +68,23 @@ for (const [name, members, wiped] of [
     }
   });
 }
+
+test("amendments: a forced election builds on a layout that only one survivor has", () => {
+  const sim = new Simulation({ seed: 1, nodes: 7 });
+  sim.runFor(3_000);
+  const deliver = dropMessages(sim, ({ kind }, to) => kind === "layout-response" && to === "n6");
+  sim.changeBucket("other", { ttlMs: 1_000 }, "n1");
+  sim.runFor(500);
+  for (const id of sim.layout.voters[0]!) sim.node(id).crash();
+  sim.runFor(100);
+  deliver();
+  for (let left = 3; left > 0 && sim.layout.removed.length === 0; left--) {
+    sim.abandonMembers(["n6", "n7"], "n6", () => {});
+    sim.runFor(30_000);
+  }
+  assert.deepEqual(sim.members, ["n6", "n7"]);
+  assert.equal(sim.layout.catalogue.get("other")?.ttlMs, 1_000);
+});
 
 function atEachStep(change: Change, disturb: (sim: Simulation, random: Random) => void): void {
   for (let step = 1; ; step++) {

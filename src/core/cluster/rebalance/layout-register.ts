@@ -84,8 +84,8 @@ interface OpenProposal {
   readonly done: (now: Instant, agreement: LayoutAgreement) => void;
 }
 
-/** The requests of a forced election carry this in place of the epoch of the voters. */
-const FORCED = 0;
+/** The requests of a forced election carry this plus the epoch of the proposer's layout. */
+const FORCED: number = 2 ** 48;
 const ROW = "vote";
 const REQUEST_INTERVAL_MS = 1_000;
 const ID_MAX: number = 2 ** 48;
@@ -169,25 +169,35 @@ export class LayoutRegister {
       return this.#start(now, () => "keep", timeoutMs, confirm);
     }
     this.#start(now, successor(next), timeoutMs, (at, agreement) => {
-      const { layout, isUp, isBehind } = this.#deps;
-      const isStuck = agreement.kind === "unavailable" && layout() === base && !isBehind();
-      if (isStuck && neededToForce(base, next)?.every(isUp)) this.#force(at, next, timeoutMs, done);
-      else done(at, agreement);
+      const needed = agreement.kind === "unavailable" ? neededToForce(base, next) : undefined;
+      if (needed === undefined) done(at, agreement);
+      else this.#force(at, next, needed, done);
     });
   }
 
-  #force(now: Instant, next: Layout, timeoutMs: number, done: OpenProposal["done"]): void {
-    const { lost, joining } = next.change!;
-    const isLeft = (id: NodeId): boolean => !lost.includes(id);
-    const survivors = next.voters[0]!.filter(isLeft);
-    const candidates = [...this.#deps.layout().workers.keys()].filter((id) => {
-      return isLeft(id) && (!joining.includes(id) || this.#deps.isUp(id));
-    });
+  /** Each of the `unasked` members must first confirm that it has no later layout. */
+  #force(now: Instant, next: Layout, unasked: readonly NodeId[], done: OpenProposal["done"]): void {
+    const base = this.#deps.layout();
+    if (base.epoch >= next.epoch) return done(now, { kind: "agreed", layout: base, isOurs: false });
+    const epoch = FORCED + base.epoch;
+    if (unasked.length > 0) {
+      const onRead: OpenProposal["done"] = (at, read) => {
+        if (read.kind === "agreed") this.#force(at, next, unasked.slice(1), done);
+        else done(at, read);
+      };
+      return this.#start(now, undefined, READ_TIMEOUT_MS, onRead, {
+        epoch,
+        voters: [[unasked[0]!]],
+      });
+    }
+    const isLeft = (id: NodeId): boolean => !next.change!.lost.includes(id);
+    const survivors = base.voters[0]!.filter(isLeft);
+    const candidates = [...base.workers.keys()].filter(isLeft);
     const elected = selectVoters(candidates, (id) => next.regionOf(id), survivors);
     if (elected.length === 0) return done(now, { kind: "unavailable", needed: 1, got: 0 });
     const forced = new Layout({ ...next.data, voters: [elected], votersSince: next.epoch });
     const voters = survivors.length === 0 ? [elected] : [survivors, elected];
-    this.#start(now, successor(forced), timeoutMs, done, { epoch: FORCED, voters });
+    this.#start(now, successor(forced), READ_TIMEOUT_MS, done, { epoch, voters });
   }
 
   /** Starts a proposal, or a read if `change` is undefined. */
@@ -320,26 +330,30 @@ export class LayoutRegister {
   }
 
   #handleRequest(from: NodeId, request: PaxosRequest): void {
-    const { layout, send } = this.#deps;
-    const { votersSince: epoch } = layout();
+    const { layout, send, isBehind } = this.#deps;
     const { id, ballot } = request;
-    const isForced = request.epoch === FORCED;
-    if (!isForced && (request.epoch !== epoch || !this.#isVoter)) {
-      const reason = request.epoch !== epoch ? "stale-epoch" : "not-owner";
+    const isForced = request.epoch >= FORCED;
+    const epoch = isForced ? layout().epoch : layout().votersSince;
+    const isStale = isForced
+      ? epoch + Number(isBehind()) > request.epoch - FORCED
+      : request.epoch !== epoch;
+    if (isStale || !(isForced || this.#isVoter)) {
+      const reason = isStale ? "stale-epoch" : "not-owner";
       const rejection = { kind: "vote-rejected", id, ballot, promise: NO_BALLOT } as const;
       return send(from, { ...rejection, reason, epoch });
     }
     // A non-voting acceptor still returns its state, because a read makes no promise.
     const isReadOnly = request.kind === "prepare" && ballot.counter === 0;
     const acceptor = isReadOnly || isForced ? new Acceptor() : this.#acceptor;
-    const { stored: state, response } = acceptor.handle(this.#vote, request);
+    const { stored: state, response } = acceptor.handle(this.#vote, { ...request, epoch });
     if (state !== undefined) this.#vote = state;
     if (response === undefined) return;
     // A copy for a recovering voter has the promise too.
     const promise = this.#vote?.promise ?? NO_BALLOT;
     const result = id === 0 ? { ...response, ballot: promise } : response;
     const isStored = state === undefined && this.#storing === 0 && !this.#isUnstored;
-    if (isStored) return send(from, result);
+    // After a restart, a stored state would count as recovered.
+    if (isStored || (isForced && !this.#acceptor.isVoting)) return send(from, result);
     this.#store(() => send(from, result));
   }
 
@@ -424,14 +438,14 @@ export class LayoutRegister {
 }
 
 /**
- * Returns the members that a forced election must be connected to, or undefined if `next` allows
- * none. The lost voters may have agreed on a later layout, which any of these could have adopted.
+ * Returns the members that a forced election must ask, or undefined if `next` allows none.
+ * The lost voters may have agreed on a later layout, which any of these could have adopted.
  */
 export function neededToForce(base: Layout, next: Layout): readonly NodeId[] | undefined {
-  const { lost = [], joining = [] } = next.change ?? {};
+  const { lost = [] } = next.change ?? {};
   const isNewlyLost = (id: NodeId): boolean => lost.includes(id) && !base.change?.lost.includes(id);
   if (!allVoters(base.voters).some(isNewlyLost)) return undefined;
-  return base.nodes.map(({ id }) => id).filter((id) => !lost.includes(id) && !joining.includes(id));
+  return base.nodes.map(({ id }) => id).filter((id) => !lost.includes(id));
 }
 
 function successor(next: Layout): Change {

@@ -105,11 +105,17 @@ export class PartitionCleanup {
 
   onLayout(now: Instant, before: Layout, layout: Layout): void {
     const { self, hasSent } = this.#deps;
+    const hasNewLoss = (layout.change?.lost.length ?? 0) > (before.change?.lost.length ?? 0);
     const wasLeaving = this.#isLeaving;
     this.#layout = layout;
     for (const [partition, stale] of this.#found) {
       if (layout.epochOf(partition) !== before.epochOf(partition)) resetAcks(stale);
       if (stale.state === "held" && this.#isLeaving && !wasLeaving) stale.state = "sent";
+      if (!hasNewLoss || stale.state === "erased") continue;
+      // These rows may now be the last copy.
+      stale.state = "offered";
+      resetAcks(stale);
+      this.#requestAt = now;
     }
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       if (layout.isHolder(self, partition)) {

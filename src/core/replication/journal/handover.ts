@@ -44,6 +44,7 @@ export class JournalHandover implements DeadlineTarget {
   #sent: { readonly heir: NodeId; readonly journal: Journal; readonly upTo: number } | undefined =
     undefined;
   #id: number;
+  #changeId: number | undefined = undefined;
 
   constructor(deps: JournalHandoverDeps) {
     this.#deps = deps;
@@ -59,15 +60,13 @@ export class JournalHandover implements DeadlineTarget {
 
   /** Call this after each change of the layout or of the set of journals. */
   check(now: Instant): void {
-    const { layout, self } = this.#deps;
-    // A member that is in the target again gets further entries.
-    if (layout().change?.leaving.includes(self) !== true) this.#progress = new WeakMap();
     if (this.#deadline.isSet || this.pendingCount === 0) return;
     this.#deps.deadlines.set(this.#deadline, now);
   }
 
   onAck(now: Instant, from: NodeId, { id, isStored }: JournalPartAck): void {
     const sent = this.#sent;
+    if (this.#changeId !== this.#deps.layout().change?.id) return;
     if (sent === undefined || from !== sent.heir || id !== this.#id) return;
     this.#progressOf(sent.journal).set(from, isStored ? sent.upTo : REFUSED);
     this.onDeadline(now);
@@ -112,6 +111,13 @@ export class JournalHandover implements DeadlineTarget {
   }
 
   #progressOf(journal: Journal): Map<NodeId, number> {
+    const changeId = this.#deps.layout().change?.id;
+    // After an amendment, this member may get further entries, and its heirs may be lost.
+    if (changeId !== this.#changeId) {
+      this.#changeId = changeId;
+      this.#progress = new WeakMap();
+      this.#sent = undefined;
+    }
     if (!this.#progress.has(journal)) this.#progress.set(journal, new Map());
     return this.#progress.get(journal)!;
   }
