@@ -5,7 +5,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BackgroundScheduler } from "#src/core/base/background-scheduler.ts";
-import { patchMethod } from "#src/sim/mutations/patch.ts";
+import { Streams } from "#src/core/stream/streams.ts";
+import { patchMethod, undoAll } from "#src/sim/mutations/patch.ts";
 import { scaleOutScenario } from "../support/scale-out.ts";
 import { overloadScenario } from "../support/overload.ts";
 import { costIgnored, limitFixed } from "#src/sim/mutations/load-bugs.ts";
@@ -101,10 +102,14 @@ function scaleOutGrowth(seed: number, perSecond: number): number {
 }
 
 test("scale-out: the p99 doubles if transfers are not throttled", () => {
-  const undo = patchMethod(BackgroundScheduler.prototype, "share", () => () => 1);
+  const undo = undoAll([
+    patchMethod(BackgroundScheduler.prototype, "share", () => () => 1),
+    // A simulated input costs the same at any size, so the blocks stay those of a busy node.
+    patchMethod(Streams.prototype, "blockBytes", () => () => 16 * 1024),
+  ]);
   try {
-    const growth = scaleOutScenario({ seed: 1, perSecond: 800, valueBytes: 100 });
-    assert.ok(growth.during.p99Ms >= 2 * growth.before.p99Ms, formatP99(growth.during));
+    const growth = scaleOutGrowth(1, 800);
+    assert.ok(growth >= 2, `${growth}`);
   } finally {
     undo();
   }
