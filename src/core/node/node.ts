@@ -231,11 +231,9 @@ export class Node {
     this.#membership = this.#createMembership(deps);
     this.#clocks = this.#createClocks();
     this.#slowNodes = this.#createSlowNodes(deps);
-    this.#peers = new Reachability(
-      this.#membership,
-      (id) =>
-        this.#slowNodes.isDegraded(this.#now, id) || this.#load.disk.isDegraded(this.#now, id),
-    );
+    this.#peers = new Reachability(this.#membership, (id) => {
+      return this.#slowNodes.isDegraded(this.#now, id) || this.#load.disk.isDegraded(this.#now, id);
+    });
     this.#keyWatches = this.#createKeyWatches(deps);
     this.#lostKeys = new LostKeys(deps, () => this.layout);
     this.#deps = deps;
