@@ -16,7 +16,7 @@ function backoffMsAfter(electionMs: number, regions: readonly string[]): number 
   const env = {
     self: owners[0],
     proposer: NO_BALLOT.proposer,
-    layout: () => ({ regions, holders, epochOf: () => 1 }),
+    layout: () => ({ regions, holders, epochOf: () => 1, hasShrunk: () => false }),
     store: { log: () => ({ promised: ballot, tail }) },
     deadlines: { set: (_: unknown, at: number) => (dueAt = at), cancel() {} },
     random: { integer: () => 0 },
