@@ -80,12 +80,12 @@ class StoredEvidence {
   readonly #readyIn: Map<NodeId, number> = new Map();
   /** Every list of owners that a partition has had. */
   readonly #ownerLists: Map<string, readonly NodeId[]> = new Map();
-  readonly #founders: readonly NodeId[];
+  readonly #initialMembers: readonly NodeId[];
   readonly #run: RunView;
 
   constructor(run: RunView) {
     this.#run = run;
-    this.#founders = run.layout.nodes.map(({ id }) => id);
+    this.#initialMembers = run.layout.nodes.map(({ id }) => id);
     this.#addOwnerLists();
     this.observer = {
       onRestart: (node, kind) => {
@@ -129,7 +129,7 @@ class StoredEvidence {
     const { quorums } = layout.catalogue.get(bucket) ?? {};
     const isSloppy = config.sloppyQuorums || quorums === "sloppy" || /siblings|merge/.test(bucket);
     // The earlier layouts are known only to the members that have kept their journals since then.
-    const isKnown = this.#founders.some((id) => layout.node(id) && !lostNodes.has(id));
+    const isKnown = this.#initialMembers.some((id) => layout.node(id) && !lostNodes.has(id));
     if ((isSloppy || !isKnown) && lostNodes.size >= quorum) return true;
     return [...this.#ownerLists.values()].some((owners) => {
       const { length } = owners.filter((id) => lostNodes.has(id));

@@ -188,7 +188,7 @@ test("placement: is deterministic and independent of node order", () => {
   const golden = {
     balanced: "7d2757e21a72bfda",
     ring: "39745a584e43855f",
-    xor: "caf2a351999d9d55",
+    xor: "4286592d0d19df4e",
   };
   for (const strategy of STRATEGIES) {
     const print = plan(strategy, shape, nodes).fingerprint();

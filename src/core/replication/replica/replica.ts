@@ -182,6 +182,10 @@ interface MergedRow {
   readonly isReplaced: boolean;
 }
 
+interface PlainWrite extends RowWrite {
+  readonly before: Uint8Array | undefined;
+}
+
 export class Replica {
   readonly damagedRows: DamagedRows;
   readonly #identity: ActorId;
@@ -601,20 +605,27 @@ export class Replica {
     return true;
   }
 
-  /** Stores the rows that `storeIfNew` would accept with one write, and merges the others. */
+  /** Stores new and overwritten plain values with one write, and merges the other rows. */
   storeBlock(
     rows: readonly AddressedRecord[],
     { needsMerge, merge, barrier, done }: BlockWrite,
   ): void {
-    const added = new Map<Key, RowWrite>();
+    const plain = new Map<Key, PlainWrite>();
     const others = rows.filter((each) => {
       const { partition, key, record } = each;
-      if (added.has(key) || needsMerge(each) || !this.#isNewValue(each, record)) return true;
-      added.set(key, { partition, key, row: wrapRecord(0, record) });
+      if (plain.has(key) || needsMerge(each) || this.#unpersisted.get(key)) return true;
+      const before = this.#read(partition, key);
+      if (before === DAMAGED) return true;
+      if (before !== undefined) {
+        if (hasReservation(before) || this.#journals.covers(key)) return true;
+        if (bytesEqual(recordBytesOf(before), record)) return false;
+      }
+      if (!isSimpleOverwrite(record, before, UNRESERVED_HEAD_BYTES, this.#identity)) return true;
+      plain.set(key, { partition, key, row: wrapRecord(0, record), before });
       return false;
     });
     const rejectedBefore = this.#rejectedCount;
-    if (added.size > 0) this.#persistNew([...added.values()]);
+    if (plain.size > 0) this.#persistPlain([...plain.values()]);
     const isStored = others.every(merge) && this.#rejectedCount === rejectedBefore;
     // A row that needed no change may not be durable yet, so this waits for all earlier writes.
     const onCompleted: OnCompleted = (now, result) => done(now, isStored && result === "durable");
@@ -627,11 +638,13 @@ export class Replica {
     return isSimpleOverwrite(record, undefined, 0, this.#identity);
   }
 
-  #persistNew(writes: readonly RowWrite[]): void {
-    for (const write of writes) this.#onRow(write, undefined, write.row);
+  #persistPlain(writes: readonly PlainWrite[]): void {
+    for (const write of writes) this.#onRow(write, write.before, write.row);
     this.#lastKey = undefined;
     const isStored = this.#store(writes, this.#completions.tokenFor(this.#unawaited), undefined);
-    for (const write of writes) this.#onWritten(write, undefined, isStored ? write.row : undefined);
+    for (const write of writes) {
+      this.#onWritten(write, write.before, isStored ? write.row : write.before);
+    }
   }
 
   /** Returns the key's row if it is readable and has this digest. */
