@@ -82,7 +82,7 @@ test("members: a change can be reverted, and invalid changes are rejected with a
     assert.match(status.stdout, /changing to 4 nodes/);
     const node = ["--node", cluster.addresses[0]!];
     const watching = RunningProcess.watch(["layout", "apply", ...add, ...node]);
-    await output(watching, /0 of \d+ partitions/);
+    await output(watching, /0 of 0 keys; blocked/);
     const paused = await cluster.layout(["pause"]);
     assert.match(paused.stdout, /is paused while changing to 4 nodes/);
     await output(watching, /no data moves until you run gramme layout resume/);
@@ -138,7 +138,7 @@ test("members: layout apply stops waiting when all nodes are down", async () => 
     await cluster.apply([...add, "--no-wait"]);
     const node = ["--node", cluster.addresses[0]!];
     const watching = RunningProcess.watch(["layout", "apply", ...add, ...node]);
-    await output(watching, /0 of \d+ partitions/);
+    await output(watching, /0 of 0 keys; blocked/);
     await cluster.running(0).stop("SIGKILL");
     assert.equal(await watching.ended(), 3);
     assert.match(watching.stderr, /all nodes stopped responding/);
