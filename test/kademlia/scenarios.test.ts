@@ -1,8 +1,13 @@
 /** Scripted Kademlia overlay scenarios in virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { overlayIdOfPartition, overlayIdOfRecord } from "#src/core/kademlia/overlay-id.ts";
+import {
+  overlayIdOfNode,
+  overlayIdOfPartition,
+  overlayIdOfRecord,
+} from "#src/core/kademlia/overlay-id.ts";
 import { planLayout } from "#src/core/model/ring/placement.ts";
+import { positionsIn } from "#src/core/model/ring/positions.ts";
 import { xorPlacement } from "#src/core/model/ring/token-placement.ts";
 import { OverlayCluster } from "#src/sim/subsystems/overlay-cluster.ts";
 import { measureOverlay } from "../support/overlay-experiments.ts";
@@ -39,15 +44,20 @@ test("overlay: lookups succeed after all nodes join through seeds at once (300 n
 
 test("overlay: a client with three seeds finds the owners of every partition (300 nodes)", () => {
   const cluster = new OverlayCluster({ seed: 2, count: 300, clients: 1 });
-  cluster.startWarm();
   const client = cluster.processes.at(-1)!;
-  cluster.join(client);
   const nodes = cluster.processes
     .slice(0, -1)
     .map(({ contact: { node, address } }) => ({ id: node, address, weight: 1, zone: "" }));
   const head = { epoch: 1, clusterId: "test", replicas: 3, partitionCount: 1_024 };
   const layout = planLayout(xorPlacement(1), { ...head, nodes });
   assert.ok(!("problem" in layout));
+  const positions = positionsIn(layout);
+  for (const process of cluster.processes) {
+    const { node } = process.contact;
+    process.contact = { ...process.contact, id: overlayIdOfNode(node, positions.get(node)) };
+  }
+  cluster.startWarm({ isRestart: true });
+  cluster.join(client);
   for (let partition = 0; partition < head.partitionCount; partition++) {
     const request = { kind: "find-node", target: overlayIdOfPartition(partition, 1_024) } as const;
     let found: string[] = [];

@@ -10,7 +10,7 @@ import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { Retries } from "../../core/retry/retries.ts";
 import { withOutages } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
-import { type Undo, patchMethod } from "./patch.ts";
+import { type Undo, patchMethod, undoAll } from "./patch.ts";
 import { ISOLATION, type InjectedBug } from "./injected-bug.ts";
 import { briefOutages, targetedRun } from "./targeted-run.ts";
 
@@ -149,6 +149,19 @@ function retryUnknown(matches: (request: ClientRequest) => boolean): Undo {
   );
 }
 
+/** A call ID would make the retry harmless. */
+function mutateWithoutCallId(): Undo {
+  return patchMethod(
+    Retries.prototype,
+    "next",
+    (original) =>
+      function (this: Retries, ...args) {
+        const request = original.apply(this, args);
+        return request?.operation === "mutate" ? { ...request, call: undefined } : request;
+      },
+  );
+}
+
 function isBlindOverwrite({ operation, mode, context }: ClientRequest): boolean {
   return operation === "put" && context.length === 0 && (mode === "overwrite" || mode === "lww");
 }
@@ -183,7 +196,8 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
     {
       description: "a mutation of a collection is retried after an unknown outcome",
       checker: "sequences",
-      apply: () => retryUnknown(({ operation }) => operation === "mutate"),
+      apply: () =>
+        undoAll([retryUnknown(({ operation }) => operation === "mutate"), mutateWithoutCallId()]),
       provoke: withOutages,
     },
   ],

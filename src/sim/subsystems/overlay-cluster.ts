@@ -79,9 +79,9 @@ export class OverlayCluster extends EventLoop {
   }
 
   /** Starts all processes at once, with the routing tables of a long-running overlay. */
-  startWarm(): void {
+  startWarm({ isRestart = false }: { readonly isRestart?: boolean } = {}): void {
     for (const process of this.processes) {
-      this.#boot(process, [], false);
+      this.#boot(process, [], isRestart);
       process.upSince = Number.NEGATIVE_INFINITY;
     }
     const contacts = this.processes.filter(({ isClient }) => !isClient);
