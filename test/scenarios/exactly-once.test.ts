@@ -721,3 +721,23 @@ test("exactly once: calls that no replica can settle leave capacity for other re
   sim.runFor(15_000);
   assert.deepEqual(new Set(codes), new Set(["OUTCOME_UNKNOWN"]));
 });
+
+test("exactly once: a restarted replica ignores a late proposal without a call ID", () => {
+  const { sim, client, key, replicas } = started("overwrite", { config: { sloppyQuorums: true } });
+  const late: Parameters<typeof sim.network.send>[] = [];
+  const indexOf = (node: string): number => sim.nodes.findIndex((each) => each === node);
+  const deliver = dropMessages(sim, (message, to, from) => {
+    if (message.kind !== "write") return false;
+    if (to === replicas[1]) late.push([indexOf(from), indexOf(to), message]);
+    return true;
+  });
+  client.send({ kind: "put", key: "k", value: "1" }, replicas[0]!, {}, () => {});
+  assert.ok(sim.runUntil(() => late.length > 0, { within: 100 }));
+  for (const node of replicas) sim.node(node).crash();
+  for (const node of replicas) sim.node(node).restart();
+  deliver();
+  sim.runFor(3_000);
+  sim.network.send(...late[0]!);
+  sim.runFor(100);
+  assert.equal(sim.row(replicas[1]!, key), undefined);
+});

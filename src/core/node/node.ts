@@ -1134,6 +1134,7 @@ export class Node {
 
   #createHandler(deps: NodeDeps): ReplicaHandler {
     return new ReplicaHandler({
+      generation: deps.generation,
       self: deps.id,
       effects: this.#effects,
       replica: this.#replica,

@@ -50,6 +50,8 @@ import { detached } from "./messages.ts";
 
 export interface ReplicaHandlerDeps {
   readonly self: NodeId;
+  /** The generation with which this node has started. */
+  readonly generation: number;
   readonly effects: Effects;
   readonly replica: Replica;
   readonly votes: Votes;
@@ -99,6 +101,7 @@ export class ReplicaHandler {
     const { id, epoch, gcEpoch, remainingMs, terms } = message;
     const { hasExpired, isGcEpochExpired, votes } = this.#deps;
     if (terms !== undefined) {
+      if ((terms.generation ?? Infinity) < this.#deps.generation) return this.#drop(from, "late");
       const answer = votes.answerTo(from, terms.number);
       if (answer === undefined) return this.#onProposal(from, message, terms, partition);
       if (answer !== "accepted") return this.#drop(from, "late");

@@ -114,6 +114,8 @@ export interface ProposalTerms {
   readonly call: CallId | undefined;
   readonly ballot: number;
   readonly reply: Uint8Array;
+  /** Without a call, this names the boot of the replica. A later one has forgotten its answer. */
+  readonly generation?: number;
 }
 
 export const NO_NUMBERS: readonly number[] = [];

@@ -88,7 +88,7 @@ const terms: fc.Arbitrary<messages.ProposalTerms> = fc
       hasLocalRole: fc.boolean(),
     }),
     fc.option(plain({ call, ballot: integer, reply: bytes }), {
-      nil: { call: undefined, ballot: 0, reply: EMPTY_BYTES },
+      nil: { call: undefined, ballot: 0, reply: EMPTY_BYTES, generation: 300 },
     }),
   )
   .map(([conditions, vote]) => ({ ...conditions, ...vote }));

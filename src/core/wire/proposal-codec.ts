@@ -25,18 +25,20 @@ import {
   varint,
 } from "./schema.ts";
 
-const [IS_PROPOSAL, IS_OVERWRITE, HAS_CALL, HAS_LOCAL_ROLE] = [1, 2, 4, 8];
-const FLAGS_END = 16;
+const [IS_PROPOSAL, IS_OVERWRITE, HAS_CALL, HAS_LOCAL_ROLE, HAS_GENERATION] = [1, 2, 4, 8, 16];
+const FLAGS_END = 32;
 
 export function writeTerms(writer: ByteWriter, terms: ProposalTerms | undefined): void {
   if (terms === undefined) return writer.u8(0);
-  const { isOverwrite, call, number, after } = terms;
+  const { isOverwrite, call, number, after, generation } = terms;
   writer.u8(
     IS_PROPOSAL |
       (isOverwrite ? IS_OVERWRITE : 0) |
       (call === undefined ? 0 : HAS_CALL) |
-      (terms.hasLocalRole ? HAS_LOCAL_ROLE : 0),
+      (terms.hasLocalRole ? HAS_LOCAL_ROLE : 0) |
+      (generation === undefined ? 0 : HAS_GENERATION),
   );
+  if (generation !== undefined) writer.varint(generation);
   writer.u48(number);
   writer.varint(after.length);
   for (let i = 0; i < after.length; i++) writer.u48(after[i]!);
@@ -51,7 +53,8 @@ export function readTerms(reader: ByteReader): ProposalTerms | undefined {
   if (flags === 0) return undefined;
   if (flags >= FLAGS_END || (flags & IS_PROPOSAL) === 0) reader.fail();
   const hasCall = (flags & HAS_CALL) !== 0;
-  return {
+  const generation = (flags & HAS_GENERATION) === 0 ? undefined : reader.varint();
+  const terms = {
     number: reader.u48(),
     after: readNumbers(reader),
     hasLocalRole: (flags & HAS_LOCAL_ROLE) !== 0,
@@ -60,6 +63,7 @@ export function readTerms(reader: ByteReader): ProposalTerms | undefined {
     ballot: hasCall ? reader.varint() : 0,
     reply: hasCall ? readBytes(reader) : EMPTY_BYTES,
   };
+  return generation === undefined ? terms : { ...terms, generation };
 }
 
 function readNumbers(reader: ByteReader): readonly number[] {

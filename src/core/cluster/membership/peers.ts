@@ -95,7 +95,7 @@ export class Peers {
   }
 
   /** The generation of the last connection, or 0 if there has been none. */
-  protected generationOf(id: NodeId): number {
+  generationOf(id: NodeId): number {
     return this.#peers.get(id)?.generation ?? 0;
   }
 

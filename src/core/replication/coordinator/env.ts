@@ -40,6 +40,7 @@ import type { TimerEnv } from "./request-timer.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
 export interface Liveness {
+  generationOf(node: NodeId): number;
   isConnected(node: NodeId): boolean;
   /**
    * Whether the node or its disk is slow. It then coordinates or acts as a fallback only as a last

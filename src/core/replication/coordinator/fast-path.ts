@@ -67,7 +67,7 @@ import { type ReplicaSet, resolveReplicaSet, needsCoordinator } from "./replica-
 import { RequestTimer } from "./request-timer.ts";
 import { recordBytesOf } from "../../storage/row.ts";
 import { encodeReply, mayPropose } from "./calls.ts";
-import { ProposalRound } from "./proposal-round.ts";
+import { addressedTo, ProposalRound } from "./proposal-round.ts";
 import { WriteProposal, type ProposalOwner } from "./proposals.ts";
 import { areTwoEnough, putCommit, valueDelta } from "./value-plan.ts";
 import { WriteOperation } from "./write.ts";
@@ -516,7 +516,10 @@ export class CoordinatorFastPath {
       if (replica === route.self || (targets & (1 << replica)) === 0) continue;
       const peer = route.replicas[replica]!;
       liveness.onRequestSent(peer);
-      effects.send(peer, message);
+      effects.send(
+        peer,
+        message.kind === "write" ? addressedTo(this.#env, peer, message) : message,
+      );
     }
   }
 

@@ -9,6 +9,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import { bucketOf, isKeyspace, type Key, keyOf } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
 import { agedBy } from "../../protocol/call-id.ts";
 import {
   inlineFirst,
@@ -16,6 +17,7 @@ import {
   type ProposalTerms,
   type Refusal,
   write,
+  type WriteMessage,
 } from "../../protocol/messages.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { CoordinatorEnv } from "./env.ts";
@@ -165,7 +167,7 @@ export class ProposalRound {
     for (let at = 0; at < replicas.length; at++) {
       if ((targets & (1 << at)) === 0) continue;
       this.#env.liveness.onRequestSent(replicas[at]!);
-      this.#env.effects.send(replicas[at]!, message);
+      this.#env.effects.send(replicas[at]!, addressedTo(this.#env, replicas[at]!, message));
     }
   }
 }
@@ -176,4 +178,15 @@ export class ProposalRound {
  */
 function keyBeside(key: Key): Key {
   return isKeyspace(key) ? keyOf(bucketOf(key), "any") : key;
+}
+
+/** Ties a proposal to one boot of the replica. For one with a call ID, the floor does that. */
+export function addressedTo(
+  { liveness }: CoordinatorEnv,
+  replica: NodeId,
+  message: WriteMessage,
+): WriteMessage {
+  const { terms } = message;
+  if (terms === undefined || terms.call !== undefined) return message;
+  return { ...message, terms: { ...terms, generation: liveness.generationOf(replica) } };
 }
