@@ -12,7 +12,9 @@
 import type * as Lmdb from "lmdb";
 import { importOptional, specifierForWorker } from "./optional-package.ts";
 import { asBuffer, LibraryRanges } from "./library-ranges.ts";
-import type { EngineKeyRange, StorageEngine } from "./storage-engine.ts";
+import type { EngineDatabase, EngineKeyRange, StorageEngine } from "./storage-engine.ts";
+
+type Changes = Parameters<EngineDatabase["write"]>[0];
 
 const OPTIONS = {
   // Treat the path as a directory even if its name contains a dot.
@@ -24,8 +26,15 @@ const OPTIONS = {
   // promise, and the unhandled rejection ends the process.
   eventTurnBatching: false,
 } as const;
-const MDB_BAD_TXN = -30_782;
-const COMMIT_ATTEMPTS = 3;
+/** MDB_NOTFOUND, MDB_BAD_TXN and MDB_BAD_VALSIZE. */
+const ABORT_CODES: ReadonlySet<unknown> = new Set([-30_798, -30_782, -30_781]);
+const COMMIT_ATTEMPTS = 5;
+/** This key lies above all that `database-keys.ts` defines. */
+const UNUSED_KEY = Buffer.from("\xff\xffunused", "latin1");
+const NO_CHANGE: Changes = [
+  { type: "put", key: UNUSED_KEY, value: UNUSED_KEY },
+  { type: "del", key: UNUSED_KEY },
+];
 
 export const lmdbEngine: StorageEngine = {
   name: "lmdb",
@@ -50,9 +59,9 @@ export const lmdbEngine: StorageEngine = {
       },
       prefetch: (range) => ranges.prefetch(range),
       write: (changes) =>
-        commit(() =>
+        commit(changes, (batch) =>
           database.batch(() => {
-            for (const change of changes) {
+            for (const change of batch) {
               if (change.type === "del") void database.remove(change.key);
               else void database.put(change.key, change.value);
             }
@@ -98,17 +107,22 @@ function checkKeyOrder(database: KeySource, range: EngineKeyRange, count: number
 }
 
 /**
- * The package sometimes aborts a valid transaction with MDB_BAD_TXN while it saves its list of free
- * pages. The abort leaves the data unchanged and reloads that list, so the batch can run again.
+ * The package sometimes aborts a valid transaction, because it reads its list of free pages while
+ * it splits a page of that list. The abort leaves the data unchanged, so the batch can run again.
+ * It could fail again with the same list, so a small transaction first changes the list.
  */
-export async function commit(runBatch: () => Promise<unknown>): Promise<void> {
+export async function commit(
+  changes: Changes,
+  runBatch: (batch: Changes) => Promise<unknown>,
+): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
-      await runBatch();
+      if (attempt > 1) await runBatch(NO_CHANGE);
+      await runBatch(changes);
       return;
     } catch (error) {
       const cause = await causeOf(error);
-      const isAborted = cause instanceof Error && "code" in cause && cause.code === MDB_BAD_TXN;
+      const isAborted = cause instanceof Error && "code" in cause && ABORT_CODES.has(cause.code);
       if (!isAborted || attempt === COMMIT_ATTEMPTS) throw cause;
     }
   }
