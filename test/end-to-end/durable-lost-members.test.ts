@@ -56,6 +56,7 @@ test("last copy: the advised command works after a second death during a repair"
     await cluster.kill(5);
     assert.equal((await run(["layout", "apply", "--remove", "n5", "--no-wait"])).code, 0);
     await cluster.kill(4);
+    await until(run, ["layout"], /start n4: more than half|n4 is unreachable, which blocks/);
     const advice = /run gramme (layout apply --remove n4(?:,n5)?(?: --accept-data-loss n4,n5)?)/;
     const command = advice.exec(await until(run, ["status"], advice))![1]!;
     const applied = await run(command.split(" "));
