@@ -820,6 +820,10 @@ export class Node {
     return this.#streams.storedBytes.perSecond(now);
   }
 
+  get sentTransferBytes(): number {
+    return this.#layouts.sentBytes;
+  }
+
   /** See `BucketMover.shareOf`. */
   movedShare(bucket: string): number {
     return this.#layouts.mover.shareOf(bucket);

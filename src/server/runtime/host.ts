@@ -180,6 +180,7 @@ export type NodeQueries = Pick<
   | "refillReport"
   | "incomingBytesPerSecond"
   | "regionLag"
+  | "sentTransferBytes"
   | "tombstones"
   | "verifiedPartitions"
 > & {

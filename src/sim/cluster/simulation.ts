@@ -238,6 +238,11 @@ export class Simulation implements RunView {
     this.#host(at as NodeId).change(plan, () => {});
   }
 
+  /** Makes node `at` propose the layout that `plan` derives from its own. */
+  propose(plan: LayoutPlan, at: string, done: (agreement: LayoutAgreement) => void): void {
+    this.#host(at as NodeId).change(plan, done);
+  }
+
   /** Makes node `at` propose to revert the layout change in progress. */
   revertChange(at: string, done: (agreement: LayoutAgreement) => void): void {
     this.#host(at as NodeId).change(planRevert, done);

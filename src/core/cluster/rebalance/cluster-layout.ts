@@ -245,6 +245,10 @@ export class ClusterLayout implements Subsystem {
     return this.#cleanup.isAllVerified && this.#deps.handoffCount() === 0;
   }
 
+  get sentBytes(): number {
+    return this.#sender.sentBytes;
+  }
+
   refillReport(): RefillReport {
     return this.#refill.report();
   }

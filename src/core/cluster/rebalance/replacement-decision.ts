@@ -7,8 +7,9 @@
  * replacement that will not happen.
  */
 import { formatCount } from "../../base/format-count.ts";
+import { withReplaced } from "../../model/ring/change-steps.ts";
 import { stepTowards, targetLayoutOf } from "../../model/ring/desired-layout.ts";
-import { Layout, LAYOUT_NODES_MAX } from "../../model/ring/layout.ts";
+import type { Layout } from "../../model/ring/layout.ts";
 import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
 import type { NodeSpec } from "../../model/ring/node-layout.ts";
 import { ownReplicas } from "../../model/ring/regions.ts";
@@ -196,9 +197,7 @@ function plan(
   if ("problem" in amended) return { kind: "rejected", problem: amended.problem };
   const full = lackingSpace(layout, amended, view, standby);
   if (full.length > 0) return { kind: "no-space", nodes: full };
-  const entry = { ...layout.node(dead)!, address: "" };
-  const replaced = [...amended.replacement.replaced, entry].slice(-LAYOUT_NODES_MAX);
-  const next = new Layout({ ...amended.data, replacement: { isSuspended: false, replaced } });
+  const next = withReplaced(amended, [dead]);
   return { kind: "replace", next, standby: standby?.node.id };
 }
 

@@ -74,6 +74,7 @@ test("transfer sender: a partition counts as sent only if no block lacked rows",
     isRefilling = false;
     read(source);
     assert.equal(sender.hasSent(3, 1), false);
+    assert.equal(sender.sentBytes > 0, problem !== "damaged");
     const { isLast, isIncomplete } = read(source);
     assert.deepEqual([isLast, isIncomplete], [true, problem !== "none"], problem);
     assert.equal(sender.hasSent(3, 1), problem === "none", problem);

@@ -46,6 +46,8 @@ const LISTED_LEAVES_MAX = 256;
 const LISTED_SLICES_MAX = 4;
 
 export class TransferSender {
+  /** The size of all records that have been sent. */
+  sentBytes = 0;
   readonly #deps: TransferSenderDeps;
   /** The epoch at which each partition was last sent in full. */
   readonly #sentEpochs: Map<number, number> = new Map();
@@ -81,6 +83,7 @@ export class TransferSender {
       readRows += page.rows;
       job.charge(now, BLOCK_COST_ROWS);
       const { records, damaged, next } = page;
+      for (const { record } of records) this.sentBytes += record.length;
       const isLast = next === NO_CURSOR;
       isIncomplete ||= damaged.length > 0 || isRefilling(partition);
       if (isLast && !isIncomplete && cursor === NO_CURSOR && part !== "leaves") {

@@ -320,8 +320,9 @@ export class Catalogue {
   }
 
   /** Returns an error message if a bucket's default quorum needs more replicas than these. */
-  checkQuorums(replicas: number): string | undefined {
+  checkQuorums(replicas: number, onlyBucket?: string): string | undefined {
     for (const [bucket, settings] of this.entries) {
+      if (bucket !== (onlyBucket ?? bucket)) continue;
       for (const name of ["r", "w"] as const) {
         const level = settings[name];
         if (typeof level !== "number" || level <= replicas) continue;

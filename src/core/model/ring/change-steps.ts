@@ -15,7 +15,7 @@ import { type BucketSettingsChange, Catalogue } from "./catalogue.ts";
 import type { LayoutChange, MoveStage, PartitionMove } from "./layout-change.ts";
 import { DRAINING, holdersOf, MOVED, survivorsOf, TRANSFERRING, WAITING } from "./layout-change.ts";
 import type { LayoutNode } from "./layout.ts";
-import { Layout, layoutFrom } from "./layout.ts";
+import { Layout, LAYOUT_NODES_MAX, layoutFrom } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 import { movesKeys, placementSettingsOf } from "./unsharded.ts";
 import type { LayoutVoters } from "./voters.ts";
@@ -171,7 +171,8 @@ export function withBucketSettings(
   if ("problem" in catalogue) return catalogue;
   const cancelsMove = catalogue.contradictsMove(bucket, change);
   if (catalogue.equals(layout.catalogue) && !cancelsMove) return layout;
-  const problem = catalogue.checkQuorums(Math.min(layout.ownersEach, layout.nextOwners(0).length));
+  const replicas = Math.min(layout.ownersEach, layout.nextOwners(0).length);
+  const problem = catalogue.checkQuorums(replicas, bucket);
   if (problem !== undefined) return { problem };
   const wanted = placementSettingsOf(catalogue, bucket);
   if (movesKeys(layout.catalogue, bucket, wanted)) {
@@ -194,6 +195,13 @@ export function withMaintenance(layout: Layout, isSuspended: boolean): Layout {
   if (isSuspended === layout.replacement.isSuspended) return layout;
   const replacement = { ...layout.replacement, isSuspended };
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, replacement });
+}
+
+/** Adds to a step that these leaving nodes are replaced, so that they join again if they return. */
+export function withReplaced(step: Layout, nodes: readonly NodeId[]): Layout {
+  const entries = nodes.map((id) => ({ ...step.node(id)!, address: "" }));
+  const replaced = [...step.replacement.replaced, ...entries].slice(-LAYOUT_NODES_MAX);
+  return new Layout({ ...step.data, replacement: { ...step.replacement, replaced } });
 }
 
 /** Replaces the layout voters, with one set or with two during a handover. */

@@ -17,7 +17,6 @@ import {
   checkRegionSizes,
   inRegion,
   formatReplication,
-  ownerCount,
   regionsOf,
   type Replication,
 } from "./regions.ts";
@@ -66,8 +65,9 @@ export function planChange(
     checkRegions(nodes, target) ??
     (target.isForced ? undefined : checkSafety(target));
   if (unsafe !== undefined) return { problem: unsafe };
-  const unmet =
-    nodes.length === 0 ? undefined : from.catalogue.checkQuorums(ownerCount(nodes, target));
+  // A forced target may have fewer nodes, but its keys get these replicas once nodes are added.
+  const configured = regionsOf(nodes, target).reduce((sum, region) => sum + region.replicas, 0);
+  const unmet = nodes.length === 0 ? undefined : from.catalogue.checkQuorums(configured);
   if (unmet !== undefined) return { problem: `${unmet}: change the bucket's settings first` };
   if (virtualNodes !== undefined && strategy === "balanced") {
     return { problem: "virtual nodes have no effect with strategy balanced: omit them" };
