@@ -14,10 +14,13 @@ export function preferredCoordinator(
   peers: Reachability,
 ): NodeId | undefined {
   const partition = layout.partitioner.of(key);
-  const owners = [
-    ...layout.localOwners(partition, layout.regionOf(self)),
-    ...layout.owners(partition),
-  ];
+  const local = layout.localOwners(partition, layout.regionOf(self));
+  const owners = [...local, ...layout.owners(partition)];
   const reachable = owners.filter((id) => id === self || peers.isConnected(id));
-  return reachable.find((id) => id === self || peers.isResponsive(id)) ?? reachable[0];
+  const responsive = reachable.filter((id) => id === self || peers.isResponsive(id));
+  // A degraded replica comes last, but a request with a local level does not leave its region.
+  const candidates = responsive.filter(
+    (id) => local.includes(id) === local.includes(responsive[0]!),
+  );
+  return candidates.find((id) => !peers.isDegraded(id)) ?? responsive[0] ?? reachable[0];
 }
