@@ -28,6 +28,18 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
     },
   ],
   [
+    "feed-ignores-copysets",
+    {
+      description: "a change feed reports a gap after the loss of nodes that share no partition",
+      checker: "change-feeds",
+      apply: () =>
+        patchMethod(JournalMerge.prototype, "needed", () => (missing) => {
+          return missing.length < 2 ? [] : missing.map(({ member }) => member);
+        }),
+      provoke: onUnrelatedLosses,
+    },
+  ],
+  [
     "feed-trusts-old-entries",
     {
       description: "a change feed delivers an old entry without asking whether it is current",
@@ -108,6 +120,17 @@ function onPausedMembers(base: RunOptions): RunOptions {
     nemesis: { pauses: { intervalMsMean: 2_000, durationMsMax: 15_000 } },
   });
   return withJournal({ ...run, safetyMs: 25_000 });
+}
+
+/** Two nodes lose their disks together. Among so many, they often share no partition. */
+function onUnrelatedLosses(base: RunOptions): RunOptions {
+  const diskSwaps = { intervalMsMean: 500, durationMsMax: 3_000, kinds: ["lost"] } as const;
+  const run = targetedRun(base, {
+    simulation: { nodes: 11 },
+    workload: { thinkMsMean: 500 },
+    nemesis: { diskSwaps, dataLossNodes: 2 },
+  });
+  return withJournal({ ...run, safetyMs: 4_000 });
 }
 
 /** Late hints bring a replica writes that the other side of a partition has replaced. */
