@@ -71,6 +71,7 @@ test("zone down: feeds, expiry, scans and backups go on, unless quorums are slop
   const carts = db.bucket("carts", text, { mode: "siblings" });
   await assert.rejects(carts.keys().toArray(), { code: "QUORUM_NOT_MET" });
   await carts.configure({ journal, mode: "siblings" });
+  await assert.rejects(carts.changes({ signal }).start(), { code: "UNAVAILABLE" });
   await eventually("status names the wait", async () => {
     const { stdout } = await run("status");
     assert.match(stdout, /change feeds of 1 bucket wait for n0 and n3/);

@@ -15,7 +15,7 @@ import { keyIn } from "#src/sim/cluster/clients.ts";
 import { FeedConsumer, SIMULATED_RETENTION_MS } from "#src/sim/cluster/journal-clients.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/index.ts";
-import { done } from "../support/answered.ts";
+import { answered, done } from "../support/answered.ts";
 import { dropMessages } from "../support/drop-messages.ts";
 import { KEY as MAP, start as startWithMap } from "../support/large-collection.ts";
 
@@ -36,11 +36,22 @@ function start(options: Partial<SimulationOptions>): Simulation {
   return sim;
 }
 
-/** Opens a reader. The function that it returns reads for five seconds. */
-function follow(sim: Simulation, name: string) {
-  const query = { journal: name, prefix: "", leaseMs: 600_000, consumer: "", consumerTime: 0 };
-  const now = { ...query, author: "", after: FROM_NOW, bytesMax: 0, knownStep: 0 } as const;
-  const results = new Map(sim.members.map((id) => [id, sim.node(id).readJournal(now)]));
+function queryOf(name: string) {
+  return { journal: name, prefix: "", leaseMs: 600_000, consumer: "", consumerTime: 0 };
+}
+
+function readNow(sim: Simulation, name: string) {
+  const now = { ...queryOf(name), author: "", after: FROM_NOW, bytesMax: 0, knownStep: 0 } as const;
+  return new Map(sim.members.map((id) => [id, sim.node(id).readJournal(now)]));
+}
+
+/** Opens a reader as soon as a feed can start. The returned function reads for five seconds. */
+function follow(sim: Simulation, name: string, withinMs = 0) {
+  for (const end = sim.now + withinMs; !JournalMerge.hasQuorum(readNow(sim, name));) {
+    assert.ok(sim.now < end, "the feed cannot start");
+    sim.runFor(250);
+  }
+  const [query, results] = [queryOf(name), readNow(sim, name)];
   const merge = new JournalMerge(JournalMerge.positionNow(name, results, name === "linearizable")!);
   return () => {
     const state = { hasGap: false, waitsFor: [] as readonly NodeId[], isCurrent: false };
@@ -163,6 +174,18 @@ test("members down: a reader can be behind the removal of one node and the death
   assert.deepEqual(read(), CURRENT);
 });
 
+for (const cause of ["a lease", "the setting"]) {
+  test(`members down: no gap follows if ${cause} turns a journal on without W replicas`, () => {
+    const sim = start({ nodes: 5 });
+    const down = ["n4", "n5"];
+    for (const id of down) sim.node(id).crash();
+    if (cause === "the setting") sim.changeBucket("overwrite", { journal }, "n1");
+    sim.runFor(1_000);
+    sim.after(1_000, () => down.forEach((id) => sim.node(id).restart()));
+    assert.deepEqual(follow(sim, "overwrite", 3_000)(), CURRENT);
+  });
+}
+
 function isFreed(sim: Simulation, key: Key): boolean {
   return sim.replicas(key).every((id) => {
     return !sim.isUp(id) || isDeadRow(sim.row(id, key) as Uint8Array, 0);
@@ -235,6 +258,30 @@ for (const w of ["quorum", "one"] as const) {
     sim.node(node!).crash();
     sim.runFor(20_000);
     for (const id of others) assert.ok(!isDeadRow(sim.row(id, MAP) as Uint8Array, 0));
+  });
+}
+
+for (const [w, options] of [
+  ["one", {}],
+  ["local-quorum", { nodes: 9, regions: ["eu", "us", "ap"].flatMap((each) => [each, each, each]) }],
+] as const) {
+  test(`members down: a TTL with w ${w} is acknowledged only where expiry will see it`, () => {
+    const sim = startWithMap(3, { partitions: 16, ...options });
+    const node = sim.replicas(MAP)[0]!;
+    const others = sim.members.filter((id) => {
+      return w === "one" ? id !== node : sim.regionOf(id) !== sim.regionOf(node);
+    });
+    const client = sim.client("c", { node, r: w, w });
+    const extend = () => answered(sim, client.expire("map", 600_000, { retries: 0 })).entry.code;
+    done(sim, client.expire("map", 60_000));
+    dropMessages(sim, ({ kind }, to) => /^(write|propos)/.test(kind) && others.includes(to));
+    assert.equal(extend(), "OUTCOME_UNKNOWN");
+    const resent = client.expire("map", 600_000, { retries: 2, timeoutMs: 500 });
+    assert.equal(answered(sim, resent).entry.code, "OUTCOME_UNKNOWN");
+    for (const id of others) sim.node(id).crash();
+    sim.runFor(100);
+    assert.equal(extend(), "QUORUM_NOT_MET");
+    done(sim, client.put("map", "v", { ttlMs: 600_000 }));
   });
 }
 

@@ -58,7 +58,7 @@ export class ChangeReader<V> {
   /** Checks the cursor of the options, or returns one for now. */
   async firstCursor(): Promise<string> {
     const { cursor, snapshot = false } = this.#options;
-    const reader = await this.#open(cursor);
+    const reader = await this.#open(cursor, true);
     reader.close();
     return cursor ?? (snapshot ? SNAPSHOT_MARK : "") + formatCursor(reader.start);
   }
@@ -80,7 +80,7 @@ export class ChangeReader<V> {
     return this.#options.prefix === undefined ? "" : this.#entry.prefix;
   }
 
-  #open(cursor: string | undefined): Promise<JournalReader> {
+  #open(cursor: string | undefined, needsQuorum = false): Promise<JournalReader> {
     const { bucket, rows, leaseMs, hasSiblings } = this.#source;
     const { mode, quorums } = rows.layout().catalogue.get(bucket) ?? {};
     return JournalReader.open(rows, {
@@ -89,6 +89,7 @@ export class ChangeReader<V> {
       leaseMs,
       prefix: this.prefix,
       cursor: cursor && withoutMark(cursor),
+      needsQuorum,
       signal: this.#options.signal,
     });
   }

@@ -39,6 +39,8 @@ export interface JournalReaderOptions {
   readonly isSloppy?: boolean;
   /** The default is the present moment. */
   readonly cursor?: string | undefined;
+  /** Whether a start at the present moment needs `JournalMerge.hasQuorum`, to rule out a gap. */
+  readonly needsQuorum?: boolean;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -189,10 +191,11 @@ export class JournalReader {
         }),
       );
       const results = new Map(members.map((node, at) => [node, responses[at]]));
-      const { journal } = this.#options;
+      const { journal, needsQuorum = false, isSloppy } = this.#options;
       const isLinearizable = this.#backend.layout().catalogue.get(journal)?.mode === "linearizable";
       const position = JournalMerge.positionNow(journal, results, isLinearizable);
-      if (position !== undefined) return position;
+      const canStart = !needsQuorum || JournalMerge.hasQuorum(results, isSloppy);
+      if (position !== undefined && canStart) return position;
       if (attempt === OPEN_ATTEMPTS) {
         const problem = `too few members serve the journal ${journal}: ${this.#problem}`;
         throw new GrammeError("UNAVAILABLE", problem, { hint: "Check gramme status, and retry" });

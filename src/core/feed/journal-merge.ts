@@ -127,11 +127,7 @@ export class JournalMerge {
     const kept = responses.filter(({ isKept }) => isKept);
     if (kept.length === 0) return undefined;
     const missing = [...results].flatMap(([id, each]) => (each?.hasLostLogs === false ? [] : id));
-    if (isLinearizable && missing.length > 0) {
-      const histories = kept.map(({ history }) => decodeHistory(history));
-      const sets = copysetsDuring(histories, Infinity, Infinity)?.sets;
-      if (sets === undefined || neededMembers(sets, missing, false).length > 0) return undefined;
-    }
+    if (isLinearizable && !canDoWithout(missing, kept, false)) return undefined;
     const time = Math.min(...kept.map((each) => each.time));
     const logs = responses.flatMap((each) => each.logs);
     // A quiet log needs no place in the cursor, because the stamps of its commits are enough.
@@ -144,6 +140,19 @@ export class JournalMerge {
     }
     const members = new Map([...results].map(([member, each]) => [member, each?.time ?? time]));
     return { ...stateAt(time), sequences, journal, time, members };
+  }
+
+  /**
+   * Whether the responses to reads with `FROM_NOW` show that every write quorum has a node whose
+   * journal is on. Otherwise the missing members may turn theirs on later, which would be a gap.
+   */
+  static hasQuorum(
+    results: ReadonlyMap<NodeId, JournalResult | undefined>,
+    isSloppy = false,
+  ): boolean {
+    const kept = [...results.values()].flatMap((each) => (each?.isKept === true ? each : []));
+    const missing = [...results].flatMap(([id, each]) => (each?.isKept === true ? [] : id));
+    return canDoWithout(missing, kept, isSloppy);
   }
 
   /** Up to this cluster time, every acknowledged write has been passed on, or a gap. */
@@ -359,4 +368,17 @@ export class JournalMerge {
     }
     if (isAfterPlan) for (const { askedForHeir } of this.#sources.values()) askedForHeir?.add(node);
   }
+}
+
+/** Whether the missing members are too few for a write quorum of the present copysets. */
+function canDoWithout(
+  missing: readonly NodeId[],
+  kept: readonly JournalResult[],
+  isSloppy: boolean,
+): boolean {
+  if (missing.length === 0) return true;
+  const histories = kept.map(({ history }) => decodeHistory(history));
+  const known = copysetsDuring(histories, Infinity, Infinity);
+  if (known === undefined) return false;
+  return neededMembers(known.sets, missing, known.hasSloppyWrites || isSloppy).length === 0;
 }

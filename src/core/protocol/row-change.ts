@@ -7,6 +7,8 @@ export interface RowChange {
   readonly delta: CausalRecord;
   /** Whether the delta's context has a dot that this node has just assigned for this key. */
   readonly isMinted: boolean;
+  /** Set if the write changes the TTL of values that it does not replace. */
+  readonly changesTtl?: boolean;
   /** The record from which the delta was planned, if other replicas must store it too. */
   readonly base?: CausalRecord;
 }

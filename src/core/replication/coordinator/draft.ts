@@ -165,7 +165,8 @@ export class Draft {
     // A removal is never rejected, because it is the only way to free space.
     const isRemoval = steps.every(({ kind }) => REMOVAL_STEPS.has(kind));
     const excess = isRemoval ? undefined : checkRowSize(env, record, delta, opened.view.isChunked);
-    return excess ?? { key, delta, isMinted: true };
+    const changesTtl = number === HEADER_ROW && !record.isTombstone && hasNewTtl(opened.view);
+    return excess ?? { key, delta, isMinted: true, changesTtl };
   }
 
   #row({ view, collection }: DraftKey, number: number, key: Key): PreparedRow | Failed {
@@ -195,6 +196,10 @@ export function commitTooLarge({ config }: CoordinatorEnv): Failed {
     "(request.recordBytesMax); nothing was written, so split it, and delete very large " +
     "collections outside of it";
   return failed("VALUE_TOO_LARGE", detail);
+}
+
+function hasNewTtl({ isCleared, steps }: KeyView): boolean {
+  return !isCleared && steps.some(({ kind }) => kind === "expire-at");
 }
 
 function checkRowSize(

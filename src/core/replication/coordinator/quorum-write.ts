@@ -83,11 +83,7 @@ export class QuorumWrite {
    */
   static reachable(env: CoordinatorEnv, admitted: AdmittedRequest): number {
     const { writeReplicas, quorumSets, writeNeeded, writePrimaries } = admitted;
-    let connected = 0;
-    for (let replica = 0; replica < writeReplicas.length; replica++) {
-      const node = writeReplicas[replica]!;
-      if (node === env.self || env.liveness.isConnected(node)) connected |= 1 << replica;
-    }
+    const connected = connectedReplicas(env, admitted);
     const whole = {
       mask: (1 << writeReplicas.length) - 1,
       needed: writeNeeded,
@@ -339,6 +335,16 @@ export class QuorumWrite {
     this.#env.liveness.onResponse(peer, elapsedMs);
     this.#env.effects.emit({ kind: "replica-responded", peer, phase: "write", elapsedMs });
   }
+}
+
+/** Returns a bitmask of the write replicas that this node reaches, including itself. */
+export function connectedReplicas(env: CoordinatorEnv, { writeReplicas }: AdmittedRequest): number {
+  let connected = 0;
+  for (let replica = 0; replica < writeReplicas.length; replica++) {
+    const node = writeReplicas[replica]!;
+    if (node === env.self || env.liveness.isConnected(node)) connected |= 1 << replica;
+  }
+  return connected;
 }
 
 /**

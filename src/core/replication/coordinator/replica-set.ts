@@ -12,6 +12,8 @@
  * A strict quorum counts only those replicas: PR = R and PW = W. A sloppy quorum needs one of them,
  * and fallbacks may replace the others. A request's own PR or PW overrides both.
  */
+import { bitCount } from "../../base/bit-count.ts";
+import { copysetsOf } from "../../model/ring/copysets.ts";
 import { bucketOf, type Key } from "../../model/ring/key.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
 import type { Failed } from "../../protocol/outcomes.ts";
@@ -131,6 +133,26 @@ export function needsCoordinator(
   } else if (isOrderedMode(mode) && writeNeeded > 1) return true;
   if (operation === "put" && layout.catalogue.uniqueIndexesOf(key) !== undefined) return true;
   return layout.partitioner.unshardedPartitionOf(key) !== undefined;
+}
+
+/**
+ * Whether a write that has met its own W also has the write quorum of one of its bucket's copysets.
+ * The numbers are bitmasks of the write replicas that have it, and of those whose fallback has it.
+ */
+export function meetsBucketLevel(
+  env: CoordinatorEnv,
+  { request, rowId, writeReplicas }: AdmittedRequest,
+  stored: number,
+  hinted: number,
+): boolean {
+  if (request.w === "default" && request.pw === "default") return true;
+  const layout = env.layout();
+  const counted = defaultsOf(layout, request, env.config).isSloppy ? stored | hinted : stored;
+  const sets = copysetsOf(layout, bucketOf(rowId.key), env.config.w, rowId.partition);
+  return sets.some(({ members, copies, isSloppy }) => {
+    const replicas = writeReplicas.filter((id) => members.includes(id));
+    return !isSloppy && bitCount(counted & maskOf(writeReplicas, replicas)) >= copies;
+  });
 }
 
 /**

@@ -40,7 +40,8 @@ import { type PlannedWrite, type Commit, isVisible, type Plan } from "./plan.ts"
 import { PreparedKeys } from "./prepare.ts";
 import { ProposalRound } from "./proposal-round.ts";
 import { type KeyWaiter, WriteProposal, type ProposalOwner } from "./proposals.ts";
-import { QuorumWrite } from "./quorum-write.ts";
+import { connectedReplicas, QuorumWrite } from "./quorum-write.ts";
+import { meetsBucketLevel } from "./replica-set.ts";
 import { LEAD_MS, type Vote } from "./votes.ts";
 import type { QuorumTracker } from "./quorum.ts";
 import { headerKeyOf, type Key } from "../../model/ring/key.ts";
@@ -48,6 +49,7 @@ import { headerKeyOf, type Key } from "../../model/ring/key.ts";
 /** A low estimate of the rate at which a healthy replica receives and stores a delta. */
 const TRANSFER_BYTES_PER_MS = 16 * 1024;
 const TIMED_OUT = "too few replicas acknowledged the write before the timeout";
+const TTL_RULE = "a change of a TTL needs the write level of its bucket";
 const NOT_STORED = failed("UNAVAILABLE", "this node has not stored the proposal");
 
 /** The state that a write keeps when it restarts, for another commit or under a new layout. */
@@ -175,7 +177,7 @@ export class WriteOperation
     // The changes of a commit log may never be chosen, and their dots are not in the rows yet.
     if (keys.hasPending) return this.#finish(now, mixedModes(env));
     if (result.kind !== "commit") return this.#confirm(now, result);
-    const unreachable = this.#checkReachable();
+    const unreachable = this.#checkReachable() ?? this.#checkBucketLevel(result);
     if (unreachable !== undefined) this.#finish(now, unreachable);
     else if (proposes) this.#propose(now, result);
     else this.#commit(now, result);
@@ -571,6 +573,24 @@ export class WriteOperation
     return failed("QUORUM_NOT_MET", detail, { needed, got });
   }
 
+  /**
+   * Expiry goes on without members that are too few for the bucket's level, so they must not be the
+   * only ones that know of a new TTL. A settled write has no plan that could rule one out.
+   */
+  #needsBucketLevel({ changes }: Commit): boolean {
+    const { operation } = this.admitted.request;
+    if (operation === "put" || operation === "delete") return false;
+    return this.plan === undefined || changes.some(({ changesTtl }) => changesTtl);
+  }
+
+  #checkBucketLevel(commit: Commit): Failed | undefined {
+    if (!this.#needsBucketLevel(commit)) return undefined;
+    const { env, admitted } = this;
+    if (meetsBucketLevel(env, admitted, connectedReplicas(env, admitted), -1)) return undefined;
+    const detail = `${TTL_RULE}, and too few replicas are reachable; nothing was written`;
+    return failed("QUORUM_NOT_MET", detail);
+  }
+
   #onResponse(now: Instant): void {
     const tracker = this.#quorumWrite?.tracker;
     if (tracker === undefined) return;
@@ -595,6 +615,11 @@ export class WriteOperation
         `node ${env.self} could not store the transaction (for example, because of a full ` +
         "disk), and too few other replicas have stored it";
       return this.#unknown(now, detail);
+    }
+    const { acked, hinted, awaitingFallback } = tracker;
+    if (this.#needsBucketLevel(commit) && !meetsBucketLevel(env, admitted, acked, hinted)) {
+      if (meetsBucketLevel(env, admitted, ~tracker.failed, hinted | awaitingFallback)) return;
+      return this.#unknown(now, `${TTL_RULE}, and too few replicas have stored the write`);
     }
     const acks = { admitted, failed: tracker.failed };
     const result = commit.onQuorum(this.receipt(tracker, tracker.acked, 1), acks);
