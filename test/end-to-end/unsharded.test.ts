@@ -161,9 +161,13 @@ test("unsharded: a move goes on after its embedded store is closed and opened", 
   assert.equal(await db.bucket("bank").count(), keys.length);
 });
 
-test("unsharded: the change waits for a member that is down, and the bucket stays open", async () => {
+test("unsharded: while a member is down, only an empty bucket moves, and both stay open", async () => {
   await dev.killNode("n2");
   await using db = await connect(dev.addresses);
+  await db.bucket("late").put("key", 0);
   await assert.rejects(db.bucket("late").configure(UNSHARDED), { code: "QUORUM_NOT_MET" });
   await db.bucket("late").put("key", 1);
+  await db.bucket("brand-new").configure(UNSHARDED);
+  await db.bucket("brand-new").put("key", 1);
+  assert.equal(await db.bucket("brand-new").get("key"), 1);
 });

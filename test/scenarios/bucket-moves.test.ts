@@ -2,9 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type BucketPlacement, MOVE_STAGES } from "#src/core/model/ring/catalogue.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
+import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
+import { answered, done } from "../support/answered.ts";
 import { dropMessages } from "../support/drop-messages.ts";
 
 const STEP = { kind: "add", name: "", amount: 1, arithmetic: "integer" } as const;
@@ -180,4 +183,96 @@ test("bucket move: the fencing tokens of reads never decrease", () => {
     tokens,
     tokens.toSorted((one, other) => one - other),
   );
+});
+
+function startIdle(options: Partial<SimulationOptions> = {}): Simulation {
+  const sim = new Simulation({ seed: 1, nodes: 5, partitions: 16, wire: true, ...options });
+  sim.runFor(3_000);
+  return sim;
+}
+
+/** Runs until the move has ended, and returns why it was canceled. */
+function move(sim: Simulation, bucket: string, sharded = false): string | undefined {
+  const { epoch } = sim.layout;
+  const placement = (): BucketPlacement => sim.layout.catalogue.placementOf(bucket);
+  sim.changeBucket(
+    bucket,
+    { sharded },
+    sim.members.find((id) => sim.isUp(id))!,
+  );
+  assert.ok(sim.runUntil(() => placement().endedAt > epoch, { within: 30_000 }));
+  sim.runFor(500);
+  return placement().failure?.reason;
+}
+
+for (const meanwhile of ["nothing", "two more moves", "a layout change"]) {
+  test(`bucket move: a member that was left out sends its only copies, after ${meanwhile}`, () => {
+    const sim = startIdle();
+    const node = sim.members[4]!;
+    const names = Array.from({ length: 100 }, (_, at) => `k${at}`).filter((name) => {
+      return sim.replicas(keyIn("overwrite", name)).includes(node);
+    });
+    const heal = dropMessages(
+      sim,
+      ({ kind }, _to, from) => from === node && /^(write|hint|anti)/.test(kind),
+    );
+    for (const name of names) done(sim, sim.client("c").put(name, "v", { node, w: "one" }));
+    sim.node(node).crash();
+    heal();
+    for (const sharded of meanwhile === "two more moves" ? [false, true, false] : [false]) {
+      assert.equal(move(sim, "overwrite", sharded), undefined);
+    }
+    done(sim, sim.client("c").put("new", "v", { node: "n1" }));
+    if (meanwhile === "a layout change") {
+      sim.changeMembers(sim.members.slice(1), "n2", () => {});
+      sim.runFor(5_000);
+    }
+    sim.node(node).restart();
+    const count = (): number => sim.members.flatMap((id) => sim.contents(id)).length;
+    sim.runFor(60_000);
+    for (const key of [...names, "new"].map((name) => keyIn("overwrite", name))) {
+      for (const id of sim.replicas(key)) assert.ok(sim.row(id, key), `${id} lacks ${key}`);
+    }
+    assert.equal(count(), 3 * (names.length + 1));
+  });
+}
+
+test("bucket move: a log entry that only an absent member has is never chosen", () => {
+  const sim = startIdle({ nodes: 3 });
+  const key = keyIn("linearizable", "lock");
+  const partition = sim.layout.partitioner.of(key);
+  const node = sim.replicas(key)[0]!;
+  const client = sim.client("c", { mode: "linearizable", node, retries: 0 });
+  done(sim, client.get("lock"));
+  const heal = dropMessages(sim, (_message, _to, from) => from === node);
+  const put = client.put("lock", "v");
+  sim.runFor(50);
+  sim.node(node).crash();
+  answered(sim, put);
+  heal();
+  assert.equal(move(sim, "linearizable"), undefined);
+  assert.notEqual(sim.layout.partitioner.of(key), partition);
+  sim.node(node).restart();
+  sim.runFor(15_000);
+  assert.deepEqual(
+    sim.members.flatMap((id) => sim.contents(id)),
+    [],
+  );
+});
+
+test("bucket move: an empty bucket needs the members that could have a write at its level", () => {
+  const sim = startIdle({ buckets: { weak: { w: "one" } } });
+  sim.node("n5").crash();
+  assert.equal(move(sim, "weak"), "down");
+  sim.node("n4").crash();
+  assert.equal(move(sim, "overwrite"), "down");
+});
+
+test("bucket move: the elections for an absent member fail no write of another bucket", () => {
+  const counters = new Counters("linearizable");
+  counters.sim.node("n1").crash();
+  counters.sim.runFor(1_000);
+  assert.equal(move(counters.sim, "empty"), undefined);
+  counters.sim.node("n1").restart();
+  counters.check();
 });

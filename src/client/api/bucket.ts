@@ -283,8 +283,9 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    * Changes the bucket's settings for all clients, and returns the new settings. Omitted settings
    * are kept, and `null` removes one. It needs a majority of the layout voters, and the `admin`
    * grant unless the bucket has these settings already. A change of `sharded` or `group` moves the
-   * bucket's keys, which needs every member, and the call waits for that. `indexes` adds to the
-   * existing ones. A new index is built in the background, but the call waits for a unique one.
+   * bucket's keys, which needs every member unless it is empty, and the call waits for that.
+   * `indexes` adds to the existing ones. A new index is built in the background, but the call waits
+   * for a unique one.
    *
    * @example
    * ```ts

@@ -664,6 +664,20 @@ export class Node {
     return neededMembers(sets, absent, this.sloppyBuckets.has(bucket)).length === 0;
   }
 
+  /** A member that has lost data cannot tell which writes it has shared with the absent ones. */
+  #canMoveWithout(bucket: string, absent: readonly NodeId[]): boolean {
+    const { layout } = this;
+    const { recovery } = this.logs;
+    const unsafe = partitionsWhere(layout, (each) => {
+      const owners = layout.owners(each);
+      const { length } = owners.filter((id) => absent.includes(id));
+      return 2 * length >= owners.length || this.isRefilling(each);
+    });
+    if (unsafe.length > 0 || (recovery.usesLogs && recovery.lost().length > 0)) return false;
+    const sets = copysetsOf(layout, bucket, this.#deps.config.w);
+    return neededMembers(sets, absent, this.sloppyBuckets.has(bucket)).length === 0;
+  }
+
   /** Returns some of the unreadable rows that this node has found and not yet repaired. */
   damagedRows(): readonly RowAddress[] {
     const { layout, id } = this;
@@ -984,6 +998,8 @@ export class Node {
             this.layout,
             (each) => this.layout.isOwner(this.id, each) && this.#lostKeys.affects(each),
           ).length > 0,
+        canMoveWithout: (bucket, absent) => this.#canMoveWithout(bucket, absent),
+        completeLog: this.#rowAccess.completeLog,
         callFences: () => ({
           voteFenceMs: this.#votes.latestCallMs,
           logFenceMs: this.logs.latestMs,

@@ -8,7 +8,7 @@
  *                 · the database plus 1 (u8) · if sharded is false, the group or an empty text
  *     index       name · the position in `UNIQUE_STAGES` (u8) · count u8 · paths …
  *     journal     retentionMs, and unless that is 0, maxBytes (varint)
- *     placement   name · the partition plus 1 (u16) · movedAt, endedAt, voteFenceMs,
+ *     placement   name · the partition plus 1 (u16) · movedAt, endedAt, partialAt, voteFenceMs,
  *                 logFenceMs (varint) · move · failure
  *     move        stage u8, and unless that is 0: the partition plus 1 (u16) · the group or an
  *                 empty text · startedAt, stageAt (varint)
@@ -110,9 +110,18 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
 }
 
 function writePlacement(writer: ByteWriter, placement: BucketPlacement): void {
-  const { partition = -1, movedAt, endedAt, voteFenceMs, logFenceMs, move, failure } = placement;
+  const {
+    partition = -1,
+    movedAt,
+    endedAt,
+    partialAt,
+    voteFenceMs,
+    logFenceMs,
+    move,
+    failure,
+  } = placement;
   writer.u16(partition + 1);
-  for (const each of [movedAt, endedAt, voteFenceMs, logFenceMs]) writer.varint(each);
+  for (const each of [movedAt, endedAt, partialAt, voteFenceMs, logFenceMs]) writer.varint(each);
   writer.u8(codeOf(MOVE_STAGES, move?.stage));
   if (move !== undefined) {
     writer.u16((move.partition ?? -1) + 1);
@@ -127,7 +136,7 @@ function writePlacement(writer: ByteWriter, placement: BucketPlacement): void {
 /** The fields must keep their order, because catalogues are compared as JSON. */
 function readPlacement(reader: ByteReader): BucketPlacement {
   const [partition, movedAt, endedAt] = [readPartition(reader), reader.varint(), reader.varint()];
-  const [voteFenceMs, logFenceMs] = [reader.varint(), reader.varint()];
+  const [partialAt, voteFenceMs, logFenceMs] = [reader.varint(), reader.varint(), reader.varint()];
   const stage = readChoice(reader, MOVE_STAGES);
   const move = stage && {
     partition: readPartition(reader),
@@ -138,7 +147,7 @@ function readPlacement(reader: ByteReader): BucketPlacement {
   };
   const reason = readChoice(reader, MOVE_FAILURES);
   const failure = reason && { node: readName(reader) as NodeId, reason };
-  return { partition, movedAt, endedAt, voteFenceMs, logFenceMs, move, failure };
+  return { partition, movedAt, endedAt, partialAt, voteFenceMs, logFenceMs, move, failure };
 }
 
 function readPartition(reader: ByteReader): number | undefined {

@@ -491,6 +491,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       state: "ready",
       voteFenceMs: 7,
       logFenceMs: 8,
+      absent: [nodeId("n2")],
     }),
   ],
   [
@@ -761,6 +762,7 @@ function declaredLayout(): Layout {
     partition: 3,
     movedAt: 200,
     endedAt: 250,
+    partialAt: 6,
     voteFenceMs: 7,
     logFenceMs: 8,
     move: { partition: 5, group: "shop", stage: "closed", startedAt: 299, stageAt: 300 },

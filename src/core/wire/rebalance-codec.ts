@@ -53,7 +53,13 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, PaxosMessage>>({
   },
   "move-report": {
     code: 16,
-    fields: { stageAt: varint, state: oneOf(MOVE_STATES), voteFenceMs: varint, logFenceMs: varint },
+    fields: {
+      stageAt: varint,
+      state: oneOf(MOVE_STATES),
+      voteFenceMs: varint,
+      logFenceMs: varint,
+      absent: list(u16, nodeName),
+    },
   },
   "survey-request": { code: 17, fields: { id: u64 } },
   "survey-report": {

@@ -1,6 +1,6 @@
 /**
  * Decides the next step of each bucket move from the reports of the members, for the leader of
- * layout changes. A step needs every member, because any of them may have the only copy of a write.
+ * layout changes. A step needs every member, unless all others report that the bucket is empty.
  * A move that cannot go on is canceled, so that no fault keeps a bucket closed.
  */
 import type { Instant } from "../../base/instant.ts";
@@ -62,21 +62,40 @@ export class BucketMoveLeader {
 
   #step(now: Instant, layout: Layout, bucket: string, move: BucketMove): Layout | undefined {
     const ready: MoveReport[] = [];
+    const absent = this.#absentOf(now, layout, move);
     for (const { id: node } of layout.nodes) {
+      if (absent.includes(node)) continue;
       const report = this.#reports.get(move.stageAt)?.get(node);
       const reason = this.#failureOf(now, move, node, report);
       if (reason !== undefined) return withMoveCanceled(layout, bucket, { node, reason });
       if (report && report.state !== "working" && this.#deps.isUp(node)) ready.push(report);
     }
-    if (ready.length < layout.nodes.length) return undefined;
+    if (ready.length + absent.length < layout.nodes.length) return undefined;
     if (move.stage === "copying") return withMoveStage(layout, bucket, "closed");
     if (move.stage === "closed" || ready.some(({ state }) => state === "needs-fence")) {
       return withMoveStage(layout, bucket, "fenced");
     }
     const all: readonly CallFences[] = [layout.catalogue.placementOf(bucket), ...ready];
-    return withMoveSwitched(layout, bucket, {
-      voteFenceMs: Math.max(...all.map(({ voteFenceMs }) => voteFenceMs)),
-      logFenceMs: Math.max(...all.map(({ logFenceMs }) => logFenceMs)),
+    return withMoveSwitched(
+      layout,
+      bucket,
+      {
+        voteFenceMs: Math.max(...all.map(({ voteFenceMs }) => voteFenceMs)),
+        logFenceMs: Math.max(...all.map(({ logFenceMs }) => logFenceMs)),
+      },
+      absent.length > 0,
+    );
+  }
+
+  /** Returns the members that have been down for long, and that no report so far needs. */
+  #absentOf(now: Instant, { nodes }: Layout, { stageAt }: BucketMove): readonly NodeId[] {
+    const { isUp, downtime } = this.#deps;
+    const ids = nodes.map(({ id }) => id);
+    const reports = ids.flatMap((id) =>
+      isUp(id) ? (this.#reports.get(stageAt)?.get(id) ?? []) : [],
+    );
+    return ids.filter((id) => {
+      return downtime.isLongDown(now, id) && reports.every(({ absent }) => absent.includes(id));
     });
   }
 

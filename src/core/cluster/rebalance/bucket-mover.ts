@@ -11,10 +11,12 @@ import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
 import { type CallFences, targetOf } from "../../model/ring/bucket-move.ts";
 import type { BucketMove } from "../../model/ring/catalogue.ts";
 import { bucketOf, type Key } from "../../model/ring/key.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
 import type { RowAddress } from "../../storage/engine.ts";
 import type { PushJob } from "../../stream/push.ts";
 import type { PushSink } from "../../stream/pushes.ts";
 import { BucketCopy, type BucketCopyDeps } from "./bucket-copy.ts";
+import { BucketWalk } from "./bucket-walk.ts";
 import type { MoveState } from "./messages.ts";
 import type { RebalanceDeps } from "./rebalance-deps.ts";
 import type { SystemRows } from "./system-rows.ts";
@@ -26,9 +28,14 @@ export interface BucketWrites {
   hasOpenWrites(bucket: string): boolean;
   hasLostKeys(): boolean;
   callFences(): CallFences;
+  /** Whether the other members have every write that has met the level of the bucket. */
+  canMoveWithout(bucket: string, absent: readonly NodeId[]): boolean;
+  /** See `CommitLogs.complete`. */
+  completeLog(now: Instant, partition: number): boolean;
 }
 
-export interface BucketMoverDeps extends BucketCopyDeps, Pick<RebalanceDeps, "config" | "send"> {
+export interface BucketMoverDeps
+  extends BucketCopyDeps, Pick<RebalanceDeps, "config" | "send" | "isUp"> {
   readonly systemRows: SystemRows;
   readonly writes: BucketWrites;
   readonly hasStaleRows: (bucket: string) => boolean;
@@ -41,7 +48,9 @@ interface LocalMove {
   wasDrained: boolean;
   isFull: boolean;
   restarts: number;
-  reported: MoveState | undefined;
+  /** The partitions whose commit logs this member has completed in this stage. */
+  readonly completedLogs: Set<number>;
+  reported: string | undefined;
   reportAt: Instant;
   /** When this member was last ready. */
   readyAt: Instant;
@@ -91,7 +100,15 @@ export class BucketMover {
       const wasDrained =
         known?.move.stageAt === move.stageAt ? known.wasDrained : this.isDrained(bucket);
       const report = { reported: undefined, reportAt: now, readyAt: now };
-      moves.set(bucket, { move, copy, wasDrained, isFull, restarts, ...report });
+      moves.set(bucket, {
+        move,
+        copy,
+        wasDrained,
+        isFull,
+        restarts,
+        completedLogs: new Set(),
+        ...report,
+      });
     }
     for (const [bucket, { copy }] of this.#moves) {
       if (moves.get(bucket)?.copy !== copy) copy.close(now);
@@ -170,13 +187,44 @@ export class BucketMover {
   }
 
   #report(now: Instant, bucket: string, local: LocalMove): void {
-    const { config, layout, writes, send } = this.#deps;
-    const state = this.#stateOf(now, bucket, local);
-    if (state === local.reported && now < local.reportAt) return;
-    local.reported = state;
+    const { self, config, layout, writes, send, isUp } = this.#deps;
+    const down = layout().nodes.flatMap(({ id }) => (id === self || isUp(id) ? [] : id));
+    const absent =
+      down.length > 0 && this.#isEmpty(bucket) && writes.canMoveWithout(bucket, down) ? down : [];
+    const own = this.#stateOf(now, bucket, local);
+    const state = own === "ready" && !this.#completeLogs(now, local, absent) ? "working" : own;
+    const summary = [state, ...absent].join();
+    if (summary === local.reported && now < local.reportAt) return;
+    local.reported = summary;
     local.reportAt = now + config.repeatMs;
-    const report = { stageAt: local.move.stageAt, state, ...writes.callFences() };
+    const report = { stageAt: local.move.stageAt, state, absent, ...writes.callFences() };
     for (const voter of allVoters(layout().voters)) send(voter, { kind: "move-report", ...report });
+  }
+
+  #isEmpty(bucket: string): boolean {
+    const { rows, layout, writes } = this.#deps;
+    if (writes.hasHints(bucket)) return false;
+    return new BucketWalk(rows, bucket, layout().partitionCount, () => true).isDone;
+  }
+
+  /**
+   * An absent member may have a log entry of the bucket that could be chosen after the switch. A
+   * term that begins after the fence rules that out. Returns true once each shared log has had one.
+   */
+  #completeLogs(
+    now: Instant,
+    { move, completedLogs }: LocalMove,
+    absent: readonly NodeId[],
+  ): boolean {
+    if (move.stage !== "fenced" || absent.length === 0) return true;
+    const { self, writes } = this.#deps;
+    const layout = this.#deps.layout();
+    const open = [...layout.epochs.keys()].filter((each) => {
+      const isShared = layout.isOwner(self, each) && absent.some((id) => layout.isOwner(id, each));
+      return isShared && !completedLogs.has(each);
+    });
+    for (const each of open) if (writes.completeLog(now, each)) completedLogs.add(each);
+    return open.every((each) => completedLogs.has(each));
   }
 
   #stateOf(now: Instant, bucket: string, local: LocalMove): MoveState {

@@ -188,7 +188,11 @@ export class ClusterLayout implements Subsystem {
     );
     const hasSent = (partition: number, epoch: number): boolean =>
       this.#sender.hasSent(partition, epoch);
-    this.#cleanup = new PartitionCleanup({ ...shared, downtime, hasSent, job }, this.current);
+    const mustKeepRows = (): boolean => this.misplaced.mayHaveMissedRows;
+    this.#cleanup = new PartitionCleanup(
+      { ...shared, downtime, hasSent, mustKeepRows, job },
+      this.current,
+    );
     this.misplaced = new MisplacedRows({ ...deps, ...shared, layout });
     this.mover = this.#createMover();
     this.#register = this.#createRegister(isUp);
@@ -581,7 +585,7 @@ export class ClusterLayout implements Subsystem {
     this.#cleanup.onLayout(now, before, layout);
     this.#receiver.onLayout(now, layout);
     this.#deps.streams.update(now);
-    this.misplaced.onLayout();
+    this.misplaced.onLayout(now);
     this.#deps.onAdopted(now, layout, before);
     this.mover.onLayout(now);
     this.#refill.plan(now);
@@ -605,7 +609,8 @@ export class ClusterLayout implements Subsystem {
       epoch,
       transferred: this.#receiver.transferred,
       stalePartitions: this.#cleanup.partitions,
-      pendingHandoffs: this.#cleanup.pendingCount + handoffCount(),
+      pendingHandoffs:
+        this.#cleanup.pendingCount + handoffCount() + Number(this.misplaced.mayHaveMissedRows),
       isVoting: this.#register.isVoting,
     };
     for (const voter of allVoters(voters)) this.#send(voter, progress);

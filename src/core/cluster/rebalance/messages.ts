@@ -118,6 +118,8 @@ export interface MoveReport extends CallFences {
   /** Identifies the move and its stage. */
   readonly stageAt: number;
   readonly state: MoveState;
+  /** The unreachable members, if the move can go on without them as far as the sender knows. */
+  readonly absent: readonly NodeId[];
 }
 
 export type LayoutMessage =

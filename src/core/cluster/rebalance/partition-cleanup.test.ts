@@ -46,6 +46,7 @@ function createCleanup(layout: Layout): { cleanup: PartitionCleanup; erased: () 
     isUp: () => true,
     downtime: { isLongDown: () => false },
     hasSent: () => true,
+    mustKeepRows: () => false,
     job: { readyAt: 0, charge: () => {} },
   } as unknown as PartitionCleanupDeps;
   return { cleanup: new PartitionCleanup(deps, layout), erased: () => erased };

@@ -49,13 +49,19 @@ export function withMoveStage(layout: Layout, bucket: string, stage: "closed" | 
 }
 
 /** Cancels the move instead if other changes of the settings have made its target invalid. */
-export function withMoveSwitched(layout: Layout, bucket: string, fences: CallFences): Layout {
+export function withMoveSwitched(
+  layout: Layout,
+  bucket: string,
+  fences: CallFences,
+  isPartial = false,
+): Layout {
   const move = layout.catalogue.placementOf(bucket).move!;
   const settings = settingsAfter(layout.catalogue, bucket, move);
   if ("problem" in settings) return withMoveCanceled(layout, bucket);
   const at = layout.epoch + 1;
   const partition = databaseOf(bucket) === undefined ? move.partition : undefined;
-  const moved = { ...fences, partition, movedAt: at, endedAt: at, move: undefined };
+  const partialAt = isPartial ? at : layout.catalogue.placementOf(bucket).partialAt;
+  const moved = { ...fences, partition, partialAt, movedAt: at, endedAt: at, move: undefined };
   return nextLayout(layout, settings.withPlacement(bucket, moved), true);
 }
 

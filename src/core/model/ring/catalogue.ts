@@ -155,6 +155,8 @@ export interface BucketPlacement {
   readonly movedAt: number;
   /** The layout epoch at which the last move was switched or canceled, or 0. */
   readonly endedAt: number;
+  /** The layout epoch of the last switch that has left members out, or 0. */
+  readonly partialAt: number;
   /** No call with a later time was accepted by a replica before the last switch. */
   readonly voteFenceMs: number;
   /** The same for the calls and fencing tokens of commit logs. */
@@ -167,6 +169,7 @@ const NEVER_MOVED: BucketPlacement = {
   partition: undefined,
   movedAt: 0,
   endedAt: 0,
+  partialAt: 0,
   voteFenceMs: 0,
   logFenceMs: 0,
   move: undefined,

@@ -218,7 +218,7 @@ export class HintDelivery implements DeadlineTarget {
     const [isExpired, awaited] = [this.#isExpired(partition), reachable.length];
     for (const key of found) {
       const hint: OpenHint = { partition, key, isExpired, record: undefined, awaited, needed };
-      // A bucket moves only once its hints are delivered, so a misplaced hint is a duplicate.
+      // A misplaced hint is a duplicate of a row that has moved, or that its owner will send.
       if (deps.layout().partitioner.isMisplaced(partition, key)) this.#remove([hint]);
       else {
         this.#open.add(hint);
