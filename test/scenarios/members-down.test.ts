@@ -268,7 +268,7 @@ for (const [w, options] of [
   test(`members down: a TTL with w ${w} is acknowledged only where expiry will see it`, () => {
     const sim = startWithMap(3, { partitions: 16, ...options });
     const node = sim.replicas(MAP)[0]!;
-    const others = sim.members.filter((id) => {
+    const others: readonly string[] = sim.members.filter((id) => {
       return w === "one" ? id !== node : sim.regionOf(id) !== sim.regionOf(node);
     });
     const client = sim.client("c", { node, r: w, w });
