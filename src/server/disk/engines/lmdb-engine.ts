@@ -30,7 +30,7 @@ const OPTIONS = {
 const ABORT_CODES: ReadonlySet<unknown> = new Set([-30_798, -30_782, -30_781]);
 const COMMIT_ATTEMPTS = 5;
 /** This key lies above all that `database-keys.ts` defines. */
-const UNUSED_KEY = Buffer.from("\xff\xffunused", "latin1");
+const UNUSED_KEY = Buffer.alloc(32, 0xff);
 const NO_CHANGE: Changes = [
   { type: "put", key: UNUSED_KEY, value: UNUSED_KEY },
   { type: "del", key: UNUSED_KEY },
