@@ -40,6 +40,6 @@ export const DEFAULT_ANTI_ENTROPY_CONFIG: AntiEntropyConfig = {
   retryMs: 5_000,
   respondersMax: 2,
   listingKeysMax: 16_384,
-  messageBytesMax: 48 * 1024,
+  messageBytesMax: 128 * 1024,
   sliceRows: SLICE_ROWS,
 };

@@ -25,7 +25,7 @@ import type { Key } from "../../model/ring/key.ts";
 
 /** A leaf with too many keys for one listing is divided into this many shares. */
 export const SHARES_PER_LEAF = 4_096;
-export const PAGE_KEYS_MAX = 1024;
+export const PAGE_KEYS_MAX = 4_096;
 
 export interface RootRequest {
   readonly kind: "root-request";
