@@ -237,3 +237,23 @@ test("backup: an interrupted backup resumes with the partitions that it lacks", 
   assert.ok(read.size < 16, `${read.size} partitions were read again`);
   await assert.rejects(backUp(client, "all", dir), /already contains a backup/);
 });
+
+test("backup: a restore compares further keys while its first reads are open", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
+  const client = await RemoteClient.connect(cluster.addresses);
+  t.after(() => client.close().then(() => cluster.stop()));
+  await Promise.all(Array.from({ length: 300 }, (_, i) => put(client, `${i}`, Uint8Array.of(1))));
+  const { dir } = await backUp(client);
+  const backend = copyBackend(client, client.copy.bind(client));
+  let [open, openMax] = [0, 0];
+  const submit: typeof backend.submit = (request, settle) => {
+    openMax = Math.max(openMax, ++open);
+    return client.submit(request, (outcome) => {
+      open--;
+      settle(outcome);
+    });
+  };
+  const { keys } = await restore({ ...backend, submit }, dir, { bucket: "test", as: "copy" });
+  assert.equal(keys.restored, 300);
+  assert.equal(openMax, 256);
+});

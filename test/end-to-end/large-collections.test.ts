@@ -7,6 +7,7 @@ import { encodeQuery } from "#src/core/model/crdt/query.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { backUp, newDirectory, restore as restoreFrom } from "../support/backups.ts";
 import { gramme } from "../support/cli.ts";
+import { copyBackend } from "../support/copy-backend.ts";
 import { done, LocalCluster } from "../support/local-cluster.ts";
 
 const KEY = keyOf("maps", "large");
@@ -75,6 +76,18 @@ test("large collections: a restore treats the header and its chunks as one key",
   const deleted = await done(target, { operation: "delete", key: KEY, timeoutMs });
   assert.equal(deleted.kind === "deleted" && deleted.existed, true);
   assert.equal(await sizeOf(target), 0);
+});
+
+test("large collections: a restore fails the key once if its chunks are not stored", async () => {
+  const client = clients[0]!;
+  const header = keyOf("copy", "large");
+  const full = copyBackend(client, async (node, request, ms) => {
+    if (request.kind !== "merge-request") return client.copy(node, request, ms);
+    const results = request.records.map(({ key }) => (key === header ? "held" : "full"));
+    return { kind: "merge-response", id: 0, results };
+  });
+  const { keys } = await restoreFrom(full, dir, { bucket: "maps", as: "copy" });
+  assert.deepEqual([keys.restored, [...keys.failures]], [0, [["full", 1]]]);
 });
 
 test("large collections: the simulator checks them", async () => {

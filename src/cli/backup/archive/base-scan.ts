@@ -9,9 +9,9 @@
  * partial backup is allowed. Each pack lists the finished partitions, so a scan can be resumed.
  * A finished partition is read again if a bucket has moved into it.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import { PartitionBlocks } from "../../../client/scan/partition-blocks.ts";
-import { MOVE_RETRY_DELAY_MS, MOVES_MAX } from "../../../client/scan/read-replica.ts";
+import type { ReadFailure } from "../../../client/scan/read-replica.ts";
+import { ReplicaWalker } from "../../../client/scan/replica-walker.ts";
 import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
 import { streamReplica } from "../../../client/scan/stream-replica.ts";
 import { isTombstoneRecord } from "../../../core/model/causality/record-codec.ts";
@@ -37,7 +37,7 @@ import {
   SCAN_PROGRESS,
 } from "./manifest.ts";
 import { RowMerger } from "./row-merger.ts";
-import { unreadPartitions } from "./unread-partitions.ts";
+import { walkPartitions } from "./walk-partitions.ts";
 
 export interface BaseScanOptions {
   readonly owners: "all" | "one";
@@ -59,7 +59,6 @@ interface PartitionCopy {
 }
 
 const PACK_BYTES: number = 4 * 1024 * 1024;
-const CONCURRENT_PARTITIONS = 4;
 
 /** Returns the settings of the declared buckets that an archive covers. */
 export function bucketsIn({ source }: Archive, { catalogue }: Layout): readonly CatalogueEntry[] {
@@ -83,7 +82,6 @@ export class BaseScan {
   #rowBytes = 0;
   /** Packs are written in order, because each header describes the earlier packs too. */
   #writing: Promise<void> = Promise.resolve();
-  #hasFailed = false;
 
   constructor(
     calls: RetryingCalls,
@@ -102,9 +100,11 @@ export class BaseScan {
   async run(packs: number): Promise<Omit<Manifest, "lastSegment">> {
     this.#findings = await this.#options.fetchFindings?.();
     if (packs > 0) await this.#resume(packs);
-    for (let rest = this.#unread(); rest.length > 0; rest = this.#unread()) {
-      await this.#copyAll(rest);
-    }
+    await walkPartitions(this.#calls.backend, {
+      onlyBucket: this.#archive.source.bucket,
+      readAt: (partition) => this.#partitions.get(partition)?.epoch,
+      read: (partition) => this.#copy(partition),
+    });
     await this.#writePack();
     return {
       ...this.#progress(),
@@ -131,25 +131,6 @@ export class BaseScan {
     this.#damagedRows = header.damagedRows.filter((row) => this.#partitions.has(row.partition));
     this.#options.onResume?.(this.#partitions.size);
     this.#partitions.forEach(() => this.#options.onPartition?.());
-  }
-
-  #unread(): readonly number[] {
-    const readAt = (partition: number) => this.#partitions.get(partition)?.epoch;
-    return unreadPartitions(this.#calls.backend.layout(), this.#archive.source.bucket, readAt);
-  }
-
-  async #copyAll(partitions: readonly number[]): Promise<void> {
-    let next = 0;
-    const workers = Array.from({ length: CONCURRENT_PARTITIONS }, async () => {
-      try {
-        while (next < partitions.length && !this.#hasFailed) await this.#copy(partitions[next++]!);
-      } catch (error) {
-        this.#hasFailed = true;
-        throw error;
-      }
-    });
-    const ends = await Promise.allSettled(workers);
-    for (const end of ends) if (end.status === "rejected") throw end.reason;
   }
 
   async #copy(partition: number): Promise<void> {
@@ -195,56 +176,38 @@ export class BaseScan {
 
   /** Returns the replicas that were read completely. */
   async #readReplicas(copy: PartitionCopy): Promise<readonly NodeId[]> {
-    const { partition } = copy;
-    const { backend } = this.#calls;
-    for (let attempts = 1; ; attempts++) {
-      const owners = backend.layout().owners(partition);
-      const problems: string[] = [];
-      const read = await this.#readSelected(copy, owners, problems);
-      const { needs } = this.#options;
-      const isEnough = needs === "quorum" ? !isBelowQuorum(this.#cluster(), read) : read.length > 0;
-      if (isEnough) return read.toSorted();
-      // The partition may have moved. Wait briefly for the new layout to arrive.
-      await sleep(MOVE_RETRY_DELAY_MS);
-      const isMoved = backend.layout().owners(partition).join() !== owners.join();
-      if (isMoved && attempts < MOVES_MAX) continue;
-      if (needs === "none") return read;
-      const names = owners.join(", ");
-      const lacking = needs === "quorum" ? "no quorum" : "no replica";
-      throw new BackupError(
-        "unavailable",
-        `${lacking} of partition ${partition} is readable (${names}): ${problems.join("; ")}`,
-        "retry when one of them is up, or add --partial to skip unreadable partitions",
-      );
-    }
-  }
-
-  async #readSelected(
-    copy: PartitionCopy,
-    owners: readonly NodeId[],
-    problems: string[],
-  ): Promise<readonly NodeId[]> {
-    const read: NodeId[] = [];
-    const readOne = async (replica: NodeId): Promise<void> => {
-      const problem = await this.#readReplica(copy, replica);
-      if (problem === undefined) read.push(replica);
-      else problems.push(problem);
-    };
-    if (this.#options.owners === "all") {
-      await Promise.all(owners.map(readOne));
-    } else {
-      for (const replica of owners) if (read.length === 0) await readOne(replica);
-    }
-    return read;
+    const { owners, needs } = this.#options;
+    // Its calls have already waited for each node, so the walker needs no time for retries.
+    const walker = new ReplicaWalker(this.#calls.backend, 0);
+    const { result, incomplete } = await walker.walk<NodeId[]>({
+      partitions: [copy.partition],
+      r: needs === "quorum" ? "each-quorum" : "one",
+      sources: owners === "all" ? "replicas" : "one-replica",
+      begin: () => [],
+      read: async (read, { node, partitions }) => {
+        const failure = await this.#readReplica(copy, node);
+        if (failure === undefined) read.push(node);
+        return failure && { ...failure, node, partitions };
+      },
+    });
+    if (incomplete === undefined || needs === "none") return result.toSorted();
+    const names = incomplete.owners.join(", ");
+    const problems = incomplete.failures.map(({ problem }) => problem).join("; ");
+    const lacking = needs === "quorum" ? "no quorum" : "no replica";
+    throw new BackupError(
+      "unavailable",
+      `${lacking} of partition ${copy.partition} is readable (${names}): ${problems}`,
+      "retry when one of them is up, or add --partial to skip unreadable partitions",
+    );
   }
 
   /** Returns the reason why the replica could not be read completely, or undefined on success. */
-  async #readReplica(
+  #readReplica(
     { partition, rows, damaged }: PartitionCopy,
     replica: NodeId,
-  ): Promise<string | undefined> {
+  ): Promise<ReadFailure | undefined> {
     const { bucket } = this.#archive.source;
-    const failure = await streamReplica(this.#calls, replica, {
+    return streamReplica(this.#calls, replica, {
       blocks: this.#blocks,
       partition,
       bucket,
@@ -256,7 +219,6 @@ export class BaseScan {
         await rows.spillIfFull();
       },
     });
-    return failure?.problem;
   }
 
   /** When the list is full, a lost row takes the place of a row that another replica supplied. */

@@ -31,8 +31,6 @@ type RequestFields = Pick<ClientRequest, "operation" | "key"> & Partial<ClientRe
 const TIMEOUT_MS = 5_000;
 const FAIL_FAST_TIMEOUT_MS = 1_000;
 const RETRIES = 50;
-/** The retry budget is not shared, so it allows one retry per request plus this burst. */
-const RETRY_BURST = 1_000;
 
 export class KeyClient {
   readonly #backend: BackupBackend;
@@ -43,7 +41,8 @@ export class KeyClient {
 
   constructor(backend: BackupBackend) {
     this.#backend = backend;
-    this.#scope = { backend, retryBudget: new RatioBudget(1, RETRY_BURST), isClosed: false };
+    // The window of the restore already limits the requests, and each of them needs its retries.
+    this.#scope = { backend, retryBudget: new RatioBudget(1, Infinity), isClosed: false };
   }
 
   /** Rejects with a GrammeError. */

@@ -23,6 +23,7 @@ import { hasMarker } from "../../../core/model/crdt/data-type.ts";
 import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
 import { isSelected } from "../../../core/model/ring/tuple.ts";
 import { LISTED_ROWS_MAX, listingPosition } from "../../../core/storage/key-listing.ts";
+import { sizeOfRows } from "../../../core/stream/block.ts";
 import { ALL_BUCKETS } from "../../../core/replication/journal/entry.ts";
 import { CONSUMERS_BUCKET } from "../../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
@@ -31,9 +32,10 @@ import { DAMAGED_LISTED_MAX, isIncomplete, lostRows, printableKey } from "./mani
 import { type RecordWrite, RecordWriter, type WriteReport } from "./record-writer.ts";
 import { planCollectionRestore } from "./restore-collection.ts";
 import { planRestore, rewrite } from "./restore-plan.ts";
-import { RestoreTally } from "./restore-tally.ts";
+import { type KeyRestoreResult, RestoreTally } from "./restore-tally.ts";
+import { sendInBlocks } from "./send-in-blocks.ts";
 import { type SavedKey, type Snapshot, stateOf } from "./snapshot.ts";
-import { unreadPartitions } from "./unread-partitions.ts";
+import { walkPartitions } from "./walk-partitions.ts";
 
 export interface RestoreOptions {
   /** Replaces the current state of keys that were changed or deleted since the backup. */
@@ -50,10 +52,6 @@ export interface RestoreReport extends WriteReport {
   readonly keys: RestoreTally;
 }
 
-/** The limits of a group of keys that are read concurrently. */
-const GROUP_KEYS_MAX = 64;
-const GROUP_BYTES_MAX: number = 4 * 1024 * 1024;
-
 export async function restoreBackup(
   calls: RetryingCalls<BackupBackend>,
   snapshot: Snapshot,
@@ -61,8 +59,12 @@ export async function restoreBackup(
 ): Promise<RestoreReport> {
   if (options.exact) await addClusterKeys(calls, snapshot);
   const restore = new KeyRestore(calls, snapshot, options);
-  for await (const saved of snapshot.keys()) await restore.add(saved);
-  return restore.end();
+  await sendInBlocks(
+    snapshot.keys(),
+    ({ key, bytes, chunks }) => key.length + bytes.length + sizeOfRows(chunks),
+    (block) => restore.restoreBlock(block),
+  );
+  return restore.report;
 }
 
 /** Rejects a backup that may lack keys, because an exact restore would delete them. */
@@ -96,12 +98,12 @@ async function addClusterKeys(calls: RetryingCalls, snapshot: Snapshot): Promise
       from = union.end;
     }
   };
-  const unread = (): readonly number[] =>
-    unreadPartitions(calls.backend.layout(), snapshot.bucket, (each) => epochs.get(each));
   try {
-    for (let rest = unread(); rest.length > 0; rest = unread()) {
-      for (const partition of rest) await addPartition(partition);
-    }
+    await walkPartitions(calls.backend, {
+      onlyBucket: snapshot.bucket,
+      readAt: (partition) => epochs.get(partition),
+      read: addPartition,
+    });
   } catch (error) {
     if (!(error instanceof ScanFailure)) throw error;
     const problem = `cannot list the cluster's keys, so none was restored: ${error.failure.detail}`;
@@ -109,7 +111,7 @@ async function addClusterKeys(calls: RetryingCalls, snapshot: Snapshot): Promise
   }
 }
 
-/** Compares keys with the cluster, a group at a time, and writes those that need it. */
+/** Compares keys with the cluster, and writes those that need it. */
 class KeyRestore {
   readonly #options: RestoreOptions;
   readonly #overwrite: boolean;
@@ -126,47 +128,33 @@ class KeyRestore {
     low: randomBytes(4).readInt32BE(),
     epoch: 0,
   };
-  #group: SavedKey[] = [];
-  #groupBytes = 0;
 
   constructor(calls: RetryingCalls<BackupBackend>, snapshot: Snapshot, options: RestoreOptions) {
     this.#options = options;
     this.#overwrite = options.overwrite === true || options.exact === true;
     this.#client = new KeyClient(calls.backend);
-    this.#writer = new RecordWriter(calls, this.#tally);
+    this.#writer = new RecordWriter(calls);
     this.#lost = new Set(snapshot.lostRows.map(({ bucket, key }) => `${bucket}/${key}`));
   }
 
-  async add(saved: SavedKey): Promise<void> {
-    if (hasMarker(saved.record)) {
-      // A collection is restored alone, because its chunks take long to send.
-      await this.#restoreGroup();
-      this.#groupBytes = GROUP_BYTES_MAX;
+  get report(): RestoreReport {
+    return { ...this.#writer.report, keys: this.#tally };
+  }
+
+  /** The writes follow the reads at once, so that few client writes can come between them. */
+  async restoreBlock(block: readonly SavedKey[]): Promise<void> {
+    const compared = await Promise.all(block.map((saved) => this.#compare(saved)));
+    const writes = compared.filter((write) => write !== undefined);
+    const failures = await this.#writer.write(writes.flatMap(({ records }) => records));
+    for (const { key, result } of writes) {
+      const reason = failures.get(key);
+      if (reason === undefined) this.#tally.add(key, result);
+      else this.#tally.fail(key, reason);
     }
-    this.#group.push(saved);
-    this.#groupBytes += saved.bytes.length;
-    if (this.#group.length >= GROUP_KEYS_MAX || this.#groupBytes >= GROUP_BYTES_MAX) {
-      await this.#restoreGroup();
-    }
   }
 
-  async end(): Promise<RestoreReport> {
-    await this.#restoreGroup();
-    return { ...(await this.#writer.end()), keys: this.#tally };
-  }
-
-  async #restoreGroup(): Promise<void> {
-    const group = this.#group;
-    this.#group = [];
-    this.#groupBytes = 0;
-    const writes = await Promise.all(group.map((saved) => this.#restore(saved)));
-    for (const write of writes.flat()) await this.#writer.send(write);
-    // Send the writes now, to keep the interval between the read and the write of a key short.
-    await this.#writer.flush();
-  }
-
-  /** Returns the records that remain to be written. Without any, it has counted the result. */
-  async #restore(saved: SavedKey): Promise<readonly RecordWrite[]> {
+  /** Returns undefined if it has counted the key's result. */
+  async #compare(saved: SavedKey): Promise<KeyWrite | undefined> {
     const { key } = saved;
     const state = stateOf(saved, Date.now());
     if (state !== "absent") this.#options.onKey?.();
@@ -180,7 +168,7 @@ class KeyRestore {
       if (!(error instanceof GrammeError) || error.code === "FORBIDDEN") throw error;
       this.#tally.fail(key, error.code);
     }
-    return [];
+    return undefined;
   }
 
   async #remove(key: Key): Promise<void> {
@@ -191,7 +179,7 @@ class KeyRestore {
     this.#tally.add(key, "removed");
   }
 
-  async #plan(saved: SavedKey): Promise<readonly RecordWrite[]> {
+  async #plan(saved: SavedKey): Promise<KeyWrite> {
     const { key } = saved;
     const { record: current, leader } = await this.#client.read(key);
     const isJournaled = current.context.length === 0 && (await this.#isJournaled(bucketOf(key)));
@@ -202,13 +190,11 @@ class KeyRestore {
       : hasMarker(saved.record)
         ? this.#planCollection(saved, current, wallMs, isJournaled)
         : this.#planValue(saved, current, wallMs, isJournaled);
-    const counts = plan.result ?? (isLive(current, wallMs) ? "replaced" : "created");
-    if (plan.result !== undefined || this.#options.dryRun) this.#tally.add(key, counts);
-    if (this.#options.dryRun) return [];
-    if (plan.result !== undefined) return plan.records;
+    const result = plan.result ?? (isLive(current, wallMs) ? "replaced" : "created");
+    if (this.#options.dryRun) return { key, result, records: [] };
     if (plan.deletesFirst) await this.#client.delete(key);
     // The header goes first, so that a second restore recognizes an interrupted one.
-    return plan.records.map((row) => ({ ...row, leader, ...(row.key === key && { counts }) }));
+    return { key, result, records: plan.records.map((row) => ({ ...row, leader })) };
   }
 
   async #isJournaled(bucket: string): Promise<boolean> {
@@ -252,6 +238,13 @@ class KeyRestore {
     if (isPresent) return { result: "present", records: records.slice(1) };
     return { deletesFirst: overwrite, records };
   }
+}
+
+interface KeyWrite {
+  readonly key: Key;
+  /** The key's result once the records are stored. */
+  readonly result: KeyRestoreResult;
+  readonly records: readonly RecordWrite[];
 }
 
 interface KeyPlan {
