@@ -2,14 +2,29 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TRANSFERRING } from "#src/core/model/ring/layout-change.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { assessCluster } from "#src/core/node/cluster-health.ts";
+import { HEALTHY } from "#src/core/node/condition.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
+import { dropMessages } from "../support/drop-messages.ts";
 import { Scenario } from "../support/scenario.ts";
 
 const SHORT = { nodes: 5, config: { replaceAfterMs: 30_000 } };
 
 function status(sim: Simulation): string {
   return sim.nodes.flatMap((id) => sim.node(id).condition?.replacements ?? []).join();
+}
+
+/** Runs the command that the status advises, which must remove the dead nodes. */
+function acceptLoss(sim: Simulation, dead: readonly string[]): void {
+  const up = sim.members.filter((id) => !dead.includes(id));
+  const conditions = up.map((id) => ({ ...HEALTHY, ...sim.node(id).condition! }));
+  const { change, text } = assessCluster(sim.layout, conditions).removal!;
+  assert.match(text, /--accept-data-loss/);
+  sim.applyTarget(change!.target, change!.lost, up[0]!);
+  sim.runFor(5_000);
+  assert.deepEqual(sim.layout.removed, dead);
 }
 
 test("replacement: the default time is 15 minutes, and outlasts a restart of the leader", () => {
@@ -54,7 +69,8 @@ test("replacement: a standby that dies during its transfers is replaced in turn"
   assert.ok(sim.runUntil(() => standby.isUp && isMoving(), { within: 60_000 }));
   standby.crash();
   sim.runFor(60_000);
-  assert.deepEqual(sim.layout.removed, ["n4", "n5"]);
+  assert.ok(sim.layout.epochs.every((_, at) => sim.layout.owners(at).every((id) => sim.isUp(id))));
+  acceptLoss(sim, ["n4", "n5"]);
 });
 
 for (const loss of ["its disk", "a row"]) {
@@ -76,5 +92,65 @@ for (const loss of ["its disk", "a row"]) {
     sim.node(survivor).restart();
     sim.runFor(60_000);
     assert.match(status(sim), new RegExp(`only copy of writes that ${survivor} lost`));
+  });
+}
+
+for (const [loss, end] of [
+  ["its disk", "the node returns"],
+  ["its disk twice", "the node returns"],
+  ["a row", "the node returns"],
+  ["its disk", "the loss is accepted"],
+] as const) {
+  test(`replacement: if a survivor loses ${loss} during the transfers, it waits until ${end}`, () => {
+    const scenario = new Scenario(SHORT);
+    const { sim } = scenario;
+    sim.runFor(2_000);
+    const key = keyIn("overwrite", "key");
+    const [dead, survivor, third] = sim.replicas(key) as [NodeId, NodeId, NodeId];
+    // Anti-entropy must not make a third copy.
+    dropMessages(sim, ({ kind }) => kind === "anti-entropy" && !sim.isUp(dead));
+    scenario.connectOnly(dead, survivor);
+    scenario.put(dead, "value", { mode: "overwrite" });
+    sim.node(dead).crash();
+    sim.runFor(15_000);
+    scenario.connectAll();
+    assert.ok(sim.runUntil(() => sim.layout.change !== undefined, { within: 60_000 }));
+    assert.equal(sim.row(third, key), undefined);
+    if (loss === "a row") sim.node(survivor).damage(key);
+    else scenario.loseData(survivor);
+    sim.runFor(40_000);
+    if (loss === "its disk twice") scenario.loseData(survivor);
+    sim.runFor(15_000);
+    assert.deepEqual(sim.layout.removed, []);
+    assert.match(status(sim), new RegExp(`not remove ${dead}, .* writes that ${survivor} lost`));
+    if (end === "the loss is accepted") return acceptLoss(sim, [dead]);
+    sim.node(dead).restart();
+    assert.ok(sim.runUntil(() => sim.layout.removed.includes(dead), { within: 60_000 }));
+    assert.deepEqual(scenario.get(survivor, { mode: "overwrite" }).entry.returned, ["value"]);
+  });
+}
+
+for (const returning of ["replica", "fallback"] as const) {
+  test(`replacement: a sloppy write that only silent nodes know returns with its ${returning}`, () => {
+    const scenario = new Scenario({ ...SHORT, nodes: 11 });
+    const { sim } = scenario;
+    sim.runFor(2_000);
+    const { layout, members } = sim;
+    const [replica, fallback] = sim
+      .replicas(keyIn("siblings", "key"))
+      .flatMap((one) => members.map((other) => [one, other] as const))
+      .find((pair) => layout.epochs.every((_, at) => !pair.every((id) => layout.isOwner(id, at))))!;
+    sim.network.partition([replica, fallback]);
+    sim.runFor(15_000);
+    scenario.put(replica, "value", { mode: "siblings" });
+    for (const id of [replica, fallback]) sim.node(id).crash();
+    scenario.connectAll();
+    sim.runFor(60_000);
+    assert.deepEqual(sim.layout.removed, []);
+    assert.match(status(sim), /does not remove .* only copies of writes with a sloppy quorum/);
+    sim.node({ replica, fallback }[returning]).restart();
+    assert.ok(sim.runUntil(() => sim.layout.removed.length === 2, { within: 60_000 }));
+    const { entry } = scenario.get(sim.members[0]!, { mode: "siblings", r: "all" });
+    assert.deepEqual(entry.returned, ["value"]);
   });
 }

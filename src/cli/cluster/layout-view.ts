@@ -117,7 +117,8 @@ export class ClusterLayoutView {
   get removalHint(): string {
     const down = [...this.layout.workers.keys()].filter((id) => this.problems.has(id));
     if (down.length === 0) return "see gramme status";
-    const { text } = adviseRemoval(this.layout, down);
+    const kept = this.waits.filter(({ reason }) => reason === "only-copy").map(({ node }) => node);
+    const { text } = adviseRemoval(this.layout, down, kept);
     return text.replace("If", "if").slice(0, -1);
   }
 

@@ -154,7 +154,8 @@ class Assessment {
     const down = [...this.#layout.workers.keys()].filter((id) => this.#states.get(id) === "down");
     const { running, reads, votes } = this.#replicas;
     if (down.length === 0 || running.length === 0) return undefined;
-    return adviseRemoval(this.#layout, down, {
+    const kept = running.flatMap(({ replacements }) => replacements.map(([node]) => node));
+    return adviseRemoval(this.#layout, down, kept, {
       isIntact: running.some((each) => each.usesLogs) ? votes : reads,
       hasVote: (id) => this.#replicas.get(id)?.hasVote === true,
     });

@@ -1014,7 +1014,6 @@ export class Node {
     return {
       afterMs: () => config.replaceAfterMs,
       freeBytes: () => (rows.isFull === true ? 0 : (freeBytes?.() ?? Infinity)),
-      usesSloppyQuorums: () => config.sloppyQuorums || this.sloppyBuckets.hasSeenRequest,
       undamaged: () => {
         const { recovery } = this.logs;
         const damaged = new Set(recovery.usesLogs ? recovery.lost() : []);

@@ -1,4 +1,5 @@
 /** Works out the one command with which a cluster continues without its unreachable members. */
+import { replacedMembers } from "../cluster/rebalance/replacement-decision.ts";
 import { checkSafety, type TargetLayout, targetLayoutOf } from "../model/ring/desired-layout.ts";
 import { DRAINING } from "../model/ring/layout-change.ts";
 import type { Layout } from "../model/ring/layout.ts";
@@ -19,10 +20,11 @@ interface Survivors {
   readonly hasVote: (member: string) => boolean;
 }
 
-/** `down` are whole nodes. */
+/** `down` are whole nodes. `kept` are the members that the leader says it does not remove. */
 export function adviseRemoval(
   layout: Layout,
   down: readonly NodeId[],
+  kept: readonly string[],
   survivors: Survivors = { isIntact: () => true, hasVote: () => true },
 ): RemovalAdvice {
   const names = down.map(nodeName).join(",");
@@ -37,7 +39,11 @@ export function adviseRemoval(
   if (nodes.length === 0 || layout.catalogue.checkQuorums(ownerCount(nodes, remaining))) {
     return { text: `${condition}, start an empty node under each missing name.` };
   }
-  const lost = needsMajorityOf(layout, down, survivors) ? down : [];
+  // See `checkRemoval`. Without the loss, the change would wait for a second command.
+  const hasOnlyCopy = replacedMembers(layout).some((id) => {
+    return down.includes(nodeOf(id)) && (down.length > 1 || kept.includes(id));
+  });
+  const lost = hasOnlyCopy || needsMajorityOf(layout, down, survivors) ? down : [];
   if (lost.length === 0 && nodes.length === before.nodes.length) {
     return { text: `${condition}, let the layout change finish.` };
   }

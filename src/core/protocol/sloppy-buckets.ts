@@ -11,8 +11,6 @@ import { type ClientRequest, isReadOnly } from "./requests.ts";
 const SEEN_MAX = 1_024;
 
 export class SloppyBuckets {
-  /** Whether the own mode or PW of some request may have let fallbacks count toward its quorum. */
-  hasSeenRequest = false;
   readonly #config: Pick<NodeConfig, "sloppyQuorums">;
   readonly #layout: () => Layout;
   readonly #seen: Set<string> = new Set();
@@ -23,12 +21,8 @@ export class SloppyBuckets {
   }
 
   /** Returns true for the first write of a bucket in the mode `siblings` or `merge`. */
-  onRequest({ mode, key, operation, pw }: ClientRequest): boolean {
+  onRequest({ mode, key, operation }: ClientRequest): boolean {
     const hasSiblings = mode === "siblings" || mode === "merge";
-    this.hasSeenRequest ||=
-      pw === "default"
-        ? hasSiblings && this.#layout().catalogue.of(key)?.quorums !== "strict"
-        : pw !== "quorum" && pw !== "all";
     if (!hasSiblings || isReadOnly(operation)) return false;
     const { size } = this.#seen;
     return size < SEEN_MAX && this.#seen.add(bucketOf(key)).size > size;

@@ -34,6 +34,7 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, PaxosMessage>>({
       epoch: varint,
       pendingHandoffs: varint,
       isVoting: bool,
+      skipped: list(u16, nodeName),
       transferred: list(inRange(varint, 0, PARTITION_COUNT_MAX), u16),
       stalePartitions: restList(u16, PARTITION_COUNT_MAX),
     },
@@ -67,7 +68,6 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, PaxosMessage>>({
     fields: {
       id: u64,
       freeBytes: varint,
-      usesSloppyQuorums: bool,
       silent: list(u16, struct({ node: nodeName, ms: varint })),
       skipped: list(u16, nodeName),
       intact: restList(struct({ partition: u16, bytes: varint }), PARTITION_COUNT_MAX),

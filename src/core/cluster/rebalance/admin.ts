@@ -38,6 +38,7 @@ export const WAIT_REASONS = [
   "receiving",
   "erasing",
   "handing-off",
+  "only-copy",
   "voting",
 ] as const;
 

@@ -7,6 +7,7 @@ import type { LayoutWait } from "./admin.ts";
 const BLOCKING_REASONS: ReadonlySet<LayoutWait["reason"]> = new Set([
   "down",
   "too-few-owners",
+  "only-copy",
   "voting",
 ]);
 
@@ -36,6 +37,8 @@ export function formatWait(
       return `${node} is unreachable, which blocks ${count}`;
     case "too-few-owners":
       return `start ${node}: more than half of the replicas of ${count} are unreachable`;
+    case "only-copy":
+      return `start ${node}: it may have the only copy of a write`;
     case "behind":
       return `${node} has not applied the latest step for ${count}`;
     case "receiving":

@@ -163,6 +163,7 @@ export class ClusterLayout implements Subsystem {
       layout,
       job,
       isRefilling,
+      onDamagedRow: (now) => this.#refill.skipReplaced(now),
       onBacklog: () => this.#reportBacklog(),
     });
     streams.register("partition", { openSource: (...request) => this.#openSource(...request) });
@@ -257,9 +258,9 @@ export class ClusterLayout implements Subsystem {
     return this.#refill.report();
   }
 
-  /** See `Replacer.describe`. Only the leader knows. */
+  /** See `RebalanceLeader.replacements`. Only the leader knows. */
   replacements(now: Instant): ReturnType<Replacer["describe"]> {
-    return this.#leader.isLeading ? this.#replacer.describe(now) : [];
+    return this.#leader.replacements(now);
   }
 
   onStandby(now: Instant, standby: Standby): void {
@@ -611,6 +612,7 @@ export class ClusterLayout implements Subsystem {
       stalePartitions: this.#cleanup.partitions,
       pendingHandoffs:
         this.#cleanup.pendingCount + handoffCount() + Number(this.misplaced.mayHaveMissedRows),
+      skipped: this.#refill.skipped,
       isVoting: this.#register.isVoting,
     };
     for (const voter of allVoters(voters)) this.#send(voter, progress);

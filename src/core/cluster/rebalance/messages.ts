@@ -56,6 +56,8 @@ export interface ProgressMessage {
   readonly stalePartitions: readonly number[];
   /** The number of hints and stale partitions that it must hand off before it can leave. */
   readonly pendingHandoffs: number;
+  /** See `SurveyReport`. */
+  readonly skipped: readonly NodeId[];
   /** False for a voter that has lost its acceptor state. */
   readonly isVoting: boolean;
 }
@@ -70,7 +72,6 @@ export interface SurveyReport {
   readonly id: number;
   /** The size of the further rows that the member can store. */
   readonly freeBytes: number;
-  readonly usesSloppyQuorums: boolean;
   /** The nodes that the member cannot reach, and for how long. */
   readonly silent: readonly { readonly node: NodeId; readonly ms: number }[];
   /** The replicas that may have the only copy of writes that the member has lost. */

@@ -29,6 +29,7 @@ const READY: MemberProgressView = {
     transferred: new Set(Array(16).keys()),
     stalePartitions: new Set(),
     pendingHandoffs: 0,
+    skipped: [],
   }),
   isUp: () => true,
   isLongDown: () => false,

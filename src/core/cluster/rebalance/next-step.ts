@@ -14,8 +14,9 @@ import type { MoveStage } from "../../model/ring/layout-change.ts";
 import { TRANSFERRING, MOVED, WAITING } from "../../model/ring/layout-change.ts";
 import { completeChange, withStages } from "../../model/ring/change-steps.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
 import type { WAIT_REASONS } from "./admin.ts";
+import { checkRemoval, type RemovalWait, replacedMembers } from "./replacement-decision.ts";
 import { overlapOf, sourcesFor } from "./transfer-sources.ts";
 
 /** A member's latest progress report. */
@@ -25,6 +26,7 @@ export interface MemberProgress {
   readonly stalePartitions: ReadonlySet<number>;
   /** The number of hints and stale partitions that the member still has to hand off. */
   readonly pendingHandoffs: number;
+  readonly skipped: readonly NodeId[];
 }
 
 /** A node that a change is waiting for, as shown to an operator. */
@@ -37,6 +39,8 @@ export interface RebalanceWait {
 export interface StepDecision {
   readonly next: Layout | undefined;
   readonly waits: readonly RebalanceWait[];
+  /** Explains the waits with the reason `only-copy`, by node. */
+  readonly removalWaits?: ReadonlyMap<NodeId, RemovalWait>;
 }
 
 export interface MemberProgressView {
@@ -66,11 +70,13 @@ export function nextStep(layout: Layout, members: MemberProgressView): StepDecis
   if (!change.stages.every((stage) => stage === MOVED)) {
     return { next: undefined, waits: checker.waits };
   }
-  const isDone = change.leaving.every((node) => checker.canLeave(node));
-  return { next: isDone ? completeChange(layout) : undefined, waits: checker.waits };
+  const isDone = change.leaving.map((node) => checker.canLeave(node)).every(Boolean);
+  const { waits, removalWaits } = checker;
+  return { next: isDone ? completeChange(layout) : undefined, waits, removalWaits };
 }
 
 class StepChecker {
+  readonly removalWaits: Map<NodeId, RemovalWait> = new Map();
   readonly #layout: Layout;
   readonly #members: MemberProgressView;
   readonly #activeTransfers: Map<NodeId, number> = new Map();
@@ -109,7 +115,7 @@ class StepChecker {
     const progress = this.#members.progress(node);
     // A voter must be replaced before it leaves, even if it is down.
     if (this.#layout.voters.flat().includes(node)) return this.#wait(node, "handing-off");
-    if (this.#members.isLongDown(node)) return true;
+    if (this.#members.isLongDown(node)) return this.#canRemoveSilent(node);
     if (!this.#members.isUp(node)) return this.#wait(node, "down");
     if (
       progress !== undefined &&
@@ -119,6 +125,22 @@ class StepChecker {
       return true;
     }
     return this.#wait(node, "handing-off");
+  }
+
+  /** Only a report from after the last transfer shows that no source had lost its rows. */
+  #canRemoveSilent(node: NodeId): boolean {
+    const layout = this.#layout;
+    if (!replacedMembers(layout).includes(node)) return true;
+    const { isUp, progress } = this.#members;
+    const wait = checkRemoval(layout, node, isUp, (id) => progress(id)?.skipped ?? []);
+    if (wait !== undefined) {
+      this.removalWaits.set(nodeOf(node), wait);
+      return this.#wait(node, "only-copy");
+    }
+    const late = layout.nodes.find(
+      ({ id }) => isUp(id) && (progress(id)?.epoch ?? 0) < layout.epoch,
+    );
+    return late === undefined || this.#wait(late.id, "behind");
   }
 
   #canStartTransfer(partition: number): boolean {

@@ -15,7 +15,13 @@ import type { DowntimeTracker } from "./downtime-tracker.ts";
 import type { LayoutConfig } from "./layout-config.ts";
 import type { LayoutAgreement, LayoutRegister } from "./layout-register.ts";
 import type { MoveReport, ProgressMessage } from "./messages.ts";
-import { nextStep, type MemberProgress, type RebalanceWait } from "./next-step.ts";
+import {
+  nextStep,
+  type MemberProgress,
+  type RebalanceWait,
+  type StepDecision,
+} from "./next-step.ts";
+import { describeRemoval } from "./replacement-decision.ts";
 import type { Replacer } from "./replacer.ts";
 
 export interface RebalanceLeaderDeps {
@@ -57,7 +63,7 @@ export class RebalanceLeader {
   #resendAt: Instant = 0;
   /** The bucket settings have changed, and some voter has not reported that it has them. */
   #isCatalogueUnconfirmed = false;
-  #waits: readonly RebalanceWait[] = [];
+  #step: StepDecision | undefined = undefined;
 
   constructor(deps: RebalanceLeaderDeps) {
     this.#deps = deps;
@@ -66,8 +72,17 @@ export class RebalanceLeader {
 
   /** The nodes that the change is waiting for. It is empty unless this node is the leader. */
   get waits(): readonly RebalanceWait[] {
-    if (!this.#lacksVotes) return this.#waits;
-    return [{ node: this.#deps.self, reason: "voting", partitions: 0 }, ...this.#waits];
+    const waits = this.#step?.waits ?? [];
+    if (!this.#lacksVotes) return waits;
+    return [{ node: this.#deps.self, reason: "voting", partitions: 0 }, ...waits];
+  }
+
+  /** Like `Replacer.describe`, and also says why replaced nodes are not removed. */
+  replacements(now: Instant): ReturnType<Replacer["describe"]> {
+    if (!this.isLeading) return [];
+    const waits = [...(this.#step?.removalWaits ?? [])];
+    const removals = waits.map(([id, wait]) => [id, describeRemoval(id, wait)] as const);
+    return [...this.#deps.replacer.describe(now), ...removals];
   }
 
   get nextDeadline(): Instant {
@@ -86,10 +101,9 @@ export class RebalanceLeader {
   }
 
   onProgress(now: Instant, from: NodeId, reported: ProgressMessage): void {
-    const { epoch, pendingHandoffs, isVoting } = reported;
     const transferred = new Set(reported.transferred);
     const stalePartitions = new Set(reported.stalePartitions);
-    this.#progress.set(from, { epoch, transferred, stalePartitions, pendingHandoffs, isVoting });
+    this.#progress.set(from, { ...reported, transferred, stalePartitions });
     this.#at = Math.min(this.#at, Math.max(now, this.#throttledUntil));
   }
 
@@ -107,7 +121,7 @@ export class RebalanceLeader {
     const replacement = replacer.advance(now, isLeading);
     if (now < this.#at && replacement === undefined) return;
     this.#at = NEVER;
-    this.#waits = [];
+    this.#step = undefined;
     const next = isLeading ? (replacement ?? this.#next(now)) : undefined;
     this.#lacksVotes &&= next !== undefined;
     if (!isLeading) return this.#spreadCatalogue(now);
@@ -174,14 +188,13 @@ export class RebalanceLeader {
     const isLongDown = (node: NodeId): boolean => downtime.isLongDown(now, node);
     const first = this.#moves.next(now, current) ?? this.#nextVoters(current, isLongDown);
     if (first !== undefined) return first;
-    const { next, waits } = nextStep(current, {
+    this.#step = nextStep(current, {
       progress: (node) => this.#progress.get(node),
       isUp,
       isLongDown,
       transfersMax: Math.ceil(TRANSFERRING_SHARE * current.partitionCount),
     });
-    this.#waits = waits;
-    return next;
+    return this.#step.next;
   }
 
   /** Replaces leaving voters, and holds a new election for voters that lost their state. */

@@ -20,6 +20,7 @@ import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
 import type { RefillRequest, RefillResponse } from "./messages.ts";
 import type { RebalanceDeps } from "./rebalance-deps.ts";
 import { RefillState } from "./refill-state.ts";
+import { replacedMembers } from "./replacement-decision.ts";
 import { hasRows } from "./row-store.ts";
 import type { Transfer } from "./transfer.ts";
 import type { RefillResult } from "../../consensus/commit-log/recovery.ts";
@@ -172,6 +173,23 @@ export class Refill {
       now,
       owners.filter((id) => !isUp(id)),
     );
+    this.skipReplaced(now);
+  }
+
+  /** Call this as soon as rows are lost. By their repair, a replaced member may own nothing. */
+  skipReplaced(now: Instant): void {
+    const added = replacedMembers(this.#deps.layout()).filter((id) => !this.skipped.includes(id));
+    this.#skip(now, added);
+    if (added.length > 0) this.#state?.persist();
+  }
+
+  /** Whether a partition is incomplete that this node owns, or has owned before the change. */
+  get #hasLostRows(): boolean {
+    const layout = this.#deps.layout();
+    return layout.epochs.some((_, each) => {
+      if (this.#state?.has(each) !== true || this.#repeated.has(each)) return false;
+      return this.isRefilling(each) || layout.initialOwners(each).includes(this.#deps.self);
+    });
   }
 
   #skip(now: Instant, replicas: readonly NodeId[]): void {
@@ -189,6 +207,8 @@ export class Refill {
       compareSoon(now, id);
     }
     this.#state!.skipped = this.skipped.filter((id) => {
+      // Anti-entropy does not compare the partitions that have moved.
+      if (replacedMembers(layout()).includes(id)) return true;
       return (
         !layout().removed.includes(id) && verifiedAt(id) <= (this.#comparedFrom.get(id) ?? NEVER)
       );
@@ -274,6 +294,7 @@ export class Refill {
   /** Plans the remaining partitions, and repeats the requests that have no response. */
   plan(now: Instant): void {
     const { self, config, isUp, send, requestId: id } = this.#deps;
+    if (this.#hasLostRows) this.skipReplaced(now);
     this.#plan(now);
     this.#planAt = NEVER;
     if (this.#remaining === 0) return;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
-import { withBucketSettings, withMaintenance, withPause } from "../../model/ring/change-steps.ts";
+import { withMaintenance, withPause } from "../../model/ring/change-steps.ts";
 import { createStrategy } from "../../model/ring/create-strategy.ts";
 import { stepTowards, targetLayoutOf } from "../../model/ring/desired-layout.ts";
 import type { Layout } from "../../model/ring/layout.ts";
@@ -39,7 +39,6 @@ function decide(
     kind: "survey-report",
     id: 1,
     freeBytes: 1e6,
-    usesSloppyQuorums: false,
     silent: dead.map((node) => ({ node, ms: AFTER_MS })),
     skipped: [],
     intact: Array.from({ length: 64 }, (_, partition) => ({ partition, bytes: 100 })),
@@ -93,11 +92,6 @@ test("replacement: it waits while the node may have the last copy of a write", (
   assert.equal(decide(cluster(6), "n0 n5").kind, "no-quorum");
   assert.equal(decide(cluster(5), "n0", { n1: { intact: [] } }).kind, "no-quorum");
   assert.equal(decide(cluster(5), "n0", { n1: { skipped: [N0] } }).kind, "only-copy");
-  const zoned = cluster(9, inThreeZones);
-  const sloppy = withBucketSettings(zoned, "carts", { mode: "siblings" }) as Layout;
-  assert.equal(decide(sloppy).kind, "replace");
-  assert.equal(decide(sloppy, "n0 n6").kind, "sloppy");
-  assert.equal(decide(zoned, "n0 n6", { n1: { usesSloppyQuorums: true } }).kind, "sloppy");
 });
 
 test("replacement: a second node is replaced during the change, unless that is paused", () => {

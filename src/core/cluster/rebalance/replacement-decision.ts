@@ -27,11 +27,18 @@ export interface ReplacementView {
   readonly standbys: readonly Standby[];
 }
 
+/** The node may have the last copy of a write, because of what has happened to `nodes`. */
+export interface RemovalWait {
+  readonly kind: "only-copy" | "sloppy";
+  readonly nodes: readonly NodeId[];
+}
+
 export type ReplacementWait =
+  | RemovalWait
   | { readonly kind: "countdown"; readonly leftMs: number; readonly standby: string | undefined }
   | { readonly kind: "suspended" | "paused" | "too-few-nodes" | "zones" | "no-majority" }
   | {
-      readonly kind: "outage" | "reachable" | "no-quorum" | "only-copy" | "sloppy" | "no-space";
+      readonly kind: "outage" | "reachable" | "no-quorum" | "no-space";
       /** The other nodes that the reason is about. */
       readonly nodes: readonly NodeId[];
     }
@@ -152,11 +159,11 @@ function checkAgreement(
   return agreedMs < afterMs ? countdown(agreedMs) : undefined;
 }
 
-/** Waits if a write that a quorum has acknowledged may be on silent nodes only. */
+/** Waits if a write that a strict quorum has acknowledged may be on silent nodes only. */
 function checkWrites(
   layout: Layout,
   dead: NodeId,
-  { reports, silentMs }: ReplacementView,
+  { reports }: ReplacementView,
 ): ReplacementWait | undefined {
   const intact = new Map(
     [...reports].map(([id, report]) => [id, new Set(report.intact.map((each) => each.partition))]),
@@ -166,21 +173,33 @@ function checkWrites(
   const nodes = [...reports.keys()].filter((id) =>
     reports.get(id)!.skipped.some((member) => nodeOf(member) === dead),
   );
+  return nodes.length > 0 ? { kind: "only-copy", nodes } : undefined;
+}
+
+/** Returns the members that leave because the cluster replaces them, unless they are lost. */
+export function replacedMembers(layout: Layout): readonly NodeId[] {
+  const { leaving = [], lost = [] } = layout.change ?? {};
+  return leaving.filter((id) => layout.replacedNode(id) !== undefined && !lost.includes(id));
+}
+
+/**
+ * Returns why a replaced member that is still silent must not be removed after its transfers. Until
+ * its removal, it can return and hand over its rows and hints.
+ *
+ * Any other silent node is a reason. The two may have formed a sloppy quorum while they were cut
+ * off, and no setting rules that out, because a request can choose such a quorum.
+ */
+export function checkRemoval(
+  layout: Layout,
+  dead: NodeId,
+  isUp: (member: NodeId) => boolean,
+  skippedBy: (member: NodeId) => readonly NodeId[],
+): RemovalWait | undefined {
+  const members = layout.nodes.map(({ id }) => id);
+  const nodes = members.filter((id) => isUp(id) && skippedBy(id).includes(dead));
   if (nodes.length > 0) return { kind: "only-copy", nodes };
-  const isSloppy =
-    [...reports.values()].some(({ usesSloppyQuorums }) => usesSloppyQuorums) ||
-    layout.catalogue.entries.some(([, { quorums, mode }]) =>
-      quorums === undefined ? mode === "siblings" : quorums === "sloppy",
-    );
-  if (!isSloppy) return undefined;
-  // Any nodes can form a sloppy quorum, even if they share no partition.
-  const region = layout.regionOf(dead);
-  const silent = [...silentMs.keys()];
-  const local = silent.filter((id) => layout.regionOf(id) === region);
-  const isQuorum =
-    2 * silent.length > layout.ownersEach ||
-    2 * local.length > (ownReplicas(layout, region) ?? layout.replicas);
-  return isQuorum ? { kind: "sloppy", nodes: silent } : undefined;
+  const silent = new Set(members.filter((id) => !isUp(id)).map(nodeOf));
+  return silent.size > 1 ? { kind: "sloppy", nodes: [...silent] } : undefined;
 }
 
 function plan(
@@ -235,6 +254,10 @@ export function describeReplacement(dead: NodeId, wait: ReplacementWait): string
   const minutes = formatCount(Math.max(1, Math.ceil(wait.leftMs / 60_000)), "minute");
   const by = wait.standby === undefined ? "the remaining nodes" : `the standby ${wait.standby}`;
   return `Unless ${name} returns, it is replaced by ${by} within ${minutes}.`;
+}
+
+export function describeRemoval(dead: NodeId, wait: RemovalWait): string {
+  return `The cluster does not remove ${nodeName(dead)}, because ${reasonOf(wait)}.`;
 }
 
 function reasonOf(wait: Exclude<ReplacementWait, { kind: "countdown" }>): string {

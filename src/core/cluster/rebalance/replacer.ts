@@ -26,7 +26,6 @@ export interface ReplacementEnv {
   readonly freeBytes: () => number;
   /** Returns a test for the partitions in which this member has lost no row and no commit log. */
   readonly undamaged: () => (partition: number) => boolean;
-  readonly usesSloppyQuorums: () => boolean;
 }
 
 export interface ReplacerDeps extends RebalanceDeps, ReplacementEnv {
@@ -93,7 +92,7 @@ export class Replacer {
 
   /** Returns this member's response to a survey. */
   report(now: Instant, { id }: SurveyRequest): SurveyReport {
-    const { self, rows, isRefilling, skipped, freeBytes, usesSloppyQuorums } = this.#deps;
+    const { self, rows, isRefilling, skipped, freeBytes } = this.#deps;
     const [layout, isUndamaged] = [this.#deps.layout(), this.#deps.undamaged()];
     const intact: SurveyReport["intact"][number][] = [];
     for (let partition = 0; partition < layout.partitionCount; partition++) {
@@ -107,7 +106,6 @@ export class Replacer {
       kind: "survey-report",
       id,
       freeBytes: Math.floor(Math.min(freeBytes(), Number.MAX_SAFE_INTEGER)),
-      usesSloppyQuorums: usesSloppyQuorums(),
       silent: [...this.#silentMs(now)].map(([node, ms]) => ({ node, ms: Math.floor(ms) })),
       skipped: skipped(),
       intact,

@@ -52,6 +52,7 @@ function createSender(
   const deps = { rows, boot: 1, job: { readyAt: 0, charge: () => {} }, isRefilling: () => false };
   return new TransferSender({
     ...deps,
+    onDamagedRow: () => {},
     self: A,
     onBacklog: () => {},
     layout: () => LAYOUT,

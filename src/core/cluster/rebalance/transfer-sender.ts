@@ -34,6 +34,8 @@ export interface TransferSenderDeps {
   readonly boot: number;
   readonly layout: () => Layout;
   readonly isRefilling: (partition: number) => boolean;
+  /** Called when a block goes without a row, because that is unreadable. */
+  readonly onDamagedRow: (now: Instant) => void;
 }
 
 /** The messages and the disk sync of a block cost as much as this many rows, whatever its size. */
@@ -85,6 +87,7 @@ export class TransferSender {
       const { records, damaged, next } = page;
       for (const { record } of records) this.sentBytes += record.length;
       const isLast = next === NO_CURSOR;
+      if (damaged.length > 0) this.#deps.onDamagedRow(now);
       isIncomplete ||= damaged.length > 0 || isRefilling(partition);
       if (isLast && !isIncomplete && cursor === NO_CURSOR && part !== "leaves") {
         this.#sentEpochs.set(partition, epoch);
