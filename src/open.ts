@@ -5,11 +5,11 @@
 import { runRedisProgram } from "./gateway/redis/lazy-program-runner.ts";
 import { Store } from "./client/api/store.ts";
 import type { RemoteOptions } from "./client/remote/remote-options.ts";
-import type { Backend } from "./client/request/backend.ts";
 import { GrammeError } from "./client/request/gramme-error.ts";
 import { MemberRows } from "./client/remote/member-rows.ts";
 import { joinsAgain } from "./core/cluster/startup/join.ts";
 import type { Layout } from "./core/model/ring/layout.ts";
+import { EmbeddedMember, type StartedMember } from "./embedded-member.ts";
 import {
   extraBodyBytes,
   type HttpSettings,
@@ -18,6 +18,7 @@ import {
 import { announceListener } from "./gateway/backend/listening.ts";
 import type { HttpGateway } from "./gateway/http/http-gateway.ts";
 import { HTTP_LIMITS } from "./gateway/http/http-limits.ts";
+import type { RespServer } from "./gateway/redis/resp-server.ts";
 import type { RespSettings } from "./gateway/redis/resp-settings.ts";
 import { listenErrorCause } from "./net/tcp/listen-error.ts";
 import { throwLater } from "./net/tcp/throw-later.ts";
@@ -40,9 +41,8 @@ import { openShared } from "./shared-store.ts";
 /** The option that every store with an embedded node accepts. */
 export interface FatalErrorOptions {
   /**
-   * Called at most once, after a disk failure, an internal error or its replacement by the cluster
-   * has stopped the node. Close the store then. Without this option, the error is thrown as an
-   * uncaught exception.
+   * Called at most once, after a disk failure or an internal error has stopped the node. Close the
+   * store then. Without this option, the error is thrown as an uncaught exception.
    */
   readonly onFatal?: (error: Error) => void;
 }
@@ -219,6 +219,18 @@ async function openMemory(options: MemoryOptions, onFatal: FatalListener): Promi
 
 async function openNode(options: NodeOptions, onFatal: FatalListener): Promise<Store> {
   rejectUnknownOptions(options, NODE_OPTION_NAMES);
+  const member = new EmbeddedMember(await startMember(options, onFatal), {
+    startAgain: (removedIn, signal) => startMember({ ...options, signal }, onFatal, removedIn),
+    onFatal,
+  });
+  return new Store({ backend: member, rows: member, status: async () => [member.status()] });
+}
+
+async function startMember(
+  options: NodeOptions,
+  onFatal: FatalListener,
+  replacedIn?: Layout,
+): Promise<StartedMember> {
   const { redis, connectTimeoutMs = CONNECT_TIMEOUT_MS_DEFAULT, onEvent, signal } = options;
   if (!(connectTimeoutMs >= 0 && connectTimeoutMs <= CONNECT_TIMEOUT_MS_MAX)) {
     const range = `from 0 to ${CONNECT_TIMEOUT_MS_MAX}`;
@@ -237,7 +249,7 @@ async function openNode(options: NodeOptions, onFatal: FatalListener): Promise<S
   try {
     let running: RunningNode | undefined;
     do {
-      const removedIn: Layout | undefined = running?.layout();
+      const removedIn: Layout | undefined = running?.layout() ?? replacedIn;
       await running?.stop();
       const start = { onEvent: handleEvent, onFatal, removedIn, ...(signal && { signal }) };
       const { host } = (running = await startNodeOrThrow(node, start));
@@ -245,13 +257,15 @@ async function openNode(options: NodeOptions, onFatal: FatalListener): Promise<S
       if (http !== undefined) announceListener(running, "http", http.address);
       if (connectTimeoutMs > 0) await untilReadyOrRemoved(running, connectTimeoutMs, signal);
     } while (joinsAgain(running.layout(), running.host.id));
-    stopIfReplaced(running);
-    const served = redis === undefined ? running.host : await withRedis(running, redis);
+    const server = redis && (await openRedis(running, redis));
     // This comes last, so that `/readyz` fails until every listener is open.
     http?.serve(running);
-    const backend = closingAfter(running.leave, closingAfter(http?.close.bind(http), served));
-    const rows = new MemberRows(running);
-    return new Store({ backend, rows, status: async () => [running.status()] });
+    const stop = async (): Promise<void> => {
+      await http?.close();
+      await server?.close();
+      await running.stop();
+    };
+    return { node: running, rows: new MemberRows(running), stop };
   } catch (error) {
     await http?.close();
     throw error;
@@ -272,15 +286,6 @@ async function untilReadyOrRemoved(
   stopListening();
 }
 
-/** A store belongs to one member, so the node can join again only in another `open`. */
-function stopIfReplaced({ host }: RunningNode): void {
-  host.onEvent((event) => {
-    if (event.kind !== "removed" || !event.joinsAgain) return;
-    const problem = `the cluster has replaced ${host.id} while it was away`;
-    setImmediate(() => host.failed(`${problem}; open the store again to join as a new member`));
-  });
-}
-
 /** Returns the certificate and the token file that gateways take from their node. */
 function inheritedAccess({
   tls,
@@ -289,14 +294,14 @@ function inheritedAccess({
   return { ...gatewayTls(tls), ...(tokens && { tokens }) };
 }
 
-async function withRedis(node: RunningNode, redis: RespSettings): Promise<Backend> {
-  const { RespServingBackend } = await import("./gateway/redis/resp-serving-backend.ts");
+/** Stops the node if its Redis server cannot start. */
+async function openRedis(node: RunningNode, redis: RespSettings): Promise<RespServer> {
+  const { RespServer: Server } = await import("./gateway/redis/resp-server.ts");
   try {
-    return await RespServingBackend.open(node, node.host, {
-      ...inheritedAccess(node.settings),
-      ...redis,
-    });
+    const settings = { ...inheritedAccess(node.settings), ...redis };
+    return await Server.start(node, settings, { onEvent: (event) => node.host.emit(event) });
   } catch (error) {
+    await node.stop();
     throw toOpenError(error);
   }
 }
@@ -367,19 +372,4 @@ async function openHttp(
   } catch (error) {
     throw toOpenError(error);
   }
-}
-
-/** Wraps a backend so that closing it takes another step first, if there is one. */
-function closingAfter(step: (() => Promise<void>) | undefined, backend: Backend): Backend {
-  if (step === undefined) return backend;
-  return {
-    submit: (request, settle) => backend.submit(request, settle),
-    wallMs: () => backend.wallMs?.(),
-    cancel: (id) => backend.cancel(id),
-    layout: () => backend.layout(),
-    close: async () => {
-      await step();
-      await backend.close();
-    },
-  };
 }

@@ -2,12 +2,13 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 import { open } from "gramme";
 import { connect, type Store, text } from "gramme/client";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import type { NodeStatus } from "#src/core/node/status.ts";
-import { gramme } from "../support/cli.ts";
+import { gramme, RunningProcess } from "../support/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { GrowingCluster, output } from "../support/growing-cluster.ts";
 import { at, freeBasePort } from "../support/ports.ts";
@@ -62,6 +63,7 @@ test("replacement: a replaced node joins again", { concurrency: true }, async (t
     t.test("after a standby has taken over, without its deleted keys", returnAfterStandby),
     t.test("with its workers, if it wakes up while it is leaving", returnWhileLeaving),
     t.test("when an application opens it in memory", returnEmbedded),
+    t.test("while the store of an application stays open", returnWhileOpen),
   ]);
 });
 
@@ -133,6 +135,33 @@ async function returnEmbedded(t: TestContext): Promise<void> {
   t.after(() => store.close());
   await expectMembers(cluster, 0, "n0 n1 n2 n3~2");
   assert.equal(store.layout().nodes[3]!.weight, 2);
+}
+
+async function returnWhileOpen(t: TestContext): Promise<void> {
+  const cluster = await GrowingCluster.start(4, 6, [], { ownArgs });
+  t.after(() => cluster.end());
+  await cluster.layout(["maintenance", "on"]);
+  await cluster.running(3).stop();
+  const [listen, http, redis] = cluster.addresses.slice(3);
+  const peers = cluster.addresses
+    .slice(0, 4)
+    .map((address, index) => ({ id: `n${index}`, address }));
+  const options = {
+    node: { id: "n3", listen, peers, partitions: 16, dataDir: cluster.directory(3) },
+    http: { listen: http },
+    redis: { listen: redis },
+  };
+  const program = fileURLToPath(new URL("../support/embedded-member.js", import.meta.url));
+  const app = await RunningProcess.start([JSON.stringify(options)], {}, undefined, program);
+  t.after(() => app.kill("SIGKILL"));
+  app.kill("SIGSTOP");
+  await cluster.layout(["maintenance", "off"]);
+  await expectMembers(cluster, 0, "n0 n1 n2");
+  app.kill("SIGCONT");
+  await expectMembers(cluster, 0, "n0 n1 n2 n3~2");
+  await output(app, /n3~2 lists 2 keys/);
+  await eventually("n3 is ready", async () => assert.ok((await fetch(`http://${http}/readyz`)).ok));
+  assert.equal(await app.stop(), 0);
 }
 
 test("replacement: nine nodes under load lose four and gain three, without a command", async (t) => {
