@@ -186,7 +186,7 @@ test("cli: status lists every node", async () => {
     assert.equal((node["peers"] as readonly unknown[]).length, 2);
   }
   const brief = (await dev.run(["status"])).stdout;
-  assert.match(brief, /^healthy: 3 of 3 nodes up, 256 of 256 partitions have a quorum\n/);
+  assert.match(brief, /^healthy: 3 of 3 nodes up, all keys have a quorum\n/);
   assert.match(brief, /\n\nNODE +ADDRESS +STATE +PID .*\n(n\d .*\n){3}$/, "there is one table");
   const shown = await dev.run(["status", "--details"]);
   assert.match(shown.stdout, /^availability +100 % of nodes$/m);

@@ -1,4 +1,5 @@
 /** Formats the verdict and the tables of `gramme status` for a terminal of 100 columns. */
+import { formatShare } from "../../core/node/problems.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";
 import { describeReplicas } from "../../core/model/ring/regions.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
@@ -37,6 +38,8 @@ const LEGEND = [
   "MEMORY is the resident memory of the process, and its --max-memory.",
   "A pair is one partition compared with one other replica. Pairs are verified automatically.",
 ].join("\n");
+/** No key is in two of these problems. */
+const QUORUM_PROBLEMS = ["quorum-lost", "logs-lost", "votes-lost", "writes-blocked"];
 
 /** Formats the verdict, its problems, and one table of the nodes. */
 export function formatStatus(
@@ -45,13 +48,15 @@ export function formatStatus(
   cluster: ClusterView,
 ): string {
   const { clusterId, epoch, strategy, partitionCount } = layout;
-  const { verdict, totals, unavailablePartitions, change } = cluster;
+  const { verdict, totals, problems, change } = cluster;
   const up = Math.round(totals.availability * cluster.nodes.length);
-  const available = partitionCount - unavailablePartitions.length;
+  const lacking = problems
+    .filter(({ id }) => QUORUM_PROBLEMS.includes(id))
+    .reduce((sum, { share }) => sum + share, 0);
   return [
     `${colorize(VERDICT_COLORS[verdict.level], verdict.level)}: ` +
       `${up} of ${cluster.nodes.length} nodes up, ` +
-      `${available} of ${partitionCount} partitions have a quorum`,
+      (lacking === 0 ? "all keys have a quorum" : `${formatShare(lacking)} have no quorum`),
     ...formatProblems(cluster),
     `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${describeReplicas(layout)}, ` +
       `${formatCount(partitionCount, "partition")} (${strategy})`,
@@ -111,9 +116,8 @@ function formatProblems({ problems }: ClusterView): string[] {
     const label = problems[at - 1]?.code === code ? "" : code;
     const line = `  ${colorize(PROBLEM_COLORS[level], label.padEnd(CODE_COLUMNS))}${message}`;
     const indent = " ".repeat(2 + CODE_COLUMNS);
-    const percent = share < 0.001 ? "under 0.1 %" : formatPercent(share);
     const details = [
-      ...(share === 0 ? [] : [`Affects ${percent} of the keys.`]),
+      ...(share === 0 ? [] : [`Affects ${formatShare(share)}.`]),
       ...(problems[at + 1]?.code === code ? [] : [nextStep]),
     ].join(" ");
     return [line, ...[details, replacement].flatMap((text) => (text === "" ? [] : indent + text))];

@@ -44,7 +44,7 @@ test("cluster health: a partition needs a quorum of replicas that are up and ref
   );
   assert.deepEqual(counts, [0, 8, 8]);
   const { verdict, problems } = assess([{}, { refilling: [3] }, null]);
-  assert.match(verdict.headline, /1 of 16 partitions/);
+  assert.match(verdict.headline, /fail for some keys, .* This affects 6\.2 % of the keys/);
   assert.deepEqual(
     problems.map(({ code, nodes, share }) => [code, nodes.join(), share]),
     [

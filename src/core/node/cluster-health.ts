@@ -11,7 +11,13 @@ import { formatNames, type NodeId, nodeName, nodeOf } from "../model/ring/node-i
 import { ALL_BUCKETS } from "../replication/journal/entry.ts";
 import type { ClusterVerdict, MemberPresence } from "./cluster-view.ts";
 import type { DefaultLevel, NodeCondition } from "./condition.ts";
-import { type Problem, PROBLEM_CODES, PROBLEM_KINDS, type ProblemCode } from "./problems.ts";
+import {
+  formatShare,
+  type Problem,
+  PROBLEM_CODES,
+  PROBLEM_KINDS,
+  type ProblemCode,
+} from "./problems.ts";
 import {
   defaultQuorum,
   lacksQuorum,
@@ -56,7 +62,7 @@ const LINK_PROBLEMS_MAX = 10;
 
 /**
  * `conditions` holds the members that responded. No other member counts as usable. `sizes` has the
- * size of each partition, and only the shares of the problems depend on it.
+ * size of each partition, and only the shares of keys depend on it.
  */
 export function assessCluster(
   layout: Layout,
@@ -174,7 +180,7 @@ class Assessment {
   /** Each partition is reported with the first rule that it fails. */
   #checkQuorums(): void {
     const { all, runs, reads, writes, votes, running } = this.#replicas;
-    const report = (code: ProblemCode, rules: Rules, text: (where: string) => string): void => {
+    const report = (code: ProblemCode, rules: Rules, text: (keys: string) => string): void => {
       const partitions = this.#lacking(rules).filter((each) => !this.#unavailable.has(each));
       for (const partition of partitions) this.#unavailable.add(partition);
       this.#addShortage(code, "", rules[0]!, partitions, text);
@@ -185,22 +191,22 @@ class Assessment {
       w.filter((level) => !r.includes(level)),
       runs,
     );
-    report("quorum-lost", [...rulesOf(r, reads), ...storing], (where) => {
-      return `Requests fail in ${where}, because too few replicas are usable.`;
+    report("quorum-lost", [...rulesOf(r, reads), ...storing], (keys) => {
+      return `Requests fail for ${keys}, because too few replicas are usable.`;
     });
     const usesLogs =
       running.some((each) => each.usesLogs) ||
       this.#layout.catalogue.entries.some(([, { mode }]) => mode === "linearizable");
     if (usesLogs) {
       const isLost = running.some(({ hasLostLogs }) => hasLostLogs);
-      report(isLost ? "logs-lost" : "votes-lost", rulesOf(["quorum"], votes), (where) => {
+      report(isLost ? "logs-lost" : "votes-lost", rulesOf(["quorum"], votes), (keys) => {
         const cause = isLost ? "most replicas have lost their logs" : "too few replicas can vote";
-        return `Requests to linearizable buckets fail in ${where}, because ${cause}.`;
+        return `Requests to linearizable buckets fail for ${keys}, because ${cause}.`;
       });
     }
     if (running.every(({ full }) => full === null)) return;
-    report("writes-blocked", rulesOf(usesLogs ? [...w, "quorum"] : w, writes), (where) => {
-      return `Writes fail in ${where}, because too few replicas have space.`;
+    report("writes-blocked", rulesOf(usesLogs ? [...w, "quorum"] : w, writes), (keys) => {
+      return `Writes fail for ${keys}, because too few replicas have space.`;
     });
   }
 
@@ -215,8 +221,8 @@ class Assessment {
       if (layout.regions.length < 2 || !stays(layout, region)) continue;
       // Clients leave a region that is down as a whole, so only a partial failure affects requests.
       if (running.some(({ id }) => layout.regionOf(id as NodeId) === region)) {
-        this.#addShortage("quorum-lost", region, rule, partitions, (where) => {
-          return `Region ${region} has no local quorum in ${where}.`;
+        this.#addShortage("quorum-lost", region, rule, partitions, (keys) => {
+          return `Region ${region} has no local quorum for ${keys}.`;
         });
       } else {
         const nodes = layout.nodes.filter((node) => node.region === region).map(({ id }) => id);
@@ -380,14 +386,14 @@ class Assessment {
     subject: string,
     { counts }: QuorumRule,
     partitions: readonly number[],
-    text: (where: string) => string,
+    text: (keys: string) => string,
   ): void {
     if (partitions.length === 0) return;
     const { partitionCount } = this.#layout;
     const nodes = partitions.flatMap((partition) =>
       this.#layout.holders(partition).all.filter((id) => !counts(id, partition)),
     );
-    const message = text(`${partitions.length} of ${partitionCount} partitions`);
+    const message = text(partitions.length === partitionCount ? "all keys" : "some keys");
     this.#add(code, subject, nodes, message, this.#shareOf(partitions));
   }
 
@@ -432,7 +438,11 @@ class Assessment {
   }
 
   #verdict(worst: Problem | undefined): ClusterVerdict {
-    if (worst?.level === "critical") return { level: "unavailable", headline: worst.message };
+    if (worst?.level === "critical") {
+      const { message, share } = worst;
+      const extent = share > 0 && share < 1 ? ` This affects ${formatShare(share)}.` : "";
+      return { level: "unavailable", headline: message + extent };
+    }
     if (worst?.level === "warning") {
       const { isolated } = this.#replicas.links;
       const except = isolated.size === 0 ? "" : `, except through ${formatNames([...isolated])}`;

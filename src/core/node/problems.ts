@@ -132,3 +132,8 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
 };
 
 export const PROBLEM_CODES: readonly ProblemCode[] = Object.keys(PROBLEM_KINDS) as ProblemCode[];
+
+/** Formats the `share` of a problem, which must be above 0. */
+export function formatShare(share: number): string {
+  return `${share < 0.001 ? "under 0.1" : Math.floor(share * 1_000) / 10} % of the keys`;
+}

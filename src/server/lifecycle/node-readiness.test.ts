@@ -73,8 +73,8 @@ test("readiness: the wait for peers is bounded, but the wait for a refill is not
   node.refill = { ...REFILLED, remaining: 1, damagedAt: ["n2"], damagedKeys: ["b/secret"] };
   assert.doesNotMatch(node.reasonsAt(30_000), /secret/);
   assert.match(node.reasonsAt(30_000), /only copy of a key is damaged on n2; write the key/);
-  node.refill = { ...REFILLED, remaining: 6, completed: 2 };
-  assert.equal(node.reasonsAt(30_000), "refilling: 2 of 8 partitions done");
+  node.refill = { ...REFILLED, remaining: 6, rows: 200 };
+  assert.equal(node.reasonsAt(30_000), "refilling: 200 keys received");
   node.refill = REFILLED;
   assert.equal(node.reasonsAt(30_001), "");
 });

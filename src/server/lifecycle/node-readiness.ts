@@ -10,6 +10,7 @@
  * refill have no bound, because the node lacks its settings or its data until then.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import { formatCount } from "../../core/base/format-count.ts";
 import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
 import { lacksQuorum, partitionsWhere, type QuorumRule } from "../../core/node/quorums.ts";
@@ -72,11 +73,11 @@ export class NodeReadiness {
   async wait(timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
     const { host, now } = this.#deps;
     const endsAt = now() + timeoutMs;
-    let progress = { completed: 0, at: now() };
+    let progress = { count: 0, at: now() };
     while (host.state === "running" && signal?.aborted !== true) {
       if (this.reasons.length === 0) return true;
-      const { remaining, completed, waitsFor } = host.node.refillReport();
-      if (completed > progress.completed) progress = { completed, at: now() };
+      const { remaining, completed, rows, waitsFor } = host.node.refillReport();
+      if (completed + rows > progress.count) progress = { count: completed + rows, at: now() };
       const isRefilling = remaining > 0 && waitsFor.length === 0;
       if (now() >= endsAt && !(isRefilling && now() < progress.at + WAIT_MS_MAX)) break;
       await sleep(POLL_INTERVAL_MS);
@@ -121,8 +122,8 @@ export class NodeReadiness {
 }
 
 function formatRefill(refill: RefillReport): string {
-  const { remaining, completed, waitsFor, damagedAt } = refill;
-  const progress = `refilling: ${completed} of ${completed + remaining} partitions done`;
+  const { rows, waitsFor, damagedAt } = refill;
+  const progress = `refilling: ${formatCount(rows, "key")} received`;
   if (waitsFor.length > 0) return `${progress}, waiting for ${waitsFor.map(nodeName).join(", ")}`;
   if (damagedAt.length > 0) {
     const problem = `the only copy of a key is damaged on ${damagedAt.map(nodeName).join(", ")}`;

@@ -255,7 +255,7 @@ export class ClusterLayout implements Subsystem {
   }
 
   refillReport(): RefillReport {
-    return this.#refill.report();
+    return this.#refill.report(this.#receiver.refillRows);
   }
 
   /** See `RebalanceLeader.replacements`. Only the leader knows. */

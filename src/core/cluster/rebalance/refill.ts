@@ -56,7 +56,7 @@ export interface RefillReport {
   readonly remaining: number;
   /** Number of partitions that it has refilled since it started. */
   readonly completed: number;
-  /** Number of rows received for those partitions. */
+  /** Number of rows received for those partitions, and for the ones in progress. */
   readonly rows: number;
   /** Replicas whose response the refill is waiting for. */
   readonly waitsFor: readonly string[];
@@ -146,7 +146,7 @@ export class Refill {
     this.plan(now);
   }
 
-  report(): RefillReport {
+  report(rowsInProgress: number): RefillReport {
     const remaining = this.#remaining;
     const waitsFor = [...this.#waitsFor];
     // The first retry normally succeeds, because a later source has supplied the row.
@@ -156,7 +156,7 @@ export class Refill {
       .flatMap((each) => each.damagedKeys)
       .slice(0, REPORTED_KEYS_MAX)
       .map((key) => fromBinary(key.slice(0, REPORTED_KEY_BYTES_MAX)));
-    const progress = { remaining, completed: this.#completed, rows: this.#rows };
+    const progress = { remaining, completed: this.#completed, rows: this.#rows + rowsInProgress };
     return { ...progress, waitsFor, damagedAt, damagedKeys };
   }
 

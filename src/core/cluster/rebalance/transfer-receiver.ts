@@ -93,6 +93,11 @@ export class TransferReceiver {
     return this.#refills.size > 0 || (this.#transfers.size > 0 && !this.#isPaused);
   }
 
+  /** The number of rows that the running transfers of a refill have received. */
+  get refillRows(): number {
+    return [...this.#refills.values()].reduce((sum, { transfer }) => sum + transfer.rows, 0);
+  }
+
   report(): readonly TransferReport[] {
     return [...this.#transfers.values()].map(({ partition, waitsFor, rows, bytes }) => {
       return { partition, waitsFor, rows, bytes };
