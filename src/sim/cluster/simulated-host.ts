@@ -108,6 +108,7 @@ interface SimulatedHostDeps {
   readonly wire: boolean;
   /** See `SimulationSettings.turnMsMax`. */
   readonly turnMsMax: number;
+  readonly region: string | undefined;
   /** The cluster time that the transport sends ahead of each message. All hosts share it. */
   readonly sentTimes: WeakMap<Message, number>;
   readonly delegate: SimulatedHostDelegate;
@@ -571,10 +572,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   #startupSettings(): StartupSettings {
-    const { layout } = this.#deps;
+    const { layout, region } = this.#deps;
     return {
       clusterId: layout.clusterId,
-      member: { id: this.id, address: `${this.id}:1`, weight: 1, zone: "" },
+      member: { id: this.id, address: `${this.id}:1`, weight: 1, zone: "", region },
       memberText: this.id,
       configured: layout,
       isJoining: false,

@@ -623,6 +623,7 @@ export class Simulation implements RunView {
       collections: this.settings.collections,
       rebalance,
       layout: this.#layouts.first,
+      region: this.settings.regions[index],
       secret: this.secret,
       storage,
       disk,

@@ -19,6 +19,8 @@ import type { ClientOperation } from "../cluster/client-operation.ts";
 import type { Client } from "../cluster/client.ts";
 import { keyIn } from "../cluster/clients.ts";
 import type { Simulation } from "../cluster/simulation.ts";
+import { FULL_HITS_MIN, FULL_NODES } from "./full-run.ts";
+import { withRegions } from "./region-run.ts";
 import { type DeathOptions, type RunOptions, withDefaultSettings } from "./swarm.ts";
 
 export interface DeathFinding {
@@ -32,22 +34,35 @@ const ROUND_MS = 250;
 /** The time that a removed node runs on, in which it could pass on its rows and hints. */
 const SHUTDOWN_MS = 5_000;
 const KEYS = 6;
+const LOCAL = { r: "local-quorum", w: "local-quorum" } as const;
 
 /** Adds a standby, and the member that the dead node becomes when it joins again. */
 export function withDeaths(drawn: RunOptions, changes: Partial<DeathOptions> = {}): RunOptions {
-  const base = withDefaultSettings(drawn);
-  const { seed, nodes: members = 5 } = base.simulation;
+  const { regions } = drawn.simulation;
+  const isFull = drawn.hitsMin === FULL_HITS_MIN;
+  const defaults = withDefaultSettings(drawn, isFull ? FULL_NODES : undefined);
+  // With two replicas per region, a dead node leaves no local quorum, and the cluster must wait.
+  const base = regions === undefined ? defaults : withRegions(defaults);
+  const { seed, nodes: members = 5, regions: names = [] } = base.simulation;
   const random = new Random(seed).fork("deaths");
-  const returning = `n${random.between(1, members)}`;
+  const victim = random.between(1, members);
+  const region = names[victim - 1];
+  const neighbors = names.filter((each) => each === region).length || members;
   return {
     ...base,
-    simulation: { ...base.simulation, members, nodes: members + 1, returning: [returning] },
+    simulation: {
+      ...base.simulation,
+      members,
+      nodes: members + 1,
+      returning: [`n${victim}`],
+      ...(region !== undefined && { regions: [...names, region, region] }),
+    },
     // Damage that is found only after the death rightly makes the cluster wait for an operator.
     nemesis: { ...base.nemesis, damage: undefined, harms: undefined },
     deaths: {
       cause: random.pick(["crash", "silent-crash", "cut"]),
       losesOtherCopy: random.chance(0.3),
-      hasStandby: members === 3 || random.chance(0.5),
+      hasStandby: neighbors === 3 || random.chance(0.5),
       returns: random.pick(["never", "while-leaving", "after-removal", "after-removal"]),
       ...changes,
     },
@@ -96,8 +111,11 @@ export class Deaths {
       sim.members.every((id) => sim.row(id, keyIn("overwrite", key)) === undefined);
     this.#expect("the tombstones are collected", () => keys.every(isCollected));
     if (returns !== "never") this.#expectReturn();
-    if (sim.members.length > sim.settings.replicas && this.#isGoing) {
-      const second = this.#random.pick(sim.members);
+    const spare = sim.members.filter(
+      (id) => this.#inRegionOf(id, sim.members).length > sim.settings.replicas,
+    );
+    if (spare.length > 0 && this.#isGoing) {
+      const second = this.#random.pick(spare);
       this.#kill(second);
       this.#writeUntil(`${second} is removed`, () => sim.layout.removed.includes(second));
       this.#expectHealth();
@@ -107,6 +125,10 @@ export class Deaths {
 
   get #isGoing(): boolean {
     return this.#finding === undefined && this.#sim.exceptions.length === 0;
+  }
+
+  #inRegionOf(node: NodeId, ids: readonly NodeId[]): readonly NodeId[] {
+    return ids.filter((id) => this.#sim.regionOf(id) === this.#sim.regionOf(node));
   }
 
   /** A node that has lost its disk needs some time to compare its rows with skipped replicas. */
@@ -125,7 +147,8 @@ export class Deaths {
   /** Returns the other replica. The network stays partitioned. */
   #writeOnTwoReplicas(): NodeId {
     const [sim, victim] = [this.#sim, this.#victim];
-    const replicasOf = (key: string): readonly NodeId[] => sim.replicas(keyIn("overwrite", key));
+    const replicasOf = (key: string): readonly NodeId[] =>
+      this.#inRegionOf(victim, sim.replicas(keyIn("overwrite", key)));
     const all = Array.from({ length: 200 }, (_, index) => `before-${index}`);
     // The node has none of them if their bucket is unsharded and on other nodes.
     const own = all.filter((key) => replicasOf(key).includes(victim));
@@ -169,8 +192,10 @@ export class Deaths {
   #expectReturn(): void {
     const [sim, victim] = [this.#sim, this.#victim];
     const [node, { epoch }] = [sim.node(victim), sim.layout];
-    // A real member refuses the connection, and the node then fetches the layout as a client.
-    if (this.#options.returns === "while-leaving" && node.isUp) node.stop();
+    // A real member ends the connection, and the node then fetches the layout as a client.
+    const isConnected =
+      this.#options.returns === "while-leaving" || sim.settings.connections.timeoutMs === undefined;
+    if (isConnected && node.isUp) node.stop();
     this.#revive();
     const hasJoined = (): boolean => sim.layout.nodeNamed(victim) !== undefined;
     this.#expect(`${victim} learns of its removal`, () => node.layoutEpoch >= epoch || hasJoined());
@@ -221,7 +246,8 @@ export class Deaths {
   #write(key: string, value: string | undefined, through?: NodeId): void {
     this.#values.set(key, value);
     this.#call(`a write of ${key}`, (any) => {
-      const options = { node: through ?? any };
+      const isLocal = through !== undefined && this.#sim.layout.regions.length > 1;
+      const options = { node: through ?? any, ...(isLocal && LOCAL) };
       if (value === undefined) return this.#client.delete(key, options);
       return this.#client.put(key, value, options);
     });

@@ -123,8 +123,8 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
   deaths: {
     description: "also let nodes die for good or return late, and check their replacement",
     share: 0.3,
-    // These choose their own members, or evict the keys that it checks.
-    excludes: ["full", "elastic", "outages", "planned", "regions", "cache"],
+    // These change the members or limit the faults, or evict the keys that it checks.
+    excludes: ["elastic", "outages", "planned", "cache"],
     apply: withDeaths,
   },
 };

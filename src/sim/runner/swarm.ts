@@ -149,9 +149,9 @@ export function drawVariedRun(seed: number): RunOptions {
 }
 
 /** Uses the replica count, levels and kind of quorums that users get, on three or five nodes. */
-export function withDefaultSettings(options: RunOptions): RunOptions {
+export function withDefaultSettings(options: RunOptions, nodeCount?: number): RunOptions {
   const { simulation, workload, nemesis } = options;
-  const nodes = new Draws(simulation.seed).pick("defaultNodes", [3, 5]);
+  const nodes = nodeCount ?? new Draws(simulation.seed).pick("defaultNodes", [3, 5]);
   const { sloppyQuorums: _, ...config } = simulation.config ?? {};
   return {
     ...options,
