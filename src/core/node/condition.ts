@@ -23,6 +23,8 @@ export interface CoreCondition {
   readonly r: DefaultLevel;
   readonly w: DefaultLevel;
   readonly sloppyQuorums: boolean;
+  /** The hashes of the buckets that are known to have had a write in a mode with siblings. */
+  readonly sloppyBuckets: readonly number[];
   /** The members that this one cannot send requests to. */
   readonly disconnected: readonly string[];
   readonly full: Shortage | null;
@@ -81,6 +83,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   r: "quorum",
   w: "quorum",
   sloppyQuorums: false,
+  sloppyBuckets: [],
   disconnected: [],
   full: null,
   isSlow: false,

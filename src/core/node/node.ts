@@ -296,6 +296,7 @@ export class Node {
   start(now: Instant): void {
     this.#isStarted = true;
     this.#now = now;
+    this.sloppyBuckets.load(this.#layouts.systemRows.get("sloppy"));
     for (const subsystem of this.#subsystems) subsystem.start?.(now);
     this.logs.flush(now);
   }
@@ -624,6 +625,7 @@ export class Node {
       r: this.#deps.config.r,
       w: this.#deps.config.w,
       sloppyQuorums: this.#deps.config.sloppyQuorums,
+      sloppyBuckets: this.sloppyBuckets.seen,
       disconnected,
       full: this.#deps.rows.isFull === true ? "disk" : null,
       isSlow: this.#slowNodes.isSlow(now, id),
@@ -676,6 +678,16 @@ export class Node {
     if (unsafe.length > 0 || (recovery.usesLogs && recovery.lost().length > 0)) return false;
     const sets = copysetsOf(layout, bucket, this.#deps.config.w);
     return neededMembers(sets, absent, this.sloppyBuckets.has(bucket)).length === 0;
+  }
+
+  /** Takes the field `sloppyBuckets` of a peer's condition. */
+  onSloppyBuckets(now: Instant, seen: readonly number[]): void {
+    const row = this.#isStarted ? this.sloppyBuckets.merge(seen) : undefined;
+    if (row === undefined) return;
+    this.#now = now;
+    this.#layouts.systemRows.putVital("sloppy", row, () => {});
+    this.#journals.onSloppyBucket();
+    this.#endInput(now);
   }
 
   /** Returns some of the unreadable rows that this node has found and not yet repaired. */

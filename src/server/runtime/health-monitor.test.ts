@@ -17,6 +17,7 @@ function layoutOf(...names: readonly string[]): Layout {
 /** Returns the monitor of n0. */
 function monitorOf(layout: () => Layout, full: Shortage | null = null): HealthMonitor {
   return new HealthMonitor({
+    onSloppyBuckets: () => {},
     self: nodeId("n0"),
     layout,
     condition: () => ({ ...HEALTHY, id: "n0", full }),

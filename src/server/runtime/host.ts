@@ -379,6 +379,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       layout: () => this.layout(),
       condition: () => this.condition(),
       shortage: () => this.shortage,
+      onSloppyBuckets: (seen) => this.input((node, now) => node.onSloppyBuckets(now, seen)),
       isConnected: (peer) => this.isConnected(peer),
       send: (to, message) => this.send(to, message),
       emit: (event) => this.emit(event),

@@ -213,6 +213,10 @@ export class ClusterLayout implements Subsystem {
     return this.#persisted.current;
   }
 
+  get systemRows(): Pick<SystemRows, "get" | "putVital"> {
+    return this.#systemRows;
+  }
+
   get freshness(): Pick<LayoutFreshness, "isKnown" | "mayServe" | "waitReason"> {
     return this.#freshness;
   }
