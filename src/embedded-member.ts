@@ -101,7 +101,11 @@ export class EmbeddedMember implements Backend, StoreRows {
 
   async #stop(): Promise<void> {
     this.#isStopped = true;
-    await this.#member.stop().finally(() => this.#member.rows.close());
+    try {
+      await this.#member.stop();
+    } finally {
+      await this.#member.rows.close();
+    }
   }
 
   #watch(): void {

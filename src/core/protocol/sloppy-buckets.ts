@@ -1,7 +1,7 @@
 /**
  * Knows which buckets have sloppy quorums. In a bucket that declares no mode, each request chooses
- * one, so a node remembers where it has seen `siblings` or `merge`. Members tell each other in their
- * conditions, because the nodes that have seen such a write may be the ones that are missing.
+ * one, so a node remembers where it has seen `siblings` or `merge`. Members tell each other in
+ * their conditions, because the nodes that have seen such a write may be the missing ones.
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { hash32OfString } from "../base/hash.ts";
