@@ -81,7 +81,7 @@ test("regions: a running cluster gains a region, and continues after losing it",
   assert.match(await run("status --details"), /^us +2 +2 of 2 +16 of 16/m);
 
   await first.stop("SIGKILL");
-  assert.match(await run(`backup ${directory}`, u0), /^exit 3.*the backup is incomplete/s);
+  assert.match(await run(`backup ${directory}`, u0), /^exit 0/);
   assert.match(await run("layout apply --remove e0 --accept-data-loss e0", u0), /^exit 0/);
   assert.match(await run("get greeting", u1), /^exit 0\nhello/);
 });

@@ -362,6 +362,7 @@ const BULK_REQUESTS = Object.values({
     kind: "rows-request",
     ...partitionFields(values, target),
     message: streamMessage(values),
+    isHinted: values.flag(),
     bucket: values.flag() ? values.text("default") : undefined,
   }),
   "keys-request": (values, target) => ({

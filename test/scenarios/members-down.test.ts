@@ -130,6 +130,26 @@ for (const [name, settings] of [
   });
 }
 
+test("members down: backups wait for one of three regions only if writes are local", () => {
+  const w = "local-quorum";
+  const cases: Partial<SimulationOptions>[] = [{}, { config: { w } }, { buckets: { lww: { w } } }];
+  for (const [index, options] of cases.entries()) {
+    const sim = start({ nodes: 3, replicas: 1, regions: ["ap", "eu", "us"], ...options });
+    const read = follow(sim, ALL_BUCKETS);
+    sim.node("n3").crash();
+    assert.equal(read().isCurrent, index === 0);
+    assert.deepEqual(waitProblems(sim), index === 0 ? [] : ["backups-waiting"]);
+  }
+});
+
+test("members down: status reports that half of the replicas are too few for a backup", () => {
+  const sim = start({ nodes: 2, replicas: 1, regions: ["eu", "us"] });
+  follow(sim, ALL_BUCKETS);
+  sim.node("n2").crash();
+  sim.runFor(1_000);
+  assert.deepEqual(waitProblems(sim), ["backups-waiting"]);
+});
+
 test("members down: a reader that is behind waits for the owners of an earlier layout", () => {
   const sim = start({ buckets: { overwrite: { journal } } });
   const behind = follow(sim, "overwrite");

@@ -22,6 +22,7 @@ import {
 } from "../../core/feed/journal-merge.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { US_PER_MS } from "../../core/replication/journal/cluster-clock.ts";
+import type { KnownCopysets } from "../../core/replication/journal/copyset-history.ts";
 import { FROM_NOW } from "../../core/replication/journal/reads.ts";
 import type { JournalResponse } from "../../core/wire/journal-codec.ts";
 import { aborted, closed } from "../request/call.ts";
@@ -111,6 +112,11 @@ export class JournalReader {
   /** The position at which the reader was opened. */
   get start(): FeedPosition {
     return this.#start!;
+  }
+
+  /** See `JournalMerge.copysets`. */
+  get copysets(): KnownCopysets | undefined {
+    return this.#merge!.copysets;
   }
 
   /** Resolves with new entries, or after about a second. Only one call may be pending. */

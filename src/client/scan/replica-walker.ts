@@ -27,12 +27,14 @@ export interface ReplicaWalk<Result> {
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r: Level;
   /** With `one-replica`, the replicas of a single partition are tried in turn. */
-  readonly sources: "one-replica" | "replicas" | "replicas-and-hints";
+  readonly sources: "one-replica" | "replicas-and-hints";
   /** Returns the empty result of an attempt. */
   begin(layout: Layout): Result;
   read(result: Result, source: NodeSource): Promise<NodeFailure | undefined>;
   /** Whether the rows have strict quorums. */
   isStrict?(result: Result): boolean;
+  /** Decides in place of `r` whether an attempt suffices although some nodes have failed. */
+  isEnough?(result: Result): boolean;
 }
 
 export interface NodeSource {
@@ -90,13 +92,21 @@ export class ReplicaWalker {
         failures.filter(({ node, partitions: unread }) => {
           return unread.includes(partition) && (!isStrict || owners.includes(node));
         });
-      const first = sources.find((each) => !isComplete(layout, r, each, failuresOf(each)));
+      const first = sources.find((each) => {
+        if (walk.isEnough === undefined) return !isComplete(layout, r, each, failuresOf(each));
+        const lacksHints = withHints && each.others === undefined;
+        return failures.length > 0 && (lacksHints || !walk.isEnough(result));
+      });
       if (first === undefined) return { result };
       const incomplete = { ...first, failures: failuresOf(first) };
       if (first !== sources[0]) return { result, incomplete };
       // If a replica has just become unresponsive, the next attempt includes hints.
       const isDown = incomplete.failures.every((each) => each.isUnresponsive);
-      if (withHints && first.others === undefined && isDown) continue;
+      if (withHints && first.others === undefined && isDown) {
+        // A concurrent walk may have read another partition from these nodes meanwhile.
+        for (const { node } of incomplete.failures) this.#unresponsive.add(node);
+        continue;
+      }
       // Nodes recover, and a moved partition soon appears in the layout.
       const isLate = performance.now() >= deadlineAt;
       await sleep(MOVE_RETRY_DELAY_MS);

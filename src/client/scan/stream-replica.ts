@@ -10,6 +10,8 @@ export interface RowStreamPlan {
   readonly partition: number;
   /** Limits the rows to those of one bucket. */
   readonly bucket?: string | undefined;
+  /** Reads the hints that the node stores for the partition. */
+  readonly isHinted?: boolean;
   /** The node gets more credit once this resolves. Rows are repeated if the node restarts. */
   readonly onRows: (rows: readonly BlockRow[]) => void | Promise<void>;
 }
@@ -18,12 +20,12 @@ export interface RowStreamPlan {
 export async function streamReplica(
   calls: RetryingCalls,
   owner: NodeId,
-  { blocks, partition, bucket, onRows }: RowStreamPlan,
+  { blocks, partition, bucket, isHinted, onRows }: RowStreamPlan,
 ): Promise<ReadFailure | undefined> {
   const ended = new AbortController();
   let failure: ReadFailure | undefined;
   const stream = blocks.read(async (message) => {
-    const request = { kind: "rows-request", partition, bucket, message } as const;
+    const request = { kind: "rows-request", partition, bucket, isHinted, message } as const;
     const response = await sendToReplica(
       calls,
       owner,

@@ -19,6 +19,7 @@ import {
   type CopysetHistory,
   copysetsDuring,
   decodeHistory,
+  type KnownCopysets,
   NO_HISTORY,
 } from "../replication/journal/copyset-history.ts";
 import { decodeEntries, type JournalEntry, NO_STAMP } from "../replication/journal/entry.ts";
@@ -160,6 +161,12 @@ export class JournalMerge {
     return this.#time;
   }
 
+  /** The present copysets, once a member has reported them. */
+  get copysets(): KnownCopysets | undefined {
+    const histories = [...this.#sources.values()].map(({ history }) => history);
+    return copysetsDuring(histories, Infinity, Infinity);
+  }
+
   /** Whether entries have been read, or can be read at once, that have not been passed on. */
   get hasBacklog(): boolean {
     return [...this.#sources.values()].some(
@@ -299,12 +306,7 @@ export class JournalMerge {
     const known = copysetsDuring(histories, start, end);
     if (known) return neededMembers(known.sets, ids, known.hasSloppyWrites || this.#isSloppy);
     // Nobody remembers that time, so any nodes may have shared a partition.
-    const present = copysetsDuring(
-      sources.map(({ history }) => history),
-      Infinity,
-      Infinity,
-    );
-    const copies = present?.sets.find(({ isSloppy }) => isSloppy)?.copies ?? 1;
+    const copies = this.copysets?.sets.find(({ isSloppy }) => isSloppy)?.copies ?? 1;
     return new Set(ids.map(nodeOf)).size < copies ? [] : ids;
   }
 

@@ -5,7 +5,7 @@
  */
 import type { DataSize } from "../model/ring/plan-report.ts";
 import { formatCount } from "../base/format-count.ts";
-import { copysetsOf, neededMembers } from "../model/ring/copysets.ts";
+import { copysetsOf, copysetsOfAll, neededMembers } from "../model/ring/copysets.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import { formatNames, type NodeId, nodeName, nodeOf } from "../model/ring/node-id.ts";
 import { ALL_BUCKETS } from "../replication/journal/entry.ts";
@@ -300,7 +300,15 @@ class Assessment {
       `wait for ${formatNames(ids.toSorted())}, which may have the only copies of a write.`;
     const feeds = new Map<string, readonly string[]>();
     for (const [name, isSloppy] of journals) {
-      const sets = levelsOf(running, "w").flatMap((w) => copysetsOf(layout, name, w));
+      const sets = levelsOf(running, "w").flatMap((w) => {
+        if (name !== ALL_BUCKETS) return copysetsOf(layout, name, w);
+        // A base backup reads a majority, so half of an even number of owners is too few.
+        return copysetsOfAll(layout, w).map((set) => {
+          return set.isSloppy
+            ? set
+            : { ...set, copies: Math.min(set.copies, set.members.length / 2) };
+        });
+      });
       const needed = neededMembers(sets, missing, isSloppy);
       if (needed.length === 0) continue;
       if (name !== ALL_BUCKETS) feeds.set(name, needed);

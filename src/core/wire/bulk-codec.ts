@@ -76,6 +76,8 @@ export interface BulkRowsRequest {
   readonly message: ReceiverMessage;
   /** Limits the rows to those of one bucket. */
   readonly bucket?: string | undefined;
+  /** Reads the hints that the node stores for other replicas, instead of its own rows. */
+  readonly isHinted?: boolean | undefined;
 }
 
 /** Carries the messages that the stream has sent since the previous response, if any. */
@@ -202,6 +204,10 @@ const optionalName: WireField<string | undefined> = {
   write: (writer, value) => nameOrEmpty.write(writer, value ?? ""),
   read: (reader) => nameOrEmpty.read(reader) || undefined,
 };
+const optionalFlag: WireField<boolean | undefined> = {
+  write: (writer, value) => bool.write(writer, value === true),
+  read: (reader) => bool.read(reader),
+};
 const partitionHeader = { id: u64, epoch: varint, partition: partitionIndex };
 
 const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
@@ -209,6 +215,7 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
     code: FRAME_KIND.rowsRequest,
     fields: {
       ...partitionHeader,
+      isHinted: optionalFlag,
       bucket: optionalName,
       message: nestedStreamMessage(isReceiverMessage),
     },

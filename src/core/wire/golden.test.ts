@@ -537,6 +537,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       epoch: 300,
       partition: 0x3fff,
       message: { kind: "stream-close", id: 7 },
+      isHinted: true,
       bucket: undefined,
     },
   ],

@@ -12,6 +12,8 @@ import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import { keyspace } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
+import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { NO_CURSOR, type PageLimits, readRowPage } from "../../core/storage/page-reader.ts";
 import { recordBytesOf } from "../../core/storage/row.ts";
 import {
@@ -154,18 +156,18 @@ export class BackupStreams {
   #read(stream: BackupStream, limits: PageLimits): SourceBlock | "rejected" {
     const { host, canServe } = this.#deps;
     const { request, cursor } = stream;
-    const { partition, bucket } = request;
+    const { partition, bucket, isHinted = false } = request;
     if (host.rows === undefined || !canServe(request)) {
       stream.state = "refused";
       return "rejected";
     }
     const keyspaces =
       bucket === undefined ? undefined : KEY_KINDS.map((kind) => keyspace(bucket, kind));
-    const filter = { keyspaces, recordOf: recordBytesOf };
+    const filter = { keyspaces, recordOf: isHinted ? hintedRecordOf : recordBytesOf };
     const page = readRowPage(host.rows, {
       boot: host.generation,
       cursor,
-      partition,
+      partition: isHinted ? HINT_PARTITIONS + partition : partition,
       filter,
       limits,
     });
@@ -185,4 +187,8 @@ export class BackupStreams {
       isIncomplete: false,
     };
   }
+}
+
+function hintedRecordOf(row: Uint8Array): Uint8Array | undefined {
+  return decodeHintRow(row)?.record;
 }

@@ -135,7 +135,8 @@ export class BulkDataService {
     this.#backups = new BackupStreams({
       host,
       receiver: BULK_SENDER_ID,
-      canServe: ({ partition, epoch }) => this.#refusalOf(partition, epoch) === undefined,
+      canServe: ({ partition, epoch, isHinted }) =>
+        this.#refusalOf(partition, epoch, isHinted) === undefined,
     });
     this.pubSubBuffer = new PubSubBuffer(host);
   }
@@ -223,9 +224,10 @@ export class BulkDataService {
   /** Returns the partition whose rows the request starts to read, unless it continues a read. */
   #partitionStartedBy(request: QueuedRequest["request"]): number | undefined {
     if (request.kind === "record-request") return this.#host.layout().partitioner.of(request.key);
+    if (request.isHinted === true) return undefined;
     if (request.kind === "rows-request") return request.partition;
     const { first, isContinued } = startOf(request);
-    return request.isHinted || isContinued ? undefined : first;
+    return isContinued ? undefined : first;
   }
 
   /** Returns the oldest request that does not wait for a log. */
@@ -325,7 +327,7 @@ export class BulkDataService {
     };
     if (this.#host.rows === undefined) return this.#reject(request, requester, "busy");
     if (message.kind !== "stream-open") return this.#backups.receive(message, respond);
-    const refusal = this.#refusalOf(partition, epoch);
+    const refusal = this.#refusalOf(partition, epoch, request.isHinted);
     if (refusal !== undefined) return this.#reject(request, requester, refusal);
     if (!this.#backups.open(request, message, respond)) this.#reject(request, requester, "busy");
   }

@@ -11,7 +11,7 @@
  */
 import { PartitionBlocks } from "../../../client/scan/partition-blocks.ts";
 import type { ReadFailure } from "../../../client/scan/read-replica.ts";
-import { ReplicaWalker } from "../../../client/scan/replica-walker.ts";
+import { type NodeSource, ReplicaWalker } from "../../../client/scan/replica-walker.ts";
 import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
 import { streamReplica } from "../../../client/scan/stream-replica.ts";
 import { isTombstoneRecord } from "../../../core/model/causality/record-codec.ts";
@@ -19,7 +19,7 @@ import type { CatalogueEntry } from "../../../core/model/ring/catalogue.ts";
 import { type Key, kindOf } from "../../../core/model/ring/key.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import { type RegionReplicas, regionsOf } from "../../../core/model/ring/regions.ts";
+import type { KnownCopysets } from "../../../core/replication/journal/copyset-history.ts";
 import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
 import { VERSION } from "../../../server/version.ts";
 import { BackupError } from "../storage/backup-error.ts";
@@ -32,10 +32,10 @@ import {
   type Manifest,
   type ScanProgress,
   DAMAGED_LISTED_MAX,
-  isBelowQuorum,
   printableKey,
   SCAN_PROGRESS,
 } from "./manifest.ts";
+import { hasReadQuorum } from "./read-quorum.ts";
 import { RowMerger } from "./row-merger.ts";
 import { walkPartitions } from "./walk-partitions.ts";
 
@@ -50,12 +50,24 @@ export interface BaseScanOptions {
   readonly onPartition?: () => void;
 }
 
+interface ScanScope {
+  readonly base: BaseId;
+  readonly signal: AbortSignal;
+  readonly copysets: () => KnownCopysets | undefined;
+}
+
 /** The rows of one partition while its replicas are read. */
 interface PartitionCopy {
   readonly partition: number;
   readonly rows: RowMerger;
   /** The replicas that could not read each key. */
   readonly damaged: Map<Key, Set<NodeId>>;
+}
+
+/** The nodes whose rows or hints of a partition were read completely under one layout. */
+interface Attempt {
+  readonly layout: Layout;
+  readonly nodes: NodeId[];
 }
 
 const PACK_BYTES: number = 4 * 1024 * 1024;
@@ -70,6 +82,8 @@ export class BaseScan {
   readonly #archive: Archive;
   readonly #base: BaseId;
   readonly #signal: AbortSignal;
+  readonly #copysets: ScanScope["copysets"];
+  readonly #walker: ReplicaWalker;
   readonly #options: BaseScanOptions;
   readonly #blocks: PartitionBlocks = new PartitionBlocks();
   #startedAt: string = new Date().toISOString();
@@ -86,12 +100,15 @@ export class BaseScan {
   constructor(
     calls: RetryingCalls,
     archive: Archive,
-    { base, signal }: { readonly base: BaseId; readonly signal: AbortSignal },
+    { base, signal, copysets }: ScanScope,
     options: BaseScanOptions,
   ) {
     this.#base = base;
     this.#signal = signal;
+    this.#copysets = copysets;
     this.#calls = calls;
+    // Its calls have already waited for each node, so the walker needs no time for retries.
+    this.#walker = new ReplicaWalker(calls.backend, 0);
     this.#archive = archive;
     this.#options = options;
   }
@@ -120,11 +137,10 @@ export class BaseScan {
   /** Partitions that were read from too few replicas are read again. */
   async #resume(packs: number): Promise<void> {
     const { header } = await this.#archive.read(packName(this.#base, packs), SCAN_PROGRESS);
-    const cluster = this.#cluster();
     for (const copied of header.partitions) {
       const { partition, read } = copied;
       const isOne = this.#options.owners === "one" && read.length > 0;
-      if (isOne || !isBelowQuorum(cluster, read)) this.#partitions.set(partition, copied);
+      if (isOne || copied.hasQuorum) this.#partitions.set(partition, copied);
     }
     this.#packs = packs;
     this.#startedAt = header.startedAt;
@@ -144,7 +160,7 @@ export class BaseScan {
     const { epoch } = this.#calls.backend.layout();
     await using rows = new RowMerger();
     const damaged = new Map<Key, Set<NodeId>>();
-    const read = await this.#readReplicas({ partition, rows, damaged });
+    const { read, hasQuorum } = await this.#readReplicas({ partition, rows, damaged });
     const totals = { keys: 0, bytes: 0, damaged: 0 };
     const saved = new Set<Key>();
     for await (const table of rows.tables()) {
@@ -163,7 +179,7 @@ export class BaseScan {
         this.#listDamaged({ node, partition, ...printableKey(key), isSaved: saved.has(key) });
       }
     }
-    return { partition, epoch, read, ...totals };
+    return { partition, epoch, read, hasQuorum, ...totals };
   }
 
   #writePack(): Promise<void> {
@@ -174,23 +190,31 @@ export class BaseScan {
     return (this.#writing = this.#writing.then(() => this.#archive.write(name, content)));
   }
 
-  /** Returns the replicas that were read completely. */
-  async #readReplicas(copy: PartitionCopy): Promise<readonly NodeId[]> {
+  async #readReplicas(copy: PartitionCopy): Promise<Pick<BackedUpPartition, "read" | "hasQuorum">> {
     const { owners, needs } = this.#options;
-    // Its calls have already waited for each node, so the walker needs no time for retries.
-    const walker = new ReplicaWalker(this.#calls.backend, 0);
-    const { result, incomplete } = await walker.walk<NodeId[]>({
+    const resultOf = ({ layout, nodes }: Attempt) => {
+      const replicas = layout.owners(copy.partition);
+      const unread = layout.nodes.map(({ id }) => id).filter((id) => !nodes.includes(id));
+      const read = replicas.filter((id) => nodes.includes(id)).sort();
+      return { read, hasQuorum: hasReadQuorum(layout, replicas, unread, this.#copysets()) };
+    };
+    const { result, incomplete } = await this.#walker.walk<Attempt>({
       partitions: [copy.partition],
-      r: needs === "quorum" ? "each-quorum" : "one",
-      sources: owners === "all" ? "replicas" : "one-replica",
-      begin: () => [],
-      read: async (read, { node, partitions }) => {
-        const failure = await this.#readReplica(copy, node);
-        if (failure === undefined) read.push(node);
-        return failure && { ...failure, node, partitions };
+      r: "default",
+      sources: owners === "all" ? "replicas-and-hints" : "one-replica",
+      begin: (layout) => ({ layout, nodes: [] }),
+      read: async ({ nodes }, source) => {
+        const failure = await this.#readReplica(copy, source);
+        if (failure === undefined) nodes.push(source.node);
+        // Hints also stand in for a replica that refuses the read, as during its refill.
+        return failure && { ...source, problem: failure.problem, isUnresponsive: true };
+      },
+      isEnough: (attempt) => {
+        const { read, hasQuorum } = resultOf(attempt);
+        return needs === "quorum" ? hasQuorum : read.length > 0;
       },
     });
-    if (incomplete === undefined || needs === "none") return result.toSorted();
+    if (incomplete === undefined || needs === "none") return resultOf(result);
     const names = incomplete.owners.join(", ");
     const problems = incomplete.failures.map(({ problem }) => problem).join("; ");
     const lacking = needs === "quorum" ? "no quorum" : "no replica";
@@ -204,13 +228,14 @@ export class BaseScan {
   /** Returns the reason why the replica could not be read completely, or undefined on success. */
   #readReplica(
     { partition, rows, damaged }: PartitionCopy,
-    replica: NodeId,
+    { node: replica, isHinted }: NodeSource,
   ): Promise<ReadFailure | undefined> {
     const { bucket } = this.#archive.source;
     return streamReplica(this.#calls, replica, {
       blocks: this.#blocks,
       partition,
       bucket,
+      isHinted,
       onRows: async (block) => {
         this.#signal.throwIfAborted();
         for (const { key } of block.filter((row) => row.record.length === 0 || !rows.add(row))) {
@@ -242,9 +267,7 @@ export class BaseScan {
       const findings = this.#findings?.get(id) ?? "";
       return { id, address, ...(region && { region }), reached, findings };
     });
-    const counts = regionsOf(layout.nodes, layout).map((each) => [each.name, each.ownersEach]);
-    const regions = counts.length > 1 && { regions: Object.fromEntries(counts) as RegionReplicas };
     const { epoch, strategy, ownersEach: replicas, partitionCount: partitions } = layout;
-    return { epoch, strategy, replicas, ...regions, partitions, nodes };
+    return { epoch, strategy, replicas, partitions, nodes };
   }
 }

@@ -13,6 +13,7 @@ import type { RowBackend } from "../../../client/scan/row-backend.ts";
 import { bytesEqual } from "../../../core/base/bytes.ts";
 import { digestOf } from "../../../core/model/causality/record-codec.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import type { KnownCopysets } from "../../../core/replication/journal/copyset-history.ts";
 import { ALL_BUCKETS } from "../../../core/replication/journal/entry.ts";
 import { BACKUP_CONSUMER, isConsumerProgress } from "../../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
@@ -110,6 +111,10 @@ export class JournalRecorder implements AsyncDisposable {
   /** It is aborted with the error that has ended the recording. */
   get signal(): AbortSignal {
     return this.#ended.signal;
+  }
+
+  get copysets(): KnownCopysets | undefined {
+    return this.#reader.copysets;
   }
 
   /** Returns a cluster time that is after every write so far. */

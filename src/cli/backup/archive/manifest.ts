@@ -5,7 +5,6 @@
 import * as v from "valibot";
 import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
 import { bucketOf, isOrdered, type Key, userKeyOf } from "../../../core/model/ring/key.ts";
-import { nodeOf } from "../../../core/model/ring/node-id.ts";
 import {
   type CatalogueEntry,
   changedSettings,
@@ -35,8 +34,6 @@ export interface BackedUpCluster {
   readonly strategy: string;
   /** The number of replicas of a key, in all regions together. */
   readonly replicas: number;
-  /** The number of replicas in each region. Absent unless there are several regions. */
-  readonly regions?: Readonly<Record<string, number>>;
   readonly partitions: number;
   readonly nodes: readonly BackedUpNode[];
 }
@@ -47,6 +44,8 @@ export interface BackedUpPartition {
   readonly epoch: number;
   /** The replicas that were read completely. Empty if the partition is missing. */
   readonly read: readonly string[];
+  /** Whether the nodes that were read overlap every write quorum. */
+  readonly hasQuorum: boolean;
   /** The keys that are not tombstones. A collection is one key. */
   readonly keys: number;
   readonly bytes: number;
@@ -109,6 +108,7 @@ const PARTITION = v.object({
   partition: COUNT,
   epoch: COUNT,
   read: v.array(PRINTABLE),
+  hasQuorum: v.boolean(),
   keys: COUNT,
   bytes: COUNT,
   damaged: COUNT,
@@ -148,7 +148,6 @@ export const MANIFEST: v.GenericSchema<unknown, Manifest> = v.object({
     epoch: COUNT,
     strategy: PRINTABLE,
     replicas: COUNT,
-    regions: v.exactOptional(v.record(PRINTABLE, COUNT)),
     partitions: COUNT,
     nodes: v.array(NODE),
   }),
@@ -169,24 +168,14 @@ export function printableKey(key: Key): Pick<DamagedRow, "bucket" | "key" | "enc
   return { bucket, key: Buffer.from(binary, "latin1").toString("base64"), encoding: "base64" };
 }
 
-/** Returns true if the replicas that were read do not overlap every write quorum. */
-export function isBelowQuorum(cluster: BackedUpCluster, read: readonly string[]): boolean {
-  const { size } = new Set(cluster.nodes.map(({ id }) => nodeOf(id)));
-  const lacks = ([name, replicas]: [string, number]): boolean =>
-    2 * cluster.nodes.filter(({ id, region }) => region === name && read.includes(id)).length <=
-    replicas;
-  if (Object.entries(cluster.regions ?? {}).some(lacks)) return true;
-  return 2 * read.length <= Math.min(cluster.replicas, size);
-}
-
 /** Returns the partitions of which no replica was read. */
 export function missingPartitions({ partitions }: Manifest): number[] {
   return partitions.filter(({ read }) => read.length === 0).map(({ partition }) => partition);
 }
 
 /** Returns the number of partitions that were read, but from less than a quorum of replicas. */
-export function countBelowQuorum({ cluster, partitions }: Manifest): number {
-  return partitions.filter(({ read }) => read.length > 0 && isBelowQuorum(cluster, read)).length;
+export function countBelowQuorum({ partitions }: Manifest): number {
+  return partitions.filter(({ read, hasQuorum }) => read.length > 0 && !hasQuorum).length;
 }
 
 /** Returns true if the backup may lack acknowledged writes because replicas were unavailable. */

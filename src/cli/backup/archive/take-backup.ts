@@ -23,7 +23,7 @@ import {
   readHeader,
 } from "./chains.ts";
 import { JournalGapError, JournalRecorder, type RecorderOptions } from "./journal-recorder.ts";
-import { isBelowQuorum, type Manifest } from "./manifest.ts";
+import type { Manifest } from "./manifest.ts";
 
 export interface BackupOptions extends BaseScanOptions, Pick<RecorderOptions, "onWait"> {
   /** The time limit for one request, and for a journal that waits for unreachable members. */
@@ -181,11 +181,12 @@ async function takeBase(
   // After a crash, the next process continues from the durable segment, so the base starts there.
   const base = { chain, segment: packs[0]?.segment ?? recorder.segment };
   const calls = new RetryingCalls(backend, options);
-  const scanned = await new BaseScan(calls, archive, { base, signal }, options).run(packs.length);
+  const scope = { base, signal, copysets: () => recorder.copysets };
+  const scanned = await new BaseScan(calls, archive, scope, options).run(packs.length);
   const time = await recorder.now();
   const reached = await untilAborted(recorder.archiveUntil(time, waitMsMax), signal);
   // A write that is older than the journal may be only on the replicas that were not read.
-  const hasQuorums = !scanned.partitions.some(({ read }) => isBelowQuorum(scanned.cluster, read));
+  const hasQuorums = scanned.partitions.every(({ hasQuorum }) => hasQuorum);
   const end = hasQuorums && reached.time >= time && { end: { time, aheadUs: reached.aheadUs } };
   const manifest = { ...scanned, lastSegment: recorder.segment, ...end };
   await archive.write(manifestName(base), { header: manifest, rows: [] });

@@ -53,6 +53,20 @@ export function copysetsOf(
   return [...sets.values(), { members, copies: least, isSloppy: true }];
 }
 
+/** Returns the copysets of all buckets together, which are regional if those of any bucket are. */
+export function copysetsOfAll(layout: Layout, w: DeclaredLevel): readonly Copyset[] {
+  const isLocal = layout.catalogue.entries.some(([, settings]) => {
+    return settings.mode !== "linearizable" && isLocalLevel(settings.w);
+  });
+  const levels = new Set(isLocal && layout.regions.length > 1 ? [w, "local-quorum" as const] : [w]);
+  // No bucket has this name, so only the level applies.
+  const sets = [...levels].flatMap((level) => copysetsOf(layout, "*", level));
+  const sloppy = sets
+    .filter(({ isSloppy }) => isSloppy)
+    .sort((one, other) => one.copies - other.copies);
+  return [...sets.filter(({ isSloppy }) => !isSloppy), sloppy[0]!];
+}
+
 /** Returns the missing members that may have a write which no other member has. */
 export function neededMembers(
   sets: readonly Copyset[],

@@ -56,6 +56,11 @@ export function withCopysets(
   };
 }
 
+export interface KnownCopysets {
+  readonly sets: readonly Copyset[];
+  readonly hasSloppyWrites: boolean;
+}
+
 /**
  * Returns the copysets of a period, or undefined if no history covers its end. A member that was
  * down or cut off had an old layout, so the one with the latest layout at that time decides.
@@ -64,7 +69,7 @@ export function copysetsDuring(
   histories: readonly CopysetHistory[],
   start: number,
   end: number,
-): { readonly sets: readonly Copyset[]; readonly hasSloppyWrites: boolean } | undefined {
+): KnownCopysets | undefined {
   const known = histories.flatMap(({ steps, sets }) => {
     const step = steps.findLast(({ time }) => time < end);
     return step === undefined ? [] : { ...step, sets };

@@ -15,7 +15,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
 import { JOURNAL_BYTES_DEFAULT } from "../../model/ring/catalogue.ts";
-import { copysetsOf } from "../../model/ring/copysets.ts";
+import { copysetsOf, copysetsOfAll } from "../../model/ring/copysets.ts";
 import { bucketOf, type Key, headerKeyOf } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -531,7 +531,11 @@ export class Journals implements Subsystem, DeadlineTarget {
     if (history !== NO_HISTORY && this.#recorded.get(journal) === inputs) return;
     this.#recorded.set(journal, inputs);
     const step = { time: this.#time(), epoch, hasSloppyWrites };
-    journal.history = withCopysets(history, step, copysetsOf(layout(), name, config.w), head.floor);
+    const sets =
+      name === ALL_BUCKETS
+        ? copysetsOfAll(layout(), config.w)
+        : copysetsOf(layout(), name, config.w);
+    journal.history = withCopysets(history, step, sets, head.floor);
     if (journal.history !== history) this.#write([journal.historyWrite()]);
   }
 

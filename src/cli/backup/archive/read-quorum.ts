@@ -1,0 +1,28 @@
+/** Decides whether a base backup has read enough nodes to have every acknowledged write. */
+import type { Layout } from "../../../core/model/ring/layout.ts";
+import { type NodeId, nodeOf } from "../../../core/model/ring/node-id.ts";
+import type { KnownCopysets } from "../../../core/replication/journal/copyset-history.ts";
+
+/**
+ * `unread` are the owners of a partition whose rows are missing, and the other members whose hints
+ * are. The copysets may be those of another layout, so they only show which quorums are in use.
+ */
+export function hasReadQuorum(
+  layout: Layout,
+  owners: readonly NodeId[],
+  unread: readonly NodeId[],
+  known: KnownCopysets | undefined,
+): boolean {
+  if (!owners.some((id) => unread.includes(id))) return true;
+  const inRegionOf = (ids: readonly NodeId[], member: NodeId): readonly NodeId[] =>
+    ids.filter((id) => layout.regionOf(id) === layout.regionOf(member));
+  const isRegional =
+    known?.sets.some(({ members }) => inRegionOf(members, members[0]!).length === members.length) ??
+    true;
+  const groups = isRegional ? owners.map((id) => inRegionOf(owners, id)) : [owners];
+  const sloppyCopies = known?.hasSloppyWrites === false ? 0 : new Set(unread.map(nodeOf)).size;
+  return groups.every((group) => {
+    const missing = group.filter((id) => unread.includes(id)).length;
+    return 2 * missing < group.length && 2 * sloppyCopies <= group.length;
+  });
+}
