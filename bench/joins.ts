@@ -6,6 +6,7 @@
  * The time runs from the agreement on the change until all partitions have moved.
  */
 import { execFile } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -17,10 +18,10 @@ import type * as Remote from "#src/client/remote/remote-client.ts";
 import { MOVED } from "#src/core/model/ring/layout-change.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { TcpProxy } from "../test/support/tcp-proxy.ts";
+import { inParallel } from "./large/data-set.ts";
 import { CLI, freePorts, NodeProcess } from "./nodes.ts";
 import { type LoadSample, PacedLoad } from "./paced-load.ts";
 import { columns } from "./record.ts";
-import { forEachKey } from "./refill.ts";
 
 interface Join {
   readonly seconds: number;
@@ -39,8 +40,10 @@ export interface JoinResult extends Join {
 /** With its key and metadata, a row has about 250 bytes. */
 const VALUE_BYTES = 200;
 const ROW_BYTES = 250;
+const FILL = { keys: 500, callers: 4 };
 const ROUND_TRIP_MS = 30;
 const LOAD_SHARE = 0.3;
+const NORMAL_SAMPLE_MS = 20_000;
 const READY_WITHIN_MS = 3_600_000;
 const POLL_INTERVAL_MS = 50;
 const QUIET_CPU_MS_PER_SECOND = 150;
@@ -111,7 +114,7 @@ async function joinUnderLoad(cluster: Cluster): Promise<Join> {
     await load.pace(LOAD_SHARE * (await load.peak(64, 2)));
     await sleep(2_000);
     await load.sample();
-    await sleep(8_000);
+    await sleep(NORMAL_SAMPLE_MS);
     beforeMs = p99Of(await load.sample());
   };
   try {
@@ -174,10 +177,13 @@ class Cluster {
     const store = await connect(this.addresses);
     const bucket = store.bucket("rows", bytes);
     if (!sharded) await bucket.configure({ sharded });
-    const keys = Array.from({ length: count }, (_, index) => `key-${index}`);
-    await forEachKey(keys, (key) =>
-      bucket.put(key, crypto.getRandomValues(new Uint8Array(VALUE_BYTES))),
-    );
+    await inParallel(Math.ceil(count / FILL.keys), FILL.callers, async (batch) => {
+      const items = Array.from({ length: FILL.keys }, (_, index) => {
+        const key = `key-${batch * FILL.keys + index}`;
+        return { type: "put", key, value: randomBytes(VALUE_BYTES) } as const;
+      });
+      await bucket.batch(items, { w: "all", timeoutMs: 30_000 });
+    });
     await store.close();
   }
 
