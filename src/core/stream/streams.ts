@@ -66,7 +66,7 @@ interface Outgoing {
 }
 
 /** A block is handled without interruption, so it is smaller while requests may be waiting. */
-const BUSY_BLOCK_BYTES: number = 16 * 1024;
+const BUSY_BLOCK_BYTES: number = 32 * 1024;
 /** Credit cannot be taken back. Beyond this total, a stream gets one block at a time. */
 const CREDIT_BYTES_MAX: number = 2 * WINDOW_BYTES_MAX;
 const RATE_WINDOW_MS = 10_000;

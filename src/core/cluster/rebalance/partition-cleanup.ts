@@ -17,7 +17,7 @@
  * Rows of a partition that this node is about to receive again are not kept. They may hold values
  * whose tombstones have since been collected, and would resurrect them.
  */
-import type { BackgroundJob } from "../../base/background-scheduler.ts";
+import { type BackgroundJob, RECORD_ROWS } from "../../base/background-scheduler.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -252,7 +252,7 @@ export class PartitionCleanup {
     const { rows, systemRows, effects, job } = this.#deps;
     const { entries, damaged } = stale.cursor.read(ROWS_PER_SLICE);
     const bytes = entries.reduce((sum, { row }) => sum + row.length, 0);
-    job.charge(now, entries.length + damaged.length, bytes);
+    job.charge(now, RECORD_ROWS * (entries.length + damaged.length), bytes);
     for (const { key } of entries) rows.erase(partition, key);
     for (const key of damaged) rows.erase(partition, key);
     stale.erasedRows += entries.length + damaged.length;

@@ -151,7 +151,7 @@ export class TransferReceiver {
         partition,
         [from],
         { all: [from], fallbacks: [] },
-        false,
+        "stale-rows",
       );
       this.#pulls.set(partition, { transfer, done });
       transfer.advance(now);
@@ -167,7 +167,8 @@ export class TransferReceiver {
       const { partition, sources: all } = plan;
       if (this.#refills.has(partition)) continue;
       const sources = { all, fallbacks: [] };
-      const transfer = this.#createTransfer(now, partition, [], sources, refill.startedEmpty);
+      const scope = refill.startedEmpty ? "all" : "differences";
+      const transfer = this.#createTransfer(now, partition, [], sources, scope);
       this.#refills.set(partition, { transfer, plan });
       transfer.advance(now);
     }
@@ -268,7 +269,7 @@ export class TransferReceiver {
         partition,
         before,
         sources,
-        !this.#isOwner(partition),
+        this.#isOwner(partition) ? "differences" : "all",
       );
       this.#transfers.set(partition, transfer);
       transfer.advance(now);
@@ -280,13 +281,13 @@ export class TransferReceiver {
     partition: number,
     before: readonly NodeId[],
     sources: TransferSources,
-    isEmpty: boolean,
+    scope: TransferDeps["scope"],
   ): Transfer {
     const epoch = this.#layout.epochOf(partition);
     // Members can be declared lost during the transfer, so this uses the latest layout.
     const isHalf: QuorumOverlap = (has) => overlapOf(this.#layout, partition, before)(has);
     const isPaused = (): boolean => this.#isPaused && this.#transfers.get(partition) === transfer;
-    const own = { id: ++this.#lastId, partition, epoch, before, isHalf, sources, isEmpty };
+    const own = { id: ++this.#lastId, partition, epoch, before, isHalf, sources, scope };
     const transfer = new Transfer(now, { ...this.#deps, ...own, isPaused });
     return transfer;
   }

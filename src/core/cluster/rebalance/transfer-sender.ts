@@ -70,15 +70,18 @@ export class TransferSender {
   open(subject: PartitionSubject, cursor: string): BlockSource {
     const { layout, job, isRefilling, onBacklog } = this.#deps;
     const { partition, epoch, part } = subject;
-    // The trees are compared now, so the rows of a refill that ends later may be left out.
+    // The trees are compared once, so the rows of a refill that ends later may be left out.
     let isIncomplete = isRefilling(partition);
-    const reader = this.#createReader(subject, cursor);
+    // Many streams can open in one turn of the event loop, so the first read compares the trees.
+    let reader: Pick<PartitionReader, "read" | "readyAt"> | undefined;
     const urgency = this.#urgencyOf(partition);
     let [readRows, expectedRows] = [0, GROWTH_ROWS];
     for (const { keys } of this.#deps.rows.keyspaces(partition).values()) expectedRows += keys;
     const read: BlockSource["read"] = (now, limits) => {
       if (layout().epochOf(partition) !== epoch) return "rejected";
-      this.#backlogs.set(reader, urgency * Math.max(1, readRows / expectedRows));
+      isIncomplete ||= isRefilling(partition);
+      reader ??= this.#createReader(subject, cursor);
+      this.#backlogs.set(read, urgency * Math.max(1, readRows / expectedRows));
       onBacklog();
       const page = reader.read(now, limits);
       if (page === "later") return page;
@@ -88,7 +91,7 @@ export class TransferSender {
       for (const { record } of records) this.sentBytes += record.length;
       const isLast = next === NO_CURSOR;
       if (damaged.length > 0) this.#deps.onDamagedRow(now);
-      isIncomplete ||= damaged.length > 0 || isRefilling(partition);
+      isIncomplete ||= damaged.length > 0;
       if (isLast && !isIncomplete && cursor === NO_CURSOR && part !== "leaves") {
         this.#sentEpochs.set(partition, epoch);
       }
@@ -96,10 +99,10 @@ export class TransferSender {
       return { rows, next, isLast, isIncomplete };
     };
     const onClosed = (): void => {
-      this.#backlogs.delete(reader);
+      this.#backlogs.delete(read);
       onBacklog();
     };
-    return { read, onClosed, readyAt: () => reader.readyAt };
+    return { read, onClosed, readyAt: () => (reader ?? job).readyAt };
   }
 
   /** Whether all rows of the partition were sent to some node at this epoch. */
