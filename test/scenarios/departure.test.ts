@@ -116,3 +116,14 @@ test("departure: a bucket that needs three replicas keeps no node from leaving",
   verify(sim, "n1");
   assert.deepEqual(sim.layout.catalogue.get("carts"), { w: 2 });
 });
+
+test("departure: a node that another member reaches is not replaced", () => {
+  const { layout } = start(3);
+  const departure = new Departure(
+    nodeId("n3"),
+    (peer) => peer !== "n2",
+    () => true,
+  );
+  assert.equal(departure.step(0, layout, 0), undefined);
+  assert.deepEqual(departure.step(10_000, layout, 0), { problem: "it cannot reach n2" });
+});

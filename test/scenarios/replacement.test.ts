@@ -148,8 +148,13 @@ for (const returning of ["replica", "fallback"] as const) {
     sim.runFor(60_000);
     assert.deepEqual(sim.layout.removed, []);
     assert.match(status(sim), /does not remove .* only copies of writes with a sloppy quorum/);
+    // A healthy node can still leave.
+    const live = members.filter((id) => sim.isUp(id));
+    sim.changeMembers(live.slice(0, -1), live[0]!, () => {});
+    sim.runFor(15_000);
+    assert.deepEqual(sim.layout.removed, live.slice(-1));
     sim.node({ replica, fallback }[returning]).restart();
-    assert.ok(sim.runUntil(() => sim.layout.removed.length === 2, { within: 60_000 }));
+    assert.ok(sim.runUntil(() => sim.layout.removed.length === 3, { within: 60_000 }));
     const { entry } = scenario.get(sim.members[0]!, { mode: "siblings", r: "all" });
     assert.deepEqual(entry.returned, ["value"]);
   });

@@ -677,7 +677,8 @@ export class Node {
     });
     if (unsafe.length > 0 || (recovery.usesLogs && recovery.lost().length > 0)) return false;
     const sets = copysetsOf(layout, bucket, this.#deps.config.w);
-    return neededMembers(sets, absent, this.sloppyBuckets.has(bucket)).length === 0;
+    // Only the absent members may know of a sloppy write to a bucket that seems empty.
+    return neededMembers(sets, absent, true).length === 0;
   }
 
   /** Takes the field `sloppyBuckets` of a peer's condition. */
@@ -1026,6 +1027,7 @@ export class Node {
     return {
       afterMs: () => config.replaceAfterMs,
       freeBytes: () => (rows.isFull === true ? 0 : (freeBytes?.() ?? Infinity)),
+      hasSloppyBuckets: () => this.sloppyBuckets.hasAny,
       undamaged: () => {
         const { recovery } = this.logs;
         const damaged = new Set(recovery.usesLogs ? recovery.lost() : []);

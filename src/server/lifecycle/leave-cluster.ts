@@ -12,7 +12,11 @@ const POLL_INTERVAL_MS = 50;
 export async function leaveCluster(host: Host, hasSeeds: boolean): Promise<void> {
   if (!isMember(host) || host.layout().nodes.length === 1) return;
   host.emit({ kind: "leave-started", hasSeeds });
-  const departure = new Departure(host.id, (id) => host.isConnected(id));
+  const departure = new Departure(
+    host.id,
+    (id) => host.isConnected(id),
+    (id) => host.health.assess().states.get(id) === "unreachable",
+  );
   let isProposing = false;
   for (; isMember(host); await sleep(POLL_INTERVAL_MS)) {
     const next = departure.step(performance.now(), host.layout(), host.node.sentTransferBytes);

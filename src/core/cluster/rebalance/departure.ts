@@ -16,11 +16,17 @@ const STALLED_MS_MAX = 120_000;
 export class Departure {
   readonly #self: NodeId;
   readonly #isUp: (member: NodeId) => boolean;
+  readonly #isReachedByOthers: (peer: NodeId) => boolean;
   readonly #downtime: DowntimeTracker;
   #progress = { epoch: 0, sentBytes: 0, at: 0 };
   #blockedSince: Instant | undefined = undefined;
 
-  constructor(self: NodeId, isConnected: (peer: NodeId) => boolean) {
+  constructor(
+    self: NodeId,
+    isConnected: (peer: NodeId) => boolean,
+    isReachedByOthers: (peer: NodeId) => boolean = isConnected,
+  ) {
+    this.#isReachedByOthers = isReachedByOthers;
     this.#self = self;
     this.#isUp = (id) => id === self || isConnected(id);
     this.#downtime = new DowntimeTracker(SILENT_MS_MAX, this.#isUp);
@@ -57,6 +63,8 @@ export class Departure {
     }
     this.#blockedSince = undefined;
     if (!replaced.every((id) => this.#downtime.isLongDown(now, id))) return undefined;
+    const running = replaced.filter(this.#isReachedByOthers);
+    if (running.length > 0) return { problem: `it cannot reach ${formatNames(running)}` };
     // Forcing accepts fewer replicas, because the copies of this node are lost in any case.
     const nodes = target.nodes.filter(({ id }) => staying.includes(id));
     const next = stepTowards(layout, { ...target, nodes, isForced: true }, []);

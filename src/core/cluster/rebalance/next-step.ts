@@ -12,7 +12,7 @@
  */
 import type { MoveStage } from "../../model/ring/layout-change.ts";
 import { TRANSFERRING, MOVED, WAITING } from "../../model/ring/layout-change.ts";
-import { completeChange, withStages } from "../../model/ring/change-steps.ts";
+import { completeChange, completeChangeExcept, withStages } from "../../model/ring/change-steps.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
 import type { WAIT_REASONS } from "./admin.ts";
@@ -70,9 +70,17 @@ export function nextStep(layout: Layout, members: MemberProgressView): StepDecis
   if (!change.stages.every((stage) => stage === MOVED)) {
     return { next: undefined, waits: checker.waits };
   }
-  const isDone = change.leaving.map((node) => checker.canLeave(node)).every(Boolean);
+  const blocked = change.leaving.filter((node) => !checker.canLeave(node));
   const { waits, removalWaits } = checker;
-  return { next: isDone ? completeChange(layout) : undefined, waits, removalWaits };
+  if (blocked.length === 0) return { next: completeChange(layout), waits };
+  // A node that waits for an operator holds back only the nodes that may be its reason.
+  const held = [...removalWaits].flatMap(([node, { nodes }]) => [node, ...nodes.map(nodeOf)]);
+  held.push(...change.leaving.filter((id) => !members.isUp(id)).map(nodeOf));
+  const kept = change.leaving.filter((id) => held.includes(nodeOf(id)));
+  const canOthersLeave =
+    kept.length < change.leaving.length && blocked.every((id) => removalWaits.has(nodeOf(id)));
+  const next = canOthersLeave ? completeChangeExcept(layout, kept) : undefined;
+  return { next, waits, removalWaits };
 }
 
 class StepChecker {

@@ -26,6 +26,7 @@ export interface ReplacementEnv {
   readonly freeBytes: () => number;
   /** Returns a test for the partitions in which this member has lost no row and no commit log. */
   readonly undamaged: () => (partition: number) => boolean;
+  readonly hasSloppyBuckets: () => boolean;
 }
 
 export interface ReplacerDeps extends RebalanceDeps, ReplacementEnv {
@@ -172,7 +173,9 @@ export class Replacer {
 
   #view(now: Instant, reports: ReplacementView["reports"] = new Map()): ReplacementView {
     const standbys = [...this.#standbys.values()].filter(({ until }) => now < until);
-    return { afterMs: this.#deps.afterMs(), silentMs: this.#silentMs(now), reports, standbys };
+    const [afterMs, silentMs] = [this.#deps.afterMs(), this.#silentMs(now)];
+    const hasSloppyBuckets = this.#deps.hasSloppyBuckets();
+    return { afterMs, silentMs, reports, standbys, hasSloppyBuckets };
   }
 
   #candidates({ silentMs }: ReplacementView): readonly NodeId[] {

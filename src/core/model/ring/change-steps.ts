@@ -243,6 +243,18 @@ export function completeChange(layout: Layout): Layout {
   return new Layout({ ...head, ownerIndexes, removed, change: undefined });
 }
 
+/** Like `completeChange`, but `kept` stay as the leaving members of a change that moves nothing. */
+export function completeChangeExcept(layout: Layout, kept: readonly NodeId[]): Layout {
+  const [change, { data }] = [changeOf(layout), completeChange(layout)];
+  const removed = data.removed!.filter((id) => !kept.includes(id));
+  const nodes = layout.nodes.filter(({ id }) => !removed.includes(id));
+  const ownerIndexes = ownerTable(layout, nodes, (partition) => layout.owners(partition));
+  const lost = change.lost.filter((id) => kept.includes(id));
+  // They also count as joining, because they own nothing in the layout that a revert restores.
+  const rest = { ...change, ownerIndexes, leaving: kept, joining: kept, lost };
+  return new Layout({ ...data, nodes, ownerIndexes, removed, change: rest });
+}
+
 function changeOf({ change }: Layout): LayoutChange {
   assert(change !== undefined, "no layout change is in progress");
   return change;
