@@ -81,7 +81,7 @@ test("copies: values are transferred once, however often they are verified", () 
 
 test("copies: a busy node sends smaller blocks", () => {
   for (const [backgroundPercentMax, blockRows] of [
-    [99, 64],
+    [99, 128],
     [100, 150],
   ] as const) {
     const config = recordSettings({ backgroundPercentMax });

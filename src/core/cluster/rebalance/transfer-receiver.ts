@@ -151,7 +151,7 @@ export class TransferReceiver {
         partition,
         [from],
         { all: [from], fallbacks: [] },
-        "stale-rows",
+        false,
       );
       this.#pulls.set(partition, { transfer, done });
       transfer.advance(now);
@@ -167,8 +167,7 @@ export class TransferReceiver {
       const { partition, sources: all } = plan;
       if (this.#refills.has(partition)) continue;
       const sources = { all, fallbacks: [] };
-      const scope = refill.startedEmpty ? "all" : "differences";
-      const transfer = this.#createTransfer(now, partition, [], sources, scope);
+      const transfer = this.#createTransfer(now, partition, [], sources, refill.startedEmpty);
       this.#refills.set(partition, { transfer, plan });
       transfer.advance(now);
     }
@@ -269,7 +268,7 @@ export class TransferReceiver {
         partition,
         before,
         sources,
-        this.#isOwner(partition) ? "differences" : "all",
+        !this.#isOwner(partition),
       );
       this.#transfers.set(partition, transfer);
       transfer.advance(now);
@@ -281,13 +280,13 @@ export class TransferReceiver {
     partition: number,
     before: readonly NodeId[],
     sources: TransferSources,
-    scope: TransferDeps["scope"],
+    isEmpty: boolean,
   ): Transfer {
     const epoch = this.#layout.epochOf(partition);
     // Members can be declared lost during the transfer, so this uses the latest layout.
     const isHalf: QuorumOverlap = (has) => overlapOf(this.#layout, partition, before)(has);
     const isPaused = (): boolean => this.#isPaused && this.#transfers.get(partition) === transfer;
-    const own = { id: ++this.#lastId, partition, epoch, before, isHalf, sources, scope };
+    const own = { id: ++this.#lastId, partition, epoch, before, isHalf, sources, isEmpty };
     const transfer = new Transfer(now, { ...this.#deps, ...own, isPaused });
     return transfer;
   }

@@ -14,8 +14,8 @@
  * does not repeat a finished transfer.
  *
  * Only the first source of an empty partition sends all of its rows. Any other sends the metadata
- * of the Merkle leaves that differ, and then the leaves in which this node lacks something. If the
- * source then erases its rows, this node reads its copy back, and fetches damaged rows again. See
+ * of the Merkle leaves that differ, and then the leaves in which this node lacks something. At the
+ * end, this node reads its copy back, and fetches the leaves of any damaged rows again. See
  * docs/internals/decisions/0017-transfer-verification.md.
  */
 import type { BackgroundJob } from "../../base/background-scheduler.ts";
@@ -43,11 +43,8 @@ export interface TransferDeps extends RebalanceDeps {
   /** Whether some of the old owners are at least half of them. */
   readonly isHalf: QuorumOverlap;
   readonly sources: TransferSources;
-  /**
-   * With `all`, this node is expected to lack most of the rows. With `stale-rows`, the source
-   * erases its rows afterward.
-   */
-  readonly scope: "all" | "differences" | "stale-rows";
+  /** Whether this node is expected to lack most of the rows. */
+  readonly isEmpty: boolean;
   readonly streams: Pick<Streams, "open" | "blockBytes">;
   readonly job: Pick<BackgroundJob, "readyAt" | "charge">;
   readonly isPaused: () => boolean;
@@ -93,8 +90,7 @@ export class Transfer {
     this.startedAt = now;
     this.#deps = deps;
     const scan = { boot: 0, partition: deps.partition, cursor: NO_CURSOR };
-    const request = { ...scan, filter: { recordOf: (): undefined => undefined } };
-    this.#readBack = deps.scope === "stale-rows" ? new PartitionReader(deps, request) : undefined;
+    this.#readBack = new PartitionReader(deps, { ...scan, filter: { recordOf: () => undefined } });
     this.#requestAt = now;
     this.#fenced = new Set(deps.before.includes(deps.self) ? [deps.self] : []);
   }
@@ -122,7 +118,7 @@ export class Transfer {
     return this.#readBack !== undefined && this.#hasReadSources;
   }
 
-  /** Whether all rows are durable, and none remain to be read back. */
+  /** Whether all rows are durable, and have been read back. */
   get isComplete(): boolean {
     return this.#readBack === undefined && this.#hasReadSources;
   }
@@ -171,11 +167,10 @@ export class Transfer {
   }
 
   #nextSubject(source: NodeId): PartitionSubject {
-    const { partition, epoch, rows, scope } = this.#deps;
+    const { partition, epoch, rows, isEmpty } = this.#deps;
     const leaves = this.#read.includes(source) ? [...this.#damagedLeaves] : this.#missingLeaves;
     if (leaves.length > 0) return { partition, epoch, part: "leaves", numbers: leaves };
-    const isEmpty = scope === "all" && this.#read.length === 0;
-    if (isEmpty) return { partition, epoch, part: "all", numbers: [] };
+    if (isEmpty && this.#read.length === 0) return { partition, epoch, part: "all", numbers: [] };
     const tree = rows.tree(partition);
     const numbers = summarize(tree, Math.min(LEAVES, 1 + 2 * tree.leaves.used().length));
     return { partition, epoch, part: "differences", numbers };
