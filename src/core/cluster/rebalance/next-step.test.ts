@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
 import { startChange, revertChange, withPause, withVoters } from "../../model/ring/change-steps.ts";
+import { DRAINING, TRANSFERRING, WAITING } from "../../model/ring/layout-change.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import { nodeId, type NodeId } from "../../model/ring/node-id.ts";
 import { planLayout } from "../../model/ring/placement.ts";
@@ -104,4 +105,12 @@ test("next step: a transfer is abandoned if its dead receivers deny writes their
   const next = nextStep(transferring, members).next!;
   assert.deepEqual(next.holders(0).all, [A]);
   assert.deepEqual(nextStep(next, members).waits, [{ node: B, reason: "down", partitions: 16 }]);
+});
+
+test("next step: the step that ends a transfer starts the next one", () => {
+  const one = planned([A]);
+  const members = { ...READY, transfersMax: 2 };
+  const first = nextStep(startChange(one, planned([A, B], one)), members).next!;
+  const { stages } = nextStep(first, members).next!.change!;
+  assert.deepEqual([...stages.slice(1, 5)], [DRAINING, TRANSFERRING, TRANSFERRING, WAITING]);
 });

@@ -99,6 +99,8 @@ class StepChecker {
       // A transfer that waits for a dead node must not keep the others from starting.
       const newOwners = coOwners.filter((node) => !owners.includes(node));
       if (this.#lacksSources(partition) || !newOwners.every(members.isUp)) continue;
+      // A transfer that ends in this step makes room for one that starts in it.
+      if (this.#receiversOf(partition).length === 0) continue;
       for (const node of newOwners) this.#countTransfer(node);
     }
   }
@@ -173,22 +175,27 @@ class StepChecker {
   }
 
   #isTransferred(partition: number): boolean {
-    const { owners, coOwners } = this.#layout.holders(partition);
-    const epoch = this.#layout.epochOf(partition);
-    const down = owners.filter((node) => !this.#members.isUp(node));
+    const receivers = this.#receiversOf(partition);
+    if (receivers.length === 0) return true;
     const isBlocked = this.#lacksSources(partition);
-    let isTransferred = true;
-    for (const node of coOwners) {
-      if (sourcesFor(this.#layout, node, partition).all.length === 0) continue;
-      const progress = this.#members.progress(node);
-      const isCurrent = progress !== undefined && progress.epoch >= epoch;
-      if (isCurrent && progress.transferred.has(partition)) continue;
-      isTransferred = false;
+    for (const node of receivers) {
       if (!this.#members.isUp(node)) this.#wait(node, "down");
       else if (!isBlocked) this.#wait(node, "receiving");
     }
-    if (!isTransferred && isBlocked) for (const node of down) this.#wait(node, "too-few-owners");
-    return isTransferred;
+    const down = this.#layout.holders(partition).owners.filter((node) => !this.#members.isUp(node));
+    if (isBlocked) for (const node of down) this.#wait(node, "too-few-owners");
+    return false;
+  }
+
+  /** Returns the next owners that have yet to report that they have received the partition. */
+  #receiversOf(partition: number): readonly NodeId[] {
+    const layout = this.#layout;
+    return layout.holders(partition).coOwners.filter((node) => {
+      if (sourcesFor(layout, node, partition).all.length === 0) return false;
+      const progress = this.#members.progress(node);
+      const isCurrent = progress !== undefined && progress.epoch >= layout.epochOf(partition);
+      return !isCurrent || !progress.transferred.has(partition);
+    });
   }
 
   #isDrained(partition: number): boolean {
