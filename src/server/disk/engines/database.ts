@@ -15,6 +15,7 @@ import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import type { KeyBounds } from "../../../core/model/ring/key.ts";
 import { DiskReads } from "../disk-reads.ts";
 import type { EngineDirectory } from "./engine-directory.ts";
+import { asBuffer } from "./library-ranges.ts";
 import type { EngineChange, EngineDatabase, EngineKeyRange } from "./storage-engine.ts";
 
 /** Marks a removed key in a batch. Stored values are never empty. */
@@ -182,8 +183,7 @@ export class Database {
     const range = rangeOf(prefix, bounds, isReverse, isCut ? limit + 2 : limit);
     for (const { key: bytes, value } of range === undefined ? [] : this.#open().entries(range)) {
       if (entries.length >= limit) break;
-      const stored = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-      const key = stored.toString("latin1", prefix.length);
+      const key = asBuffer(bytes).toString("latin1", prefix.length);
       if (key.length > HEAD_BYTES) {
         const head = key.slice(0, HEAD_BYTES);
         const rest = restOf(head, bounds);

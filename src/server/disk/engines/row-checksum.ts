@@ -24,8 +24,8 @@ export function withChecksum(row: Uint8Array, seed = 0): Uint8Array {
 export function verifyChecksum(stored: RowRead, seed = 0): RowRead {
   if (stored === undefined || stored === DAMAGED) return stored;
   if (stored.length < CHECKSUM_BYTES) return DAMAGED;
-  const view = new DataView(stored.buffer, stored.byteOffset, stored.length);
-  if (view.getUint32(0) !== crc32c(stored, CHECKSUM_BYTES, stored.length, seed)) return DAMAGED;
+  const checksum = (stored[0]! << 24) | (stored[1]! << 16) | (stored[2]! << 8) | stored[3]!;
+  if (checksum >>> 0 !== crc32c(stored, CHECKSUM_BYTES, stored.length, seed)) return DAMAGED;
   // The libraries return Buffers, but a row is a plain Uint8Array.
   return new Uint8Array(stored.buffer, stored.byteOffset + CHECKSUM_BYTES, rowLength(stored));
 }
