@@ -17,8 +17,6 @@ import { StreamWindow } from "../../core/stream/stream-window.ts";
 export type StreamCall = (message: ReceiverMessage) => Promise<readonly SenderMessage[]>;
 
 const SUBJECT = { subjectKind: "backup", subject: EMPTY_BYTES } as const;
-/** The node chooses a smaller size. */
-const BLOCK_BYTES_MAX: number = 1024 * 1024;
 
 /** The streams of one instance share a window. */
 export class PartitionBlocks {
@@ -72,7 +70,7 @@ export class PartitionBlocks {
       send,
       nextId: () => Math.floor(Math.random() * Number.MAX_SAFE_INTEGER),
       windowBytes: (now) => this.#window.share(now, this.#streamCount),
-      blockBytes: () => BLOCK_BYTES_MAX,
+      blockBytes: (now) => this.#window.blockBytes(now),
       // A backup keeps the values of its time, whatever is deleted later.
       isGcEpochExpired: () => false,
       // The node delays its response to a probe, so `read` needs no timer.

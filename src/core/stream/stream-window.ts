@@ -6,6 +6,7 @@
 import type { Instant } from "../base/instant.ts";
 
 const PERIOD_MS = 250;
+const WINDOW_BLOCKS = 8;
 const WINDOW_BYTES_MIN: number = 512 * 1024;
 export const WINDOW_BYTES_MAX: number = 4 * 1024 * 1024;
 
@@ -22,6 +23,11 @@ export class StreamWindow {
       this.#period = period;
     }
     this.#bytes += bytes;
+  }
+
+  /** Large blocks save messages and syncs, but would hold up a slow link or disk. */
+  blockBytes(now: Instant): number {
+    return this.share(now, WINDOW_BLOCKS);
   }
 
   /** Returns the bytes of each of this many streams. */

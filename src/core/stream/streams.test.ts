@@ -5,6 +5,7 @@ import type { Key } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { decodeBlock, encodeBlock } from "./block.ts";
 import type { StreamMessage } from "./messages.ts";
+import type { BlockSource } from "./stream-sender.ts";
 import { Streams } from "./streams.ts";
 
 const [SENDER, RECEIVER] = ["a", "b"] as [NodeId, NodeId];
@@ -20,6 +21,7 @@ class Pair {
   gcEpoch = 0;
   now = 0;
   readCount = 0;
+  blockLimit = 0;
   endedAt = Infinity;
   readonly stored: Set<number> = new Set();
   readonly #deadlines = new DeadlineWheel();
@@ -30,7 +32,8 @@ class Pair {
     this.#nodes.get(SENDER)!.register("partition", {
       openSource: (_now, _to, _subject, cursor) => {
         let position = Number(cursor);
-        const read = () => {
+        const read: BlockSource["read"] = (_at, limits) => {
+          this.blockLimit = limits.bytes;
           const count = ++position;
           this.readCount++;
           const onStored = (): void => assert.ok(this.stored.has(count));
@@ -63,7 +66,7 @@ class Pair {
   #createNode(self: NodeId): Streams {
     const streams = new Streams({
       self,
-      config: { blockBytes: BLOCK_BYTES, repeatMs: 100 },
+      config: { blockBytes: 16 * BLOCK_BYTES, repeatMs: 100 },
       firstId: 0,
       deadlines: this.#deadlines,
       hasClients: () => false,
@@ -136,4 +139,15 @@ test("a block whose GC epoch expires while it waits is read again", () => {
   pair.gcEpoch++;
   pair.run(1_000);
   assert.deepEqual([pair.stored.size, pair.readCount], [3, 6]);
+});
+
+test("blocks are large only while the rate is high", () => {
+  const limits = [1, 500].map((delayMs) => {
+    const pair = new Pair();
+    pair.delays = () => [delayMs];
+    pair.open(200);
+    pair.run(20_000);
+    return pair.blockLimit / 1024;
+  });
+  assert.deepEqual(limits.map(Math.round), [256, 64]);
 });

@@ -26,7 +26,7 @@ import { type BlockSource, StreamSender } from "./stream-sender.ts";
 import { StreamWindow, WINDOW_BYTES_MAX } from "./stream-window.ts";
 
 export interface StreamConfig {
-  /** The size of a block on a node without clients. Its last rows may exceed it. */
+  /** The largest block, on a node without clients. Its last rows may exceed it. */
   readonly blockBytes: number;
   /** The retry interval for messages that may have been lost. */
   readonly repeatMs: number;
@@ -145,8 +145,12 @@ export class Streams implements Subsystem {
     this.#timer.update(now);
   }
 
-  /** Returns the size of block that this node handles in one turn. */
+  /** Returns the size of block that this node stores or reads back in one turn. */
   blockBytes(now: Instant): number {
+    return Math.min(this.#blockBytesMax(now), this.#window.blockBytes(now));
+  }
+
+  #blockBytesMax(now: Instant): number {
     const { config, hasClients } = this.#deps;
     return Math.min(config.blockBytes, hasClients(now) ? BUSY_BLOCK_BYTES : Infinity);
   }
@@ -232,7 +236,7 @@ export class Streams implements Subsystem {
     incoming?.[0].storeBlock(now);
     if (outgoing === undefined) return;
     const [name, { sender }] = outgoing;
-    sender.sendBlock(now, this.#deps.gcEpoch(), this.blockBytes(now));
+    sender.sendBlock(now, this.#deps.gcEpoch(), this.#blockBytesMax(now));
     if (sender.isDone) this.#closeOutgoing(now, name);
   }
 

@@ -15,7 +15,7 @@ export interface LayoutConfig extends StreamConfig {
 }
 
 export const DEFAULT_LAYOUT_CONFIG: LayoutConfig = {
-  blockBytes: 64 * 1024,
+  blockBytes: 256 * 1024,
   transfersMax: 16,
   repeatMs: 1_000,
   downTimeoutMs: 10_000,
