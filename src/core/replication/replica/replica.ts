@@ -610,6 +610,7 @@ export class Replica {
     rows: readonly AddressedRecord[],
     { needsMerge, merge, barrier, done }: BlockWrite,
   ): void {
+    this.prefetch(rows);
     const plain = new Map<Key, PlainWrite>();
     const others = rows.filter((each) => {
       const { partition, key, record } = each;

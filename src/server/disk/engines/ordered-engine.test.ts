@@ -283,17 +283,21 @@ test("ordered engine: a full disk rejects growth, but accepts tombstones and rem
   assert.equal(await fixture.write(added, rowOf(1, 1)), "durable");
 });
 
-test("ordered engine: ascending keys fill an empty partition without reads", async (t) => {
-  const { engine, database } = await Fixture.start(t);
+test("ordered engine: a block of ascending keys reads only the rows that exist", async (t) => {
+  const fixture = await Fixture.start(t);
+  fixture.database.hasChecksums = true;
+  await fixture.restart();
+  const { engine, database } = fixture;
   const row = encodeRow(0, deleteDelta([]));
   const keys = Array.from({ length: 40 }, (_, index) => keyOf("b", `${100 + index}`));
   const writes = keys.map((key) => ({ partition: 1, key, row }));
+  await fixture.write(keys[39]!, row);
+  engine.write([writes[0]!], 1);
   database.readKeys.length = 0;
-  engine.write(writes, 1);
-  engine.flush();
-  await nextTick();
-  assert.deepEqual(database.readKeys, []);
-  engine.write(writes.toReversed(), 2);
+  engine.prefetch(writes);
+  engine.write([...writes, ...writes], 2);
+  assert.deepEqual(new Set(database.readKeys), new Set([rowKey(1, keys[39]!)]));
   assert.equal(engine.stats().keys, keys.length);
+  engine.prefetch(writes);
   for (const key of keys) assert.deepEqual(engine.get(1, key), row);
 });

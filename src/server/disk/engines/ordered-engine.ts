@@ -43,7 +43,6 @@ import {
   leafKeyOf,
   parseDueKey,
   parseKey,
-  partitionBounds,
   rowKey,
 } from "./database-keys.ts";
 import { type DatabaseEntry, REMOVED } from "./database.ts";
@@ -68,11 +67,8 @@ export class OrderedEngine implements Engine {
   readonly #reads: DiskReads;
   /** The rows that were unreadable at their last read, with their stored length if it is known. */
   readonly #damaged: Map<number, Map<Key, number>> = new Map();
-  /**
-   * The highest key of each partition that a large write has found empty. A transfer arrives in key
-   * order, so its keys are known to be new without a read.
-   */
-  readonly #highestKeys: Map<number, string> = new Map();
+  /** The keys that the last `prefetch` has found absent, and that were not written since. */
+  #absent: { readonly partition: number; readonly keys: Set<Key> } | undefined = undefined;
   #damagedCount = 0;
   #newlyDamaged: RowAddress[] = [];
   #hasReadFailed = false;
@@ -88,12 +84,33 @@ export class OrderedEngine implements Engine {
   }
 
   get(partition: number, key: Key): RowRead {
-    if (this.#isAboveAll(partition, key)) return undefined;
+    if (this.#absent?.partition === partition && this.#absent.keys.has(key)) return undefined;
     const cached = this.#cache.get(partition, key);
     if (cached !== NOT_CACHED) return cached;
     const row = this.read(partition, key);
     if (row !== DAMAGED) this.#cache.set(partition, key, row);
     return row;
+  }
+
+  /**
+   * A transfer arrives in key order, and most of its keys are new. One read of their range shows
+   * which, even if clients write to the partition too.
+   */
+  prefetch(rows: readonly RowAddress[]): void {
+    this.#absent = undefined;
+    if (rows.length < 2 * SEEK_ENTRIES || !rows.every(followsPrevious)) return;
+    const { partition, key: first } = rows[0]!;
+    if (this.mayHideRows(partition) || this.#damaged.has(partition)) return;
+    const to = rowKey(partition, boundAfter(rows.at(-1)!.key));
+    try {
+      const found = this.entries({ from: rowKey(partition, first), to }, SEEK_ENTRIES);
+      if (found.length === SEEK_ENTRIES) return;
+      const keys = new Set(rows.map(({ key }) => key));
+      for (const [dbKey] of found) keys.delete(parseKey(dbKey).key);
+      this.#absent = { partition, keys };
+    } catch {
+      // The reads of the single rows report the ones that are unreadable.
+    }
   }
 
   /** Like `get`, without the cache. */
@@ -176,7 +193,6 @@ export class OrderedEngine implements Engine {
     const hasSpace = this.store.space.tryReserve(writes.length, bytes, () =>
       writes.every((write) => this.#mayUseHeadroom(write)),
     );
-    if (writes.length >= SEEK_ENTRIES) this.#trackIfEmpty(writes[0]!.partition);
     if (hasSpace) for (const write of writes) this.#put(write);
     this.#committer.endWrite(token, hasSpace ? "durable" : "full");
     return hasSpace;
@@ -292,17 +308,6 @@ export class OrderedEngine implements Engine {
     this.#committer.close(closed);
   }
 
-  #trackIfEmpty(partition: number): void {
-    if (!isIndexed(partition) || this.keyspaces(partition).size > 0 || this.#hasReadFailed) return;
-    const isEmpty = this.#entries(partitionBounds(partition), false, 1).length === 0;
-    if (isEmpty && !this.hasRangeFailed) this.#highestKeys.set(partition, "");
-  }
-
-  #isAboveAll(partition: number, key: Key): boolean {
-    const highest = this.#highestKeys.get(partition);
-    return highest !== undefined && key > highest;
-  }
-
   /** The totals may be wrong after the database has failed to read a row. */
   #hasKeyspace(partition: number, bound: string): boolean {
     return this.#hasReadFailed || this.keyspaces(partition).has(keyspaceOf(bound));
@@ -353,7 +358,7 @@ export class OrderedEngine implements Engine {
   #put({ partition, key, row }: RowWrite): void {
     const before = this.get(partition, key);
     if (before === undefined && row === undefined) return;
-    if (this.#isAboveAll(partition, key)) this.#highestKeys.set(partition, key);
+    if (this.#absent?.partition === partition) this.#absent.keys.delete(key);
     const lengthBefore =
       before === DAMAGED ? (this.#damaged.get(partition)?.get(key) ?? 0) : before?.length;
     const existed = isIndexed(partition)
@@ -420,4 +425,8 @@ export class OrderedEngine implements Engine {
     this.#damagedCount--;
     if (damaged.size === 0) this.#damaged.delete(partition);
   }
+}
+
+function followsPrevious(row: RowAddress, at: number, rows: readonly RowAddress[]): boolean {
+  return at === 0 || (rows[at - 1]!.partition === row.partition && rows[at - 1]!.key < row.key);
 }
