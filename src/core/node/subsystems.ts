@@ -111,6 +111,7 @@ export function createSizeLimits(
     effects: deps.effects,
     layout,
     isUp,
+    isResponsive: (peer) => coordinator().liveness.isResponsive(peer),
     hasHintsFor: keepers.hasHintsFor,
     hasRows: (partition) => deps.rows.keyspaces(partition).size > 0,
     wallMs: keepers.wallMs,

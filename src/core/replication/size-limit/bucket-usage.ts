@@ -23,7 +23,7 @@ export class BucketUsage implements Size {
   bytes = 0;
   index: RecencyIndex;
   readonly #deps: SizeLimitDeps;
-  readonly #bucket: string;
+  readonly bucket: string;
   readonly #coordinators: Coordinators;
   readonly #keysIn: Float64Array;
   readonly #bytesIn: Float64Array;
@@ -38,7 +38,7 @@ export class BucketUsage implements Size {
   constructor(deps: SizeLimitDeps, bucket: string, coordinators: Coordinators) {
     const { partitionCount } = deps.layout();
     this.#deps = deps;
-    this.#bucket = bucket;
+    this.bucket = bucket;
     this.#coordinators = coordinators;
     this.index = new RecencyIndex(deps.secret);
     this.#keysIn = new Float64Array(partitionCount);
@@ -54,13 +54,13 @@ export class BucketUsage implements Size {
   onLayout(): void {
     const layout = this.#deps.layout();
     const before = JSON.stringify([this.#indexes, this.#movedAt]);
-    const movedAt = layout.catalogue.movedAt(this.#bucket);
+    const movedAt = layout.catalogue.movedAt(this.bucket);
     // The last reports about the former partitions would count the keys twice.
     if (movedAt !== this.#movedAt) {
       for (const partition of this.#isLocal.keys()) this.#count(partition, { keys: 0, bytes: 0 });
     }
     this.#movedAt = movedAt;
-    this.#indexes = layout.catalogue.get(this.#bucket)?.indexes;
+    this.#indexes = layout.catalogue.get(this.bucket)?.indexes;
     if (before !== JSON.stringify([this.#indexes, this.#movedAt])) return this.recount();
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       this.#isLocal[partition] = this.#coordinators.isCountedBy(this.#deps.self, partition) ? 1 : 0;
@@ -96,7 +96,7 @@ export class BucketUsage implements Size {
     let bytes = 0;
     while (cost < SLICE_ROWS && !this.isCounted) {
       const partition = Math.floor(this.#scanStep / KINDS.length);
-      const space = keyspace(this.#bucket, KINDS[this.#scanStep % KINDS.length]!);
+      const space = keyspace(this.bucket, KINDS[this.#scanStep % KINDS.length]!);
       const { entries, next } = rows.scan(partition, this.#scanPosition, SLICE_ROWS, space);
       for (const { key, row } of entries) {
         bytes += row.length;

@@ -23,6 +23,7 @@ export interface SizeLimitDeps {
   readonly effects: Pick<Effects<SizeLimitEnvelope, KeyEvicted>, "send" | "emit">;
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
+  readonly isResponsive: (peer: NodeId) => boolean;
   readonly hasHintsFor: (peer: NodeId) => boolean;
   readonly hasRows: (partition: number) => boolean;
   readonly wallMs: () => number;

@@ -207,11 +207,20 @@ export class Evictor {
     let oldestAgeMs = -1;
     for (const partition of this.#coordinators.own(now)) {
       const ageMs = index.oldestAgeMs(now, partition);
-      if (ageMs <= oldestAgeMs) continue;
+      if (ageMs <= oldestAgeMs || this.#lacksMajority(partition)) continue;
       oldest = partition;
       oldestAgeMs = ageMs;
     }
     return oldest;
+  }
+
+  /** A linearizable delete would then wait for its timeout, and stall the writes of other keys. */
+  #lacksMajority(partition: number): boolean {
+    const { self, layout, isUp, isResponsive } = this.#deps;
+    if (layout().catalogue.get(this.#usage.bucket)?.mode !== "linearizable") return false;
+    const owners = layout().owners(partition);
+    const responsive = owners.filter((id) => id === self || (isUp(id) && isResponsive(id)));
+    return 2 * responsive.length <= owners.length;
   }
 }
 
