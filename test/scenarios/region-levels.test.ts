@@ -193,4 +193,7 @@ test("regions: a forwarded write stops waiting for refills in time for its commi
   }
   sim.runFor(1_000);
   assert.deepEqual(Array.from({ length: 6 }, put).slice(4), ["ok", "ok"]);
+  // After a pause, the forwarder first spends a round trip on a ping.
+  sim.runFor(1_500);
+  assert.equal(put(), "ok");
 });

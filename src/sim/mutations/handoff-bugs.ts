@@ -34,8 +34,8 @@ function strictQuorumCountsFallbacks(): Undo {
 /** A fallback counts toward a write when the hint is sent, and not when it is stored. */
 function unstoredHintCounted(): Undo {
   return patchMethod(QuorumWrite.prototype, "start", (original) => {
-    return function (this: QuorumWrite, now, proposed) {
-      original.call(this, now, proposed);
+    return function (this: QuorumWrite, ...args) {
+      original.call(this, ...args);
       this.tracker.hinted |= this.tracker.awaitingFallback;
     };
   });

@@ -48,6 +48,7 @@ interface PeerStats {
    */
   timeoutSeq: number;
   suspicionSeq: number;
+  lastLatencyMs: number;
   /** The sequence number of the verdict that the peer is silent. A response does not reset it. */
   silenceSeq: number;
   /** The send time of the latest liveness-confirming request that the peer responded to. */
@@ -123,6 +124,7 @@ export class Peers {
   onResponse(id: NodeId, elapsedMs: number): void {
     const peer = this.#peer(id);
     clearFailures(peer);
+    peer.lastLatencyMs = elapsedMs;
     recordSample(peer, Math.max(elapsedMs, LATENCY_MS_MIN));
   }
 
@@ -188,6 +190,10 @@ export class Peers {
     return this.#peers.get(id)?.latencyMs ?? LATENCY_MS_MIN;
   }
 
+  lastLatencyMs(id: NodeId): number {
+    return this.#peers.get(id)?.lastLatencyMs ?? Infinity;
+  }
+
   /** The expected wait. It is meaningful only for comparing peers. */
   cost(id: NodeId): number {
     const peer = this.#peers.get(id);
@@ -207,6 +213,7 @@ export class Peers {
         latencyMs: LATENCY_MS_MIN,
         timeoutSeq: 0,
         suspicionSeq: 0,
+        lastLatencyMs: Infinity,
         silenceSeq: 0,
         confirmedAt: Number.NEGATIVE_INFINITY,
         p95Ms: Infinity,

@@ -60,6 +60,8 @@ export interface Liveness {
   cost(node: NodeId): number;
   /** The recent mean response time. */
   latencyMs(node: NodeId): number;
+  /** The time of the last response, or Infinity. The mean lags after a start or a fault. */
+  lastLatencyMs(node: NodeId): number;
   onRequestSent(node: NodeId): void;
   onResponse(node: NodeId, elapsedMs: number): void;
   /**

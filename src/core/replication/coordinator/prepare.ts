@@ -55,6 +55,8 @@ import type { RangePage } from "../../protocol/range-page.ts";
 const PREPARE_TIMEOUT_RATIO = 3 / 4;
 /** A write from another region needs a round trip to be forwarded, one to commit, and a margin. */
 const DISTANT_ROUND_TRIPS = 2.5;
+/** Its prepare keeps the time for one read from that region, and a margin. */
+const READ_ROUND_TRIPS = 1.5;
 /** The number of keys that one write reads at the same time. On a busy node, it is one. */
 const READS_MAX = 16;
 
@@ -579,9 +581,12 @@ function prepareMsOf(env: CoordinatorEnv, admitted: AdmittedRequest): number {
   const timeoutMs = deadlineAt - runsAt;
   const usualMs = timeoutMs * PREPARE_TIMEOUT_RATIO;
   if (regions === undefined || request.mode === "linearizable") return usualMs;
-  if (env.layout().regionOf(forwarder) === env.layout().regionOf(env.self)) return usualMs;
-  const leftMs = timeoutMs - DISTANT_ROUND_TRIPS * env.liveness.latencyMs(forwarder);
-  return Math.min(usualMs, Math.max(timeoutMs / 2, leftMs));
+  const region = env.layout().regionOf(forwarder);
+  if (region === env.layout().regionOf(env.self)) return usualMs;
+  const distant = admitted.replicas.filter((node) => env.layout().regionOf(node) === region);
+  const roundTripMs = Math.min(...distant.map((node) => env.liveness.lastLatencyMs(node)));
+  const readMs = Math.min(timeoutMs / 2, READ_ROUND_TRIPS * roundTripMs);
+  return Math.min(usualMs, Math.max(readMs, timeoutMs - DISTANT_ROUND_TRIPS * roundTripMs));
 }
 
 /** An overwrite must replace every write with the same W, even if R is too low to find those. */

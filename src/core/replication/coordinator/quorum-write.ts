@@ -48,6 +48,8 @@ export class QuorumWrite {
   #rows: WrittenRows;
   /** A time at which no later write had replaced the rows, if one is known. */
   readonly #currentAt: Instant | undefined;
+  /** The latency of a replica counts from here, so that it does not include the prepare. */
+  #sentAt: Instant = 0;
 
   constructor(
     env: CoordinatorEnv,
@@ -101,11 +103,12 @@ export class QuorumWrite {
   }
 
   /** `proposed` is a bitmask of the replicas that have been sent the rows in a proposal. */
-  start(now: Instant, proposed: number): void {
+  start(now: Instant, proposed: number, sentAt: Instant): void {
     const { writeReplicas, regions } = this.#admitted;
     const { self, effects, liveness } = this.#env;
     const message = this.#message(now);
     this.#sent = proposed;
+    this.#sentAt = sentAt;
     for (let replica = 0; replica < writeReplicas.length; replica++) {
       const target = writeReplicas[replica]!;
       if (target === self || (proposed & (1 << replica)) !== 0) continue;
@@ -127,7 +130,8 @@ export class QuorumWrite {
 
   /** Like `start`, for rows that were already sent to all replicas. The numbers are bitmasks. */
   resume(acked: number, relays: number): void {
-    const { writeReplicas } = this.#admitted;
+    const { writeReplicas, startedAt } = this.#admitted;
+    this.#sentAt = startedAt;
     this.#relays = relays;
     for (let replica = 0; replica < writeReplicas.length; replica++) {
       if (writeReplicas[replica] !== this.#env.self) this.#sent |= 1 << replica;
@@ -137,7 +141,7 @@ export class QuorumWrite {
 
   abandonPending(now: Instant): void {
     if (this.tracker.isComplete) return;
-    const { writeReplicas, startedAt, deadlineAt } = this.#admitted;
+    const { writeReplicas, deadlineAt } = this.#admitted;
     // An operation that closes early is no evidence that its fallbacks are unresponsive.
     const isExpired = now >= deadlineAt;
     for (let replica = 0; replica < writeReplicas.length; replica++) {
@@ -145,7 +149,7 @@ export class QuorumWrite {
         this.#fallbackSelector?.onTimeout(replica);
       }
       if ((this.#sent & (1 << replica)) === 0 || !this.tracker.isPending(replica)) continue;
-      this.#env.liveness.onAbandoned(writeReplicas[replica]!, now - startedAt);
+      this.#env.liveness.onAbandoned(writeReplicas[replica]!, now - this.#sentAt);
       const isRelay = (this.#relays & (1 << replica)) !== 0;
       if (isExpired && isRelay) this.#env.liveness.onUnresponsive(writeReplicas[replica]!);
     }
@@ -328,10 +332,10 @@ export class QuorumWrite {
   }
 
   #onReply(now: Instant, replica: number): void {
-    const { writeReplicas, startedAt } = this.#admitted;
+    const { writeReplicas } = this.#admitted;
     const peer = writeReplicas[replica]!;
     if (peer === this.#env.self || !this.tracker.isPending(replica)) return;
-    const elapsedMs = now - startedAt;
+    const elapsedMs = now - this.#sentAt;
     this.#env.liveness.onResponse(peer, elapsedMs);
     this.#env.effects.emit({ kind: "replica-responded", peer, phase: "write", elapsedMs });
   }

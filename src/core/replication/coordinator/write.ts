@@ -541,7 +541,7 @@ export class WriteOperation
     this.#quorumWrite = quorumWrite;
     const self = admitted.writeReplicas.indexOf(env.self);
     if (!isStored && self >= 0) quorumWrite.tracker.reject(self);
-    quorumWrite.start(now, round?.awaited ?? 0);
+    quorumWrite.start(now, round?.awaited ?? 0, round?.sentAt ?? now);
     this.#awaitReplicas(now, round?.sentAt ?? now);
     if (round === undefined) this.plan?.onCommitted?.(now);
     this.#onResponse(now);
