@@ -62,10 +62,14 @@ interface Workload {
   readonly steps: readonly Step[];
   /** Without this, keys are chosen at random and can repeat within a batch. */
   readonly needsDistinctKeys?: boolean;
+  /** The number of operations that a connection sends together. The default is 1. */
+  readonly pipeline?: number;
 }
 
+const BASELINE = "Baseline";
 const CONNECTIONS = 64;
 const MEMBERS = 100;
+const PIPELINE = 16;
 /** With the default of 1,000 lists, a batch of pushes adds about ten elements to each. */
 const BATCH_OPERATIONS_MAX = 10_000;
 /** Nodes that have just started are slow, and a deeper pipeline would make requests time out. */
@@ -105,6 +109,14 @@ const WORKLOADS: readonly Workload[] = [
     STRINGS,
     single("SET", OK, () => [VALUE]),
   ),
+  {
+    ...writes(STRINGS, {
+      ...single("SET", OK, () => [VALUE]),
+      name: "PIPELINE",
+      title: `\`SET\` in pipelines of ${PIPELINE}`,
+    }),
+    pipeline: PIPELINE,
+  },
   writes(COUNTERS, single("INCR", ABOVE_ONE)),
   {
     ...writes(STRINGS, single("DEL", ONE), {
@@ -174,9 +186,7 @@ export async function benchCommands(plan: CommandsPlan): Promise<readonly Comman
     const gramme = await startGrammeRedis({ profileDir });
     runs.push(new StoreRun("Gramme", gramme, plan.keys));
     if (baseline !== undefined) {
-      runs.push(
-        new StoreRun("Baseline", await startGrammeRedis({ checkout: baseline }), plan.keys),
-      );
+      runs.push(new StoreRun(BASELINE, await startGrammeRedis({ checkout: baseline }), plan.keys));
     }
     if (plan.includesRedis) {
       const version = versionOf("redis-server");
@@ -209,6 +219,7 @@ export async function benchCommands(plan: CommandsPlan): Promise<readonly Comman
 }
 
 export function formatCommands(results: readonly CommandsResult[]): string {
+  const baseline = results.find(({ name }) => name === BASELINE);
   const rows = WORKLOADS.flatMap((workload) =>
     workload.steps.flatMap(({ name, title }) => {
       if (name === undefined || !(name in results[0]!.microseconds)) return [];
@@ -218,10 +229,15 @@ export function formatCommands(results: readonly CommandsResult[]): string {
         const ratio = median / microseconds[reference]!.median;
         return [`${rounded(median)} µs`, `${ratio.toFixed(2)} × \`${reference}\``];
       });
+      if (baseline !== undefined) {
+        const { median } = results[0]!.microseconds[name]!;
+        cells.push((median / baseline.microseconds[name]!.median).toFixed(2));
+      }
       return [[title ?? `\`${name}\``, ...cells]];
     }),
   );
-  return table(["Command", ...results.flatMap(({ name }) => [name, "Ratio"])], rows, 1);
+  const titles = ["Command", ...results.flatMap(({ name }) => [name, "Ratio"])];
+  return table(baseline === undefined ? titles : [...titles, "Gramme ÷ baseline"], rows, 1);
 }
 
 /** Replaces the table in the README and on the benchmarks page. */
@@ -288,11 +304,15 @@ class StoreRun {
       const run = async (): Promise<void> => {
         const startedAt = performance.now();
         const endAt = firstStepMs === undefined ? startedAt + limitMs : Infinity;
-        count = await this.#send(count, endAt, workload.isWrite, replies, (index) => {
-          const serial = first + index;
+        const operationOf = (serial: number): readonly Command[] => {
           const at = (workload.needsDistinctKeys ? serial : scatter(serial)) % keyCount;
           return commands(keyOf(workload.keys, at), serial);
-        });
+        };
+        const { isWrite, pipeline: length = 1 } = workload;
+        const sent = await this.#send(count / length, endAt, isWrite, replies, (index) =>
+          Array.from({ length }, (_, at) => operationOf(first + index * length + at)).flat(),
+        );
+        count = sent * length;
         firstStepMs ??= performance.now() - startedAt;
         await sleep(SETTLE_MS);
       };

@@ -41,7 +41,8 @@ export async function benchJobs(
   try {
     // The first round is the warm-up. The clients use another node in each round.
     for (let round = 0; round <= rounds; round++) {
-      for (const [at, store] of stores.entries()) {
+      const order = [...stores.entries()];
+      for (const [at, store] of round % 2 === 0 ? order : order.toReversed()) {
         const result = await runJobs(store, `{jobs${round}}`, round);
         if (round > 0) results[at]!.push(result);
       }
@@ -61,10 +62,13 @@ export async function benchJobs(
 }
 
 export function formatJobs(cells: readonly JobsCell[]): string {
+  const others = cells.slice(1);
   const rows = cells.map(({ name, rate, cpuUs }) => {
-    return [name, rate.toFixed(0), (rate / cells.at(-1)!.rate).toFixed(2), cpuUs.toFixed(0)];
+    const ratios = others.map((other) => (rate / other.rate).toFixed(2));
+    return [name, rate.toFixed(0), ...ratios, cpuUs.toFixed(0)];
   });
-  return columns([["", "jobs/s", "ratio", "server CPU per job, µs"], ...rows]);
+  const titles = others.map(({ name }) => `÷ ${name}`);
+  return columns([["", "jobs/s", ...titles, "server CPU per job, µs"], ...rows]);
 }
 
 async function runJobs(

@@ -26,7 +26,7 @@ import {
 } from "../support/large-collection.ts";
 
 const QUERY: Fields = { operation: "query", value: SUMMARY };
-const HEADER_PARTS = 32;
+const CHUNK_PARTS = 8;
 
 test("collection faults: expired members stay removed after a step of their removal has failed", () => {
   const sim = start(5_000);
@@ -80,7 +80,7 @@ for (const operation of ["query", "mutate"] as const) {
       send(sim, { operation: "delete", r: 1 });
       const fields = operation === "query" ? QUERY : mutation(puts(100, 101));
       const outcome = send(sim, fields, isForwarded ? second : first);
-      assert.equal(outcome.kind === "parts" && outcome.summary?.size, 100 - HEADER_PARTS);
+      assert.equal(outcome.kind === "parts" && outcome.summary?.size, 100);
     });
   }
 }
@@ -292,7 +292,7 @@ test("collection faults: accepting the loss of a damaged chunk ends a refill, an
   assert.ok(sim.isRefilling(first, KEY));
   sim.node(first).acceptLosses();
   sim.runFor(5_000);
-  assert.equal(sizeOf(sim), 100 - HEADER_PARTS);
+  assert.equal(sizeOf(sim), 100 - CHUNK_PARTS);
 });
 
 test("collection faults: a damaged chunk that the check of the marker finds is repaired", () => {

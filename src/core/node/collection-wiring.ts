@@ -10,6 +10,7 @@ import type { Coordinator } from "../replication/coordinator/coordinator.ts";
 import { isMarkedRow, recordBytesOf } from "../storage/row.ts";
 import { DAMAGED, type RowRead } from "../storage/engine.ts";
 import type { PendingRows } from "../protocol/pending-rows.ts";
+import type { CausalRecord } from "../model/causality/record.ts";
 import type { NodeDeps } from "./node-deps.ts";
 import { type BackgroundDeps, expiryCutoffMs } from "./subsystems.ts";
 
@@ -83,10 +84,11 @@ export function onCollectionRow(
   { partition, key }: { readonly partition: number; readonly key: Key },
   before: RowRead,
   row: Uint8Array | undefined,
+  delta: CausalRecord | undefined,
 ): void {
   if (collections.isTracked(key)) {
     const recordBefore = typeof before === "object" ? recordBytesOf(before) : before;
-    collections.onRow(now, partition, key, recordBefore, row && recordBytesOf(row));
+    collections.onRow(now, partition, key, recordBefore, row && recordBytesOf(row), delta);
   } else if (isMarked(before) || isMarked(row) || before === DAMAGED) {
     // The repair of a damaged header may restore a version without the marker.
     collections.checkMarker(now, partition, key);

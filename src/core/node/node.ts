@@ -1213,7 +1213,7 @@ export class Node {
         }
       },
       onRowLost: (partition) => this.logs.recovery.onRowLost(this.#now, partition),
-      onRow: (rowId, before, row) => {
+      onRow: (rowId, before, row, delta) => {
         const { partition, key } = rowId;
         if (this.layout.partitioner.isMisplaced(partition, key)) return;
         this.#layouts.mover.onWritten(this.#now, rowId);
@@ -1223,7 +1223,7 @@ export class Node {
           this.#votes.onRowLost(partition);
           this.#layouts.onRowReplaced(this.#now, partition);
         }
-        onCollectionRow(this.#collections, this.#now, rowId, before, row);
+        onCollectionRow(this.#collections, this.#now, rowId, before, row, delta);
         this.#tombstoneGc.onRow(this.#now, partition, key, before, row);
         this.#sizeLimits.of(key)?.onRow(this.#now, partition, key, row);
       },

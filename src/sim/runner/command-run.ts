@@ -36,6 +36,7 @@ export function withCommands(drawn: RunOptions, changes: Partial<CommandOptions>
     rowLimits: { parts: 1 + (seed % 3), bytes: 1_024, removalRows: 3 },
     groupRows: 3,
     pageRows: 2,
+    slicePages: 1,
     pageBytes: 128,
     idleMs: seed % 2 === 0 ? 300 : 60_000,
     checkDelayMs: 300,

@@ -300,7 +300,7 @@ function filled(count: number, limits: RowLimits = TINY): Replica {
 test("collection: a write changes one chunk and the header, and responses are bounded", () => {
   const replica = filled(1000, ROW_LIMITS);
   assert.equal(replica.mostRowsWritten, 2);
-  assert.equal(replica.index.chunkCount, Math.ceil((1000 - 32) / 32));
+  assert.equal(replica.index.chunkCount, (1000 - 32) / 8);
   const { parts, summary } = replica.query(ALL);
   assert.deepEqual([parts.length, summary.count, summary.size], [PAGE_PARTS_MAX, 1000, 1000]);
   const sample = replica.query({ kind: "sample", count: 100, seed: 1 });

@@ -2,13 +2,15 @@
  * An index over the rows of one key, which finds parts by path, rank and score in O(log n).
  *
  * A key is its own row, the header, plus any number of chunk rows. Each row is an independent
- * record with its own actors, and the key is their union. Parts never move between rows. Concurrent
- * writes can put one path in two rows, whose dots then resolve like siblings in one row.
+ * record with its own actors, and the key is their union. Concurrent writes can put one path in two
+ * rows, whose dots then resolve like siblings in one row.
  *
  * The index holds chunks in their encoded form, which is a fraction of the size of their objects,
- * and decodes one when a request needs it. Requests use the index through a `KeyView`.
+ * and decodes one when a request needs it. A write changes only the decoded form, which is encoded
+ * again when other chunks displace it. Requests use the index through a `KeyView`.
  */
 import { BTree } from "../../base/b-tree.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { counterValueAt } from "../causality/counter.ts";
 import { decodeRecord, encodeRecord, recordBytes } from "../causality/record-codec.ts";
 import { contextOf } from "../causality/context.ts";
@@ -49,37 +51,49 @@ export const HEADER_ROW = 0;
 export interface RowLimits {
   readonly parts: number;
   readonly bytes: number;
-  /** The most rows that one write of a large removal changes. The default is 32. */
+  /** A lower limit of parts for chunks, because a write stores its whole chunk again. */
+  readonly chunkParts?: number;
+  /** The most rows that one write of a large removal changes. The default is 160. */
   readonly removalRows?: number;
 }
 
-export const ROW_LIMITS: RowLimits = { parts: 32, bytes: 16 * 1024 };
+export const ROW_LIMITS: RowLimits = { parts: 32, chunkParts: 8, bytes: 16 * 1024 };
 export interface RowUsage {
   readonly id: number;
   readonly parts: number;
   readonly bytes: number;
 }
 
-interface Row {
+class Row {
   readonly id: number;
-  parts: number;
-  bytes: number;
-  /** Undefined for the header. */
-  encoded: Uint8Array | undefined;
+  parts = 0;
+  bytes = 0;
+  /** Undefined if `record` has changed since it was decoded. */
+  encoded: Uint8Array | undefined = undefined;
   /** Defined for the header and for recently used chunks. */
-  record: CausalRecord | undefined;
+  record: CausalRecord | undefined = undefined;
+  /** The size of an outdated encoding that the payloads of `record` may keep alive. */
+  outdatedBytes = 0;
+  /** The row's share of `Collection.memoryBytes`. */
+  memoryBytes = 0;
+
+  constructor(id: number) {
+    this.id = id;
+  }
 }
 
-const DECODED_CHUNKS_MAX = 8;
+const DECODED_CHUNKS_MAX = 32;
+/** The payloads of a larger row are copied when it changes, so that a removal frees its memory. */
+const OUTDATED_BYTES_MAX = 2_048;
 /** Estimates of the memory that the objects of a chunk, an entry of a tree and a dot take. */
 const CHUNK_OVERHEAD_BYTES = 400;
 const ENTRY_OVERHEAD_BYTES = 48;
-const DOT_OVERHEAD_BYTES = 240;
+const DOT_OVERHEAD_BYTES = 320;
 const NO_ROWS: readonly number[] = [];
 
 export class Collection {
   readonly limits: RowLimits;
-  readonly #header: Row = { id: 0, parts: 0, bytes: 0, encoded: undefined, record: EMPTY_RECORD };
+  readonly #header: Row = new Row(HEADER_ROW);
   /** The chunks that have dots, by `rowKey`. */
   readonly #chunks = new BTree<Row>();
   /** The chunks that have room for a new part. */
@@ -99,6 +113,7 @@ export class Collection {
 
   constructor(limits: RowLimits = ROW_LIMITS) {
     this.limits = limits;
+    this.#header.record = EMPTY_RECORD;
   }
 
   /** Returns the index of a key that has no chunks. */
@@ -132,38 +147,29 @@ export class Collection {
   }
 
   get memoryBytes(): number {
-    let bytes = this.#memoryBytes + this.#header.bytes + decodedBytes(this.header);
-    for (const { record } of this.#decoded) bytes += decodedBytes(record!);
-    return bytes;
+    return this.#memoryBytes;
   }
 
   /**
    * Replaces the contents of a row. The index keeps both arguments. If it outlives the request,
-   * `encoded` must have a buffer of its own, and the record must be decoded from it.
+   * the record must be a `copyOf`, or be decoded from `encoded`, with a buffer of its own.
    */
   setRow(id: number, record: CausalRecord, encoded?: Uint8Array): void {
-    if (id !== HEADER_ROW) this.#scoreTree();
-    const row = this.#row(id) ?? { id, parts: 0, bytes: 0, encoded: undefined, record: undefined };
+    const row = this.#row(id) ?? new Row(id);
+    row.outdatedBytes = 0;
+    this.#replace(row, record, encoded);
+  }
+
+  /**
+   * Joins a copy of a delta into a row. The index forgets a chunk that is a tombstone, so the delta
+   * must then include that tombstone.
+   */
+  joinRow(id: number, delta: CausalRecord): void {
+    const row = this.#row(id) ?? new Row(id);
     const before = this.#recordOf(row);
-    const changed = changedParts(before, record);
-    const partsBefore = row.parts;
-    const others: [path: string, dots: readonly Dot[]][] = [];
-    changed.forEach((dots, path) => {
-      if (this.#addNew(path, row, dots)) return;
-      this.#unindex(path, row);
-      others.push([path, dots]);
-    });
-    if (id === HEADER_ROW) {
-      row.record = record;
-      row.bytes = encoded?.length ?? recordBytes(record);
-    } else this.#storeChunk(row, record, encoded);
-    for (const [path, dots] of others) this.#index(path, row, record, dots);
-    if (id === HEADER_ROW) return;
-    this.#chunkParts += row.parts - partsBefore;
-    const otherChunks = addVersions(this.#chunksVersion, versionOfDots(before), -1);
-    this.#chunksVersion = addVersions(otherChunks, versionOfDots(record));
-    if (!record.isTombstone && this.hasRoom(row)) this.#open.set(rowKey(id), row);
-    else this.#open.delete(rowKey(id));
+    row.outdatedBytes += row.encoded?.length ?? 0;
+    if (row.outdatedBytes > OUTDATED_BYTES_MAX) this.setRow(id, copyOf(before.join(delta)));
+    else this.#replace(row, before.join(copyOf(delta)), undefined);
   }
 
   /** Returns true if the key's TTL has passed. */
@@ -254,7 +260,8 @@ export class Collection {
 
   /** Returns true if any part of up to half the byte limit fits in the chunk. */
   hasRoom({ parts, bytes }: RowUsage): boolean {
-    return parts < this.limits.parts && bytes <= this.limits.bytes / 2;
+    const { limits } = this;
+    return parts < (limits.chunkParts ?? limits.parts) && bytes <= limits.bytes / 2;
   }
 
   /** Returns the lowest id above `after` that no chunk has. */
@@ -297,29 +304,70 @@ export class Collection {
 
   #keepDecoded(row: Row, record: CausalRecord): void {
     if (row.record === undefined && this.#decoded.push(row) > DECODED_CHUNKS_MAX) {
-      this.#decoded.shift()!.record = undefined;
+      const oldest = this.#decoded.shift()!;
+      oldest.encoded ??= new Uint8Array(encodeRecord(oldest.record!));
+      oldest.record = undefined;
+      oldest.outdatedBytes = 0;
+      this.#countMemory(oldest);
     }
     row.record = record;
+    this.#countMemory(row);
   }
 
-  #storeChunk(row: Row, record: CausalRecord, encoded: Uint8Array | undefined): void {
-    if (row.encoded !== undefined) this.#memoryBytes -= row.bytes + CHUNK_OVERHEAD_BYTES;
-    if (record.isTombstone) {
+  #countMemory(row: Row): void {
+    const decoded = row.record === undefined ? 0 : decodedBytes(row.record);
+    const bytes = CHUNK_OVERHEAD_BYTES + row.bytes + row.outdatedBytes + decoded;
+    this.#memoryBytes += bytes - row.memoryBytes;
+    row.memoryBytes = bytes;
+  }
+
+  /** Updates the trees and the version for only the dots that differ. */
+  #replace(row: Row, record: CausalRecord, encoded: Uint8Array | undefined): void {
+    const { id, parts: partsBefore } = row;
+    if (id !== HEADER_ROW) this.#scoreTree();
+    const before = this.#recordOf(row);
+    const wasOpen = !before.isTombstone && this.hasRoom(row);
+    const { removed, added } = differenceOf(before, record);
+    const others: [path: string, dots: readonly Dot[]][] = [];
+    partsOf(record, removed, added)?.forEach((dots, path) => {
+      if (this.#indexPlain(path, row, dots)) return;
+      this.#unindex(path, row);
+      others.push([path, dots]);
+    });
+    this.#store(row, record, encoded);
+    for (const [path, dots] of others) this.#index(path, row, record, dots);
+    if (id === HEADER_ROW) return;
+    this.#chunkParts += row.parts - partsBefore;
+    const lost = versionOfDots({ dots: removed, resets: before.resets });
+    const gained = versionOfDots({ dots: added, resets: record.resets });
+    this.#chunksVersion = addVersions(addVersions(this.#chunksVersion, lost, -1), gained);
+    const isOpen = !record.isTombstone && this.hasRoom(row);
+    if (isOpen && !wasOpen) this.#open.set(rowKey(id), row);
+    if (wasOpen && !isOpen) this.#open.delete(rowKey(id));
+  }
+
+  #store(row: Row, record: CausalRecord, encoded: Uint8Array | undefined): void {
+    if (row.id !== HEADER_ROW && record.isTombstone) {
+      this.#memoryBytes -= row.memoryBytes;
       this.#chunks.delete(rowKey(row.id));
       if (row.record !== undefined) this.#decoded.splice(this.#decoded.indexOf(row), 1);
       return;
     }
-    row.encoded = encoded ?? encodeRecord(record);
-    row.bytes = row.encoded.length;
-    this.#memoryBytes += row.bytes + CHUNK_OVERHEAD_BYTES;
+    if (row.id !== HEADER_ROW && row.bytes === 0) this.#chunks.set(rowKey(row.id), row);
+    row.encoded = encoded;
+    row.bytes = encoded?.length ?? recordBytes(record);
     this.#keepDecoded(row, record);
-    this.#chunks.set(rowKey(row.id), row);
   }
 
-  /** Indexes a plain value at a path that no row has. This is nearly all the work of a load. */
-  #addNew(path: string, row: Row, dots: readonly Dot[]): boolean {
+  /**
+   * Indexes a plain value at a path that no other row has, which is nearly all the work of loads
+   * and writes. Returns false for any other part, and for a score that replaces another.
+   */
+  #indexPlain(path: string, row: Row, dots: readonly Dot[]): boolean {
     if (dots.length !== 1 || dots[0]!.kind !== REGISTER) return false;
-    if (!this.#paths.set(path, row.id, true)) return false;
+    if (!this.#paths.set(path, row.id, true)) {
+      return !this.#isScored(path) && this.#paths.get(path) === row.id;
+    }
     row.parts++;
     this.#onPathAdded(path);
     if (this.#isScored(path)) this.#addScore(path, registerValue(dots[0]!));
@@ -379,7 +427,7 @@ export class Collection {
     if (this.#scores !== undefined) return this.#scores;
     this.#scores = new BTree();
     const { context, resets } = this.header;
-    for (const [path, dots] of changedParts(EMPTY_RECORD, this.header)) {
+    for (const [path, dots] of partsOf(this.header, [], this.header.dots) ?? []) {
       if (!this.#isScored(path) || !this.#paths.has(path)) continue;
       this.#addScore(path, valueAt(new CausalRecord(context, dots, resets), path)!);
     }
@@ -398,11 +446,20 @@ function entryBytes(path: string): number {
   return path.length + ENTRY_OVERHEAD_BYTES;
 }
 
-/** The payloads are not included, because they are views of the encoded row. */
+/** The payloads are not included, because the size of the row covers them. */
 function decodedBytes({ dots }: CausalRecord): number {
   let bytes = 0;
   for (const { path } of dots) bytes += path.length + DOT_OVERHEAD_BYTES;
   return bytes;
+}
+
+/** Returns a record whose payloads have buffers of their own, and so keep no slab alive. */
+export function copyOf({ context, dots, resets }: CausalRecord): CausalRecord {
+  const copies = dots.map(({ high, low, epoch, n, kind, path, payload: view }): Dot => {
+    const payload = view.length === 0 ? EMPTY_BYTES : new Uint8Array(view);
+    return { high, low, epoch, n, kind, path, payload };
+  });
+  return new CausalRecord(context, copies, resets);
 }
 
 function onlyDotAt({ dots }: CausalRecord, path: string): Dot | undefined {
@@ -425,21 +482,38 @@ export function isCollectionPart({ kind, path }: Dot): boolean {
   return kind !== KEY_TTL && path !== "" && isPartPath(path);
 }
 
-/** Returns the paths whose value may differ between two copies of a row, with their new dots. */
-function changedParts(before: CausalRecord, after: CausalRecord): Map<string, Dot[]> {
-  const changed = new Map<string, Dot[]>();
-  const [a, b] = [before.dots, after.dots];
+/** Returns the dots that only one of two copies of a row has. */
+function differenceOf(
+  before: CausalRecord,
+  after: CausalRecord,
+): { readonly removed: readonly Dot[]; readonly added: readonly Dot[] } {
+  const a = before.dots;
+  const b = after.dots;
+  // A reset can change a counter whose dots stay the same, so all dots then count as different.
+  if (a.length === 0 || before.resets !== after.resets) return { removed: a, added: b };
+  const removed: Dot[] = [];
+  const added: Dot[] = [];
   for (let i = 0, j = 0; i < a.length || j < b.length;) {
-    const order = i >= a.length ? 1 : j >= b.length ? -1 : compareDots(a[i]!, b[j]!);
-    const dot = order < 0 ? a[i]! : b[j]!;
-    if (order !== 0 && isCollectionPart(dot)) changed.set(dot.path, []);
+    const order =
+      i >= a.length ? 1 : j >= b.length ? -1 : a[i] === b[j] ? 0 : compareDots(a[i]!, b[j]!);
+    if (order < 0) removed.push(a[i]!);
+    if (order > 0) added.push(b[j]!);
     if (order <= 0) i++;
     if (order >= 0) j++;
   }
-  // A reset can change a counter whose dots stay the same.
-  if (before.resets !== after.resets) {
-    for (const dot of b) if (dot.kind === COUNT && dot.path !== "") changed.set(dot.path, []);
-  }
-  for (const dot of b) if (isCollectionPart(dot)) changed.get(dot.path)?.push(dot);
-  return changed;
+  return { removed, added };
+}
+
+/** Returns the dots that a record has for each part that has lost or gained a dot, if any has. */
+function partsOf(
+  { dots }: CausalRecord,
+  removed: readonly Dot[],
+  added: readonly Dot[],
+): Map<string, Dot[]> | undefined {
+  if (!removed.some(isCollectionPart) && !added.some(isCollectionPart)) return undefined;
+  const parts = new Map<string, Dot[]>();
+  for (const dot of removed) if (isCollectionPart(dot)) parts.set(dot.path, []);
+  for (const dot of added) if (isCollectionPart(dot)) parts.set(dot.path, []);
+  for (const dot of dots) if (dot.kind !== KEY_TTL) parts.get(dot.path)?.push(dot);
+  return parts;
 }

@@ -45,7 +45,7 @@ export function valueVersionOf(record: CausalRecord, wallMs: number): KeyVersion
 }
 
 /** Returns the version of all dots of a row, whether or not they have expired. */
-export function versionOfDots({ dots, resets }: CausalRecord): KeyVersion {
+export function versionOfDots({ dots, resets }: Pick<CausalRecord, "dots" | "resets">): KeyVersion {
   let [high, low] = [0, 0];
   for (const dot of dots) {
     const words = [dot.high, dot.low, dot.epoch, dot.epoch / 2 ** 32, dot.n, dot.n / 2 ** 32];

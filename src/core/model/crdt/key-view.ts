@@ -32,6 +32,11 @@ const CLEAR: ViewStep = { kind: "clear" };
 export class KeyView {
   readonly stored: Collection;
   readonly wallMs: number;
+  /**
+   * The size of the largest header whose parts the commit may move to chunks. It must be 0 if
+   * writes can be concurrent, because a move would undo a concurrent removal.
+   */
+  readonly movedBytesMax: number;
   /** Undefined if the key does not exist. */
   dataType: DataType | undefined;
   /** Infinity if the key does not expire. */
@@ -55,7 +60,8 @@ export class KeyView {
   #hasEnded: boolean;
   #hasDroppedHidden = false;
 
-  constructor(stored: Collection, wallMs: number) {
+  constructor(stored: Collection, wallMs: number, movedBytesMax = 0) {
+    this.movedBytesMax = movedBytesMax;
     this.stored = stored;
     this.wallMs = wallMs;
     const dataType = (this.dataType = this.#storedType = stored.dataType(wallMs));

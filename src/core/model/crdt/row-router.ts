@@ -2,9 +2,15 @@
  * Assigns the changes of a view to rows. A new part goes to a row with room, an existing part is
  * changed in its row, and a removal goes to every row that has the part. `applySteps` then computes
  * the delta of each row.
+ *
+ * Every write to a key with chunks stores its header again. The write that overflows the header
+ * therefore puts all its new parts in chunks, and moves the earlier ones there if the view allows.
  */
+import { counterValueAt } from "../causality/counter.ts";
+import { REGISTER } from "../causality/record.ts";
+import { registerValue } from "../causality/register.ts";
 import type { RowStep } from "./apply-steps.ts";
-import { type Collection, type RowUsage, HEADER_ROW } from "./collection.ts";
+import { type Collection, type RowUsage, HEADER_ROW, isCollectionPart } from "./collection.ts";
 import { type DataType, DATA_TYPES, dataTypeOfPath, hasMarker } from "./data-type.ts";
 import type { KeyView, ViewStep } from "./key-view.ts";
 
@@ -23,9 +29,28 @@ const CLEAR: readonly RowStep[] = [{ kind: "clear" }];
 /** Returns the steps of each row that the view has changed, with the header last. */
 export function routeChanges(view: KeyView): readonly RowSteps[] {
   if (view.steps.length === 0) return [];
-  const router = new RowRouter(view);
-  for (const step of view.steps) router.add(step);
-  return router.finish();
+  const router = new RowRouter(view, !view.isCleared && view.isChunked);
+  if (router.add(view.steps)) return router.finish();
+  const chunked = new RowRouter(view, true);
+  chunked.add(movesOf(view));
+  chunked.add(view.steps);
+  return chunked.finish();
+}
+
+/** Returns the steps that remove and add again each part of the header that has a single dot. */
+function movesOf({ stored, isCleared, movedBytesMax }: KeyView): readonly PartStep[] {
+  if (isCleared || stored.usage(HEADER_ROW).bytes > movedBytesMax) return [];
+  const steps: PartStep[] = [];
+  for (const dot of stored.header.dots) {
+    const { kind, path } = dot;
+    if (!isCollectionPart(dot) || stored.hasSiblings(path)) continue;
+    const amount = counterValueAt(stored.header, path);
+    if (amount === undefined && kind !== REGISTER) continue;
+    steps.push({ kind: "remove", path });
+    if (amount !== undefined) steps.push({ kind: "add", path, amount, arithmetic: "exact" });
+    else steps.push({ kind: "put", path, value: registerValue(dot), when: "always" });
+  }
+  return steps;
 }
 
 /** Returns the steps that empty the first chunks. */
@@ -56,24 +81,30 @@ class RowRouter {
   readonly #chunkSteps = new Map<number, RowStep[]>();
   /** The rows of the paths that earlier steps have changed. */
   readonly #changed = new Map<string, readonly number[]>();
-  #isChunked: boolean;
+  readonly #isChunked: boolean;
+  #hasOverflowed = false;
   #chunkParts: number;
   /** The row that receives new parts. */
   #filling: Filling | undefined = undefined;
   #openChunks: Iterator<RowUsage, undefined> | undefined = undefined;
   #lastNewId = HEADER_ROW;
 
-  constructor(view: KeyView) {
+  constructor(view: KeyView, isChunked: boolean) {
     const { stored, isCleared } = view;
     this.#view = view;
     this.#collection = stored;
-    this.#isChunked = !isCleared && view.isChunked;
+    this.#isChunked = isChunked;
     this.#chunkParts = isCleared ? 0 : stored.chunkParts;
   }
 
-  add(step: ViewStep): void {
-    if ("path" in step && step.path !== "") this.#addPartStep(step);
-    else this.#headerSteps.push(step);
+  /** Returns false if the key has no chunks, and a new part does not fit in its header. */
+  add(steps: readonly ViewStep[]): boolean {
+    for (const step of steps) {
+      if ("path" in step && step.path !== "") this.#addPartStep(step);
+      else this.#headerSteps.push(step);
+      if (this.#hasOverflowed) return false;
+    }
+    return true;
   }
 
   /**
@@ -149,9 +180,8 @@ class RowRouter {
       const stored = isCleared ? emptyRow(HEADER_ROW) : this.#collection.usage(HEADER_ROW);
       const header = (this.#filling ??= usageOf(stored));
       const fits = header.parts < limits.parts && header.bytes + bytes <= limits.bytes;
-      if (fits || header.parts === 0) return fill(header, bytes);
-      this.#isChunked = true;
-      this.#filling = undefined;
+      this.#hasOverflowed = !fits && header.parts > 0;
+      return fill(header, bytes);
     }
     this.#chunkParts++;
     if (bytes > limits.bytes / 2) return this.#newChunk().id;

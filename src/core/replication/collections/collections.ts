@@ -83,15 +83,18 @@ export class Collections implements Subsystem, SyncRegistry {
   /** Returns the state of a collection. It must be requested again in a later input. */
   use(now: Instant, partition: number, key: Key): LoadedCollection {
     const { config, deadlines } = this.#env;
+    const loaded = this.#loaded.get(key);
     const collection =
-      this.#loaded.get(key) ??
+      loaded ??
       new LoadedCollection(this.#env, partition, key, (bytes) => {
         // A load may go on after `onLayout` has dropped its collection.
         if (!this.#env.layout().partitioner.isMisplaced(partition, key)) this.#memoryBytes += bytes;
       });
-    collection.usedAt = now;
-    this.#loaded.delete(key);
-    this.#loaded.set(key, collection);
+    if (loaded?.usedAt !== now) {
+      collection.usedAt = now;
+      this.#loaded.delete(key);
+      this.#loaded.set(key, collection);
+    }
     const checkAt = now + (this.#memoryBytes > config.bytesMax ? IN_USE_MS : config.idleMs);
     if (!this.#deadline.isSet || checkAt < this.#deadline.dueMs - 1) {
       deadlines.set(this.#deadline, checkAt);
@@ -123,12 +126,19 @@ export class Collections implements Subsystem, SyncRegistry {
     return kindOf(key) === "chunk" || (this.#loaded.size > 0 && this.#loaded.has(key));
   }
 
-  onRow(now: Instant, partition: number, key: Key, before: RowRead, record: RowRead): void {
+  onRow(
+    now: Instant,
+    partition: number,
+    key: Key,
+    before: RowRead,
+    record: RowRead,
+    delta?: CausalRecord,
+  ): void {
     const header = headerKeyOf(key);
     const row = header === key ? HEADER_ROW : chunkNumberOf(key);
     if (row === undefined) return;
     if (row !== HEADER_ROW) this.#liveChunks.onChunk(header, record);
-    this.#loaded.get(header)?.onWrite(row, before, record);
+    this.#loaded.get(header)?.onWrite(row, before, record, delta);
     this.#markers.schedule(now, partition, header);
   }
 

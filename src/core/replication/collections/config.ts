@@ -8,8 +8,10 @@ export interface CollectionsConfig {
   readonly bytesMax: number;
   /** The number of rows that share a group digest. All nodes must use the same value. */
   readonly groupRows: number;
-  /** The most rows that one slice of a load adds to an index. */
+  /** The most rows that one read of the engine returns. */
   readonly pageRows: number;
+  /** The most pages that one slice of a load adds to an index. */
+  readonly slicePages: number;
   /** A slice or a message ends after the row with which it reaches this size. */
   readonly pageBytes: number;
   /** The digests and the index of a collection are dropped when it is unused for this long. */
@@ -21,8 +23,9 @@ export interface CollectionsConfig {
 export const DEFAULT_COLLECTIONS_CONFIG: CollectionsConfig = {
   rowLimits: ROW_LIMITS,
   bytesMax: 256 * 1024 * 1024,
-  groupRows: 32,
+  groupRows: 128,
   pageRows: 8,
+  slicePages: 4,
   pageBytes: 256 * 1024,
   idleMs: 60 * 60 * 1000,
   checkDelayMs: 2_000,

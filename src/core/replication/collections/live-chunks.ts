@@ -9,7 +9,8 @@ import { boundAfter, type Key, chunkPrefix, prefixBounds } from "../../model/rin
 import type { RowRead } from "../../storage/engine.ts";
 import type { CollectionsEnv } from "./env.ts";
 
-const PAGES_PER_SEARCH = 32;
+/** A search reads as many pages as this number of slices of a load. */
+const SLICES_PER_SEARCH = 32;
 const POSITIONS_MAX = 4_096;
 
 export class LiveChunks {
@@ -26,7 +27,7 @@ export class LiveChunks {
     const { store, config } = this.#env;
     const { from, to } = prefixBounds(chunkPrefix(key));
     let position = (this.#positions.size > 0 && this.#positions.get(key)) || from;
-    for (let page = 0; page <= PAGES_PER_SEARCH; page++) {
+    for (let page = 0; page <= SLICES_PER_SEARCH * config.slicePages; page++) {
       const limit = page === 0 ? 1 : config.pageRows;
       const rows = store.range(partition, position, to, limit);
       if (rows.some(({ record }) => isLive(record))) return "found";

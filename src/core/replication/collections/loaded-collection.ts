@@ -16,7 +16,7 @@ import {
   type RecordDigest,
 } from "../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
-import { Collection, HEADER_ROW } from "../../model/crdt/collection.ts";
+import { Collection, copyOf, HEADER_ROW } from "../../model/crdt/collection.ts";
 import { chunkNumberOf, rowKeyOf } from "../../model/ring/collection-row.ts";
 import { type Key, chunkPrefix, prefixBounds } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -167,14 +167,26 @@ export class LoadedCollection {
 
   /**
    * `before` is what the engine had. A full disk discards a write before it reports the failure, so
-   * the next write to that row can be the first sign of the rollback.
+   * the next write to that row can be the first sign of the rollback. `delta` is what the write
+   * has joined into the row, if it is at hand.
    */
-  onWrite(row: number, before: RowRead, record: RowRead): void {
+  onWrite(row: number, before: RowRead, record: RowRead, delta?: CausalRecord): void {
     const isExpected = this.#hasDigests && before !== DAMAGED && this.#matches(row, before);
     if (this.#hasDigests && before !== DAMAGED && !isExpected) this.rollbacks++;
-    const isIndexed = isExpected && this.#hasIndex && this.#env.pending.isMerging;
-    if (isIndexed && typeof record === "object") this.digests.set(row, digestOf(record));
-    else this.#onRow(row, record);
+    if (!isExpected || !this.#hasIndex || typeof record !== "object")
+      return this.#onRow(row, record);
+    const { pending } = this.#env;
+    if (!pending.isMerging && delta === undefined) return this.#onRow(row, record);
+    this.digests.set(row, digestOf(record));
+    if (pending.isMerging) return;
+    const index = this.#index!;
+    const wasExpired = row === HEADER_ROW && this.#isExpired;
+    if (index.record(row).isTombstone) {
+      const stored = (before && decodeRecord(before)) ?? EMPTY_RECORD;
+      index.joinRow(row, pending.joinedWith(rowKeyOf(this.key, row), stored.join(delta!)));
+    } else index.joinRow(row, delta!);
+    if (wasExpired && !this.#isExpired) this.clearings++;
+    this.#reportSize();
   }
 
   /** Updates the index after a pending delta has been added to a row, or dropped. */
@@ -184,7 +196,7 @@ export class LoadedCollection {
     const row = key === this.key ? HEADER_ROW : chunkNumberOf(key)!;
     // The index has no record for a chunk that is a tombstone.
     const indexed = added && this.#hasIndex ? index.record(row) : EMPTY_RECORD;
-    if (!indexed.isTombstone) this.#indexJoined(row, indexed.join(added!));
+    if (!indexed.isTombstone) index.joinRow(row, added!);
     else {
       const stored = this.#env.store.record(this.partition, key);
       const isIntact = stored !== DAMAGED && this.#matches(row, stored);
@@ -288,7 +300,7 @@ export class LoadedCollection {
     let next = Math.max(start, HEADER_ROW + 1);
     let bytes = 0;
     this.#cursor = undefined;
-    for (let pages = isIndexing ? 1 : DIGEST_SPEEDUP; ; pages--) {
+    for (let pages = config.slicePages * (isIndexing ? 1 : DIGEST_SPEEDUP); ; pages--) {
       if (pages === 0 || bytes >= config.pageBytes) {
         this.#cursor = next;
         break;
@@ -340,14 +352,7 @@ export class LoadedCollection {
     const stored = record ?? EMPTY_RECORD;
     const joined = this.#env.pending.joinedWith(rowKeyOf(this.key, row), stored);
     if (joined === stored) this.#index.setRow(row, stored, record && copy);
-    else this.#indexJoined(row, joined);
-  }
-
-  /** Indexes a copy of a record with pending changes, whose values are views of slabs. */
-  #indexJoined(row: number, joined: CausalRecord): void {
-    const copy = new Uint8Array(encodeRecord(joined));
-    // A record that exceeds the limits of the codec cannot be decoded.
-    this.#index!.setRow(row, decodeRecord(copy) ?? joined, copy);
+    else this.#index.setRow(row, copyOf(joined));
   }
 
   #reportSize(): void {

@@ -38,7 +38,7 @@ export function differingNumbers(
 interface Group {
   high: number;
   low: number;
-  /** The two halves of each row's digest. */
+  /** The two halves of each row's digest, up to the last row that has had one. */
   readonly rows: number[];
 }
 
@@ -49,6 +49,7 @@ export class RowDigests {
   readonly #groupRows: number;
   readonly #groups: Map<number, Group> = new Map();
   readonly #damaged: Set<number> = new Set();
+  #rowCount = 0;
   #high = 0;
   #low = 0;
 
@@ -66,13 +67,14 @@ export class RowDigests {
   }
 
   get memoryBytes(): number {
-    return this.#groups.size * (GROUP_BYTES + this.#groupRows * ROW_BYTES);
+    return this.#groups.size * GROUP_BYTES + this.#rowCount * ROW_BYTES;
   }
 
   get(row: number): RecordDigest {
     const rows = this.#groups.get(Math.floor(row / this.#groupRows))?.rows;
     const at = (row % this.#groupRows) * 2;
-    return rows === undefined ? ABSENT_DIGEST : { high: rows[at]! >>> 0, low: rows[at + 1]! >>> 0 };
+    if (rows === undefined || at >= rows.length) return ABSENT_DIGEST;
+    return { high: rows[at]! >>> 0, low: rows[at + 1]! >>> 0 };
   }
 
   /** Returns whether the digest has changed. */
@@ -82,19 +84,23 @@ export class RowDigests {
     const number = Math.floor(row / this.#groupRows);
     let group = this.#groups.get(number);
     if (group === undefined) {
-      group = { high: 0, low: 0, rows: new Array<number>(this.#groupRows * 2).fill(0) };
+      group = { high: 0, low: 0, rows: [] };
       this.#groups.set(number, group);
     }
     const high = scramble(row, before.high) ^ scramble(row, digest.high);
     const low = scramble(row, before.low) ^ scramble(row, digest.low);
     const at = (row % this.#groupRows) * 2;
+    for (; group.rows.length <= at; this.#rowCount++) group.rows.push(0, 0);
     group.rows[at] = digest.high | 0;
     group.rows[at + 1] = digest.low | 0;
     group.high ^= high;
     group.low ^= low;
     this.#high ^= high;
     this.#low ^= low;
-    if (group.high === 0 && group.low === 0) this.#groups.delete(number);
+    if (group.high === 0 && group.low === 0) {
+      this.#groups.delete(number);
+      this.#rowCount -= group.rows.length / 2;
+    }
     if (sameDigest(digest, DAMAGED_DIGEST)) this.#damaged.add(row);
     else this.#damaged.delete(row);
     return true;

@@ -25,8 +25,10 @@ import { checkExpiryConfirmed, type PlannedWrite } from "./plan.ts";
 import type { PreparedRow } from "./prepare.ts";
 
 /** Every replica merges the rows of a commit in one step. */
-export const COMMIT_ROWS_MAX = 8_192;
-const REMOVAL_ROWS_DEFAULT = 32;
+export const COMMIT_ROWS_MAX = 40_960;
+const REMOVAL_ROWS_DEFAULT = 160;
+/** The parts that leave a header take at most this share of the size limit of their commit. */
+const MOVED_BYTES_RATIO = 1 / 2_048;
 /** The steps of a removal, which also renews the marker and may drop the TTL. */
 const REMOVAL_STEPS: ReadonlySet<RowStep["kind"]> = new Set([
   "remove",
@@ -76,7 +78,11 @@ export class Draft {
   }
 
   viewOf(key: Key, index: Collection, collection: LocalCollection | undefined): DraftKey {
-    return { key, view: new KeyView(index, this.#wallMs), collection };
+    const { env, admitted } = this.#write;
+    // A change feed would report a moved part as written.
+    const canMove = admitted.request.mode === "linearizable" && !env.journals.hasFeed(key);
+    const movedBytesMax = canMove ? env.config.recordBytesMax * MOVED_BYTES_RATIO : 0;
+    return { key, view: new KeyView(index, this.#wallMs, movedBytesMax), collection };
   }
 
   mutate(

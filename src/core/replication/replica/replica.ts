@@ -122,9 +122,14 @@ export interface ReplicaDeps {
   readonly onRowLost?: (partition: number) => void;
   /**
    * Called just before a row is replaced or removed. For a write of several rows, it is called for
-   * each of them before any is stored.
+   * each of them before any is stored, with the delta that was joined into it.
    */
-  readonly onRow: (rowId: RowId, before: RowRead, row: Uint8Array | undefined) => void;
+  readonly onRow: (
+    rowId: RowId,
+    before: RowRead,
+    row: Uint8Array | undefined,
+    delta?: CausalRecord,
+  ) => void;
   /** Called right after the write of each row. After a rejected write, `after` is `before`. */
   readonly onWritten: (rowId: RowId, before: RowRead, after: RowRead) => void;
   /** Called after a write that may remove values, but only on the replica that has decided it. */
@@ -178,6 +183,7 @@ interface MergedRow {
   readonly before: RowRead;
   readonly row: Uint8Array;
   readonly dot: LocalDot | undefined;
+  readonly delta: CausalRecord;
   /** Whether the row's record is the delta. */
   readonly isReplaced: boolean;
 }
@@ -787,7 +793,7 @@ export class Replica {
         : reserved === 0
           ? encoded.bytes
           : wrapRecord(reserved, recordBytesOf(encoded.bytes));
-    return { key, before, row, dot, isReplaced: encoded?.isDelta ?? joined === delta };
+    return { key, before, row, dot, delta, isReplaced: encoded?.isDelta ?? joined === delta };
   }
 
   /** Whether the row might have both the value of an overwrite and other live dots. */
@@ -806,7 +812,9 @@ export class Replica {
     deltas: readonly RowDelta[],
     stamp: number,
   ): void {
-    for (const { key, before, row } of rows) this.#onRow({ partition, key }, before, row);
+    for (const { key, before, row, delta } of rows) {
+      this.#onRow({ partition, key }, before, row, delta);
+    }
     this.#lastRow = undefined;
     this.#lastKey = undefined;
     const [first, ...more] = rows.map(({ key, dot }) => ({ key, dot }));
