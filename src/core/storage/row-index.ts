@@ -22,7 +22,7 @@ import {
 import { LEAVES } from "./merkle-shape.ts";
 import { keyHash, leafOf, MerkleTree } from "./merkle-tree.ts";
 import { PartitionTable } from "./partition-table.ts";
-import { collectableFromMs, rowDigest } from "./row.ts";
+import { collectableFromMs, hasSameVersion, rowDigest } from "./row.ts";
 
 /** See `TombstoneGcConfig.deadEntriesMin`. Only the simulator uses another value. */
 export const DEAD_ENTRIES_MIN = 4;
@@ -70,8 +70,7 @@ export function isDamagedSummary({ dueSecond }: RowSummary): boolean {
 /** Whether a write has changed the record of a key. */
 export function hasOtherRecord(before: RowRead, after: RowRead): boolean {
   if (typeof before !== "object" || typeof after !== "object") return before !== after;
-  const [one, other] = [rowDigest(before), rowDigest(after)];
-  return one.high !== other.high || one.low !== other.low;
+  return !hasSameVersion(before, after);
 }
 
 class IndexedPartition {

@@ -11,6 +11,7 @@ import type { RecordDigest } from "../model/causality/record-codec.ts";
 import {
   decodeRecord,
   digestOf,
+  identityEndOf,
   isMarkedRecord,
   mayBeDead,
 } from "../model/causality/record-codec.ts";
@@ -64,6 +65,16 @@ export function recordBytesOf(row: Uint8Array): Uint8Array {
 
 export function rowDigest(row: Uint8Array): RecordDigest {
   return digestOf(row, recordStart(row));
+}
+
+/** Compares what `rowDigest` hashes. A write changes the context, so this normally ends early. */
+export function hasSameVersion(row: Uint8Array, other: Uint8Array): boolean {
+  const start = recordStart(row);
+  const shift = recordStart(other) - start;
+  if (start === row.length) return start + shift === other.length;
+  const end = Math.min(identityEndOf(row, start), row.length);
+  for (let at = start; at < end; at++) if (row[at] !== other[at + shift]) return false;
+  return true;
 }
 
 /** Whether the row is the header of a large collection. This decodes nothing. */

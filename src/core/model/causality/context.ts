@@ -102,12 +102,21 @@ export function withDot(context: CausalContext, actor: Actor, n: number): Causal
   return joinContexts(context, [n === 1 ? createEntry(actor, 1) : createEntry(actor, 0, [n, n])]);
 }
 
+type NumberedActor = Actor & { readonly n: number };
+
+function compareNumbered(left: NumberedActor, right: NumberedActor): number {
+  return compareActors(left, right) || left.n - right.n;
+}
+
 /** Returns the context that contains exactly these dots. */
-export function contextOf(dots: readonly (Actor & { readonly n: number })[]): CausalContext {
-  const sorted = [...dots].sort((left, right) => compareActors(left, right) || left.n - right.n);
+export function contextOf(dots: readonly NumberedActor[]): CausalContext {
+  // The dots of a delta are nearly always in order, and even a short sort allocates much.
+  const isSorted = dots.every((dot, at) => at === 0 || compareNumbered(dots[at - 1]!, dot) <= 0);
+  const sorted = isSorted ? dots : dots.toSorted(compareNumbered);
   const context: ContextEntry[] = [];
   let ranges: number[] = [];
-  for (const [index, dot] of sorted.entries()) {
+  for (let index = 0; index < sorted.length; index++) {
+    const dot = sorted[index]!;
     ranges.push(dot.n, dot.n);
     const next = sorted[index + 1];
     if (next !== undefined && compareActors(dot, next) === 0) continue;

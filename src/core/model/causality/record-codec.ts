@@ -390,7 +390,7 @@ export function isTombstoneRecord(bytes: Uint8Array): boolean {
   return identityEndOf(bytes, 0) === bytes.length;
 }
 
-function identityEndOf(bytes: Uint8Array, start: number): number {
+export function identityEndOf(bytes: Uint8Array, start: number): number {
   const reader = new ByteReader(bytes, start + 1);
   const identityBytes = reader.varint();
   return reader.offset + identityBytes;

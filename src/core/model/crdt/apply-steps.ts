@@ -22,7 +22,6 @@ import {
 import { type HybridTime, laterTime, TIME_ZERO, timeAfter } from "../causality/hybrid-time.ts";
 import {
   type Dot,
-  compareDots,
   COUNT,
   EMPTY_RECORD,
   EXPIRING,
@@ -151,10 +150,12 @@ class DeltaBuilder {
   delta(): CausalRecord {
     const { context, dots } = this.#record;
     if (this.#covered.size === 0 && this.#minted.size === 0) return EMPTY_RECORD;
-    const minted = [...this.#minted].sort(compareDots);
-    const replaced = contextOf([...this.#covered, ...minted, this.#author]);
+    const minted = [...this.#minted];
+    const covered = [...this.#covered];
+    const replaced = contextOf([...covered, this.#author, ...minted]);
     const isAll = this.#covered.size >= dots.length && dots.every((dot) => this.#covered.has(dot));
-    const resets = resetsForOtherActors(this.#record, [...this.#covered], this.#author);
+    const counts = covered.filter(({ kind }) => kind === COUNT);
+    const resets = resetsForOtherActors(this.#record, counts, this.#author);
     return new CausalRecord(isAll ? joinContexts(context, replaced) : replaced, minted, resets);
   }
 

@@ -474,6 +474,8 @@ function onlyDotAt({ dots }: CausalRecord, path: string): Dot | undefined {
 
 /** Only a text can expire on its own, so the time does not matter. */
 function valueAt(part: CausalRecord, path: string): Uint8Array | undefined {
+  const { dots } = part;
+  if (dots.length === 1 && dots[0]!.kind === REGISTER) return registerValue(dots[0]!);
   return siblingsOf(part, NO_EXPIRY_CHECK, path)[0]?.value;
 }
 

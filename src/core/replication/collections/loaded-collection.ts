@@ -173,8 +173,9 @@ export class LoadedCollection {
   onWrite(row: number, before: RowRead, record: RowRead, delta?: CausalRecord): void {
     const isExpected = this.#hasDigests && before !== DAMAGED && this.#matches(row, before);
     if (this.#hasDigests && before !== DAMAGED && !isExpected) this.rollbacks++;
-    if (!isExpected || !this.#hasIndex || typeof record !== "object")
+    if (!isExpected || !this.#hasIndex || typeof record !== "object") {
       return this.#onRow(row, record);
+    }
     const { pending } = this.#env;
     if (!pending.isMerging && delta === undefined) return this.#onRow(row, record);
     this.digests.set(row, digestOf(record));

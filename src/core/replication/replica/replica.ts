@@ -122,7 +122,7 @@ export interface ReplicaDeps {
   readonly onRowLost?: (partition: number) => void;
   /**
    * Called just before a row is replaced or removed. For a write of several rows, it is called for
-   * each of them before any is stored, with the delta that was joined into it.
+   * each of them before any is stored. `delta` is what the write has joined in, if it is at hand.
    */
   readonly onRow: (
     rowId: RowId,
@@ -526,9 +526,8 @@ export class Replica {
         this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
       }
       const dot = this.#unpersisted.get(key) && merged.dot;
-      if (
-        !this.#persist({ partition, key }, merged.row, undefined, dot, undefined, canUseReserve)
-      ) {
+      const rowId = { partition, key };
+      if (!this.#persist(rowId, merged.row, undefined, dot, undefined, canUseReserve, delta)) {
         return false;
       }
       if (isOwn) this.#onOwnWrite?.(key, merged.before, merged.row);
@@ -908,12 +907,13 @@ export class Replica {
     dot: LocalDot | undefined,
     entry?: JournaledWrite,
     canUseReserve = false,
+    delta?: CausalRecord,
   ): boolean {
     const { partition, key } = rowId;
     const before = this.#lastKey === key ? this.#lastRow : this.#rows.get(partition, key);
     this.#lastRow = undefined;
     this.#lastKey = undefined;
-    this.#onRow(rowId, before, row);
+    this.#onRow(rowId, before, row, delta);
     const isAwaited = waiter !== undefined || dot !== undefined || entry !== undefined;
     const token = isAwaited
       ? this.#tokenFor({ onCompleted: this.#onCompleted, waiter, key, dot, more: undefined })
