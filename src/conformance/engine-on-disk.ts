@@ -42,6 +42,11 @@ export async function engineOnDisk(
     outstanding++;
     return write(writes, token);
   };
+  const endCombined = engine.endCombined.bind(engine);
+  engine.endCombined = (last, token) => {
+    outstanding++;
+    endCombined(last, token);
+  };
   const settle = async (): Promise<void> => {
     engine.flush();
     if (outstanding > 0) await new Promise<void>((resolve) => (onSettled = resolve));

@@ -4,6 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Random } from "../core/base/random.ts";
 import { USER_KEY_BYTES_MAX, type Key } from "../core/model/ring/key.ts";
 import type { ScanPosition, ScanSlice } from "../core/storage/engine.ts";
@@ -295,6 +296,23 @@ function testReopening(name: string, open: OpenHarness): void {
     engine.flush();
     assert.deepEqual(completions, []);
     await close();
+  });
+
+  void test(`${name}: completes no part of a combined write before its end`, async () => {
+    const harness = await open();
+    const { engine, completions } = harness;
+    const write = (token: number) => [{ partition: 0, key: key(`${token}`), row: bytes(token) }];
+    assert.ok(engine.beginCombined(100));
+    engine.write(write(1), 1);
+    engine.flush();
+    await sleep(20);
+    assert.deepEqual([engine.get(0, key("1")), completions], [bytes(1), []]);
+    engine.endCombined(write(2), 2);
+    await harness.settle();
+    assert.deepEqual(completions.flat(), [1, "durable", 2, "durable"]);
+    const reopened = await harness.restart();
+    assert.equal(reopened.engine.stats().keys, 2);
+    await reopened.close();
   });
 
   void test(`${name}: keeps every row after reopening and accepts more writes`, async () => {

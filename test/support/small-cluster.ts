@@ -119,6 +119,7 @@ class Member {
         scanLeaves: (...args) => this.#engine.scanLeaves(...args),
         scanDue: (...args) => this.#engine.scanDue(...args),
       },
+      combinedWrites: { beginCombined: () => false, endCombined: () => assert.fail("not begun") },
       effects: this.#effects(),
     });
   }
@@ -389,6 +390,7 @@ export class SmallCluster {
   run(deaf?: string): void {
     let rounds = 0;
     const step = (): boolean => {
+      for (const { node } of this.members.values()) node.endTick(this.now);
       if (deaf !== undefined) this.drop({ to: deaf });
       return this.deliver() > 0 || this.complete();
     };

@@ -153,7 +153,7 @@ export class ByteWriter {
     this.reserve(varintBytes(value));
     let rest = value;
     while (rest > 0x7fff_ffff) {
-      this.bytes[this.length++] = (rest % 128) | 0x80;
+      this.bytes[this.length++] = (rest & 0x7f) | 0x80;
       rest = Math.floor(rest / 128);
     }
     while (rest > 0x7f) {

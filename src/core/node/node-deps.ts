@@ -16,7 +16,7 @@ import type { CollectionsConfig } from "../replication/collections/config.ts";
 import type { TombstoneGcConfig } from "../replication/tombstone-gc/config.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
-import type { EngineReader } from "../storage/engine.ts";
+import type { CombinedWrites, EngineReader } from "../storage/engine.ts";
 
 export interface NodeDeps {
   readonly id: NodeId;
@@ -52,6 +52,7 @@ export interface NodeDeps {
   readonly secret: SipKey;
   readonly random: Random;
   readonly rows: EngineReader;
+  readonly combinedWrites: CombinedWrites;
   readonly effects: Effects<Message, CoreEvent>;
 }
 

@@ -1,5 +1,5 @@
 /**
- * One cluster member as a deterministic state machine without I/O. It has six kinds of input, and
+ * One cluster member as a deterministic state machine without I/O. It has seven kinds of input, and
  * its only outputs are the calls in `protocol/effects.ts`.
  *
  *     request, abandon   client requests start or are canceled ┐
@@ -7,7 +7,8 @@
  *     step, endProgram   the program of a transaction runs     │
  *     completed          disk writes finish                    │
  *     loaded             rows have been read from the disk     │
- *     advance            time passes                           ┘
+ *     advance            time passes                           │
+ *     endTick            the inputs of one tick are complete   ┘
  *
  * This file wires the subsystems together and routes inputs to them. It makes no protocol
  * decisions. Each input runs to completion. Time is an argument, the random generator is seeded,
@@ -298,7 +299,6 @@ export class Node {
     this.#now = now;
     this.sloppyBuckets.load(this.#layouts.systemRows.get("sloppy"));
     for (const subsystem of this.#subsystems) subsystem.start?.(now);
-    this.logs.flush(now);
   }
 
   /**
@@ -438,9 +438,27 @@ export class Node {
     this.#endInput(now);
   }
 
-  /** Sends what the input has produced for the commit logs, and any batches of the outbox. */
+  /** Whether `endTick` has work to do. */
+  get isTickOpen(): boolean {
+    return this.logs.needsFlush || this.#journals.needsFlush;
+  }
+
+  /**
+   * Does the work that the inputs of one tick share: it starts the next entry of each commit log,
+   * sends one frame of log messages to each peer, and stores the journal entries. The host must
+   * call this before it flushes or closes the engine.
+   */
+  endTick(now: Instant): void {
+    this.#now = now;
+    while (this.logs.needsFlush) {
+      this.#outbox.open();
+      this.logs.flush(now);
+      this.#endInput(now);
+    }
+    this.#journals.flush();
+  }
+
   #endInput(now: Instant): void {
-    this.logs.flush(now);
     this.#outbox.close();
     this.#inputSource = undefined;
     this.#gate.update(now);

@@ -238,7 +238,21 @@ export interface EngineReader extends RowReader, RowScanner, RangeReader, IndexR
   keyspaces(partition: number): ReadonlyMap<string, EngineStats>;
 }
 
-export interface Engine extends EngineReader {
+/**
+ * A combined write makes several calls of `Engine.write` atomic, together with some last rows that
+ * depend on them. Each call is still accepted or rejected by itself, and is visible at once.
+ */
+export interface CombinedWrites {
+  /**
+   * Sets space aside for last rows of this size. Returns false, and begins nothing, if there is
+   * none. Otherwise nothing more goes to the disk until `endCombined`, which must precede `close`.
+   */
+  beginCombined(lastBytesMax: number): boolean;
+  /** Like `Engine.write`, but it is never rejected. `last` must have at least one row. */
+  endCombined(last: readonly RowWrite[], token: number): void;
+}
+
+export interface Engine extends EngineReader, CombinedWrites {
   /**
    * Applies the writes atomically. `token` is a number that the caller chooses to identify them,
    * and `EngineEvents.completed` is called once with it. Returns false if there is no space, in

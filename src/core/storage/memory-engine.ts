@@ -163,6 +163,15 @@ export class MemoryEngine implements Engine {
     return hasSpace;
   }
 
+  beginCombined(): boolean {
+    return !this.#slabs.isFull;
+  }
+
+  endCombined(last: readonly RowWrite[], token: number): void {
+    for (const write of last) this.#put(write);
+    this.#events.completed(token, "durable");
+  }
+
   flush(): void {
     // Writes complete immediately, so there is nothing to flush.
   }

@@ -1,4 +1,5 @@
 /** The wire format of the messages of the commit logs. */
+import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import {
   type EntrySpan,
   LOG_REJECTIONS,
@@ -32,17 +33,7 @@ import {
 const anyBallot: WireField<Ballot> = { write: writeBallot, read: readBallot };
 const ballot = where(anyBallot, ({ counter }) => counter > 0);
 const sequence = inRange(varint, 1, Number.MAX_SAFE_INTEGER);
-const entry = where(
-  struct<LogEntry>({
-    token: varint,
-    groupSizes: list(varint, inRange(varint, 1, Number.MAX_SAFE_INTEGER)),
-    rows: list(varint, struct<LogRow>({ key, delta: blob, result: blob })),
-    stamp: varint,
-    fenceMs: varint,
-    replies: blob,
-  }),
-  ({ groupSizes, rows }) => groupSizes.reduce((sum, size) => sum + size, 0) === rows.length,
-);
+const entry: WireField<LogEntry> = { write: writeEntry, read: readEntry };
 const tail = optional(struct<LogTail>({ ballot, sequence, entry, previous: entry }));
 const call: WireField<CallId> = { write: writeCallId, read: readCallId };
 const request = { partition, ballot, epoch: varint };
@@ -99,3 +90,39 @@ export const LOG_ENVELOPE: WireField<Omit<LogEnvelope, "kind">> = struct({
     read: (reader) => MESSAGES.readNext(reader)!,
   }),
 });
+
+/** Every linearizable write passes through this codec, so it is written by hand for speed. */
+function writeEntry(writer: ByteWriter, value: LogEntry): void {
+  writer.varint(value.token);
+  writer.varint(value.groupSizes.length);
+  for (const size of value.groupSizes) writer.varint(size);
+  writer.varint(value.rows.length);
+  for (const row of value.rows) {
+    key.write(writer, row.key);
+    writer.blob(row.delta);
+    writer.blob(row.result);
+  }
+  writer.varint(value.stamp);
+  writer.varint(value.fenceMs);
+  writer.blob(value.replies);
+}
+
+function readEntry(reader: ByteReader): LogEntry {
+  const token = reader.varint();
+  const groupSizes: number[] = [];
+  let count = 0;
+  for (let left = reader.varint(); left > 0 && !reader.failed; left--) {
+    const size = reader.varint();
+    if (size === 0) reader.fail();
+    groupSizes.push(size);
+    count += size;
+  }
+  if (reader.varint() !== count) reader.fail();
+  const rows: LogRow[] = [];
+  while (rows.length < count && !reader.failed) {
+    rows.push({ key: key.read(reader), delta: blob.read(reader), result: blob.read(reader) });
+  }
+  const stamp = reader.varint();
+  const fenceMs = reader.varint();
+  return { token, groupSizes, rows, stamp, fenceMs, replies: blob.read(reader) };
+}

@@ -210,7 +210,10 @@ const LOCAL_READS_MS_MAX = 1;
 /** Keeps request ids in the range of small integers, which V8 does not box. */
 const REQUEST_ID_END = 2 ** 30;
 
-export interface HostDeps extends Omit<NodeDeps, "isVolatile" | "rows" | "effects"> {
+export interface HostDeps extends Omit<
+  NodeDeps,
+  "isVolatile" | "rows" | "combinedWrites" | "effects"
+> {
   /**
    * Creates the storage engine, which may report completions inside `write` or at any later time.
    * `job` returns the job that schedules the engine's background work.
@@ -303,8 +306,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #batch: UnstampedRequest[] = [];
   /** Like `#batch`, for the requests that peers have forwarded. */
   #forwarded: Forwarded[] = [];
-  /** Votes wait for the requests of their tick, so that the log's next round includes those. */
-  readonly #votes: (readonly [from: NodeId, message: Message])[] = [];
   #completedTokens: number[] = [];
   #completedResults: DiskWriteResult[] = [];
   #loadedTokens: number[] = [];
@@ -372,6 +373,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       isVolatile,
       freeBytes: () => this.#freeBytes(),
       rows: this.#engine,
+      combinedWrites: this.#engine,
       effects: this,
     });
     this.health = new HealthMonitor({
@@ -621,22 +623,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (this.#stopped !== undefined) return;
     if (message.kind === "forward-request") return this.#addForwarded(forwarded(from, message));
     if (message.kind === "condition") return this.health.receive(from, message);
-    if (hasOnlyVotes(message)) this.#votes.push([from, message]);
-    else {
-      this.#receiveVotes();
-      this.#receiveNow(from, message);
-    }
     this.#tick.schedule();
-  }
-
-  #receiveVotes(): void {
-    if (this.#votes.length === 0) return;
-    for (const [from, message] of this.#votes.splice(0)) this.#receiveNow(from, message);
-    if (!this.#gate.isEmpty) this.#tick.schedule();
-  }
-
-  #receiveNow(from: NodeId, message: Message): void {
-    if (this.#stopped !== undefined) return;
     if (comparesClocks(message)) this.wallMs();
     try {
       this.#node.receive(this.#startInput(), from, message);
@@ -803,8 +790,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#drainLoads();
     if (this.#gate.onTickEnd()) this.#tick.schedule();
     this.#startBatch();
-    this.#receiveVotes();
     this.#drainCompletions();
+    while (this.#endNodeTick()) this.#drainCompletions();
     this.#checkJournals();
     this.#engine.flush();
     this.#identityStore?.renewLease();
@@ -823,6 +810,19 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (!this.#callbacks.isEmpty) this.#tick.schedule();
     this.#keepAlive.set(this.#open.size > 0);
     if (this.#closing !== undefined && this.isIdle) this.#drain.finish();
+  }
+
+  /** Returns false if the node had nothing left to do. Unlike `input`, this schedules no tick. */
+  #endNodeTick(): boolean {
+    if (this.#stopped !== undefined || !this.#node.isTickOpen) return false;
+    // Requests that complete here make room for those that wait at the gate.
+    if (!this.#gate.isEmpty) this.#tick.schedule();
+    try {
+      this.#node.endTick(this.#startInput());
+    } catch (error) {
+      this.#crash(error);
+    }
+    return true;
   }
 
   /**
@@ -1155,6 +1155,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (this.#stopped === undefined && !this.isIdle) {
       await this.#drain.wait(this.#drainMs);
     }
+    this.#endNodeTick();
     const isPoisoned = this.#stopped !== undefined;
     this.#stop("the node was closed");
     await this.#transport?.close();
@@ -1205,10 +1206,4 @@ function stoppedOutcome(reason: string): Failed {
 
 export class DiskFailureError extends Error {
   override readonly name = "DiskFailureError";
-}
-
-/** Such a message has no views of its receive buffer, so it can be kept. */
-function hasOnlyVotes(message: Message): boolean {
-  if (message.kind !== "commit-log") return false;
-  return message.messages.every(({ kind }) => kind === "log-accepted" || kind === "log-confirmed");
 }

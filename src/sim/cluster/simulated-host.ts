@@ -282,7 +282,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     const node = this.#node;
     if (node === undefined) return undefined;
     const report = node.logs.recovery.execute(this.#scheduler.now + this.#originMs, command);
-    this.#scheduleWake(node);
+    this.#afterInput(node);
     return report;
   }
 
@@ -311,7 +311,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       if (next === undefined) return;
       const now = this.#scheduler.now + this.#originMs;
       node.changeLayout(now, next, (_at, agreement) => done(agreement));
-      this.#scheduleWake(node);
+      this.#afterInput(node);
     });
   }
 
@@ -319,7 +319,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#config = { ...this.#config, ...changes };
     if (this.#node === undefined) return;
     this.#node.reconfigure(this.#scheduler.now + this.#originMs, this.#coreSettings);
-    this.#scheduleWake(this.#node);
+    this.#afterInput(this.#node);
   }
 
   onStandby({ node }: StandbyOffer): void {
@@ -331,7 +331,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       const node = this.#node;
       if (node === undefined) return;
       node.watchKey(this.#scheduler.now + this.#originMs, key, action);
-      this.#scheduleWake(node);
+      this.#afterInput(node);
     });
   }
 
@@ -382,7 +382,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     let result: JournalResult | undefined;
     this.#runStore(() => {
       result = node.readJournal(this.#scheduler.now + this.#originMs, this.#readWall(), query);
-      this.#scheduleWake(node);
+      this.#afterInput(node);
     });
     return result;
   }
@@ -418,6 +418,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#drainStorageInputs();
     // A queued disk failure may have stopped the node.
     if (!this.isUp) return;
+    this.#node!.endTick(this.#scheduler.now + this.#originMs);
     const isClean = !this.#hadRejectedWrite && !this.#node!.hasUnstoredDots;
     this.leave();
     this.#resetProcessState();
@@ -532,7 +533,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       const next = script.next(outcome!);
       if (next.done === true) node.endProgram(now, run, next.value);
       else this.#stepScript(run, script, node.step(now, run, this.#stamped(next.value)));
-      this.#scheduleWake(node);
+      this.#afterInput(node);
     };
     const delayMs = onGrid(this.#turnRandom.exponential(SCRIPT_STEP_MS_MEAN));
     this.#scheduler.schedule(delayMs, () => this.#storageInput(step));
@@ -627,13 +628,14 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       epochs,
       random: bootRandom.fork("node"),
       rows: this.storage,
+      combinedWrites: this.storage,
       effects: this,
     });
     this.#wall = this.#node.wall;
     if (restart !== undefined) this.#recorder.restart(this.id, restart);
     this.#delegate.onUp();
     this.#node.start(this.#scheduler.now + this.#originMs);
-    this.#scheduleWake(this.#node);
+    this.#afterInput(this.#node);
   }
 
   #onCompleted(token: number, answer: DiskWriteResult): void {
@@ -651,7 +653,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#storageInput(() => {
       if (node !== this.#node) return;
       node.loaded(this.#scheduler.now + this.#originMs, this.#readWall(), [token]);
-      this.#scheduleWake(node);
+      this.#afterInput(node);
     });
   }
 
@@ -703,7 +705,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     node.completed(now, turn.tokens, turn.results);
     if (turn.loads.length > 0) node.loaded(now, this.#readWall(), turn.loads);
     if (requests.length > 0) node.request(now, requests);
-    this.#scheduleWake(node);
+    this.#afterInput(node);
   }
 
   /** Like `#input`, for storage callbacks. These also run while there is no node. */
@@ -759,7 +761,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       else if (kind === DISK_FULL) node.completed(now, [token], ["full"]);
       else if (kind === REQUEST) node.request(now, [this.#stamped(request!)]);
       else node.advance(now, this.#readWall());
-      this.#scheduleWake(node);
+      this.#afterInput(node);
       this.storage.endInput();
     } catch (error) {
       this.#onBug(describeInput(kind, message, request), error);
@@ -811,6 +813,12 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   #readWall(): number {
     this.#latestWallMs = this.latestWallMs;
     return this.#ownClockMs;
+  }
+
+  /** An input outside a turn is a tick of its own. */
+  #afterInput(node: Node): void {
+    if (this.#turn === undefined) node.endTick(this.#scheduler.now + this.#originMs);
+    this.#scheduleWake(node);
   }
 
   #scheduleWake(node: Node): void {

@@ -227,14 +227,28 @@ export class LogStorage implements SimulatedStorage {
     this.#tokens.set(number, token);
     const isStored = engine.write(writes, number);
     if (engine.isFull) engine.flush();
-    if (!isStored) return false;
+    if (isStored) this.#addToLedgers(writes, number);
+    return isStored;
+  }
+
+  beginCombined(lastBytesMax: number): boolean {
+    return this.#current!.engine.beginCombined(lastBytesMax);
+  }
+
+  endCombined(last: readonly RowWrite[], token: number): void {
+    const number = ++this.#lastNumber;
+    this.#tokens.set(number, token);
+    this.#current!.engine.endCombined(last, number);
+    this.#addToLedgers(last, number);
+  }
+
+  #addToLedgers(writes: readonly RowWrite[], number: number): void {
     for (const each of this.#ledgers) {
       each.write(
         writes.filter(({ partition }) => this.#ledgerOf(partition) === each),
         number,
       );
     }
-    return true;
   }
 
   scan(

@@ -140,6 +140,15 @@ export class ModelStorage implements SimulatedStorage, StorageFaults {
     return this.#engine.hasSpaceFor(writes);
   }
 
+  beginCombined(): boolean {
+    return this.#engine.beginCombined();
+  }
+
+  endCombined(last: readonly RowWrite[], token: number): void {
+    for (const { key } of last) this.#cache.onWrite(key);
+    this.#engine.endCombined(last, token);
+  }
+
   onDue(write: number): void {
     const { token, answer } = this.#engine.completeWrite(write);
     this.#events.completed(token, answer);

@@ -156,3 +156,17 @@ test("storage: a scan returns a partition in key order, one slice at a time", ()
   assert.equal(rest.next, undefined);
   assert.deepEqual(disk.engine.scan(2, undefined, 2), { entries: [], next: undefined });
 });
+
+test("storage: a crash keeps all of a combined write or none, and none before its end", () => {
+  const afterCrash = (seed: number, isEnded: boolean): string => {
+    const disk = new ManualDisk(seed);
+    disk.engine.beginCombined();
+    disk.write(A, "a");
+    if (isEnded) disk.engine.endCombined([{ partition: 1, key: B, row: utf8Encode("b") }], 0);
+    disk.engine.crash();
+    return [disk.read(A), disk.read(B)].join("");
+  };
+  const seeds = Array.from({ length: 20 }, (_, seed) => seed);
+  assert.deepEqual(new Set(seeds.map((seed) => afterCrash(seed, true))), new Set(["", "ab"]));
+  assert.deepEqual(new Set(seeds.map((seed) => afterCrash(seed, false))), new Set([""]));
+});

@@ -80,6 +80,8 @@ export interface WriteResult {
 interface Undo {
   /** The sequence number of the write. Tokens are not unique, since a node may reuse one. */
   readonly write: number;
+  /** The number of the first write with which this one is combined, or else its own. */
+  readonly first: number;
   readonly token: number;
   readonly partition: number;
   readonly key: Key;
@@ -110,6 +112,8 @@ export class SimulatedEngine implements Engine {
   readonly #rejected = new Map<number, number>();
   #completedCount = 0;
   #lastWrite = 0;
+  /** The first number of a combined write that has not ended. */
+  #combinedFrom: number | undefined = undefined;
   /** The completion time of the last write, which later writes never overtake. */
   #lastDoneAt: Instant = 0;
 
@@ -172,11 +176,29 @@ export class SimulatedEngine implements Engine {
     const hasSpace = this.hasSpaceFor(writes);
     if (hasSpace) this.#store(writes, write, token);
     else this.#rejected.set(write, token);
+    if (this.#combinedFrom === undefined) this.#sync(write);
+    return hasSpace;
+  }
+
+  beginCombined(): boolean {
+    if (!this.isFull) this.#combinedFrom = this.#lastWrite + 1;
+    return !this.isFull;
+  }
+
+  endCombined(last: readonly RowWrite[], token: number): void {
+    this.#store(last, ++this.#lastWrite, token);
+    this.#sync(this.#combinedFrom!);
+    this.#combinedFrom = undefined;
+  }
+
+  /** Schedules the completions of the writes from this number on. */
+  #sync(from: number): void {
     const { now } = this.#queue;
     const doneAt = Math.max(now + this.syncMs(), this.#lastDoneAt);
     this.#lastDoneAt = doneAt;
-    this.#queue.complete(doneAt - now, write);
-    return hasSpace;
+    for (let write = from; write <= this.#lastWrite; write++) {
+      this.#queue.complete(doneAt - now, write);
+    }
   }
 
   /** Completes a write that is due. It is now durable, unless it was rejected. */
@@ -202,8 +224,8 @@ export class SimulatedEngine implements Engine {
     const pending = this.#undo.slice(this.#completedCount);
     const oldest = pending[0]?.write ?? this.#lastWrite + 1;
     const lost = this.#random.between(oldest, this.#lastWrite + 1);
-    for (const { write, partition, key, before } of pending.toReversed()) {
-      if (write >= lost) this.#put(partition, key, before);
+    for (const { first, partition, key, before } of pending.toReversed()) {
+      if (first >= lost || first === this.#combinedFrom) this.#put(partition, key, before);
     }
     this.completeAll();
   }
@@ -211,6 +233,7 @@ export class SimulatedEngine implements Engine {
   /** Makes all writes durable, as a graceful stop does. */
   completeAll(): void {
     this.#undo = [];
+    this.#combinedFrom = undefined;
     this.#rejected.clear();
     this.#completedCount = 0;
     this.#lastDoneAt = 0;
@@ -328,8 +351,9 @@ export class SimulatedEngine implements Engine {
   }
 
   #store(writes: readonly RowWrite[], write: number, token: number): void {
+    const first = this.#combinedFrom ?? write;
     for (const { partition, key, row } of writes) {
-      this.#undo.push({ write, token, partition, key, before: this.get(partition, key) });
+      this.#undo.push({ write, first, token, partition, key, before: this.get(partition, key) });
       this.#put(partition, key, row);
     }
   }

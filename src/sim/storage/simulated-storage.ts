@@ -17,6 +17,7 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import type {
+  CombinedWrites,
   DiskWriteResult,
   EngineReader,
   RowEntry,
@@ -60,7 +61,7 @@ export interface StorageEvents {
 /** How a node boots. `default` keeps all data that survived the last stop. */
 export type BootMode = RestartKind | "first" | "default";
 
-export interface SimulatedStorage extends EngineReader {
+export interface SimulatedStorage extends EngineReader, CombinedWrites {
   /** The generation of the current or last boot. */
   readonly generation: number;
   /** True while opening, or if an open is waiting for a close to finish. */

@@ -6,7 +6,7 @@
  *                                               │     ▲
  *                                     the rows ◀┘     └── recovery.ts
  *
- * This file routes the messages, and combines those of one input for each peer. It also completes
+ * This file routes the messages, and combines those of one tick for each peer. It also completes
  * logs that their leader has abandoned, so that their entries reach the rows without a request.
  */
 import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../../base/deadlines.ts";
@@ -77,6 +77,13 @@ export interface CommitLogsDeps {
   readonly onLogged: (partition: number, key: Key) => void;
 }
 
+interface OpenEnvelope {
+  /** The GC epoch in which the messages were produced. A later one could hide their age. */
+  readonly gcEpoch: number;
+  readonly messages: LogMessage[];
+  bytes: number;
+}
+
 export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
   readonly recovery: LogRecovery;
   readonly #deps: CommitLogsDeps;
@@ -87,7 +94,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
   readonly #unsettled: Set<number> = new Set();
   readonly #deadline: Deadline = new Deadline(this);
   readonly #deferred: ((now: Instant) => void)[] = [];
-  readonly #outbox: Map<NodeId, { readonly messages: LogMessage[]; bytes: number }> = new Map();
+  readonly #outbox: Map<NodeId, OpenEnvelope> = new Map();
   #fullUntil: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(deps: CommitLogsDeps) {
@@ -252,7 +259,11 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     }
   }
 
-  /** Call this at the end of every input. It starts the due rounds, and sends the messages. */
+  get needsFlush(): boolean {
+    return this.#deferred.length > 0 || this.#outbox.size > 0;
+  }
+
+  /** Call this at the end of every tick. It starts the due rounds, and sends the messages. */
   flush(now: Instant): void {
     if (this.#deferred.length > 0) {
       for (const task of this.#deferred) task(now);
@@ -382,17 +393,22 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       ? 64 + entryBytes(entries.entry) + entryBytes(entries.previous ?? NO_ENTRY)
       : 32 +
         ("spans" in message ? 24 * message.spans.length + (message.reply?.outcome.length ?? 0) : 0);
-    if ((this.#outbox.get(to)?.bytes ?? 0) + bytes > ENVELOPE_BYTES_MAX) this.#sendEnvelope(to);
-    const batch = this.#outbox.get(to);
-    if (batch === undefined) return void this.#outbox.set(to, { messages: [message], bytes });
-    batch.messages.push(message);
-    batch.bytes += bytes;
+    const gcEpoch = this.#env.gcEpoch();
+    const open = this.#outbox.get(to);
+    if (open?.gcEpoch === gcEpoch && open.bytes + bytes <= ENVELOPE_BYTES_MAX) {
+      open.messages.push(message);
+      open.bytes += bytes;
+      return;
+    }
+    this.#sendEnvelope(to);
+    this.#outbox.set(to, { gcEpoch, messages: [message], bytes });
   }
 
   #sendEnvelope(to: NodeId): void {
-    const messages = this.#outbox.get(to)?.messages;
-    if (messages === undefined) return;
+    const open = this.#outbox.get(to);
+    if (open === undefined) return;
+    const { gcEpoch, messages } = open;
     this.#outbox.delete(to);
-    this.#deps.effects.send(to, { kind: "commit-log", gcEpoch: this.#env.gcEpoch(), messages });
+    this.#deps.effects.send(to, { kind: "commit-log", gcEpoch, messages });
   }
 }

@@ -32,11 +32,11 @@ export interface LogEnv {
   readonly stamp: (now: Instant) => number;
   /** Whether this node's votes on the partition count. */
   readonly canVote: (partition: number) => boolean;
-  /** Sends the message at the end of the current input. */
+  /** Sends the message at the end of the tick. */
   readonly send: (to: NodeId, message: LogMessage) => void;
   /** Passes a request to this node's own acceptor. Its response arrives like that of a peer. */
   readonly askSelf: (now: Instant, request: AcceptorRequest) => LogRejection | undefined;
-  /** Runs the task at the end of the current input, so that it can serve all of its requests. */
+  /** Runs the task at the end of the tick, so that it can serve all of its requests. */
   readonly defer: (task: (now: Instant) => void) => void;
   /** Keeps the rows of a chosen entry for a holder that is down. */
   readonly storeHint: (now: Instant, rows: readonly RowDelta[], target: NodeId) => void;

@@ -192,7 +192,7 @@ export type LogMessage =
   | ReplyRequest
   | ReplyResponse;
 
-/** The messages that one input has produced for one peer. */
+/** The messages that one tick has produced for one peer. */
 export interface LogEnvelope {
   readonly kind: "commit-log";
   /** An old entry could resurrect a value whose tombstone has been collected. */

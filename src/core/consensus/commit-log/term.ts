@@ -54,11 +54,11 @@ const POSITION_MAX = 2 ** 52;
 /** An entry that has been sent, and its commits. In the bitmasks, bit i stands for voter i. */
 interface Round {
   readonly sequence: number;
-  readonly entry: LogEntry;
+  entry: LogEntry;
+  previous: LogEntry;
   readonly proposals: readonly LogProposal[];
   /** The fencing token of each proposal. */
   readonly tokens: readonly number[];
-  readonly previous: LogEntry;
   readonly canUseReserve: boolean;
   accepted: number;
   full: number;
@@ -133,7 +133,8 @@ export class Term implements LogTerm, DeadlineTarget {
 
   /** Proposes the latest tail of a quorum again, because it may have been chosen. */
   complete(now: Instant, { sequence, entry, previous }: Omit<LogTail, "ballot">): void {
-    this.#start(now, { sequence, entry, previous, proposals: [], tokens: [], canUseReserve: true });
+    const commits = { proposals: [], tokens: [], canUseReserve: true };
+    this.#start(now, { sequence, entry, previous, ...commits, accepted: 0, full: 0 });
   }
 
   isCurrent(key: Key): boolean {
@@ -300,12 +301,20 @@ export class Term implements LogTerm, DeadlineTarget {
     const { entry, tokens } = entryOf(token, this.#env.stamp(now), this.fenceMs, proposals);
     const canUseReserve = proposals.every(({ onlyDeletes }) => onlyDeletes);
     const sequence = this.sequence + 1;
-    this.#start(now, { sequence, entry, proposals, tokens, previous, canUseReserve });
+    this.#start(now, {
+      sequence,
+      entry,
+      previous,
+      proposals,
+      tokens,
+      canUseReserve,
+      accepted: 0,
+      full: 0,
+    });
   }
 
   /** The own acceptor stores the entry first. A holder that lost its vote learns it from there. */
-  #start(now: Instant, next: Omit<Round, "accepted" | "full">): void {
-    const round = { ...next, accepted: 0, full: 0 };
+  #start(now: Instant, round: Round): void {
     this.#env.deadlines.cancel(this.#idle);
     const rejection = this.#env.askSelf(now, this.#acceptOf(round, round.previous));
     if (rejection !== undefined) {
@@ -315,7 +324,9 @@ export class Term implements LogTerm, DeadlineTarget {
     }
     // The log has copied the entries, which may have been views of a receive buffer.
     const { entry, previous } = this.#env.store.log(this.#owner.partition).tail!;
-    this.#round = { ...round, entry, previous };
+    round.entry = entry;
+    round.previous = previous;
+    this.#round = round;
     const sentBefore = this.#sentTo;
     this.#sentTo = 0;
     this.#sentAt = now;

@@ -71,8 +71,19 @@ export interface EntryHead {
 /** The paths of a write of a plain value. */
 export const VALUE_PATH: readonly string[] = [""];
 const LENGTH_BYTES = 4;
+const OVERHEAD_BYTES_MAX = { entry: 44, row: 20, path: 4 };
 const FLAGS = { origin: 3, hasCommit: 4, isContinuation: 8 };
 const ROW_FLAGS = { hasWriteId: 1, isExpiry: 2 };
+
+/** Returns an upper bound of the size of an entry with these rows. */
+export function entryBytesMax(rows: readonly JournalRow[]): number {
+  let bytes = OVERHEAD_BYTES_MAX.entry;
+  for (const { key, record, paths } of rows) {
+    bytes += OVERHEAD_BYTES_MAX.row + key.length + record.length;
+    for (const path of paths) bytes += OVERHEAD_BYTES_MAX.path + path.length;
+  }
+  return bytes;
+}
 
 export function writeEntry(
   writer: ByteWriter,

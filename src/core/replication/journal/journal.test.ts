@@ -42,7 +42,7 @@ class Fixture {
     }
   }
 
-  append(count: number, bytes = 10, isStored = true): void {
+  append(count: number, bytes = 10, isStored = true, perRow = 1): void {
     for (let left = count; left > 0; left--) {
       const time = this.journal.last + 10;
       const row = {
@@ -51,11 +51,12 @@ class Fixture {
         writeId: undefined,
         paths: [],
       };
-      const write = this.journal.prepare({ time, stamp: time, origin: "rows", rows: [row] }, true);
-      this.journal.commit(time, isStored);
-      if (!isStored) continue;
-      this.write([write]);
-      this.times.push(time);
+      this.journal.add({ time, stamp: time, origin: "rows", rows: [row] });
+      if (isStored) this.times.push(time);
+      if ((left - 1) % perRow !== 0) continue;
+      const write = this.journal.prepare(true);
+      this.journal.commit(isStored);
+      if (isStored) this.write([write]);
     }
   }
 
@@ -82,7 +83,8 @@ class Fixture {
 test("journal: any period has its entries, across pages, rejected writes and restarts", () => {
   const [fixture, random] = [new Fixture(), new Random(1)];
   for (let step = 0; step < 100; step++) {
-    fixture.append(random.integer(90), random.pick([10, 10, 10, 900, 9_000]), random.chance(0.9));
+    const bytes = random.pick([10, 10, 10, 900, 9_000]);
+    fixture.append(random.integer(90), bytes, random.chance(0.9), random.pick([1, 1, 7]));
     if (random.chance(0.3)) fixture.restart();
     const after = random.between(100, fixture.journal.last);
     const limit = after + random.integer(5_000);
@@ -133,8 +135,9 @@ test("journal: a hole that ends within a log entry covers all of its groups", ()
   const { journal } = fixture;
   for (const [sequence, stamp] of [5, 5, 5, 6, 6].entries()) {
     const [time, commit] = [journal.last + 1, { partition: 0, sequence }];
-    fixture.write([journal.prepare({ time, stamp, origin: "rows", commit, rows: [] }, true)]);
-    journal.commit(time, true);
+    journal.add({ time, stamp, origin: "rows", commit, rows: [] });
+    fixture.write([journal.prepare(true)]);
+    journal.commit(true);
   }
   assert.deepEqual(fixture.read(1_381, 1e9), { times: [1_382, 1_383, 1_384, 1_385], holes: [] });
   fixture.stored.set(fixture.pages[0]!, DAMAGED);

@@ -4,16 +4,16 @@
  *     @,/orders          the head: what is not in the entries
  *     @orders/copysets   the copyset history
  *     @orders,/TIME      a page of entries, under the time of its last one
- *     @orders/0 … 127    the tail: the entries since the last page, one per row
+ *     @orders/0 … 127    the tail: the entries since the last page, in one row per tick
  *
- * An entry must be in the same engine write as its rows, so it starts in a row of its own. The rows
- * of the tail are reused, and so cost no memory for keys and no removals. The entry that fills the
- * tail is written as a page, together with the others.
+ * The entries of a tick are stored in one row, atomically with the rows of their keys. That of a
+ * busy tick is a page. Small pages would cost a key in memory and a removal for every few entries,
+ * so other ticks reuse the rows of the tail, until one of them fills it and writes it as a page.
  *
  * A hole is a period for which the journal may lack entries: before it began, beyond its retention,
  * or in an unreadable page. A read reports every hole that it crosses.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
+import { ByteReader, ByteWriter, copyTransient, EMPTY_BYTES } from "../../base/bytes.ts";
 import { type ActorId, sameIdentity } from "../../model/causality/actor.ts";
 import { type Key, orderedPrefix, prefixBounds } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -64,8 +64,8 @@ const HEADS = orderedPrefix("@", "tuple", "");
 const HEAD_NUMBERS = ["floor", "retentionMs", "maxBytes", "leasedUntil", "leaseMs", "end"] as const;
 const TAIL_ROWS = 128;
 const PAGE_BYTES = 64 * 1024;
-/** A larger entry ends its page, because a row of the tail keeps its size until it is reused. */
-const TAIL_ENTRY_BYTES_MAX = 8 * 1024;
+/** A larger row ends its page, because a row of the tail keeps its size until it is reused. */
+const TAIL_ROW_BYTES_MAX = 8 * 1024;
 const TAIL_CAPACITY_MIN = 1_024;
 const TIME_DIGITS = 14;
 
@@ -93,11 +93,12 @@ export class Journal {
   #tail: ByteWriter = new ByteWriter(TAIL_CAPACITY_MIN);
   #tailCount = 0;
   #tailSince = 0;
-  /** The length of the tail before the entry that waits for `commit`. */
+  /** The length of the tail before the entries that wait for `commit`, and its last time. */
   #committedBytes = 0;
+  #committedLast = 0;
   /** The time of the oldest page, or 0 if it has to be looked up. */
   #oldestPage = 0;
-  #prepared: Pick<JournalEntry, "time" | "stamp" | "commit"> | undefined = undefined;
+  #lastAdded: Pick<JournalEntry, "time" | "stamp" | "commit"> | undefined = undefined;
 
   /** Returns all stored journals. One that may have lost its latest entries is turned off. */
   static load(rows: JournalRows, actor: ActorId): readonly Journal[] {
@@ -132,6 +133,10 @@ export class Journal {
     return (pages?.bytes ?? 0) + this.#committedBytes;
   }
 
+  get tailBytes(): number {
+    return this.#tail.length;
+  }
+
   /** Whether the last committed entry has ended a page. */
   get hasEmptyTail(): boolean {
     return this.#tailCount === 0;
@@ -150,24 +155,38 @@ export class Journal {
     return { partition: JOURNAL_PARTITION, key: this.#historyKey, row, canUseReserve: true };
   }
 
-  /** Returns the write that stores the entry. Call `commit` with its result next. */
-  prepare(entry: JournalEntry, canUseReserve: boolean): RowWrite {
-    const tail = this.#tail;
+  /** Whether entries have been added since the last `commit`. */
+  get hasAdded(): boolean {
+    return this.#tail.length > this.#committedBytes;
+  }
+
+  add(entry: JournalEntry): void {
     const { time, stamp, commit } = entry;
-    writeEntry(tail, entry, this.last, this.#isContinuation(entry));
-    this.#prepared = commit && { time, stamp, commit };
-    if (this.#isPageDue) return { ...this.pageWrite(entry.time, tail.finish()), canUseReserve };
-    const row = tail.bytes.subarray(this.#committedBytes, tail.length);
+    if (!this.hasAdded) this.#committedLast = this.last;
+    if (this.#tail.length === 0) this.#tailSince = time;
+    writeEntry(this.#tail, entry, this.last, this.#isContinuation(entry));
+    this.#lastAdded = commit && { time, stamp, commit };
+    this.last = time;
+  }
+
+  /** Returns the write that stores the added entries. Call `commit` with its result next. */
+  prepare(canUseReserve: boolean): RowWrite {
+    const tail = this.#tail;
+    if (this.#isPageDue) return { ...this.pageWrite(this.last, tail.finish()), canUseReserve };
+    const row = copyTransient(tail.bytes.subarray(this.#committedBytes, tail.length));
     const key = this.#tailKeys[this.#tailCount]!;
     return { partition: JOURNAL_PARTITION, key, row, canUseReserve };
   }
 
-  commit(time: number, isStored: boolean): void {
-    if (!isStored) return void (this.#tail.length = this.#committedBytes);
-    this.last = time;
-    if (this.#isPageDue) return this.#clearTail();
-    if (this.#tailCount++ === 0) this.#tailSince = time;
-    this.#committedBytes = this.#tail.length;
+  commit(isStored: boolean): void {
+    if (!isStored) {
+      this.#tail.length = this.#committedBytes;
+      this.last = this.#committedLast;
+    } else if (this.#isPageDue) this.#clearTail();
+    else {
+      this.#tailCount++;
+      this.#committedBytes = this.#tail.length;
+    }
   }
 
   /** Returns about `bytesMax` of the entries after `after`, up to the time `limit`. */
@@ -249,7 +268,7 @@ export class Journal {
 
   /** The groups of a log entry have one stamp, and are journaled in one step. */
   #isContinuation({ stamp, commit }: JournalEntry): boolean {
-    const last = this.#prepared;
+    const last = this.#lastAdded;
     if (commit === undefined || last?.time !== this.last || last.stamp !== stamp) return false;
     return last.commit?.partition === commit.partition && last.commit.sequence < commit.sequence;
   }
@@ -264,13 +283,13 @@ export class Journal {
     return (
       this.#tailCount === TAIL_ROWS ||
       length >= PAGE_BYTES ||
-      length - this.#committedBytes > TAIL_ENTRY_BYTES_MAX
+      length - this.#committedBytes > TAIL_ROW_BYTES_MAX
     );
   }
 
-  /** The engine may keep views of the old buffer, so it is not reused. */
   #clearTail(): void {
-    this.#tail = new ByteWriter(Math.min(this.#tail.bytes.length, PAGE_BYTES));
+    if (this.#tail.bytes.length > PAGE_BYTES) this.#tail = new ByteWriter(PAGE_BYTES);
+    else this.#tail.reset();
     this.#tailCount = this.#committedBytes = 0;
   }
 
@@ -334,7 +353,9 @@ export class Journal {
       this.#tail.raw(row!);
       this.#committedBytes = this.#tail.length;
       if (this.#tailCount++ === 0) this.#tailSince = time;
-      this.last = time;
+      for (let head = readEntryHead(row!, 0); head; head = readEntryHead(row!, head.end)) {
+        this.last = head.time;
+      }
     }
     return true;
   }

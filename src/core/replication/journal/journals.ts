@@ -24,12 +24,13 @@ import { type Completions, NO_TOKEN, type OnCompleted } from "../../protocol/com
 import type { Effects } from "../../protocol/effects.ts";
 import type { SloppyBuckets } from "../../protocol/sloppy-buckets.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
-import { JOURNAL_PARTITION, type RowWrite } from "../../storage/engine.ts";
+import { type CombinedWrites, JOURNAL_PARTITION, type RowWrite } from "../../storage/engine.ts";
 import { ClusterClock, US_PER_MS } from "./cluster-clock.ts";
 import { encodeHistory, NO_HISTORY, withCopysets } from "./copyset-history.ts";
 import {
   ALL_BUCKETS,
   decodeEntries,
+  entryBytesMax,
   type JournalEntry,
   type JournalRow,
   NO_STAMP,
@@ -50,6 +51,7 @@ export interface JournalsDeps {
   readonly actor: ActorId;
   readonly config: Pick<NodeConfig, "w" | "valueBytesMax">;
   readonly rows: JournalRows;
+  readonly combinedWrites: CombinedWrites;
   readonly effects: Pick<Effects<JournalMessage>, "send" | "persist">;
   readonly deadlines: DeadlineWheel;
   readonly completions: Completions;
@@ -85,9 +87,21 @@ const CONSUMER_FORGET_MS = 7 * 24 * 60 * 60 * 1_000;
 /** Cluster time never goes back, so an unconfirmed clock may advance it by at most this. */
 const DOWNTIME_MS_MAX = 7 * 24 * 60 * 60 * 1_000;
 const PART_OVERHEAD_BYTES = 1024 * 1024;
-/** The target of an entry that needs a token only to be found in `#unsynced`. */
+/** The space for the journal rows of a combined write, and what each needs beside its entries. */
+const COMBINED_BYTES = { max: 128 * 1024, row: 512 };
+/** The target of a write that needs a token only to be found in `#unsynced`. */
 const UNAWAITED = { onCompleted: (): void => {} };
 const NO_LOGS = { logs: [], hasLostLogs: false };
+
+/** The combined write of the current tick. */
+interface Combined {
+  readonly token: number;
+  /** The journals whose rows end it. */
+  readonly journals: Set<Journal>;
+  bytesLeft: number;
+}
+
+type Selection = readonly (readonly [Journal, readonly JournalRow[]])[];
 
 export class Journals implements Subsystem, DeadlineTarget {
   readonly clock: ClusterClock = new ClusterClock();
@@ -100,7 +114,8 @@ export class Journals implements Subsystem, DeadlineTarget {
   /** The own journals that are on, by name. */
   readonly #on: Map<string, Journal> = new Map();
   readonly #deadline: Deadline = new Deadline(this);
-  /** The tokens and times of the entries that are not durable yet, from `#unsyncedAt` on. */
+  #combined: Combined | undefined = undefined;
+  /** The tokens and first times of the writes that are not durable yet, from `#unsyncedAt` on. */
   #unsynced: number[] = [];
   #unsyncedAt = 0;
   readonly #reserved: { requested: number; durable: number };
@@ -211,8 +226,9 @@ export class Journals implements Subsystem, DeadlineTarget {
   }
 
   /**
-   * Stores the writes and their journal entry atomically, through `effects`. `token` must not be
-   * `NO_TOKEN`. The entry may use the disk's reserve, so it never decides whether a write fits.
+   * Stores the writes and their journal entry atomically, through `effects`. If there are writes,
+   * `token` must not be `NO_TOKEN`. The entry may use the disk's reserve, so it never decides
+   * whether a write fits.
    */
   persist(
     effects: Pick<Effects, "persist">,
@@ -222,19 +238,72 @@ export class Journals implements Subsystem, DeadlineTarget {
     canUseReserve = true,
   ): boolean {
     const time = stamp > OLDEST_STAMP ? this.#timeOfWrite() : this.#time();
-    const all = writes.slice();
-    const journals: Journal[] = [];
-    const isRepair = stamp === NO_STAMP && origin !== "expiry";
-    for (const [journal, selected] of this.#select(rows)) {
-      if (isRepair && this.#omitsRepairs(journal.name)) continue;
-      all.push(journal.prepare({ time, stamp, origin, commit, rows: selected }, canUseReserve));
-      journals.push(journal);
+    let selection = this.#select(rows);
+    if (stamp === NO_STAMP && origin !== "expiry") {
+      selection = selection.filter(([{ name }]) => !this.#omitsRepairs(name));
     }
-    const isStored = effects.persist(all, token);
-    if (isStored) this.#unsynced.push(token, time);
-    for (const journal of journals) journal.commit(time, isStored);
-    for (const journal of journals) if (journal.hasEmptyTail) this.#trim(journal, time);
+    if (selection.length === 0) return writes.length === 0 || effects.persist(writes, token);
+    const isCombined = this.#combine(selection, time);
+    if (isCombined && writes.length > 0 && !effects.persist(writes, token)) return false;
+    for (const [journal, selected] of selection) {
+      journal.add({ time, stamp, origin, commit, rows: selected });
+    }
+    if (isCombined) return true;
+    const journals = selection.map(([journal]) => journal);
+    const all = [...writes, ...journals.map((journal) => journal.prepare(canUseReserve))];
+    const awaited = token === NO_TOKEN ? this.#deps.completions.tokenFor(UNAWAITED) : token;
+    const isStored = effects.persist(all, awaited);
+    if (isStored) this.#unsynced.push(awaited, time);
+    this.#commit(journals, isStored);
     return isStored;
+  }
+
+  /**
+   * Finds space for an entry in the combined write. Returns false if the entry is too large or the
+   * disk too full. The engine must then accept or reject it together with its rows.
+   */
+  #combine(selection: Selection, time: number): boolean {
+    let bytes = 0;
+    for (const [journal, rows] of selection) {
+      // The row of a journal may be a page, which repeats the tail.
+      const isFirst = this.#combined?.journals.has(journal) !== true;
+      bytes += entryBytesMax(rows) + (isFirst ? COMBINED_BYTES.row + journal.tailBytes : 0);
+    }
+    if (this.#combined === undefined) {
+      const { combinedWrites, completions } = this.#deps;
+      const bytesLeft = COMBINED_BYTES.max;
+      if (bytes > bytesLeft || !combinedWrites.beginCombined(bytesLeft)) return false;
+      this.#combined = { token: completions.tokenFor(UNAWAITED), journals: new Set(), bytesLeft };
+      this.#unsynced.push(this.#combined.token, time);
+    } else if (bytes > this.#combined.bytesLeft) {
+      this.flush();
+      return this.#combine(selection, time);
+    }
+    this.#combined.bytesLeft -= bytes;
+    for (const [journal] of selection) this.#combined.journals.add(journal);
+    return true;
+  }
+
+  get needsFlush(): boolean {
+    return this.#combined !== undefined;
+  }
+
+  /** Stores the entries of the tick. Call this at its end, and before a journal is trimmed. */
+  flush(): void {
+    if (this.#combined === undefined) return;
+    const { token, journals } = this.#combined;
+    this.#combined = undefined;
+    const added = [...journals].filter(({ hasAdded }) => hasAdded);
+    const last = added.map((journal) => journal.prepare(true));
+    // The engine needs a last row even if all writes were rejected, or the journal was reset.
+    if (last.length === 0) last.push([...journals][0]!.headWrite());
+    this.#deps.combinedWrites.endCombined(last, token);
+    this.#commit(added, true);
+  }
+
+  #commit(journals: readonly Journal[], isStored: boolean): void {
+    for (const journal of journals) journal.commit(isStored);
+    for (const journal of journals) if (journal.hasEmptyTail) this.#trim(journal, journal.last);
   }
 
   /** The commits of a linearizable bucket already show every state that a repair could copy. */
@@ -244,8 +313,7 @@ export class Journals implements Subsystem, DeadlineTarget {
 
   /** Stores an entry whose rows the caller writes next. Returns false if there is no space. */
   append(write: JournaledWrite, canUseReserve: boolean): boolean {
-    const { effects, completions } = this.#deps;
-    return this.persist(effects, [], completions.tokenFor(UNAWAITED), write, canUseReserve);
+    return this.persist(this.#deps.effects, [], NO_TOKEN, write, canUseReserve);
   }
 
   /** Call this for every completed write, whoever has started it. */
@@ -309,6 +377,7 @@ export class Journals implements Subsystem, DeadlineTarget {
    * `bytesKept` of recent pages stay, so that readers that keep up get no gap.
    */
   shed(bytesKept: number): void {
+    this.flush();
     const [largest] = [...this.#all.values()].sort((left, right) => right.bytes - left.bytes);
     if (largest === undefined || this.#deps.now() < this.#shedAt) return;
     const time = this.#time();
@@ -337,6 +406,7 @@ export class Journals implements Subsystem, DeadlineTarget {
   }
 
   onDeadline(now: Instant): void {
+    this.flush();
     this.#applySettings();
     if (now > this.#startedAt + CONNECT_MS) this.#begunAlone.length = 0;
     const time = this.#time();
@@ -402,7 +472,7 @@ export class Journals implements Subsystem, DeadlineTarget {
   }
 
   /** Returns each journal that is on for some of the rows, with those rows. */
-  #select(rows: readonly JournalRow[]): readonly (readonly [Journal, readonly JournalRow[]])[] {
+  #select(rows: readonly JournalRow[]): Selection {
     const selected: [Journal, readonly JournalRow[]][] = [];
     const all = this.#on.get(ALL_BUCKETS);
     if (all !== undefined) selected.push([all, rows]);

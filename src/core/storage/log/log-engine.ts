@@ -276,6 +276,26 @@ export class LogEngine implements Engine {
       this.#isLowOnSpace = !this.isFull;
       return this.#reject(token);
     }
+    this.#append(writes, token);
+    return true;
+  }
+
+  beginCombined(lastBytesMax: number): boolean {
+    if (this.#isClosed || this.isFull || !this.#hasSpaceFor(lastBytesMax)) return false;
+    this.#writer.beginCombined(lastBytesMax);
+    return true;
+  }
+
+  endCombined(last: readonly RowWrite[], token: number): void {
+    assert(
+      last.some(({ row }) => row !== undefined),
+      "a combined write has no last row",
+    );
+    this.#writer.endCombined();
+    this.#append(last, token);
+  }
+
+  #append(writes: readonly RowWrite[], token: number): void {
     this.#counts.rowsWritten += writes.length;
     for (let index = 0; index < writes.length; index++) {
       const { partition, key, row } = writes[index]!;
@@ -295,7 +315,6 @@ export class LogEngine implements Engine {
       this.#index.set(partition, key, this.#writer.segment.number, offset, length, summary);
     }
     this.#writer.complete(token);
-    return true;
   }
 
   flush(): void {

@@ -320,3 +320,37 @@ test("accepted losses: the loss stays recorded after a crash before the manifest
   for (const [file, bytes] of manifests) disk.files.set(file, bytes);
   assert.equal(new OpenedEngine(disk).engine.get(0, nth(0)), DAMAGED);
 });
+
+test("recovery: a combined write that is torn at any byte is dropped as a whole", () => {
+  const opened = new OpenedEngine(filled(1));
+  const { engine, disk } = opened;
+  const start = disk.bytes(FIRST).length;
+  assert.ok(engine.beginCombined(RECORD_BYTES));
+  opened.put(0, nth(1), ROW);
+  engine.sync();
+  opened.settle();
+  engine.write([{ partition: 0, key: nth(0), row: undefined }], 0);
+  engine.endCombined([{ partition: 0, key: nth(2), row: ROW }], 0);
+  opened.settle();
+  const bytes = disk.bytes(FIRST);
+  assert.ok(bytes.length > start + 2 * RECORD_BYTES);
+  for (let end = start; end <= bytes.length; end++) {
+    const torn = disk.copy();
+    torn.files.set(FIRST, bytes.slice(0, end));
+    const after = new OpenedEngine(torn).engine;
+    assert.deepEqual(
+      [0, 1, 2].map((i) => after.get(0, nth(i))),
+      end === bytes.length ? [undefined, ROW, ROW] : [ROW, undefined, undefined],
+    );
+  }
+});
+
+test("a combined write keeps the space for its last rows from other writes", () => {
+  const { engine } = new OpenedEngine(Object.assign(new PlainDisk(), { freeBytes: () => 1_000 }));
+  const write = (i: number) => [{ partition: 0, key: nth(i), row: ROW }];
+  assert.equal(engine.beginCombined(2_000), false);
+  assert.ok(engine.beginCombined(800));
+  assert.deepEqual([engine.write(write(0), 0), engine.write(write(1), 0)], [true, false]);
+  engine.endCombined(write(2), 0);
+  assert.ok(engine.write(write(1), 0));
+});

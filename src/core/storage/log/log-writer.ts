@@ -70,6 +70,8 @@ export class LogWriter {
   #appendedSegment: Segment | undefined;
   #appendedEnd: number;
   #pendingBytes = 0;
+  /** During a combined write, the part of `#pendingBytes` that stands for its last rows. */
+  #lastBytesMax: number | undefined = undefined;
 
   constructor(deps: LogWriterDeps) {
     this.#deps = deps;
@@ -94,6 +96,18 @@ export class LogWriter {
     return this.#open.segment;
   }
 
+  /** Holds the open batch back, and makes every record announce a further one. */
+  beginCombined(lastBytesMax: number): void {
+    this.#lastBytesMax = lastBytesMax;
+    this.#pendingBytes += lastBytesMax;
+  }
+
+  /** The caller must append the last records next. */
+  endCombined(): void {
+    this.#pendingBytes -= this.#lastBytesMax!;
+    this.#lastBytesMax = undefined;
+  }
+
   /** Adds a record to the open batch and returns its offset in `segment`. */
   append(kind: number, hasMore: boolean, partition: number, key: Key, row: Uint8Array): number {
     const batch = this.#open;
@@ -101,17 +115,18 @@ export class LogWriter {
     const offset = batch.end;
     const length = recordLength(key, row.length);
     const { tailCache } = this.#deps;
+    const isContinued = hasMore || this.#lastBytesMax !== undefined;
     POSITION.segment = segment.number;
     POSITION.offset = offset;
     POSITION.sequence = ++this.#sequence;
     POSITION.durable = segment.durable;
     if (row.length < UNCOPIED_BYTES_MIN) {
       const chunk = tailCache.chunkFor(segment.number, offset, length);
-      writeRecord(chunk.bytes, chunk.used, POSITION, kind, hasMore, partition, key, row);
+      writeRecord(chunk.bytes, chunk.used, POSITION, kind, isContinued, partition, key, row);
       addPiece(batch, chunk, length);
     } else {
       const head = new Uint8Array(length - row.length);
-      writeRecordHead(head, 0, POSITION, kind, hasMore, partition, key, row);
+      writeRecordHead(head, 0, POSITION, kind, isContinued, partition, key, row);
       addPiece(batch, tailCache.add(segment.number, offset, head), head.length);
       addPiece(batch, tailCache.add(segment.number, offset + head.length, row), row.length);
     }
@@ -149,6 +164,7 @@ export class LogWriter {
   }
 
   flush(): void {
+    if (this.#lastBytesMax !== undefined) return;
     const batch = this.#open;
     if (this.#inFlight !== undefined || this.#failure !== undefined || isEmpty(batch)) return;
     this.#open = this.#batchAfter(batch);

@@ -69,6 +69,23 @@ test("group commit: runs one commit at a time and batches the writes made meanwh
   );
 });
 
+test("group commit: the end of a commit starts no other during a combined write", async () => {
+  const fixture = new Fixture();
+  const { committer, sent } = fixture;
+  for (const token of [1, 2]) {
+    fixture.write(token);
+    committer.flush();
+  }
+  committer.isHeld = true;
+  fixture.write(3);
+  sent[0]!.succeed();
+  await tick();
+  assert.equal(sent.length, 1);
+  committer.isHeld = false;
+  committer.flush();
+  assert.deepEqual(sent[1]!.dbKeys.slice(0, 2), ["place 2", "place 3"]);
+});
+
 test("group commit: stops committing after a failure and does not retry", async () => {
   const fixture = new Fixture();
   const { committer, sent, log } = fixture;

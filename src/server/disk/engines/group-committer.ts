@@ -43,6 +43,8 @@ class Batch {
 const NO_BATCH: Batch = new Batch();
 
 export class GroupCommitter {
+  /** Set during a combined write. No commit starts then, and a later `flush` makes up for it. */
+  isHeld = false;
   readonly #store: OrderedStore;
   readonly #events: EngineEvents;
   readonly #compactor: Compactor;
@@ -120,7 +122,7 @@ export class GroupCommitter {
   }
 
   #commitPending(): void {
-    if (this.#hasFailed) return;
+    if (this.#hasFailed || this.isHeld) return;
     const { database, journal, space, onCommitted } = this.#store;
     const { entries, tokens, results } = this.#pending;
     this.#inFlight = this.#pending;

@@ -198,6 +198,16 @@ export class OrderedEngine implements Engine {
     return hasSpace;
   }
 
+  beginCombined(lastBytesMax: number): boolean {
+    return (this.#committer.isHeld = this.store.space.tryReserve(1, lastBytesMax, () => false));
+  }
+
+  endCombined(last: readonly RowWrite[], token: number): void {
+    for (const write of last) this.#put(write);
+    this.#committer.endWrite(token, "durable");
+    this.#committer.isHeld = false;
+  }
+
   flush(): void {
     this.#committer.flush();
   }
