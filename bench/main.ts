@@ -35,6 +35,7 @@ import { benchRefill, formatRefill, type RefillResult } from "./refill.ts";
 import { benchRegions, formatRegions } from "./regions.ts";
 import { benchStorage, formatStorage } from "./storage.ts";
 import { benchPauses, formatPauses } from "./pauses.ts";
+import { compareRangeRates } from "./range-rates.ts";
 import { benchRanges, formatRanges } from "./ranges.ts";
 import { benchImport, formatImport } from "./import.ts";
 import { benchCache, formatCache } from "./cache.ts";
@@ -326,6 +327,9 @@ async function pauses(): Promise<void> {
 }
 
 async function ranges(): Promise<void> {
+  if (values.baseline !== undefined) {
+    return console.log(await compareRangeRates(values.baseline, rounds("3")));
+  }
   const results = await benchRanges(positive("range-keys", values["range-keys"], 1e8));
   console.log(formatRanges(results));
   record("ranges", results);

@@ -162,7 +162,7 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
 
   /** Yields the remaining entries. Iterating again continues from the current position. */
   async *[Symbol.asyncIterator](): AsyncGenerator<RangeEntry<V, K>, void> {
-    const { resolve, get } = this.#deps;
+    const { resolve } = this.#deps;
     // After a short page, request more than is missing, because a stale replica may have a long
     // run of keys that were deleted.
     for (let atLeast = 1; this.#sections.length > 0 && this.#remaining > 0; atLeast *= 4) {
@@ -173,18 +173,17 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
         if (this.#remaining === 0) return;
         const { suffix, values } = entry;
         const key = (section.key + suffix) as Key;
-        const version = formatVersion(entry.version);
         const read =
           values.length > 0
-            ? withValue({ version }, () => ({ value: resolve(values, key) }))
-            : await get(key, this.#getOptions);
+            ? this.#entryOf(key, this.#hasVersions ? formatVersion(entry.version) : "", () =>
+                resolve(values, key),
+              )
+            : await this.#getEntry(key);
         this.#after = key;
         if (next === undefined && entry === entries.at(-1)) this.#sections.shift();
         if (read === GONE || counterTotalOf(read) !== undefined) continue;
         this.#remaining--;
-        const own = toUserKey(key) as K;
-        const fields = this.#hasVersions ? { key: own, version: read.version! } : { key: own };
-        yield withValue(fields, () => ({ value: read.value }));
+        yield read;
       }
       if (next === undefined && entries.length === 0) this.#sections.shift();
       if (next !== undefined && this.#remaining > 0) this.#after = (section.key + next) as Key;
@@ -196,6 +195,17 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
     const entries: RangeEntry<V, K>[] = [];
     for await (const entry of this) entries.push(entry);
     return entries;
+  }
+
+  #entryOf(key: Key, version: string, decode: () => V): RangeEntry<V, K> {
+    const own = toUserKey(key) as K;
+    const fields = this.#hasVersions ? { key: own, version } : { key: own };
+    return withValue(fields, () => ({ value: decode() }));
+  }
+
+  async #getEntry(key: Key): Promise<RangeEntry<V, K> | typeof GONE> {
+    const read = await this.#deps.get(key, this.#getOptions);
+    return read === GONE ? GONE : this.#entryOf(key, read.version!, () => read.value);
   }
 
   #fetchPage({ key, bounds }: RangeSection, limit: number): Promise<RangeResult> {

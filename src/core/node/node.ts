@@ -47,6 +47,7 @@ import {
   forwarded,
 } from "../protocol/messages.ts";
 import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
+import { type PartitionRoot, partitionRoot } from "../protocol/partition-root.ts";
 import { PendingRows } from "../protocol/pending-rows.ts";
 import { SloppyBuckets } from "../protocol/sloppy-buckets.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
@@ -246,12 +247,7 @@ export class Node {
     this.#tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps(), (now, peer) => {
       this.#antiEntropy.onWriteMissed(now, peer);
     });
-    this.#antiEntropy = createAntiEntropy(
-      deps,
-      { ...this.#backgroundDeps(), pushes: this.#pushes },
-      this.#lostKeys,
-      (partition, asOf) => this.#sizeLimits.onRepaired(partition, asOf),
-    );
+    this.#antiEntropy = this.#createAntiEntropy(deps);
     this.#sizeLimits = createSizeLimits(deps, this.#backgroundDeps());
     this.#collections = this.#createCollections(deps);
     const replies = new ReplyStore(deps.replyBytesMax);
@@ -517,6 +513,9 @@ export class Node {
       case "range-read":
         this.background.onClientOperation(now);
         return this.#handler.onRangeRead(from, message);
+      case "root-read":
+        this.background.onClientOperation(now);
+        return this.#handler.onRootRead(from, message);
       case "index-read":
         return this.#handler.onIndexRead(from, message);
       case "digest-match":
@@ -1056,6 +1055,19 @@ export class Node {
     };
   }
 
+  #createAntiEntropy(deps: NodeDeps): AntiEntropy {
+    return createAntiEntropy(
+      deps,
+      {
+        ...this.#backgroundDeps(),
+        pushes: this.#pushes,
+        isUrgent: (partition) => this.logs.needsRepair(partition),
+      },
+      this.#lostKeys,
+      (partition, asOf) => this.#sizeLimits.onRepaired(partition, asOf),
+    );
+  }
+
   #createClocks(): ClockAgreement {
     return new ClockAgreement({
       self: this.id,
@@ -1183,6 +1195,11 @@ export class Node {
     });
   }
 
+  #rootOf({ rows }: NodeDeps, partition: number): PartitionRoot {
+    if (this.isRefilling(partition) || this.#lostKeys.affects(partition)) return undefined;
+    return partitionRoot(rows, partition, this.layout.epoch);
+  }
+
   #createHandler(deps: NodeDeps): ReplicaHandler {
     return new ReplicaHandler({
       generation: deps.generation,
@@ -1192,6 +1209,8 @@ export class Node {
       votes: this.#votes,
       roles: this.#handover,
       hasProposal: (key) => this.#coordinator.proposals.has(key),
+      hasProposalIn: (partition) => this.#coordinator.proposals.hasIn(partition),
+      rootOf: (partition) => this.#rootOf(deps, partition),
       handoff: this.#handoff,
       indexes: this.#indexes,
       layout: () => this.layout,
@@ -1217,6 +1236,7 @@ export class Node {
       completions: this.#completions,
       onAwaited: (token) => this.#load.disk.onSubmitted(this.#now, token),
       onRejected: (now) => {
+        this.#coordinator.agreements.rowsLostAt = now;
         for (const subsystem of this.#subsystems) subsystem.onWriteRejected?.(now);
       },
       journals: this.#journals,
@@ -1238,6 +1258,7 @@ export class Node {
         if (!this.#pending.isMerging) this.#coordinator.openKeys.onRow(key);
         if (before === DAMAGED) {
           this.logs.onRowRepaired(this.#now, partition);
+          this.#coordinator.agreements.rowsLostAt = this.#now;
           this.#votes.onRowLost(partition);
           this.#layouts.onRowReplaced(this.#now, partition);
         }
@@ -1371,6 +1392,7 @@ export class Node {
       completions: this.#completions,
       random: deps.random.fork("commit-logs"),
       refill: this.#layouts,
+      rootOf: (partition) => this.#rootOf(deps, partition),
       onPeerEpoch: (now, peer, epoch) => this.#layouts.onPeerEpoch(now, peer, epoch),
       wallMs: () => this.#wall.ms,
       stamp: (now) => this.#journals.stampOf(now, now),
@@ -1389,6 +1411,7 @@ export class Node {
       effects: this.#effects,
       liveness: this.#peers,
       localReplica: this.#replica,
+      rootOf: (partition) => this.#rootOf(deps, partition),
       hints: this.#handoff,
       journals: this.#journals,
       indexes: this.#indexes,

@@ -88,6 +88,10 @@ export class Outbox {
       this.#addRequest(to, message, 0);
     } else if (message.kind === "write-relay" && message.targets.length > 0) {
       this.#addRelay(to, message);
+    } else if (message.kind === "root-read") {
+      // The root must include the earlier writes.
+      this.#sendRequests(to, this.#batchFor(to));
+      this.#target.send(to, message);
     } else if (message.kind !== "write") {
       this.#target.send(to, message);
     } else if (message.more.length === 0 && bytesOf(message) <= BATCHED_BYTES_MAX) {

@@ -24,6 +24,7 @@ import {
   type HintMessage,
   type HintReadMessage,
   type RangeReadMessage,
+  type RootReadMessage,
   type IndexReadMessage,
   type ReadMessage,
   type ReadRepairMessage,
@@ -45,6 +46,7 @@ import type { Handoff } from "../replication/handoff/handoff.ts";
 import type { Replica } from "../replication/replica/replica.ts";
 import type { LocalIndexes } from "../replication/secondary-index/local-indexes.ts";
 import { encodeKeys } from "../protocol/key-codec.ts";
+import { encodeRoot, type PartitionRoot } from "../protocol/partition-root.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import { detached } from "./messages.ts";
 
@@ -57,6 +59,8 @@ export interface ReplicaHandlerDeps {
   readonly votes: Votes;
   readonly roles: Pick<LocalRoles, "coordinatorOf" | "isClaimedBy">;
   readonly hasProposal: (key: Key) => boolean;
+  readonly hasProposalIn: (partition: number) => boolean;
+  readonly rootOf: (partition: number) => PartitionRoot;
   readonly handoff: Handoff;
   readonly indexes: LocalIndexes;
   readonly layout: () => Layout;
@@ -208,9 +212,19 @@ export class ReplicaHandler {
     if (!this.#admitRead(from, partition, message)) return;
     const local = replica.page({ partition, key }, query, wallMs);
     if (local === DAMAGED) return this.#reject(from, id, "damaged");
-    const { page, digest } = local;
+    const [page, digest] = [local.page, local.digest()];
     const isSame = digest.high === digestHigh && digest.low === digestLow;
     effects.send(from, isSame ? digestMatch(id) : readResponse(id, page.encode()));
+  }
+
+  onRootRead(from: NodeId, message: RootReadMessage): void {
+    const { id, partition } = message;
+    const { layout, hasProposalIn, rootOf, effects } = this.#deps;
+    if (partition >= layout().partitionCount) return this.#drop(from, "malformed");
+    if (!this.#admitRead(from, partition, message)) return;
+    // The rows may lack a chosen write of this node.
+    const root = hasProposalIn(partition) ? undefined : rootOf(partition);
+    effects.send(from, readResponse(id, encodeRoot(root)));
   }
 
   onIndexRead(from: NodeId, message: IndexReadMessage): void {
@@ -287,7 +301,7 @@ export class ReplicaHandler {
   #admitRead(
     from: NodeId,
     partition: number,
-    message: ReadMessage | RangeReadMessage | IndexReadMessage,
+    message: ReadMessage | RangeReadMessage | RootReadMessage | IndexReadMessage,
   ): boolean {
     if (this.#deps.hasExpired(message.remainingMs)) {
       this.#drop(from, "expired");
@@ -352,6 +366,7 @@ type PartitionMessage =
   | WriteMessage
   | ReadMessage
   | RangeReadMessage
+  | RootReadMessage
   | IndexReadMessage
   | ReadRepairMessage
   | HintMessage

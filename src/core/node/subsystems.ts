@@ -48,7 +48,7 @@ export interface BackgroundDeps {
 
 export function createAntiEntropy(
   deps: NodeDeps,
-  background: BackgroundDeps & Pick<AntiEntropyDeps, "pushes">,
+  background: BackgroundDeps & Pick<Required<AntiEntropyDeps>, "pushes" | "isUrgent">,
   lostKeys: LostKeys,
   onRepaired: (partition: number, asOf: Instant) => void,
 ): AntiEntropy {
@@ -58,6 +58,7 @@ export function createAntiEntropy(
     isRefilling: background.isRefilling,
     onCompared: (partition, peer, differing) => lostKeys.onCompared(partition, peer, differing),
     onRepaired,
+    isUrgent: background.isUrgent,
     pushes: background.pushes,
     config: deps.antiEntropy,
     random: deps.random.fork("repair"),

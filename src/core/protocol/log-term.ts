@@ -58,7 +58,9 @@ export interface LogTerm {
   readonly responders: number;
   /** The number of owners whose rows together have every chosen entry. */
   readonly ownersNeeded: number;
-  /** Whether the local row has every chosen entry, so that the key needs no quorum read. */
+  /** Once it is reached, all readable local rows have every chosen entry. */
+  readonly agreement: { isReached(): boolean };
+  /** Whether the same is known of one row, so that its key needs no quorum read until then. */
   isCurrent(key: Key): boolean;
   /** Records that a quorum read has shown this. Every later entry is merged here first. */
   markCurrent(key: Key): void;

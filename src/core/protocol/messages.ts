@@ -10,6 +10,7 @@
  *        │── read (digest) ──────────────────▶│  compares the digest with its own
  *        │◀──── digest-match │ read-response ─│  returns the record only if it differs
  *        │── range-read (digest) ────────────▶│  like read, for a page of rows
+ *        │── root-read (partition) ──────────▶│  returns its root in a read-response
  *        │── read-repair (record) ───────────▶│  merges it; there is no response
  *        │── request-batch ──────────────────▶│  several writes and reads
  *        │◀─────────────────────── ack-batch ─│  several write-acks and digest-matches
@@ -204,6 +205,12 @@ export interface RangeReadMessage extends Omit<ReadMessage, "kind"> {
   readonly query: RangeQuery;
 }
 
+/** Asks for the root of a partition. See `partition-root.ts`. */
+export interface RootReadMessage extends Pick<ReadMessage, "id" | "epoch" | "remainingMs"> {
+  readonly kind: "root-read";
+  readonly partition: number;
+}
+
 /** Selects candidates from the secondary index with these paths. */
 export interface IndexLookup {
   /** Any key of the bucket and the partition. */
@@ -228,8 +235,8 @@ export interface ReadResponse {
   readonly kind: "read-response";
   readonly id: number;
   /**
-   * An encoded record. It is empty if the key is absent. A `range-read` gets a page instead, and an
-   * `index-read` gets keys.
+   * An encoded record. It is empty if the key is absent. A `range-read` gets a page instead, a
+   * `root-read` a root, and an `index-read` keys.
    */
   readonly record: Uint8Array;
   /** The replica has live chunks of the key, although the record has no marker. */
@@ -375,6 +382,7 @@ export type ReplicationMessage =
   | ProposalMessage
   | ReadMessage
   | RangeReadMessage
+  | RootReadMessage
   | IndexReadMessage
   | DigestMatch
   | ReadResponse

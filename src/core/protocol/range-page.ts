@@ -14,19 +14,21 @@
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { decodeRecord, encodeRecord, type RecordDigest } from "../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
-import { RANGE_ROWS_MAX } from "./range.ts";
+import { RANGE_ROWS_MAX, type RangeResultEntry } from "./range.ts";
 
 export interface PageRow {
   readonly suffix: string;
   readonly record: CausalRecord;
   /** A replica could not read this row, so `record` may lack acknowledged writes. */
   readonly isDamaged: boolean;
+  /** The entry of a local row with one plain value. Its `record` is decoded only on demand. */
+  readonly plain?: RangeResultEntry | undefined;
 }
 
 /** A page of the local replica. Equal pages have equal digests. */
 export interface LocalPage {
   readonly page: RangePage;
-  readonly digest: RecordDigest;
+  readonly digest: () => RecordDigest;
 }
 
 export class RangePage {
@@ -59,6 +61,10 @@ export class RangePage {
     return reader.finished && (rows.length > 0 || !page.isFull) ? page : undefined;
   }
 
+  get hasDamagedRows(): boolean {
+    return this.rows.some(({ isDamaged }) => isDamaged);
+  }
+
   encode(): Uint8Array {
     const writer = new ByteWriter();
     writer.u8(this.isFull ? 1 : 0);
@@ -76,6 +82,7 @@ export class RangePage {
 
   /** Returns `this` if the other page changes nothing. */
   join(other: RangePage): RangePage {
+    if (other === this) return this;
     const rows: PageRow[] = [];
     for (const [ours, theirs] of this.#pairs(other)) {
       rows.push(ours && theirs ? joinRows(ours, theirs) : (ours ?? theirs)!);

@@ -180,6 +180,8 @@ export interface IndexReader {
   tree(partition: number): MerkleTree;
   /** Whether the engine knows of an unreadable row. Such a row makes its Merkle leaf differ. */
   hasDamagedRows(partition: number): boolean;
+  /** Whether corruption can remove a row from a range, although the tree still counts it. */
+  mayHideRows?(partition: number): boolean;
   /**
    * Lists the keys of these Merkle leaves, with about the work of `limit` rows and the guarantees
    * of `scan`. A later call of the same listing may leave out leaves at the end.

@@ -130,7 +130,8 @@ export function isPrunableRow(row: Uint8Array, deadEntriesMin: number): boolean 
   return record.context.length - withoutDeadEntries(record).context.length >= deadEntriesMin;
 }
 
-function recordStart(row: Uint8Array): number {
+/** Returns the offset of the record in a row. */
+export function recordStart(row: Uint8Array): number {
   let at = 0;
   while (at < row.length && row[at]! >= 0x80) at++;
   return Math.min(at + 1, row.length);

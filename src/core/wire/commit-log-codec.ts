@@ -8,6 +8,7 @@ import {
   type LogMessage,
   type LogTail,
 } from "../consensus/commit-log/messages.ts";
+import type { RecordDigest } from "../model/causality/record-codec.ts";
 import { type Ballot, readBallot, writeBallot } from "../protocol/ballot.ts";
 import { type CallId, readCallId, writeCallId } from "../protocol/call-id.ts";
 import type { LogRow, StoredReply } from "../protocol/log-term.ts";
@@ -24,6 +25,7 @@ import {
   optional,
   partitionIndex as partition,
   struct,
+  u32,
   u64,
   varint,
   where,
@@ -36,6 +38,7 @@ const sequence = inRange(varint, 1, Number.MAX_SAFE_INTEGER);
 const entry: WireField<LogEntry> = { write: writeEntry, read: readEntry };
 const tail = optional(struct<LogTail>({ ballot, sequence, entry, previous: entry }));
 const call: WireField<CallId> = { write: writeCallId, read: readCallId };
+const root = optional(struct<RecordDigest>({ high: u32, low: u32 }));
 const request = { partition, ballot, epoch: varint };
 
 const MESSAGES = new MessageTable<LogMessage>({
@@ -51,9 +54,9 @@ const MESSAGES = new MessageTable<LogMessage>({
       previous: optional(entry),
     },
   },
-  "log-accepted": { code: 4, fields: { partition, ballot, sequence } },
+  "log-accepted": { code: 4, fields: { partition, ballot, sequence, root } },
   "log-confirm": { code: 5, fields: { ...request, round: varint } },
-  "log-confirmed": { code: 6, fields: { partition, ballot, round: varint } },
+  "log-confirmed": { code: 6, fields: { partition, ballot, round: varint, root } },
   "log-rejected": {
     code: 7,
     fields: { ...request, reason: oneOf(LOG_REJECTIONS), promised: anyBallot },

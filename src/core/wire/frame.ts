@@ -97,6 +97,7 @@ export const FRAME_KIND = {
   indexRequest: 94,
   indexResponse: 95,
   indexRead: 96,
+  rootRead: 97,
 } as const;
 
 export type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];

@@ -127,6 +127,7 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
   ackBatch: messageReencoder(FRAME_KIND.ackBatch),
   writeRelay: messageReencoder(FRAME_KIND.writeRelay),
   indexRead: messageReencoder(FRAME_KIND.indexRead),
+  rootRead: messageReencoder(FRAME_KIND.rootRead),
   rangeRead: messageReencoder(FRAME_KIND.rangeRead),
   hintReadRequest: messageReencoder(FRAME_KIND.hintReadRequest),
   ping: messageReencoder(FRAME_KIND.ping),

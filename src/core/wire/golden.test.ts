@@ -140,6 +140,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ["hint", messages.hint(ID, 300, 0, 987, nodeId("n1"), KEY, BYTES)],
   ["write-rows", messages.write(ID, 300, 0, 987, KEY, BYTES, MORE_ROWS)],
   ["hint-rows", messages.hint(ID, 300, 7, 987, nodeId("n1"), KEY, BYTES, MORE_ROWS)],
+  ["root-read", { kind: "root-read", id: 7, epoch: 1, remainingMs: 9, partition: 3 }],
   [
     "range-read",
     {
@@ -954,7 +955,7 @@ test("golden bytes: every frame kind has a fixture", () => {
 
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
-  const kindsByVersion = new Map([[1, 67]]);
+  const kindsByVersion = new Map([[1, 68]]);
   assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
 });
 
@@ -992,9 +993,9 @@ function logMessages(): readonly LogMessage[] {
       entry,
       previous: undefined,
     },
-    { kind: "log-accepted", ...vote, sequence: 300 },
+    { kind: "log-accepted", ...vote, sequence: 300, root: { high: 2, low: 3 } },
     { kind: "log-confirm", ...request, round: 4 },
-    { kind: "log-confirmed", ...vote, round: 4 },
+    { kind: "log-confirmed", ...vote, round: 4, root: undefined },
     { kind: "log-rejected", ...request, reason: "preempted", promised: ballot },
     { kind: "log-state-request", partition: 9, epoch: 2, id: 5 },
     { kind: "log-state-response", partition: 9, id: 5, ...state },

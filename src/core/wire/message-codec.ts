@@ -5,6 +5,7 @@
  *     write          │ terms │ id u64 │ epoch │ gcEpoch │ remainingMs │ stamp │ rows │
  *     read           │ id u64 │ epoch │ remainingMs │ key │ digestHigh u32 │ digestLow u32 │
  *     range-read     │ the fields of read │ wallMs │ query … │
+ *     root-read      │ id u64 │ epoch │ remainingMs │ partition u16 │
  *     write-relay    │ origin │ count u8 │ targets │ frames of writes … │
  *     read-response  │ flags u8 │ id u64 │ record … │
  *     write-ack      │ id u64 │         also digest-match, ping and pong
@@ -52,6 +53,7 @@ import {
   type HintReadMessage,
   type IndexReadMessage,
   type RangeReadMessage,
+  type RootReadMessage,
   type ReadMessage,
   type RejectedMessage,
   type ReadRepairMessage,
@@ -120,6 +122,8 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
     case "read":
     case "range-read":
       return encodeRead(writer, message);
+    case "root-read":
+      return encodeRootRead(writer, message);
     case "index-read":
       return encodeIndexRead(writer, message);
     case "digest-match":
@@ -221,6 +225,8 @@ export function decodeMessage(
       return decodeRead(reader);
     case FRAME_KIND.indexRead:
       return decodeIndexRead(reader);
+    case FRAME_KIND.rootRead:
+      return decodeRootRead(reader);
     case FRAME_KIND.rangeRead:
       return decodeRangeRead(reader);
     case FRAME_KIND.digestMatch:
@@ -420,6 +426,21 @@ function decodeRangeRead(reader: ByteReader): RangeReadMessage | undefined {
   const query = decodeRangeQuery(readRest(reader));
   if (!reader.finished || query === undefined || kindOf(fields.key) === "chunk") return undefined;
   return { ...fields, kind: "range-read", wallMs, query };
+}
+
+function encodeRootRead(writer: ByteWriter, message: RootReadMessage): void {
+  const frame = beginFrame(writer, FRAME_KIND.rootRead);
+  writer.u64(message.id);
+  writer.varint(message.epoch);
+  writer.varint(Math.ceil(message.remainingMs));
+  writer.u16(message.partition);
+  endFrame(writer, frame);
+}
+
+function decodeRootRead(reader: ByteReader): RootReadMessage | undefined {
+  const [id, epoch, remainingMs] = [reader.u64(), reader.varint(), reader.varint()];
+  const partition = reader.u16();
+  return reader.finished ? { kind: "root-read", id, epoch, remainingMs, partition } : undefined;
 }
 
 function encodeIndexRead(writer: ByteWriter, message: IndexReadMessage): void {

@@ -43,7 +43,13 @@ class RetryBudgetsChecker extends BaseChecker {
       onRestart: () => void this.#boots++,
       onRangeInvoke: (entry) => void this.#ranges.push(entry),
       onSend: (from, _to, message) => {
-        if (message.kind === "read") this.#sentReads.add(`${from} ${message.id}`);
+        if (
+          message.kind === "read" ||
+          message.kind === "range-read" ||
+          message.kind === "root-read"
+        ) {
+          this.#sentReads.add(`${from} ${message.id}`);
+        }
         if (message.kind === "forward-request" && READING.has(message.request.operation)) {
           this.#forwarded++;
         }

@@ -73,13 +73,13 @@ export function messageDigest(message: Message): number {
     case "proposal-refused":
     case "settle-request":
     case "settle-response":
+    case "root-read":
     case "ping":
     case "pong":
       return mix(textDigest(message.kind), message.id);
     case "read":
-      return mix(mix(mix(5, message.id), textDigest(message.key)), message.digestLow);
     case "range-read":
-      return mix(mix(mix(34, message.id), textDigest(message.key)), message.digestLow);
+      return mix(mix(mix(5, message.id), textDigest(message.key)), message.digestLow);
     case "index-read":
       return mix(mix(96, message.id), textDigest(JSON.stringify(message.entry)));
     case "digest-match":

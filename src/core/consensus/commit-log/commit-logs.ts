@@ -71,6 +71,7 @@ export interface CommitLogsDeps {
   readonly refill: RowRefill;
   /** Reports the epoch in a peer's message, which may reveal a later layout. */
   readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
+  readonly rootOf: LogEnv["rootOf"];
   readonly stamp: LogEnv["stamp"];
   readonly storeHint: LogEnv["storeHint"];
   /** Reports a row that has entered a log, so that its tombstone must not be collected. */
@@ -120,6 +121,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       gcEpoch: deps.gcEpoch,
       wallMs: deps.wallMs,
       canVote: (partition) => this.#canVote(partition),
+      rootOf: (partition) => (this.#canVote(partition) ? deps.rootOf(partition) : undefined),
       send: (to, message) => this.#send(to, message),
       askSelf: (now, request) => this.#env.acceptor.handle(now, request, respondToSelf),
       defer: (task) => this.#deferred.push(task),
@@ -245,6 +247,11 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     const { tail, isMerged, acceptedAt } = this.#env.store.log(partition);
     if (now >= acceptedAt + MERGE_WAIT_MS_MAX) return 0;
     return tail === undefined || isMerged || tail.entry.rows.length === 0 ? 0 : tail.sequence;
+  }
+
+  /** Whether this node leads the log, and reads from a quorum because its rows differ. */
+  needsRepair(partition: number): boolean {
+    return this.#leaders.get(partition)?.term?.agreement.needsRepair === true;
   }
 
   /** The repair of a damaged row may lack the last entry, which a new term merges again. */
@@ -384,7 +391,12 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     }
     // A term must end before the log that it relies on changes.
     this.#leaders.get(partition)?.onPromised(now, ballot);
-    return this.#env.acceptor.handle(now, request, (_, response) => this.#send(from, response));
+    return this.#env.acceptor.handle(now, request, (_, response) => {
+      if (response.kind === "log-accepted" || response.kind === "log-confirmed") {
+        response.root = this.#env.rootOf(partition);
+      }
+      this.#send(from, response);
+    });
   }
 
   #send(to: NodeId, message: LogMessage): void {

@@ -1,4 +1,7 @@
-/** Limits the keys that all terms of a node remember as current. Each term has a set of its own. */
+/**
+ * Limits the keys that the terms of a node remember as current while they have no agreement. Each
+ * term has a set of its own.
+ */
 import type { Key } from "../../model/ring/key.ts";
 
 const CURRENT_KEYS_MAX = 262_144;

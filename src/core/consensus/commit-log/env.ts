@@ -5,6 +5,7 @@ import type { Random } from "../../base/random.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
+import type { PartitionRoot } from "../../protocol/partition-root.ts";
 import type { PendingRows } from "../../protocol/pending-rows.ts";
 import type { LogAcceptor } from "./acceptor.ts";
 import type { LogStore } from "./log-store.ts";
@@ -32,6 +33,8 @@ export interface LogEnv {
   readonly stamp: (now: Instant) => number;
   /** Whether this node's votes on the partition count. */
   readonly canVote: (partition: number) => boolean;
+  /** A node without a vote has no root. */
+  readonly rootOf: (partition: number) => PartitionRoot;
   /** Sends the message at the end of the tick. */
   readonly send: (to: NodeId, message: LogMessage) => void;
   /** Passes a request to this node's own acceptor. Its response arrives like that of a peer. */

@@ -23,6 +23,7 @@
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { CallId } from "../../protocol/call-id.ts";
 import type { LogRow, StoredReply } from "../../protocol/log-term.ts";
+import type { PartitionRoot } from "../../protocol/partition-root.ts";
 import { type Ballot, isHigherBallot, isSameBallot } from "../../protocol/ballot.ts";
 
 /** The deltas of the transactions that are committed together. */
@@ -109,7 +110,12 @@ export interface LogAccept extends LeaderRequest {
   readonly previous: LogEntry | undefined;
 }
 
-export interface LogAccepted extends OfBallot {
+interface Vote extends OfBallot {
+  /** The root of the voter's rows when it sent the vote. See `term-agreement.ts`. */
+  root?: PartitionRoot;
+}
+
+export interface LogAccepted extends Vote {
   readonly kind: "log-accepted";
   readonly sequence: number;
 }
@@ -119,7 +125,7 @@ export interface LogConfirm extends LeaderRequest {
   readonly round: number;
 }
 
-export interface LogConfirmed extends OfBallot {
+export interface LogConfirmed extends Vote {
   readonly kind: "log-confirmed";
   readonly round: number;
 }

@@ -39,6 +39,7 @@ import {
 } from "./messages.ts";
 import { REPLY_HEAD_BYTES } from "../../protocol/reply-store.ts";
 import { encodeReplies } from "./stored-replies.ts";
+import { TermAgreement } from "./term-agreement.ts";
 import type { Voters } from "./voters.ts";
 
 /** An entry takes no further commits beyond this size. */
@@ -85,6 +86,7 @@ export interface TermOwner {
 export class Term implements LogTerm, DeadlineTarget {
   readonly ballot: Ballot;
   readonly voters: Voters;
+  readonly agreement: TermAgreement;
   sequence = 0;
   token = 0;
   fenceMs = 0;
@@ -123,6 +125,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#owner = owner;
     this.ballot = ballot;
     this.voters = voters;
+    this.agreement = new TermAgreement(env, owner.partition, voters);
     this.#self = voters.bitOf(env.self);
     this.#confirmedRounds = voters.nodes.map((node) => (node === env.self ? Infinity : 0));
   }
@@ -190,6 +193,7 @@ export class Term implements LogTerm, DeadlineTarget {
       return;
     }
     this.responders |= bit;
+    if (this.isLeading) this.agreement.onVote(bit, response.root);
     if (response.kind === "log-confirmed") {
       const at = 31 - Math.clz32(bit);
       this.#confirmedRounds[at] = Math.max(this.#confirmedRounds[at]!, response.round);
@@ -205,6 +209,7 @@ export class Term implements LogTerm, DeadlineTarget {
   onPeerLost(peer: NodeId): void {
     this.responders &= ~this.voters.bitOf(peer);
     this.#sentTo &= ~this.voters.bitOf(peer);
+    this.agreement.onVoterLost(this.voters.bitOf(peer));
   }
 
   /** Keys may have been read from rows that the peer had already lost. */

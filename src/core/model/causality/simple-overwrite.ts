@@ -71,6 +71,17 @@ export function onlyValueOf(record: Uint8Array): Sibling | undefined {
   return plainValueAt(record, DOT.payloadAt);
 }
 
+/** Like `onlyValueOf`, for the record at offset `start`, and with the dot of the value. */
+export function onlyDotOf(
+  bytes: Uint8Array,
+  start: number,
+): (Actor & { readonly n: number; readonly value: Uint8Array }) | undefined {
+  if (!hasOnlyValue(bytes, start) || DOT.kind !== REGISTER) return undefined;
+  const { high, low, epoch } = CONTEXT.entries[DOT.entry]!;
+  const value = plainValueAt(bytes, DOT.payloadAt)?.value;
+  return value && { high, low, epoch, n: DOT.n, value };
+}
+
 /** Returns true if the record has one dot, and that is at the path of a plain value. */
 export function hasOnlyValue(bytes: Uint8Array, start = 0): boolean {
   return findOnlyDot(bytes, start) && DOT.pathBytes === 0;

@@ -12,6 +12,7 @@
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { hash32OfWords } from "../../base/hash.ts";
+import type { Actor } from "../causality/actor.ts";
 import { contextOf } from "../causality/context.ts";
 import { TIME_ZERO } from "../causality/hybrid-time.ts";
 import { digestOf, encodeRecord, type RecordDigest } from "../causality/record-codec.ts";
@@ -48,7 +49,7 @@ export function valueVersionOf(record: CausalRecord, wallMs: number): KeyVersion
 export function versionOfDots({ dots, resets }: Pick<CausalRecord, "dots" | "resets">): KeyVersion {
   let [high, low] = [0, 0];
   for (const dot of dots) {
-    const words = [dot.high, dot.low, dot.epoch, dot.epoch / 2 ** 32, dot.n, dot.n / 2 ** 32];
+    const words = wordsOf(dot);
     // A concurrent reset lowers a count without replacing its dot.
     const reset = dot.kind === COUNT && resets.find((each) => compareResets(each, dot) === 0);
     if (reset) words.push(reset.since, reset.n);
@@ -56,6 +57,16 @@ export function versionOfDots({ dots, resets }: Pick<CausalRecord, "dots" | "res
     low = (low + hash32OfWords(words, SEEDS.low)) >>> 0;
   }
   return { high, low };
+}
+
+/** Returns the version of a key whose only value has this dot. */
+export function versionOfDot(dot: Actor & { readonly n: number }): KeyVersion {
+  const words = wordsOf(dot);
+  return { high: hash32OfWords(words, SEEDS.high), low: hash32OfWords(words, SEEDS.low) };
+}
+
+function wordsOf({ high, low, epoch, n }: Actor & { readonly n: number }): number[] {
+  return [high, low, epoch, epoch / 2 ** 32, n, n / 2 ** 32];
 }
 
 /** With a `sign` of -1, it removes a version from a sum. */

@@ -59,6 +59,8 @@ export interface AntiEntropyDeps {
   readonly gcEpoch: () => number;
   /** Whether messages from this GC epoch are no longer accepted. If so, the sender is notified. */
   readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
+  /** Whether to examine recently written leaves too. Under load, there may be no others. */
+  readonly isUrgent?: (partition: number) => boolean;
   /** Receives all leaves that differed from the peer's in one comparison. */
   readonly onCompared?: (partition: number, peer: NodeId, differing: readonly number[]) => void;
   /** Called when a round finds nothing to repair among the writes from before `asOf`. */
@@ -299,6 +301,7 @@ export class AntiEntropy implements Subsystem {
         this.#timer.update(at);
       },
       isLeafRecent: (at: Instant, leaf: number) =>
+        this.#deps.isUrgent?.(partition) !== true &&
         this.#recentLeaves.has(at, partition * LEAVES + leaf),
       onCompared: (leaves: readonly number[]) => this.#deps.onCompared?.(partition, peer, leaves),
       send: (request: AntiEntropyMessage) => effects.send(peer, request),

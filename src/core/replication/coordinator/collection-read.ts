@@ -104,6 +104,7 @@ export class CollectionRead extends CoordinatorOperation {
     this.#rollbacks = collection.rollbacks;
     this.#clearings = collection.clearings;
     const digest = collection.digest();
+    if (digest !== undefined && this.isAgreed(now)) return this.onSynced(now, index);
     if (digest !== undefined) countForwarder(this.admitted, digest, this.#tracker);
     this.#countSelf(now);
     if (this.#tracker.isMet) return this.onSynced(now, index);
@@ -203,6 +204,11 @@ export class CollectionRead extends CoordinatorOperation {
     if (clearings === this.#clearings) return this.onSynced(now, index);
     this.#resetTracker(readTracker(this.admitted, this.admitted.readNeeded));
     this.#startSyncs(now, index);
+  }
+
+  /** Whether the local rows need no sync if they are intact. */
+  protected isAgreed(_now: Instant): boolean {
+    return false;
   }
 
   protected onSynced(now: Instant, index: Collection): void {

@@ -85,7 +85,7 @@ import { type AdmittedRequest, type CoordinatorOperation, failureFor } from "./o
 import { resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
 import { bucketOf, isKeyspace, kindOf } from "../../model/ring/key.ts";
 import { checkRangePrefix, decodeRangeQuery } from "../../protocol/range.ts";
-import { RangeOperation } from "./range.ts";
+import { AgreedRange, RangeOperation } from "./range.ts";
 import { RequestTimer } from "./request-timer.ts";
 import { GetOperation } from "./get.ts";
 import { SilentPeers } from "./silence.ts";
@@ -104,6 +104,8 @@ import { type CallId, LOW_DEFAULT, SLOPPY_DEFAULT } from "../../protocol/call-id
 import { changesOf, type WriteProposal, Proposals } from "./proposals.ts";
 import { SettleOperation } from "./settle.ts";
 import type { Votes } from "./votes.ts";
+import { Agreements } from "./agreements.ts";
+import { shouldCompareRoots } from "./root-read.ts";
 import { WaitingRead } from "./waiting-read.ts";
 import { NO_READS } from "./prepare.ts";
 import { ReadPlan } from "./read-plan.ts";
@@ -111,6 +113,7 @@ import { ReadPlan } from "./read-plan.ts";
 /** The members of `CoordinatorEnv` that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<
   CoordinatorEnv,
+  | "agreements"
   | "fallbacks"
   | "hedges"
   | "isBusy"
@@ -170,6 +173,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly reconcileLayouts: (now: Instant, peer: NodeId) => void;
   readonly isRefilling: (partition: number) => boolean;
   readonly inputSource: () => NodeId | undefined;
+  readonly rootOf: CoordinatorEnv["rootOf"];
+  readonly agreements: Agreements = new Agreements();
   readonly openKeys: OpenKeys = new OpenKeys();
   readonly silence: SilentPeers = new SilentPeers(this);
   readonly programs: PlanQueues = new PlanQueues();
@@ -220,6 +225,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.repairSoon = deps.repairSoon;
     this.onSlowPong = deps.onSlowPong;
     this.mayRepair = deps.mayRepair;
+    this.rootOf = deps.rootOf;
     this.isRefilling = deps.isRefilling;
     this.mayBeBehind = deps.mayBeBehind;
     this.reconcileLayouts = deps.reconcileLayouts;
@@ -778,7 +784,10 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   #readFor(now: Instant, admitted: AdmittedRequest): CoordinatorOperation {
     const { request, rowId, readNeeded, needsIndex } = admitted;
     if (readNeeded === 1 && this.mayBeBehind()) return new DeferredRequest(this, admitted);
-    if (request.operation === "range") return new RangeOperation(this, admitted);
+    if (request.operation === "range") {
+      if (shouldCompareRoots(now, this, admitted)) return new AgreedRange(this, admitted);
+      return new RangeOperation(this, admitted);
+    }
     if (readNeeded > 1 && !admitted.hasAwaitedKey && this.proposals.has(rowId.key)) {
       return new WaitingRead(this, admitted);
     }

@@ -25,6 +25,8 @@ import type { Failed } from "../../protocol/outcomes.ts";
 import type { IndexLookup } from "../../protocol/messages.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
+import type { Agreements } from "./agreements.ts";
+import type { PartitionRoot } from "../../protocol/partition-root.ts";
 import type { OpenKeys } from "./open-keys.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
@@ -285,6 +287,8 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly hasTooManyOpen: boolean;
   readonly openCount: number;
   readonly openKeys: OpenKeys;
+  readonly agreements: Agreements;
+  readonly rootOf: (partition: number) => PartitionRoot;
   readonly programs: PlanQueues;
   readonly turns: Turns;
   gcEpoch(): number;

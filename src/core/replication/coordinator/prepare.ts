@@ -10,6 +10,9 @@
  * Each key is read by an operation of its own, so the reads use digests, hedges and fallbacks like
  * any other. These operations are parts of the write, and do not count as requests.
  *
+ * None of this is needed for intact local rows once a quorum has had the same root of the partition
+ * (docs/internals/agreement.md).
+ *
  * A plan that only adds data may run without the quorum. It does so if the read cannot succeed, or
  * if the read is slow and the write can succeed with fewer replicas.
  */
@@ -37,7 +40,7 @@ import { roleOfRequest } from "./handover-wait.ts";
 import { HoldersRead } from "./holders-read.ts";
 import { entryId, type OpenEntry, type OpenKey } from "./open-keys.ts";
 import { isOrderedMode } from "../../protocol/requests.ts";
-import { type AdmittedRequest, writeTracker } from "./operation.ts";
+import { type AdmittedRequest, readTracker, writeTracker } from "./operation.ts";
 import {
   type DeclaredRange,
   PreparedRange,
@@ -48,6 +51,7 @@ import { NO_PROPOSALS, type WriteProposal } from "./proposals.ts";
 import { mayUseFallbacks } from "./quorum-write.ts";
 import { ReadOperation } from "./read-operation.ts";
 import { RecordRead } from "./record-read.ts";
+import { RootRead, shouldCompareRoots } from "./root-read.ts";
 import type { LogTerm } from "../../protocol/log-term.ts";
 import type { RangePage } from "../../protocol/range-page.ts";
 
@@ -59,6 +63,8 @@ const DISTANT_ROUND_TRIPS = 2.5;
 const READ_ROUND_TRIPS = 1.5;
 /** The number of keys that one write reads at the same time. On a busy node, it is one. */
 const READS_MAX = 16;
+/** Fewer reads of keys cost no more than a comparison of roots, which can fail. */
+const COMPARED_READS_MIN = 3;
 
 /** The keys and ranges that must be brought up to date before a plan runs. */
 export interface Reads {
@@ -86,6 +92,8 @@ class PreparedKey {
   /** The `generationOf` a large collection at its read, or -1 for the read of a single row. */
   readAt: number | undefined = undefined;
   hasQuorum = false;
+  /** Whether an agreement stands for the read. Unlike a read, that can end. */
+  isAgreed = false;
   hadMismatch = false;
   /** These two are cached for one version of the key. */
   row: PreparedRow | undefined = undefined;
@@ -120,8 +128,12 @@ export class PreparedKeys {
   #ranges: Map<DeclaredRange, PreparedRange> | undefined = undefined;
   #rangeTotals: RangeTotals | undefined = undefined;
   #entries: Map<string, PreparedEntry> | undefined = undefined;
-  readonly #reads: Set<RowRead | ChunksRead | RangePageRead | HoldersRead> = new Set();
+  readonly #reads: Set<RowRead | ChunksRead | RangePageRead | HoldersRead | PartitionRead> =
+    new Set();
   #unread: (Key | PreparedRange | PreparedEntry)[] = [];
+  /** The comparisons of roots that began before this write. They say nothing about it. */
+  readonly #earlierComparisons: number;
+  #hasCompared = false;
   #needsQuorum = false;
   #hasGivenUp = false;
   /** Whether `prepare` is running, so that a read that ends at once must not call `onReady`. */
@@ -130,7 +142,7 @@ export class PreparedKeys {
 
   /**
    * `onReady` is called after `prepare` has returned false. With the `term` of a linearizable
-   * request, every read needs its quorum, and a key is read only once in the term.
+   * request, every read needs its quorum, and a key is read at most once in the term.
    */
   constructor(
     env: CoordinatorEnv,
@@ -142,6 +154,7 @@ export class PreparedKeys {
     this.#admitted = admitted;
     this.#onReady = onReady;
     this.#term = term;
+    this.#earlierComparisons = env.agreements.comparisons;
     this.deadlineAt = Math.max(admitted.startedAt, admitted.runsAt) + prepareMsOf(env, admitted);
   }
 
@@ -151,16 +164,19 @@ export class PreparedKeys {
 
   /** Returns true if all keys of `reads` are up to date, and all of their indexes are available. */
   prepare(now: Instant, reads: () => Reads): boolean {
+    this.#ranges?.forEach((range) => (range.cachedPage = undefined));
     for (;;) {
       const { keys, ranges, entries, needsQuorum } = reads();
       this.#needsQuorum = needsQuorum || this.#term !== undefined;
-      this.#unread = keys.filter((key) => !this.#isRead(now, key));
+      const isAgreed = this.#isAgreed(now);
+      this.#unread = keys.filter((key) => !this.#isRead(now, key, isAgreed));
       for (const range of ranges ?? []) this.#addUnread(now, this.#range(range));
       for (const entry of entries ?? []) {
         if (!this.#entry(entry).isRead) this.#unread.push(this.#entry(entry));
       }
       if (this.#unread.length === 0) return keys.every((key) => this.#hasIndex(now, key));
-      this.#startReads(now);
+      if (!isAgreed && this.#shouldCompare(now)) this.#compareRoots(now);
+      else this.#startReads(now);
       if (this.#isClosed || this.isReading) return false;
     }
   }
@@ -203,9 +219,10 @@ export class PreparedKeys {
     });
   }
 
-  /** Whether R replicas have responded to a read of the key. */
+  /** Whether R replicas have responded to a read of the key, or have had the same root. */
   hasQuorum(key: Key): boolean {
-    return this.#key(key).hasQuorum;
+    const { hasQuorum, isAgreed } = this.#key(key);
+    return hasQuorum || isAgreed;
   }
 
   /** Whether the replicas returned different rows, so that too few of them may have the merge. */
@@ -411,9 +428,52 @@ export class PreparedKeys {
     return prepared;
   }
 
+  /** Whether a read quorum has nothing that the intact local rows of the partition lack. */
+  #isAgreed(now: Instant): boolean {
+    const env = this.#env;
+    const { partition } = this.#admitted.rowId;
+    if (this.#term !== undefined) {
+      return this.#term.agreement.isReached() && !env.isRefilling(partition);
+    }
+    const agreement = env.agreements.after(partition, this.#earlierComparisons);
+    if (agreement?.layoutEpoch !== env.layout().epoch || !this.#hasOwnWrites(now)) return false;
+    const tracker = readTracker(this.#reading(now), 1);
+    tracker.acked = agreement.replicas;
+    return tracker.isMet && !env.isRefilling(partition);
+  }
+
+  /** A key may be opened long after a comparison, and its row must have every commit since. */
+  #hasOwnWrites(now: Instant): boolean {
+    const { agreements, proposals, config } = this.#env;
+    const lostAt = Math.max(agreements.rowsLostAt, proposals.unstoredAt);
+    return now >= lostAt + config.requestTimeoutMsMax;
+  }
+
+  #shouldCompare(now: Instant): boolean {
+    if (this.#term !== undefined || this.#hasCompared || this.isReading) return false;
+    if (this.#unread.length < COMPARED_READS_MIN && this.#ranges === undefined) return false;
+    return this.#hasOwnWrites(now) && shouldCompareRoots(now, this.#env, this.#admitted);
+  }
+
+  #compareRoots(now: Instant): void {
+    const part = this.#partOf(now, this.#admitted.rowId.key, false);
+    const read = new PartitionRead(this.#env, part, (at) => {
+      this.#reads.delete(read);
+      this.#onReadEnded(at);
+    });
+    this.#unread = [];
+    this.#reads.add(read);
+    this.#hasCompared = this.#isStarting = true;
+    this.#env.startPart(now, read);
+    this.#isStarting = false;
+  }
+
   /** A key that has become large, or whose chunks have lost writes, must be read again. */
-  #isRead(now: Instant, key: Key): boolean {
+  #isRead(now: Instant, key: Key, isAgreed = false): boolean {
     const prepared = this.#key(key);
+    prepared.isAgreed =
+      isAgreed && this.row(key) !== DAMAGED && this.collection(now, key) === undefined;
+    if (prepared.isAgreed) return true;
     const currentAt = this.#term && this.#currentAt(now, key, this.#term);
     if (currentAt !== undefined) {
       prepared.hasQuorum = true;
@@ -492,34 +552,50 @@ export class PreparedKeys {
     const isDamaged = collection === undefined && this.row(key) === DAMAGED;
     const part = this.#partOf(now, key, isDamaged);
     const read: RowRead | ChunksRead = collection
-      ? new ChunksRead(env, part, onRead)
+      ? new ChunksRead(env, part, onRead, (at) => this.#hasAgreedChunks(at, key, collection))
       : new RowRead(env, part, prepared.open, !this.#needsQuorum, onRead);
     this.#reads.add(read);
     env.startPart(now, read);
   }
 
+  /** Rows that have lost writes, or that contradict each other, need a sync in any case. */
+  #hasAgreedChunks(now: Instant, key: Key, collection: LocalCollection): boolean {
+    return generationOf(collection) === 0 && this.#isAgreed(now) && !this.hasUnmarkedChunks(key);
+  }
+
   #startPageRead(now: Instant, range: PreparedRange): void {
-    const part = this.#partOf(now, range.prefix, false);
-    const read = new RangePageRead(this.#env, part, range.rest!, (at, page) => {
-      this.#reads.delete(read);
+    const onPage = (at: Instant, page: RangePage | Failed): void => {
       const totals = (this.#rangeTotals ??= { rows: 0, bytes: 0 });
       const failure = "kind" in page ? page : range.add(page, totals);
       if (failure !== undefined) return this.#onReady(at, failure);
       if (range.rest !== undefined) this.#unread.push(range);
       this.#onReadEnded(at);
+    };
+    const local = this.#isAgreed(now) && range.nextLocalPage(this.#admitted.rowId.partition);
+    if (local) return onPage(now, local);
+    const part = this.#partOf(now, range.prefix, false);
+    const read = new RangePageRead(this.#env, part, range.rest!, (at, page) => {
+      this.#reads.delete(read);
+      onPage(at, page);
     });
     this.#reads.add(read);
     this.#env.startPart(now, read);
   }
 
   #startHoldersRead(now: Instant, prepared: PreparedEntry): void {
-    const part = this.#partOf(now, prepared.entry.key, false);
-    const read = new HoldersRead(this.#env, part, prepared.entry, (at, keys) => {
-      this.#reads.delete(read);
+    const onHolders = (at: Instant, keys: readonly Key[] | Failed): void => {
       if ("kind" in keys) return this.#onReady(at, keys);
       for (const key of keys) prepared.open.holders.add(key);
       prepared.isRead = true;
       this.#onReadEnded(at);
+    };
+    const { partition } = this.#admitted.rowId;
+    const local = this.#isAgreed(now) && this.#env.indexes.holdersOf(partition, prepared.entry);
+    if (local) return onHolders(now, local);
+    const part = this.#partOf(now, prepared.entry.key, false);
+    const read = new HoldersRead(this.#env, part, prepared.entry, (at, keys) => {
+      this.#reads.delete(read);
+      onHolders(at, keys);
     });
     this.#reads.add(read);
     this.#env.startPart(now, read);
@@ -538,13 +614,18 @@ export class PreparedKeys {
     if (!this.#isClosed && !this.isReading) this.#onReady(now, undefined);
   }
 
+  /** Returns the write with the quorum that its reads need. */
+  #reading(now: Instant): AdmittedRequest {
+    return withRecentVoters(now, this.#env, withOverwriteQuorum(this.#admitted));
+  }
+
   /**
    * Returns the read of a key as a request of its own, whose bytes the write counts. A damaged row
    * is replaced with the result, which needs a majority or all other replicas, whatever R is. With
    * several regions, no majority has every write of every level.
    */
   #partOf(now: Instant, key: Key, isDamaged: boolean): AdmittedRequest {
-    const write = withRecentVoters(now, this.#env, withOverwriteQuorum(this.#admitted));
+    const write = this.#reading(now);
     const { replicas, regions } = write;
     const majority = regions === undefined ? (replicas.length >> 1) + 1 : replicas.length;
     const repairNeeded = isDamaged ? Math.max(1, Math.min(majority, replicas.length - 1)) : 0;
@@ -699,11 +780,22 @@ class RowRead extends ReadOperation<CausalRecord> {
 
 /** Loads a large collection, and synchronizes it with R replicas. */
 class ChunksRead extends CollectionRead {
+  readonly #isAgreed: (now: Instant) => boolean;
   readonly #onRead: OnRead;
 
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, onRead: OnRead) {
+  constructor(
+    env: CoordinatorEnv,
+    admitted: AdmittedRequest,
+    onRead: OnRead,
+    isAgreed: (now: Instant) => boolean,
+  ) {
     super(env, admitted);
     this.#onRead = onRead;
+    this.#isAgreed = isAgreed;
+  }
+
+  protected override isAgreed(now: Instant): boolean {
+    return this.#isAgreed(now);
   }
 
   override get isOutdated(): boolean {
@@ -728,5 +820,34 @@ class ChunksRead extends CollectionRead {
   protected override respond(now: Instant, outcome: Outcome): void {
     this.retire(now);
     this.#onRead(now, outcome as Failed);
+  }
+}
+
+/** Compares the roots for a write, which finds the result in `Agreements`. */
+class PartitionRead extends RootRead {
+  readonly #onEnd: (now: Instant) => void;
+
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, onEnd: (now: Instant) => void) {
+    super(env, admitted);
+    this.#onEnd = onEnd;
+  }
+
+  override get isOutdated(): boolean {
+    return false;
+  }
+
+  override abandon(): void {}
+
+  giveUp(now: Instant): void {
+    this.retire(now);
+  }
+
+  protected onCompared(now: Instant): void {
+    this.retire(now);
+    this.#onEnd(now);
+  }
+
+  protected override fail(now: Instant): void {
+    this.onCompared(now);
   }
 }

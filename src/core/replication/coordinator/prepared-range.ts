@@ -46,6 +46,8 @@ export class PreparedRange {
   readonly #isOnePage: boolean;
   readonly #needsLocalRows: boolean;
   #lastPage: RangePage | undefined = undefined;
+  /** The first local page, until the rows may have changed. */
+  cachedPage: LocalPage | undefined = undefined;
 
   /** The leader of a commit log `needsLocalRows`, because only they may have the last entry. */
   constructor(env: CoordinatorEnv, range: DeclaredRange, needsLocalRows: boolean) {
@@ -58,6 +60,14 @@ export class PreparedRange {
     this.rest = this.#whole = firstPage ?? { from, to, reverse: false, limit: RANGE_ROWS_MAX };
     this.open = new OpenRange({ from: key + from, to: key + to });
     env.openKeys.acquireRange(this.open);
+  }
+
+  /** Returns the next page from the local rows, unless one of them is damaged. */
+  nextLocalPage(partition: number): RangePage | undefined {
+    const local = this.#localPage(partition, this.rest!);
+    if (local === DAMAGED || local.page.hasDamagedRows) return undefined;
+    if (this.rest === this.#whole) this.cachedPage = local;
+    return local.page;
   }
 
   /** Adds the next page of the quorum read. */
@@ -104,16 +114,19 @@ export class PreparedRange {
     const { reverse, rows, isFull } = this.#lastPage!.join(local.page);
     const repaired = rows.map((row) => {
       const known = this.open.known.get((this.prefix + row.suffix) as Key) ?? EMPTY_RECORD;
-      return row.isDamaged ? { ...row, record: row.record.join(known), isDamaged: false } : row;
+      return row.isDamaged
+        ? { suffix: row.suffix, record: row.record.join(known), isDamaged: false }
+        : row;
     });
     return new RangePage(reverse, repaired, isFull);
   }
 
   #localPage(partition: number, query: RangeQuery): LocalPage | typeof DAMAGED {
+    if (query === this.#whole && this.cachedPage !== undefined) return this.cachedPage;
     const { localReplica, wall } = this.#env;
     const local = localReplica.page({ partition, key: this.prefix }, query, wall.ms);
     if (local === DAMAGED || !this.#needsLocalRows) return local;
-    return local.page.rows.some(({ isDamaged }) => isDamaged) ? DAMAGED : local;
+    return local.page.hasDamagedRows ? DAMAGED : local;
   }
 
   #count({ rows }: RangePage, totals: RangeTotals): Failed | undefined {

@@ -19,6 +19,7 @@ import type { ProposalFate } from "../../protocol/log-term.ts";
 import type { RowDelta } from "../../protocol/messages.ts";
 import type { PendingRows } from "../../protocol/pending-rows.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
+import { PartitionTable } from "../../storage/partition-table.ts";
 import type { OpenKeys } from "./open-keys.ts";
 import type { Vote } from "./votes.ts";
 
@@ -99,6 +100,8 @@ export class Proposals {
   /** The number of the latest open proposal of each key. It builds on all others of that key. */
   readonly #latest: Map<Key, number> = new Map();
   readonly #waiters: Map<Key, KeyQueue> = new Map();
+  /** The count of open proposals in each partition, and the number of its last proposal. */
+  readonly #partitions: PartitionTable<{ count: number; last: number }> = new PartitionTable();
   readonly #unknownAt: Map<number, Instant> = new Map();
   readonly #unsettledAt: Map<number, Instant> = new Map();
 
@@ -135,6 +138,16 @@ export class Proposals {
     return this.#latest.size > 0 && this.#latest.has(key);
   }
 
+  hasIn(partition: number): boolean {
+    return this.#in(partition).count > 0;
+  }
+
+  /** Returns the last proposal of the partition, if that is still open. */
+  lastIn(partition: number): WriteProposal | undefined {
+    const proposal = this.#open.get(this.#in(partition).last);
+    return proposal?.fate === undefined ? proposal : undefined;
+  }
+
   keys(): Iterable<Key> {
     return this.#latest.keys();
   }
@@ -159,6 +172,9 @@ export class Proposals {
   add(proposal: WriteProposal): void {
     proposal.number = this.nextNumber();
     this.#open.set(proposal.number, proposal);
+    const inPartition = this.#in(proposal.partition);
+    inPartition.count++;
+    inPartition.last = proposal.number;
     for (const earlier of proposal.earlier) (earlier.later ??= []).push(proposal);
     for (const { key } of proposal.rows) this.#latest.set(headerKeyOf(key), proposal.number);
   }
@@ -201,6 +217,7 @@ export class Proposals {
     for (const each of ended) {
       if (fate === "unknown" || each.stored !== "submitted") this.unstoredAt = now;
       this.#open.take(each.number);
+      this.#in(each.partition).count--;
       each.earlier = NO_PROPOSALS;
       each.later = undefined;
       each.proposer.onFate(now, fate);
@@ -208,6 +225,12 @@ export class Proposals {
     }
     if (this.#waiters.size === 0) return;
     for (const { rows } of ended) for (const { key } of rows) this.#release(now, headerKeyOf(key));
+  }
+
+  #in(partition: number): { count: number; last: number } {
+    return (
+      this.#partitions.get(partition) ?? this.#partitions.set(partition, { count: 0, last: 0 })
+    );
   }
 
   #store(proposal: WriteProposal): void {

@@ -1,6 +1,7 @@
 /**
  * Coordinates one page of a range. It is a quorum read like a get, with a page of rows in place of
  * one record (`protocol/range-page.ts`). Fallbacks are not queried, because hints are not ordered.
+ * If the replicas have equal roots, the local page is the result.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -11,7 +12,7 @@ import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { ATOMIC_ITEMS_MAX } from "../../protocol/atomic-batch.ts";
 import { type ReplicationMessage, type RowDelta, readRepair } from "../../protocol/messages.ts";
-import { type LocalPage, RangePage } from "../../protocol/range-page.ts";
+import { type LocalPage, type PageRow, RangePage } from "../../protocol/range-page.ts";
 import {
   decodeRangeQuery,
   encodeRangeResult,
@@ -24,9 +25,36 @@ import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, remainingMs } from "./operation.ts";
 import { QuorumRead } from "./quorum-read.ts";
+import { RootRead } from "./root-read.ts";
+import type { PartitionRoot } from "../../protocol/partition-root.ts";
 import { MonotonicRead, type UnstoredResult } from "./monotonic-read.ts";
 import type { CoreReceipt, Outcome } from "../../protocol/outcomes.ts";
 import { type ClientRequest, readsNewest } from "../../protocol/requests.ts";
+
+/** Returns the local page if a read quorum has the same root, and starts again otherwise. */
+export class AgreedRange extends RootRead {
+  #result: RangeResult | undefined = undefined;
+
+  /** The page is read together with the root, so a quorum stores exactly what the client sees. */
+  override takeRoot(): PartitionRoot {
+    const { localReplica, wall } = this.env;
+    const { request, rowId } = this.admitted;
+    const query = decodeRangeQuery(request.value)!;
+    const local = localReplica.page(rowId, query, wall.ms);
+    if (local === DAMAGED || local.page.hasDamagedRows) return undefined;
+    this.#result = rangeResultOf(request, local.page, query.limit, wall.ms);
+    return super.takeRoot();
+  }
+
+  protected onCompared(now: Instant, isMatch: boolean): void {
+    if (!isMatch) {
+      return this.env.restart(now, this.admitted.id, { runsHere: true, skipsHandover: true });
+    }
+    const { tracker } = this.quorumRead;
+    const receipt = this.receipt(tracker, tracker.acked, 0);
+    this.respond(now, rangeOutcome(now, this.env, this.admitted.rowId.key, this.#result!, receipt));
+  }
+}
 
 export class RangeOperation extends MonotonicRead<RangePage> {
   readonly #limit: number;
@@ -91,18 +119,28 @@ export function rangeResultOf(
 ): RangeResult {
   const entries: RangeResultEntry[] = [];
   let bytes = 0;
-  for (const { suffix, record, isDamaged } of rows) {
-    const all = isDamaged ? [] : siblingsOf(record, wallMs);
-    if (all.length === 0 && !isDamaged) continue;
-    const siblings = readsNewest(mode) ? all.slice(0, 1) : all;
-    const values = siblings.map(({ value }) => value);
+  for (const row of rows) {
+    const entry = row.plain ?? entryOf(row, readsNewest(mode), wallMs);
+    if (entry === undefined) continue;
+    const { suffix, values } = entry;
     bytes += values.reduce((sum, value) => sum + value.length, suffix.length);
     if (entries.length === limit || (bytes > RANGE_BYTES_MAX && entries.length > 0)) {
       return { entries, next: entries.at(-1)!.suffix };
     }
-    entries.push({ suffix, values, version: valueVersionOf(record, wallMs) });
+    entries.push(entry);
   }
   return { entries, next: isFull ? rows.at(-1)!.suffix : undefined };
+}
+
+function entryOf(
+  { suffix, record, isDamaged }: PageRow,
+  onlyNewest: boolean,
+  wallMs: number,
+): RangeResultEntry | undefined {
+  const all = isDamaged ? [] : siblingsOf(record, wallMs);
+  if (all.length === 0 && !isDamaged) return undefined;
+  const values = (onlyNewest ? all.slice(0, 1) : all).map(({ value }) => value);
+  return { suffix, values, version: valueVersionOf(record, wallMs) };
 }
 
 export function rangeOutcome(
@@ -134,7 +172,7 @@ export class PageRead extends QuorumRead<RangePage> {
   protected readLocal(): RangePage | typeof DAMAGED {
     const local = this.#localPage();
     if (local === DAMAGED) return DAMAGED;
-    this.#digest = local.digest;
+    this.#digest = local.digest();
     return local.page;
   }
 
