@@ -1,18 +1,26 @@
 /** Describes the steps of a run and their requests in plain words. */
 import {
   type AtomicBatch,
-  decodeAtomicBatch,
   decodeConflict,
   decodePreviewResult,
+  type AtomicItem,
 } from "../core/protocol/atomic-batch.ts";
 import { fromBinary, utf8Decode } from "../core/base/utf8.ts";
-import { type DataType, partName } from "../core/model/crdt/data-type.ts";
-import { decodeMutation, type MutationStep } from "../core/model/crdt/mutation.ts";
-import { decodeQuery } from "../core/model/crdt/query.ts";
 import type { ClientRequest } from "../core/protocol/requests.ts";
 import type { CallOutcome } from "../core/retry/call-outcome.ts";
 import type { Exchange } from "./simulated-backend.ts";
-import { type Answer, valuesOf } from "../core/model/crdt/answer.ts";
+import { valuesOf } from "../core/model/crdt/key-view.ts";
+import type { Command, CommandCall, Operands } from "../core/commands/command.ts";
+import type { FoundParts, KeySummary } from "../core/commands/fields.ts";
+import { HSET, HGET, HDEL } from "../core/commands/hashes.ts";
+import { REPLACE, CLEAR, SET_TTL, SUMMARY } from "../core/commands/keys.ts";
+import { LPUSH, RPUSH, LINDEX, LTRIM } from "../core/commands/lists.ts";
+import { ADD } from "../core/commands/numbers.ts";
+import { POP, REMOVE_RANGE, READ_PARTS, READ_RANGE, READ_RANK } from "../core/commands/parts.ts";
+import { SADD, SREM, SISMEMBER } from "../core/commands/sets.ts";
+import { ZADD, ZREM, ZSCORE } from "../core/commands/sorted-sets.ts";
+import { XADD, TRIM_STREAM } from "../core/commands/streams/entries.ts";
+import { GET, GETDEL } from "../core/commands/strings.ts";
 
 /** One numbered entry of a history. The entry of an operation is completed when it ends. */
 export interface HistoryItem {
@@ -24,6 +32,70 @@ export interface HistoryItem {
 
 const LINES_MAX = 8;
 const VALUE_CHARS_MAX = 120;
+
+/** Describes the commands with which the client writes. */
+const WRITES = new Map([
+  writeText(REPLACE, ({ value }, key) => `writes ${key}: ${formatValue(value)}`),
+  writeText(CLEAR, (_, key) => `deletes ${key}`),
+  writeText(GETDEL, (_, key) => `deletes ${key}`),
+  writeText(SET_TTL, (_, key) => `sets the expiry of ${key}`),
+  writeText(ADD, ({ dataType, name, amount, ttlMs }, key) => {
+    const expiry = ttlMs === undefined ? "" : ` and sets the expiry of ${key} if it has none`;
+    return `adds ${amount} to ${dataType === "text" ? "" : `"${nameOf(name)}" in `}${key}${expiry}`;
+  }),
+  writeText(HSET, ([field, value], key) => {
+    return `sets ${formatNames([field!])} in ${key} to ${formatValue(value!)}`;
+  }),
+  writeText(SADD, (members, key) => `adds ${formatNames(members)} to ${key}`),
+  writeText(ZADD, ([, member], key) => `adds ${formatNames([member!])} to ${key}`),
+  ...[HDEL, SREM, ZREM].map((command) =>
+    writeText(command, (names, key) => `removes ${formatNames(names)} from ${key}`),
+  ),
+  ...[LPUSH, RPUSH].map((command) =>
+    writeText(
+      command,
+      (values, key) => `pushes ${values.map(formatValue).join(" and ")} to ${key}`,
+    ),
+  ),
+  writeText(POP, (_, key) => `pops from ${key}`),
+  writeText(REMOVE_RANGE, (_, key) => `removes a range from ${key}`),
+  writeText(XADD, (_, key) => `appends an entry to ${key}`),
+  writeText(LTRIM, (_, key) => `trims ${key}`),
+  writeText(TRIM_STREAM, (_, key) => `trims ${key}`),
+]);
+
+/** Describes the replies of the commands with which the client reads. */
+const REPLIES = new Map([
+  replyText(SUMMARY, describeSummary),
+  replyText(GET, (value) => formatSiblings(value ? [value] : [])),
+  replyText(
+    HGET,
+    (value, field) => `: {${value ? `${formatNames(field)}: ${formatValue(value)}` : ""}}`,
+  ),
+  replyText(SISMEMBER, (count, member) => `: {${count > 0 ? formatNames(member) : ""}}`),
+  replyText(ZSCORE, (score, member) => `: {${score ? formatNames(member) : ""}}`),
+  replyText(LINDEX, (value) => `: {${value ? formatValue(value) : ""}}`),
+  replyText(READ_RANGE, describeParts),
+  replyText(READ_RANK, describeParts),
+  replyText(READ_PARTS, (found, { dataType, names }) => {
+    if (names.length === 0) return describeSummary(found.summary);
+    return dataType === "text" ? formatSiblings(valuesOf(found.parts[0])) : describeParts(found);
+  }),
+]);
+
+function writeText<Input>(
+  command: Command<Input>,
+  text: (input: NoInfer<Input>, key: string) => string,
+): [Command, (input: never, key: string) => string] {
+  return [command, text];
+}
+
+function replyText<Input, Reply>(
+  command: Command<Input, Reply>,
+  text: NoInfer<(reply: Reply, input: Input) => string>,
+): [Command, (reply: never, input: never) => string] {
+  return [command, text];
+}
 
 export function formatHistory(items: readonly HistoryItem[]): string {
   const width = String(items.length).length;
@@ -66,15 +138,13 @@ function describe({ request, outcome }: Exchange): string {
   return describeAction(request) + describeOutcome(request, outcome);
 }
 
-function describeAction(request: Pick<ClientRequest, "operation" | "key" | "value">): string {
+function describeAction(request: ClientRequest | AtomicItem): string {
   const key = nameOf(request.key);
-  const { operation, value } = request;
-  if (operation === "put") return `writes ${key}: ${formatValue(value)}`;
-  if (operation === "delete") return `deletes ${key}`;
-  if (operation === "batch") return describeBatch(decodeAtomicBatch(value)!);
-  if (operation !== "mutate") return `reads ${key}`;
-  const { dataType, steps } = decodeMutation(value)!;
-  return steps.flatMap((step) => describeStep(step, dataType, key)).join(" and ");
+  if (request.operation === "put") return `writes ${key}: ${formatValue(request.value)}`;
+  if (request.operation === "delete") return `deletes ${key}`;
+  if (request.operation === "batch") return describeBatch(request.body);
+  if (request.operation !== "mutate") return `reads ${key}`;
+  return WRITES.get(request.body.command)?.(request.body.input as never, key) ?? `writes ${key}`;
 }
 
 function describeBatch({ checks, items, preview }: AtomicBatch): string {
@@ -84,46 +154,9 @@ function describeBatch({ checks, items, preview }: AtomicBatch): string {
   return `checks ${checks.map(({ key }) => nameOf(key)).join(" and ")}`;
 }
 
-function describeStep(step: MutationStep, type: DataType | undefined, key: string): string[] {
-  const part = "path" in step && step.path !== "" ? `"${nameOf(partName(step.path))}"` : undefined;
-  switch (step.kind) {
-    case "replace":
-      return [`writes ${key}: ${formatValue(step.value)}`];
-    case "put":
-    case "put-member":
-      if (type === "hash") return [`sets ${part} in ${key} to ${formatValue(step.value)}`];
-      return [part === undefined ? `writes ${key}` : `adds ${part} to ${key}`];
-    case "add":
-      return [`adds ${step.amount} to ${part === undefined ? key : `${part} in ${key}`}`];
-    case "remove":
-      return [`removes ${part ?? "the value"} from ${key}`];
-    case "put-score":
-      return [`offers the score ${formatValue(step.value)} for ${part} in ${key}`];
-    case "push":
-      return [`pushes ${formatValue(step.value)} to ${key}`];
-    case "pop":
-      return [`pops from ${key}`];
-    case "remove-range":
-      return [`removes a range from ${key}`];
-    case "append":
-      return [`appends an entry to ${key}`];
-    case "trim":
-      return [`trims ${key}`];
-    case "ensure-expiry":
-      return [`sets the expiry of ${key} if it has none`];
-    case "clear":
-      return [`deletes ${key}`];
-    case "expire-at":
-    case "expire-after":
-      return [`sets the expiry of ${key}`];
-    case "require":
-      return [];
-  }
-}
-
 function describeOutcome(request: ClientRequest, outcome: CallOutcome | undefined): string {
   if (outcome === undefined) return ", but has no response yet";
-  const batch = request.operation === "batch" ? decodeAtomicBatch(request.value) : undefined;
+  const batch = request.operation === "batch" ? request.body : undefined;
   if (outcome.kind === "failed") {
     const [first] = (batch && outcome.code === "CONFLICT" && decodeConflict(outcome.context)) || [];
     if (first === undefined && outcome.code === "CONFLICT") return ", but must wait for its turn";
@@ -137,21 +170,25 @@ function describeOutcome(request: ClientRequest, outcome: CallOutcome | undefine
   if (outcome.kind === "not-found") return formatSiblings([]);
   if (outcome.kind === "found") return formatSiblings(outcome.siblings.map(({ value }) => value));
   if (outcome.kind === "result" && batch?.preview !== undefined) {
-    return describeAnswer(batch.preview.query, decodePreviewResult(outcome.result)!.answer);
+    const { query } = batch.preview;
+    return describeReply(query, decodePreviewResult(query, outcome.result)!.reply);
   }
-  const isQuery = outcome.kind === "parts" && request.operation === "query";
-  return isQuery ? describeAnswer(request.value, outcome) : "";
+  const isQuery = outcome.kind === "reply" && request.operation === "query";
+  return isQuery ? describeReply(request.body, outcome.reply) : "";
 }
 
-function describeAnswer(query: Uint8Array, answer: Answer): string {
-  const { dataType = "text", select } = decodeQuery(query)!;
-  if (select?.kind === "summary") {
-    const { dataType: found, size } = answer.summary;
-    if (found === undefined) return formatSiblings([]);
-    return found === "text" ? ": it exists" : `: size ${size}`;
-  }
-  if (dataType === "text") return formatSiblings(valuesOf(answer.parts[0]));
-  const parts = answer.parts.map(([name, value]) =>
+function describeReply({ command, input }: CommandCall, reply: unknown): string {
+  return REPLIES.get(command)?.(reply as never, input as never) ?? "";
+}
+
+function describeSummary({ dataType, size }: KeySummary): string {
+  if (dataType === undefined) return formatSiblings([]);
+  return dataType === "text" ? ": it exists" : `: size ${size}`;
+}
+
+function describeParts(found: FoundParts): string {
+  const { dataType } = found.summary;
+  const parts = found.parts.map(([name, value]) =>
     dataType === "list"
       ? formatValue(value)
       : dataType === "hash"
@@ -168,6 +205,10 @@ function formatSiblings(values: readonly Uint8Array[]): string {
 
 function formatValue(value: Uint8Array): string {
   return shorten(utf8Decode(value) ?? `${value.length} bytes`);
+}
+
+function formatNames(names: Operands): string {
+  return names.map((name) => `"${formatValue(name)}"`).join(" and ");
 }
 
 function nameOf(binary: string): string {

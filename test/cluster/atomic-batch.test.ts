@@ -1,21 +1,26 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
+import { EMPTY_BYTES, ByteWriter, ByteReader } from "#src/core/base/bytes.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
-import {
-  type AtomicItem,
-  decodeAtomicResults,
-  encodeAtomicBatch,
-} from "#src/core/protocol/atomic-batch.ts";
+import { type AtomicItem, decodeAtomicResults } from "#src/core/protocol/atomic-batch.ts";
 import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
-import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
+import {
+  clientRequest,
+  type ClientRequest,
+  type ClientRequestInit,
+} from "#src/core/protocol/requests.ts";
+import { writeRequest, readRequest } from "#src/core/wire/request-codec.ts";
 import { bytesOf, kindOrCode, SmallCluster } from "../support/small-cluster.ts";
 
 const keyAt = (part: number): Key => tupleKeyOf("orders", ["ada", part]);
 const [ONE, TWO] = [keyAt(1), keyAt(2)];
 
-function put(key: Key, text: string, fields: Partial<AtomicItem> = {}): AtomicItem {
+function put(
+  key: Key,
+  text: string,
+  fields: Partial<Omit<AtomicItem, "operation">> = {},
+): AtomicItem {
   return { operation: "put", key, value: bytesOf(text), context: EMPTY_BYTES, ttlMs: 0, ...fields };
 }
 
@@ -23,9 +28,12 @@ function remove(key: Key, context: Uint8Array = EMPTY_BYTES): AtomicItem {
   return { operation: "delete", key, value: EMPTY_BYTES, context, ttlMs: 0 };
 }
 
-function batch(items: readonly AtomicItem[], options: Partial<ClientRequest> = {}): ClientRequest {
-  const [key, value] = [items[0]!.key, encodeAtomicBatch({ checks: [], items })];
-  return clientRequest({ operation: "batch", key, value, wallMs: 1000, ...options });
+function batch(
+  items: readonly AtomicItem[],
+  options: Partial<ClientRequestInit> = {},
+): ClientRequest {
+  const [key, body] = [items[0]!.key, { checks: [], items }];
+  return clientRequest({ operation: "batch", key, body, wallMs: 1000, ...options });
 }
 
 function valuesAt(cluster: SmallCluster, name: string): string[][] {
@@ -177,8 +185,10 @@ test("atomic batch: a forwarded batch that waits for its reads survives the reus
   cluster.deliver({ kind: "pong" });
   const [forwarded] = cluster.drop({ kind: "forward-request" });
   assert.ok(forwarded?.message.kind === "forward-request");
-  const frame = forwarded.message.request.value.slice();
-  const request = { ...forwarded.message.request, value: frame };
+  const writer = new ByteWriter();
+  writeRequest(writer, forwarded.message.request);
+  const frame = writer.finish();
+  const request = readRequest(new ByteReader(frame))!;
   cluster.receive("x", forwarded.to, { ...forwarded.message, request });
   frame.fill(0);
   cluster.run();

@@ -1,10 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
-import { partPath } from "#src/core/model/crdt/data-type.ts";
 import { ABSENT_VERSION, addVersions, type KeyVersion } from "#src/core/model/crdt/key-version.ts";
-import { encodeMutation } from "#src/core/model/crdt/mutation.ts";
-import { encodeQuery } from "#src/core/model/crdt/query.ts";
 import { rowKeyOf } from "#src/core/model/ring/collection-row.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
@@ -16,12 +13,20 @@ import {
   decodeAtomicResults,
   decodeConflict,
   decodePreviewResult,
-  encodeAtomicBatch,
   type PreviewResult,
+  commandItem,
 } from "#src/core/protocol/atomic-batch.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
-import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
+import {
+  clientRequest,
+  type ClientRequest,
+  type ClientRequestInit,
+} from "#src/core/protocol/requests.ts";
+import { callOf } from "#src/core/commands/command.ts";
+import type { KeySummary } from "#src/core/commands/fields.ts";
+import { SUMMARY } from "#src/core/commands/keys.ts";
+import { SADD } from "#src/core/commands/sets.ts";
 import { bytesOf, kindOrCode, SmallCluster, textOf } from "../support/small-cluster.ts";
 
 const keyAt = (part: number): Key => tupleKeyOf("orders", ["ada", part]);
@@ -34,16 +39,7 @@ function put(key: Key, text: string): AtomicItem {
 }
 
 function addTags(names: readonly string[]): AtomicItem {
-  const steps = names.map((name) => {
-    return {
-      kind: "put",
-      path: partPath("set", name),
-      value: EMPTY_BYTES,
-      when: "always",
-    } as const;
-  });
-  const value = encodeMutation({ dataType: "set", steps });
-  return { operation: "mutate", key: TAGS, value, ...NO_OPTIONS };
+  return commandItem(TAGS, callOf(SADD, names.map(bytesOf)));
 }
 
 function rangeIs(...versions: readonly KeyVersion[]): AtomicCheck {
@@ -51,10 +47,13 @@ function rangeIs(...versions: readonly KeyVersion[]): AtomicCheck {
   return { key: tupleKeyOf("orders", ["ada"]), bounds: { from: "", to: RANGE_END }, version };
 }
 
-function batch(parts: Partial<AtomicBatch>, options: Partial<ClientRequest> = {}): ClientRequest {
-  const whole = { checks: [], items: [], ...parts };
-  const [key, value] = [batchKeysOf(whole)[0]!, encodeAtomicBatch(whole)];
-  return clientRequest({ operation: "batch", key, value, wallMs: 1000, ...options });
+function batch(
+  parts: Partial<AtomicBatch>,
+  options: Partial<ClientRequestInit> = {},
+): ClientRequest {
+  const body = { checks: [], items: [], ...parts };
+  const key = batchKeysOf(body)[0]!;
+  return clientRequest({ operation: "batch", key, body, wallMs: 1000, ...options });
 }
 
 function versionsIn(outcome: Outcome): KeyVersion[] {
@@ -62,11 +61,15 @@ function versionsIn(outcome: Outcome): KeyVersion[] {
   return decodeAtomicResults(outcome.result)!.map(({ version }) => version!);
 }
 
-function preview(cluster: SmallCluster, key: Key, items: AtomicItem[] = []): PreviewResult {
-  const query = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
+function preview(
+  cluster: SmallCluster,
+  key: Key,
+  items: AtomicItem[] = [],
+): PreviewResult<KeySummary> {
+  const query = callOf(SUMMARY, undefined);
   const outcome = cluster.do("a", batch({ items, preview: { key, query } }));
   assert.ok(outcome.kind === "result", JSON.stringify(outcome));
-  return decodePreviewResult(outcome.result)!;
+  return decodePreviewResult(query, outcome.result)!;
 }
 
 test("batch checks: of two batches with the same check, one commits and the other sees its value", () => {
@@ -166,7 +169,7 @@ test("batch checks: a preview answers as if its items were written, and writes n
   cluster.do("a", batch({ items: [addTags(["a"])] }));
   const before = preview(cluster, TAGS);
   const changed = preview(cluster, TAGS, [addTags(["b"]), addTags(["a", "c"])]);
-  assert.deepEqual([changed.answer.summary.size, changed.version], [3, before.version]);
+  assert.deepEqual([changed.reply.size, changed.version], [3, before.version]);
   assert.deepEqual(preview(cluster, TAGS), before);
   cluster.finish();
 });

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
-import type { BucketMode, ClientRequest } from "#src/core/protocol/requests.ts";
+import type { BucketMode, ClientRequestInit } from "#src/core/protocol/requests.ts";
 import { bytesOf, KEY, SmallCluster, textOf, kindOrCode } from "../support/small-cluster.ts";
 
 const OWNERS = ["a", "b", "c"];
@@ -59,7 +59,7 @@ class Chaos {
     const known =
       this.#known.length > 0 && random.chance(0.5) ? random.pick(this.#known) : undefined;
     const value = operation === "put" ? `${this.#submitted.length}` : undefined;
-    const options: Partial<ClientRequest> = {
+    const options: Partial<ClientRequestInit> = {
       mode: this.#mode,
       r: random.pick(["default", "one", "all"] as const),
       timeoutMs: random.pick([0, 30, 500]),

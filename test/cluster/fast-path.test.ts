@@ -4,12 +4,12 @@ import { test } from "node:test";
 import { Catalogue } from "#src/core/model/ring/catalogue.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
-import type { ClientRequest } from "#src/core/protocol/requests.ts";
+import type { ClientRequest, ClientRequestInit } from "#src/core/protocol/requests.ts";
 import { bytesOf, kindOrCode, SmallCluster, valuesOf } from "../support/small-cluster.ts";
 
 const [X, Y] = [keyOf("default", "x"), keyOf("default", "y")];
 
-type Request = Partial<ClientRequest> & Pick<ClientRequest, "operation">;
+type Request = Partial<ClientRequestInit> & Pick<ClientRequest, "operation">;
 
 function put(key: Key, text: string): Request {
   return { operation: "put", key, value: bytesOf(text) };

@@ -5,7 +5,7 @@ import { DeadlineWheel } from "#src/core/base/deadlines.ts";
 import { Random } from "#src/core/base/random.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
-import { decodeRangeResult, encodeRangeQuery, RANGE_END } from "#src/core/protocol/range.ts";
+import { decodeRangeResult, RANGE_END } from "#src/core/protocol/range.ts";
 import { Handover } from "#src/core/replication/handover/handover.ts";
 import { bytesOf, kindOrCode, SmallCluster, textOf, valuesOf } from "../support/small-cluster.ts";
 
@@ -56,11 +56,11 @@ test("handover: a range shows nothing of an overwrite that the replicas refuse",
   const key = tupleKeyOf("orders", ["ada", 1]);
   cluster.putWithoutA("old", key);
   cluster.submit("a", { operation: "put", key, value: bytesOf("new") });
-  const value = encodeRangeQuery({ from: "", to: RANGE_END, reverse: false, limit: 10 });
+  const body = { from: "", to: RANGE_END, reverse: false, limit: 10 };
   const outcome = cluster.do("a", {
     operation: "range",
     key: tupleKeyOf("orders", ["ada"]),
-    value,
+    body,
   });
   assert.ok(outcome.kind === "result");
   assert.deepEqual(decodeRangeResult(outcome.result)!.entries[0]!.values.map(textOf), ["old"]);

@@ -10,19 +10,22 @@ import { LAYOUT_REQUEST } from "#src/core/cluster/rebalance/messages.ts";
 import { contextOf } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { CausalRecord, EXPIRING, MARKER, REGISTER } from "#src/core/model/causality/record.ts";
-import { encodeMutation, type MutationStep } from "#src/core/model/crdt/mutation.ts";
-import { encodeQuery } from "#src/core/model/crdt/query.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import type { RequestSettings } from "#src/server/config/replication-settings.ts";
 import { forwardRequest } from "#src/core/protocol/messages.ts";
-import { clientRequest } from "#src/core/protocol/requests.ts";
+import { clientRequest, commandRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
 import { encodeStatusRequest } from "#src/core/wire/admin.ts";
 import type { BulkResponse } from "#src/core/wire/bulk-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "#src/core/wire/frame.ts";
 import { encodeHandshake } from "#src/core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
 import { decodeRejection } from "#src/core/wire/rejection.ts";
+import { callOf } from "#src/core/commands/command.ts";
+import { CLAIM } from "#src/core/commands/list-claims.ts";
+import { RPUSH } from "#src/core/commands/lists.ts";
+import { POP, STORE_PARTS, READ_PARTS } from "#src/core/commands/parts.ts";
+import { commandItem } from "#src/core/protocol/atomic-batch.ts";
 import type { Host } from "#src/server/runtime/host.ts";
 import { done, LocalCluster, put, until } from "../support/local-cluster.ts";
 import { CLIENT, encodeFrame, NODE, RawConnection } from "../support/raw-connection.ts";
@@ -243,27 +246,40 @@ test("untrusted input: responses beyond the outbound limit are replaced by OVERL
   assert.deepEqual(new Set(outcomesOf(raw)), new Set(["found", "OVERLOADED"]));
 });
 
-const ANY_MEMBER = { kind: "sample", count: 1, seed: 1 } as const;
-const PUSH: MutationStep = { kind: "push", end: "last", value: BYTES };
-const putAt = (path: string): MutationStep => ({ kind: "put", path, value: BYTES, when: "always" });
-const repeated = (count: number, step: MutationStep): MutationStep[] => Array(count).fill(step);
+const LIST = keyOf("test", "list");
+const POP_ITEM = commandItem(LIST, callOf(POP, { dataType: "list", from: 1, count: 1 }));
 
-for (const [description, steps] of Object.entries<readonly MutationStep[]>({
-  "a claim of 2^53 - 1 ms": [{ kind: "pop", select: ANY_MEMBER, claimMs: 2 ** 53 - 1 }],
-  "a put at the path of a marker": [putAt("#l")],
-  "a put at the path of the TTL": [putAt("!")],
-  "more than 65,536 members": repeated(65_537, PUSH),
-  "more than 64 pops": repeated(65, { kind: "pop", select: ANY_MEMBER }),
+function push(count: number): ClientRequest {
+  return commandRequest(LIST, callOf(RPUSH, Array(count).fill(BYTES)));
+}
+
+function putAt(path: string): ClientRequest {
+  const parts = [[path, BYTES]] as const;
+  return commandRequest(LIST, callOf(STORE_PARTS, { dataType: "text", parts, mode: "replace" }));
+}
+
+for (const [description, invalid] of Object.entries<ClientRequest>({
+  "a claim of 2^53 - 1 ms": commandRequest(
+    LIST,
+    callOf(CLAIM, { from: "first", count: 1, claimMs: 2 ** 53 - 1 }),
+  ),
+  "a put at the path of a marker": putAt("#l"),
+  "a put at the path of the TTL": putAt("!"),
+  "more than 65,536 members": push(65_537),
+  "more than 1,000 pops": clientRequest({
+    operation: "batch",
+    key: LIST,
+    body: { checks: [], items: Array(1_001).fill(POP_ITEM) },
+  }),
+  "the operation of a read": clientRequest({ ...push(1), operation: "query" }),
 })) {
-  test(`untrusted input: a mutation with ${description} is rejected`, async (t) => {
+  test(`untrusted input: a write with ${description} is rejected`, async (t) => {
     const { cluster, address } = await lone();
     t.after(() => cluster.stop());
     const raw = new RawConnection(address);
     t.after(() => raw.close());
     raw.sendHandshake();
-    for (const [index, each] of [[PUSH], steps].entries()) {
-      const value = encodeMutation({ dataType: "list", steps: each });
-      const request = clientRequest({ operation: "mutate", key: keyOf("test", "list"), value });
+    for (const [index, request] of [push(1), invalid].entries()) {
       raw.send((writer) => encodeMessage(writer, forwardRequest(request)));
       await until("response", () => outcomesOf(raw).length > index);
     }
@@ -274,9 +290,9 @@ for (const [description, steps] of Object.entries<readonly MutationStep[]>({
 test("untrusted input: a query that names more than 65,536 members is rejected", async (t) => {
   const { cluster } = await lone();
   t.after(() => cluster.stop());
-  const value = encodeQuery({ dataType: "set", paths: Array<string>(65_537).fill("ma") });
+  const body = callOf(READ_PARTS, { dataType: "set", names: Array<string>(65_537).fill("a") });
   const key = keyOf("test", "set");
-  const outcome = await done(cluster.nodes[0]!.host, { operation: "query", key, value });
+  const outcome = await done(cluster.nodes[0]!.host, { operation: "query", key, body });
   assert.equal(outcome.kind === "failed" && outcome.code, "INVALID_REQUEST");
 });
 

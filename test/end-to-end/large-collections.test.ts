@@ -2,9 +2,12 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation.ts";
-import { encodeQuery } from "#src/core/model/crdt/query.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
+import { utf8Encode } from "#src/core/base/utf8.ts";
+import { callOf } from "#src/core/commands/command.ts";
+import { HSET } from "#src/core/commands/hashes.ts";
+import { SUMMARY } from "#src/core/commands/keys.ts";
+import { replyOf } from "#src/core/protocol/outcomes.ts";
 import { backUp, newDirectory, restore as restoreFrom } from "../support/backups.ts";
 import { gramme } from "../support/cli.ts";
 import { copyBackend } from "../support/copy-backend.ts";
@@ -24,19 +27,18 @@ async function connect(): Promise<RemoteClient> {
 }
 
 async function fill(client: RemoteClient, from: number, to: number): Promise<void> {
-  const steps = Array.from({ length: to - from }, (_, at): MutationStep => {
-    return { kind: "put", path: `f${from + at}`, value: Uint8Array.of(1), when: "always" };
-  });
-  const value = encodeMutation({ dataType: "hash", steps });
-  const outcome = await done(client, { operation: "mutate", key: KEY, value, timeoutMs });
-  assert.equal(outcome.kind, "parts", JSON.stringify(outcome));
+  const fields = Array.from({ length: to - from }, (_, at) => utf8Encode(`${from + at}`));
+  const pairs = fields.flatMap((field) => [field, Uint8Array.of(1)]);
+  const body = callOf(HSET, pairs);
+  const outcome = await done(client, { operation: "mutate", key: KEY, body, timeoutMs });
+  assert.equal(outcome.kind, "reply", JSON.stringify(outcome));
 }
 
 async function sizeOf(client: RemoteClient): Promise<number> {
-  const value = encodeQuery({ dataType: undefined, paths: undefined, select: { kind: "summary" } });
-  const outcome = await done(client, { operation: "query", key: KEY, value, timeoutMs });
-  assert.equal(outcome.kind, "parts", JSON.stringify(outcome));
-  return outcome.summary?.size ?? 0;
+  const body = callOf(SUMMARY, undefined);
+  const outcome = await done(client, { operation: "query", key: KEY, body, timeoutMs });
+  assert.equal(outcome.kind, "reply", JSON.stringify(outcome));
+  return replyOf(body, outcome).size;
 }
 
 async function restore(client: RemoteClient, overwrite: boolean): Promise<readonly string[]> {

@@ -12,13 +12,6 @@ import { bytesToBinary, utf8Encode } from "#src/core/base/utf8.ts";
 import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { EMPTY_RECORD, type CausalRecord } from "#src/core/model/causality/record.ts";
 import { openContext, sealContext } from "#src/core/model/causality/sealed-context.ts";
-import {
-  type CrdtMutation,
-  decodeMutation,
-  encodeMutation,
-} from "#src/core/model/crdt/mutation.ts";
-import { decodeQuery, encodeQuery } from "#src/core/model/crdt/query.ts";
-import { runQuery } from "#src/core/model/crdt/run-query.ts";
 import { visibleParts } from "#src/core/model/crdt/stored-parts.ts";
 import { INPUTS, MARGIN, Mutator } from "#src/core/wire/mutator.test.ts";
 import { BATCH_BODY } from "#src/gateway/http/batch-route.ts";
@@ -27,42 +20,49 @@ import { HttpError } from "#src/gateway/http/http-error.ts";
 import { Router } from "#src/gateway/http/router.ts";
 import { ROUTES } from "#src/gateway/http/routes.ts";
 import { CommandReader } from "#src/gateway/redis/resp/command-reader.ts";
-import { applyMutation, viewOfRow } from "#src/core/model/crdt/single-row.test.ts";
+import {
+  applyMutation,
+  viewOfRow,
+  add,
+  put,
+  expireAfter,
+  changing,
+  runOf,
+} from "#src/core/model/crdt/single-row.test.ts";
+import { ByteReader, ByteWriter } from "#src/core/base/bytes.ts";
+import { callOf, type CommandCall } from "#src/core/commands/command.ts";
+import { REPLACE, SET_TTL } from "#src/core/commands/keys.ts";
+import { CLAIM } from "#src/core/commands/list-claims.ts";
+import { ADD, IMPORT_COUNTER } from "#src/core/commands/numbers.ts";
+import {
+  READ_PARTS,
+  READ_ROWS,
+  READ_RANGE,
+  POP,
+  REMOVE_RANGE,
+  IMPORT_PARTS,
+  STORE_PARTS,
+} from "#src/core/commands/parts.ts";
+import { TRIM_STREAM } from "#src/core/commands/streams/entries.ts";
+import { commandNamed } from "#src/core/commands/table.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { isUndecodable } from "#src/core/protocol/request-body.ts";
+import { commandRequest, clientRequest } from "#src/core/protocol/requests.ts";
+import { writeRequest, writeBody, readRequest } from "#src/core/wire/request-codec.ts";
 
 /** Returns true if the input was well formed. */
 type Decoding = (input: Uint8Array) => boolean;
 
 const SECRET = parseSipKey(new Uint8Array(16));
 const AUTHOR = { high: 1, low: 2, epoch: 3, n: 1, wallMs: 1_000 };
-const MUTATION: CrdtMutation = {
-  dataType: "hash",
-  steps: [
-    { kind: "put", path: "fa", value: utf8Encode("12"), when: "always" },
-    { kind: "add", path: "fb", amount: 2, arithmetic: "integer" },
-    { kind: "add", path: "fb", amount: "9007199254740993", arithmetic: "exact" },
-    { kind: "expire-after", ms: 5_000 },
-    { kind: "ensure-expiry", ms: 5_000 },
-    { kind: "require", when: "if-present" },
-    { kind: "remove", path: "fa" },
-    { kind: "put-score", path: "fb", value: utf8Encode("3"), when: "always", only: "less" },
-    { kind: "pop", select: { kind: "sample", count: 1, seed: 1 }, claimMs: 1 },
-    { kind: "remove-range", range: { by: "name", min: { name: "a", isOpen: true } } },
-    { kind: "replace", value: utf8Encode("v"), ttlMs: 5_000 },
-  ],
-};
-/** A push needs a mutation of its own, because a hash rejects it. */
-const PUSH: CrdtMutation = {
-  dataType: undefined,
-  steps: [{ kind: "clear" }, { kind: "push", end: "last", value: utf8Encode("v") }],
-};
-const APPEND: CrdtMutation = {
-  dataType: "stream",
-  steps: [
-    { kind: "trim", maxLength: 3, minId: 7n },
-    { kind: "append", id: 7n, value: utf8Encode("v") },
-  ],
-};
-const RECORD = (applyMutation(EMPTY_RECORD, MUTATION, AUTHOR) as { delta: CausalRecord }).delta;
+const CHANGES = changing("hash", [
+  put("fa", "12"),
+  add("fb", 2),
+  add("fb", "9007199254740993", "exact"),
+  expireAfter(5_000),
+]);
+const RECORD = (applyMutation(EMPTY_RECORD, CHANGES, AUTHOR) as { delta: CausalRecord }).delta;
+const KEY = keyOf("b", "k");
 const HUGE = 2 ** 29;
 const router = new Router(ROUTES);
 // Most inputs are rejected, and capturing stack traces would dominate the run time.
@@ -110,31 +110,49 @@ fuzz("contexts", [sealContext(SECRET, "b/k", RECORD.context)], (input) => {
 });
 
 const QUERIES = [
-  encodeQuery({ dataType: "set", paths: ["ma", "mb"] }),
-  encodeQuery({ dataType: "hash", select: { kind: "page", cursor: 0, count: 10 } }),
-  encodeQuery({
-    dataType: "hash",
-    select: { kind: "range", range: { by: "rank", start: 0, stop: -1 } },
-  }),
-  encodeQuery({
-    dataType: undefined,
-    select: { kind: "range", range: { by: "score", max: { score: 1, name: "a" } } },
-  }),
+  callOf(READ_PARTS, { dataType: "set", names: ["a", "b"] }),
+  callOf(READ_ROWS, { dataType: "hash", cursor: 0 }),
+  callOf(READ_RANGE, { dataType: "hash", range: { by: "rank", start: 0, stop: -1 } }),
+  callOf(READ_RANGE, { dataType: undefined, range: { by: "score", max: { score: 1, name: "a" } } }),
+  ...["hmget a b", "hscan 0 MATCH a* COUNT 10"].map(redisCall),
 ];
-fuzz("queries", QUERIES, (input) => {
-  const query = decodeQuery(input);
-  return query !== undefined && !("code" in runQuery(viewOfRow(RECORD, 0), query));
+fuzz("queries", QUERIES.map(encodeCall), (input) => {
+  const call = decodeCall(input);
+  return call !== undefined && runOf(call, "origin", 2).proceed(viewOfRow(RECORD, 0)) === undefined;
 });
 
-fuzz("mutations", [MUTATION, PUSH, APPEND].map(encodeMutation), (input) => {
-  const mutation = decodeMutation(input);
-  const changed = mutation && applyMutation(RECORD, mutation, { ...AUTHOR, n: 9 });
-  if (changed === undefined || "code" in changed) return false;
-  assert.ok(
-    decodeRecord(encodeRecord(RECORD.join(changed.delta))),
-    "the mutation produced an undecodable record",
-  );
-  return true;
+const VALUE = utf8Encode("9007199254740993");
+const MUTATIONS = [
+  ...["hset a 12 c 3", "hincrby b 2", "hdel a", "pexpire 5000 XX", "set v XX PX 5000"].map(
+    redisCall,
+  ),
+  ...["zadd LT 3 b", "rpush v", "xadd MAXLEN 3 0-7 f v"].map(redisCall),
+  callOf(ADD, { dataType: "hash", name: "b", amount: 2, ttlMs: 5_000 }),
+  callOf(SET_TTL, { dataType: "hash", ttlMs: 5_000 }),
+  callOf(POP, { dataType: "hash", from: 1, count: 1 }),
+  callOf(CLAIM, { from: "first", count: 1, claimMs: 1 }),
+  callOf(REMOVE_RANGE, {
+    dataType: "hash",
+    range: { by: "name", min: { name: "a", isOpen: true } },
+  }),
+  callOf(REPLACE, { value: VALUE, ttlMs: 5_000 }),
+  callOf(STORE_PARTS, { dataType: "hash", parts: [["a", VALUE]], mode: "put", expiresAtMs: 5_000 }),
+  callOf(IMPORT_PARTS, { dataType: "list", parts: [["", VALUE]], offset: 0, ttlMs: 5_000 }),
+  callOf(IMPORT_COUNTER, { total: VALUE, ttlMs: 5_000 }),
+  callOf(TRIM_STREAM, { maxLength: 3, minId: 7n }),
+];
+fuzz("mutations", MUTATIONS.map(encodeCall), (input) => {
+  const call = decodeCall(input);
+  const accepting = [RECORD, EMPTY_RECORD].filter((record) => {
+    const changed = call && applyMutation(record, call, { ...AUTHOR, n: 9 });
+    if (changed === undefined || "code" in changed) return false;
+    assert.ok(
+      decodeRecord(encodeRecord(record.join(changed.delta))),
+      "the mutation produced an undecodable record",
+    );
+    return true;
+  });
+  return accepting.length > 0;
 });
 
 fuzz("records", [encodeRecord(RECORD)], (input) => {
@@ -142,6 +160,24 @@ fuzz("records", [encodeRecord(RECORD)], (input) => {
   if (record !== undefined) visibleParts(RECORD.join(record), "hash", 0);
   return record !== undefined;
 });
+
+function redisCall(line: string): CommandCall {
+  const [name, ...operands] = line.split(" ");
+  return { command: commandNamed(name!)!, input: operands.map((text) => utf8Encode(text)) };
+}
+
+function encodeCall(call: CommandCall): Uint8Array {
+  const writer = new ByteWriter();
+  writeBody(writer, commandRequest(KEY, call));
+  return writer.finish();
+}
+
+function decodeCall(value: Uint8Array): CommandCall | undefined {
+  const writer = new ByteWriter();
+  writeRequest(writer, clientRequest({ operation: "mutate", key: KEY, value }));
+  const request = readRequest(new ByteReader(writer.view()));
+  return request?.operation === "mutate" && !isUndecodable(request) ? request.body : undefined;
+}
 
 function fuzz(name: string, originals: readonly (string | Uint8Array)[], decode: Decoding): void {
   test(`fuzz: ${name}`, () => {

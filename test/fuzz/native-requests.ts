@@ -1,6 +1,6 @@
 /** Requests for the native port: client requests, and bulk, admin and relay frames. */
 import assert from "node:assert/strict";
-import { ByteWriter, EMPTY_BYTES } from "#src/core/base/bytes.ts";
+import { ByteWriter, EMPTY_BYTES, ByteReader } from "#src/core/base/bytes.ts";
 import { LAYOUT_REQUEST } from "#src/core/cluster/rebalance/messages.ts";
 import { EPOCH_MAX } from "#src/core/model/causality/actor.ts";
 import { contextOf } from "#src/core/model/causality/context.ts";
@@ -13,14 +13,7 @@ import {
   REGISTER,
 } from "#src/core/model/causality/record.ts";
 import { DATA_TYPES, type DataType, partPath } from "#src/core/model/crdt/data-type.ts";
-import {
-  decodeMutation,
-  encodeMutation,
-  MUTATION_CONDITIONS,
-  type MutationStep,
-} from "#src/core/model/crdt/mutation.ts";
-import { decodeQuery, encodeQuery } from "#src/core/model/crdt/query.ts";
-import type { PartRange, Selection } from "#src/core/model/crdt/selection.ts";
+import type { PartRange } from "#src/core/model/crdt/part-range.ts";
 import { DECLARED_MODES, LIMIT_POLICIES } from "#src/core/model/ring/catalogue.ts";
 import { rowKeyOf } from "#src/core/model/ring/collection-row.ts";
 import { chunkKeyOf, type Key, keyOf } from "#src/core/model/ring/key.ts";
@@ -28,19 +21,15 @@ import { NAMED_LEVELS } from "#src/core/model/ring/level.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { STRATEGIES } from "#src/core/model/ring/strategies.ts";
 import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
-import {
-  type AtomicItem,
-  type AtomicCheck,
-  decodeAtomicBatch,
-  encodeAtomicBatch,
-} from "#src/core/protocol/atomic-batch.ts";
+import type { AtomicItem, AtomicCheck } from "#src/core/protocol/atomic-batch.ts";
 import { forwardRequest } from "#src/core/protocol/messages.ts";
-import { decodeRangeQuery, encodeRangeQuery, RANGE_END } from "#src/core/protocol/range.ts";
+import { encodeRangeQuery, RANGE_END } from "#src/core/protocol/range.ts";
 import {
   type ClientRequest,
   clientRequest,
   type Level,
   type OperationKind,
+  type ClientRequestInit,
 } from "#src/core/protocol/requests.ts";
 import { encodeAdmin, encodeStatusRequest } from "#src/core/wire/admin.ts";
 import { type BulkRequest, encodeBulk } from "#src/core/wire/bulk-codec.ts";
@@ -49,10 +38,19 @@ import { FRAME_HEADER_BYTES, FRAME_KIND, FrameReader } from "#src/core/wire/fram
 import { encodeHandshake } from "#src/core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
 import { encodeRouting } from "#src/core/wire/routing-codec.ts";
+import { MERGE_SKETCH } from "#src/core/commands/bits.ts";
+import type { Command, CommandCall, RedisCommand } from "#src/core/commands/command.ts";
+import { SET_TTL } from "#src/core/commands/keys.ts";
+import { CLAIM } from "#src/core/commands/list-claims.ts";
+import { IMPORT_COUNTER } from "#src/core/commands/numbers.ts";
+import { READ_RANGE, READ_RANK, READ_ROWS } from "#src/core/commands/parts.ts";
+import { ALL_COMMANDS } from "#src/core/commands/table.ts";
+import { writeBody, writeRequest, readRequest } from "#src/core/wire/request-codec.ts";
 import { ADMIN_METHODS, type AdminMethod } from "#src/net/admin-methods.ts";
 import { CLIENT, encodeFrame } from "../support/raw-connection.ts";
 import { bytesOf, type FieldValues } from "./field-values.ts";
 import { dial, type FuzzedNode, type FuzzedPort, type RoundResult } from "./fuzzed-cluster.ts";
+import { argumentsFor } from "./redis-requests.ts";
 
 const TUPLE_KEYS = [["a"], ["a", 1], ["a", "b"], ["a", -Number.MAX_VALUE], ["\0", ""], [0, 0]].map(
   (tuple) => tupleKeyOf("default", tuple),
@@ -117,60 +115,100 @@ type Generators<Union extends { kind: string }, Argument> = {
   readonly [Kind in Union["kind"]]: (values: FieldValues, argument: Argument) => Union;
 };
 
-const SELECTIONS = Object.values({
-  summary: () => ({ kind: "summary" }),
-  record: () => ({ kind: "record" }),
-  range: (values) => ({ kind: "range", range: rangeFor(values) }),
-  rank: (values) => ({ kind: "rank", name: values.text() }),
-  page: (values) => ({ kind: "page", cursor: values.unsigned(), count: values.unsigned() }),
-  sample: (values) => ({ kind: "sample", count: values.unsigned(), seed: values.unsigned() }),
-} satisfies Generators<Selection, void>);
-
-function putFields(values: FieldValues, index: number) {
-  const when = values.pick(MUTATION_CONDITIONS);
-  return { path: pathFor(values, index), value: valueFor(values), when };
+function nameFor(values: FieldValues, index: number): string {
+  if (values.subject.dataType === "text") return values.text("");
+  return index > 8 ? `m${index}` : values.text();
 }
 
-const STEPS = Object.values({
-  put: (values, index) => ({ kind: "put", ...putFields(values, index) }),
-  "put-member": (values, index) => ({ kind: "put-member", ...putFields(values, index) }),
-  "put-score": (values, index) => {
-    const only = values.pick(["greater", "less"]);
-    return { kind: "put-score", only, ...putFields(values, index) };
-  },
-  add: (values, index) => ({
-    kind: "add",
-    path: pathFor(values, index),
-    amount: values.isOdd() ? values.oddText() : values.number(),
-    arithmetic: values.pick(["double", "integer", "extended", "score", "exact"]),
-  }),
-  remove: (values, index) => ({ kind: "remove", path: pathFor(values, index) }),
-  // The steps that remove the key are rare, so that later requests still find its data.
-  clear: (values) => (values.oneIn(8) ? { kind: "clear" } : { kind: "expire-at", untilMs: 0 }),
-  replace: (values) => {
-    if (!values.oneIn(8)) return { kind: "require", when: "if-absent" };
-    const ttlMs = values.pick([undefined, Infinity, Math.min(values.unsigned(), 2 ** 53 - 2)]);
-    return { kind: "replace", value: valueFor(values), ttlMs };
-  },
-  "expire-at": (values) => ({ kind: "expire-at", untilMs: values.unsigned(2 ** 42) }),
-  "expire-after": (values) => ({ kind: "expire-after", ms: values.unsigned(2 ** 30) }),
-  require: (values) => ({ kind: "require", when: values.pick(MUTATION_CONDITIONS) }),
-  push: (values) => {
-    return { kind: "push", end: values.pick(["first", "last"]), value: valueFor(values) };
-  },
-  pop: (values) => {
-    return { kind: "pop", select: values.pick(SELECTIONS)(values), claimMs: values.unsigned() };
-  },
-  "remove-range": (values) => ({ kind: "remove-range", range: rangeFor(values) }),
-  "ensure-expiry": (values) => ({ kind: "ensure-expiry", ms: values.unsigned(2 ** 30) }),
-  append: (values) => {
-    const id = values.pick([undefined, undefined, BigInt(values.unsigned()), 2n ** 128n - 1n]);
-    return { kind: "append", id, value: valueFor(values) };
-  },
-  trim: (values) => {
-    return { kind: "trim", maxLength: values.unsigned(), minId: BigInt(values.unsigned()) << 64n };
-  },
-} satisfies Generators<MutationStep, number>);
+function timeFor(values: FieldValues, ordinary: number): number {
+  return values.isWrong()
+    ? values.number()
+    : values.oneIn(4)
+      ? Infinity
+      : values.unsigned(ordinary);
+}
+
+function optionally<T>(draw: (values: FieldValues) => T): (values: FieldValues) => T | undefined {
+  return (values) => (values.oneIn(4) ? draw(values) : undefined);
+}
+
+function historyFor(values: FieldValues): Uint8Array {
+  return valueFor(values).subarray(0, 64);
+}
+
+const LARGE_LENGTHS = [1_000, 30_000, 30_000, 1_000_000];
+
+/** Draws each field that the input of an internal command can have. */
+const FIELDS: Record<string, (values: FieldValues, command: Command) => unknown> = {
+  dataType: (values, command) => typeFor(values) ?? (ANY_TYPE.has(command) ? undefined : "text"),
+  name: (values) => nameFor(values, 0),
+  names: (values) => values.list((index) => nameFor(values, index), LARGE_LENGTHS),
+  parts: (values) =>
+    values.list((index) => [nameFor(values, index), valueFor(values)], LARGE_LENGTHS),
+  range: rangeFor,
+  from: (values, command) =>
+    command === CLAIM || values.flag()
+      ? values.pick(["first", "last"])
+      : Math.min(values.unsigned(), 2 ** 53 - 3),
+  mode: (values) => (values.oneIn(8) ? "replace" : values.pick(["put", "put-new"])),
+  amount: (values) => values.number(),
+  ttlMs: (values, command) =>
+    command === SET_TTL || values.flag() ? timeFor(values, 2 ** 30) : undefined,
+  expiresAtMs: optionally((values) => timeFor(values, 2 ** 42)),
+  value: valueFor,
+  total: valueFor,
+  ifValue: optionally(valueFor),
+  ifExists: optionally((values) => values.flag()),
+  ifHistory: optionally(historyFor),
+  history: optionally(historyFor),
+  minId: (values) => BigInt(values.unsigned()) << 64n,
+  group: (values) => bytesOf(values.text("g")),
+  consumer: (values) => values.text("c"),
+  id: (values) => bytesOf(values.text(values.pick([">", "0"]))),
+};
+for (const name of ["cursor", "count", "offset", "claimMs", "maxLength"]) {
+  FIELDS[name] = (values) => values.unsigned();
+}
+for (const name of ["onlyExpires", "isDelivered", "isNoAck"]) {
+  FIELDS[name] = (values) => values.flag();
+}
+
+const ANY_TYPE = new Set<Command>([READ_RANGE, READ_RANK, READ_ROWS, SET_TTL]);
+const INTERNAL_COMMANDS = ALL_COMMANDS.filter((command) => !isRedisCommand(command));
+
+function isRedisCommand(command: Command): command is RedisCommand {
+  return "arity" in command;
+}
+
+function inputFor(values: FieldValues, command: Command): unknown {
+  if (isRedisCommand(command)) {
+    return argumentsFor(values, command.name).slice(command.operandsAt).map(bytesOf);
+  }
+  if (command === MERGE_SKETCH) return valueFor(values);
+  // The command's codec asks for its fields, so a new command is covered without a change here.
+  const get = (_: object, name: string): unknown => {
+    assert.ok(name in FIELDS, `add a generator for the field ${name} of ${command.name}`);
+    return FIELDS[name]!(values, command);
+  };
+  return new Proxy({}, { get });
+}
+
+function callFor(values: FieldValues, operation: "query" | "mutate"): CommandCall {
+  for (;;) {
+    const command = values.pick(values.flag() ? INTERNAL_COMMANDS : ALL_COMMANDS);
+    if ((command.effect === "read") !== (operation === "query") && !values.isWrong()) continue;
+    // The commands that replace the key are rare, so that later requests still find its data.
+    if (("replacement" in command || command === IMPORT_COUNTER) && !values.oneIn(8)) continue;
+    return { command, input: inputFor(values, command) };
+  }
+}
+
+/** A request carries its body as bytes, so that they can be corrupted. */
+function encodeBody(init: ClientRequestInit): Uint8Array {
+  const writer = new ByteWriter();
+  writeBody(writer, clientRequest(init));
+  return writer.finish();
+}
 
 const PAYLOADS: Record<OperationKind, (values: FieldValues, key: Key) => Uint8Array> = {
   get: (values) => (values.isOdd() ? valueFor(values) : EMPTY_BYTES),
@@ -178,18 +216,9 @@ const PAYLOADS: Record<OperationKind, (values: FieldValues, key: Key) => Uint8Ar
   put: valueFor,
   // The native port rejects every program. The Redis port creates valid ones.
   transaction: valueFor,
-  query: (values) => {
-    const paths = values.list((index) => pathFor(values, index), [30_000, 1_000_000]);
-    const query = { dataType: typeFor(values), paths };
-    if (values.oneIn(4)) return encodeQuery(query);
-    return encodeQuery({ ...query, select: values.pick(SELECTIONS)(values) });
-  },
-  mutate: (values) => {
-    const usual = values.isLarge && values.flag() ? [values.pick(STEPS)] : STEPS;
-    const step = (index: number): MutationStep => values.pick(usual)(values, index);
-    const steps = values.list(step, [1_000, 30_000, 30_000, 1_000_000]);
-    return encodeMutation({ dataType: typeFor(values), steps });
-  },
+  query: (values, key) => encodeBody({ operation: "query", key, body: callFor(values, "query") }),
+  mutate: (values, key) =>
+    encodeBody({ operation: "mutate", key, body: callFor(values, "mutate") }),
   range: (values) => {
     const [from, to] = [values.text(""), values.text(RANGE_END)];
     return encodeRangeQuery({ from, to, reverse: values.flag(), limit: values.unsigned(2) });
@@ -202,13 +231,14 @@ const PAYLOADS: Record<OperationKind, (values: FieldValues, key: Key) => Uint8Ar
     const items = values.list((index): AtomicItem => {
       const operation = values.pick(["put", "delete", "mutate"] as const);
       const isLarge = index > 0 && values.isLarge;
-      return {
-        operation,
+      const fields = {
         key: keyAt(index),
         context: values.isWrong() ? valueFor(values) : EMPTY_BYTES,
         ttlMs: operation === "put" ? values.unsigned(0) : values.bounded(0),
-        value: isLarge ? EMPTY_BYTES : PAYLOADS[operation](values, key),
+        value: isLarge || operation === "mutate" ? EMPTY_BYTES : PAYLOADS[operation](values, key),
       };
+      if (operation !== "mutate") return { ...fields, operation };
+      return { ...fields, operation, body: callFor(values, operation) };
     });
     const check = (index: number): AtomicCheck => ({
       key: keyAt(index),
@@ -216,8 +246,8 @@ const PAYLOADS: Record<OperationKind, (values: FieldValues, key: Key) => Uint8Ar
       version: { high: 0, low: values.flag() ? 0 : 1 },
     });
     const checks = values.flag() ? values.list(check) : [];
-    const preview = values.oneIn(4) ? { key, query: PAYLOADS.query(values, key) } : undefined;
-    return encodeAtomicBatch({ checks, items, preview });
+    const preview = values.oneIn(4) ? { key, query: callFor(values, "query") } : undefined;
+    return encodeBody({ operation: "batch", key, body: { checks, items, preview } });
   },
 };
 const OPERATIONS = [
@@ -267,9 +297,9 @@ export const NATIVE_PORT: FuzzedPort<ClientRequest> = {
     });
   },
   describe(request) {
-    const decoders = { mutate: decodeMutation, query: decodeQuery, batch: decodeAtomicBatch };
-    const decode = { ...decoders, range: decodeRangeQuery }[request.operation as string];
-    return { ...request, value: decode?.(request.value) ?? request.value };
+    const writer = new ByteWriter();
+    writeRequest(writer, request);
+    return readRequest(new ByteReader(writer.finish())) ?? request;
   },
   async send(requests, target) {
     const lastContexts = contexts.get(target) ?? new Map<Key, Uint8Array>();

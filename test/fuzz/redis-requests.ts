@@ -66,6 +66,12 @@ const VARIADIC = EXAMPLES.filter(([name]) => {
   return COMMANDS.some((command) => command.name === name && command.arity < 0);
 });
 
+/** Returns the name, the key and the operands of the command that has this name in the table. */
+export function argumentsFor(values: FieldValues, name: string): string[] {
+  const [, examples] = EXAMPLES.find(([each]) => each === name)!;
+  return drawArguments(values, values.pick(examples), name.split("|").length);
+}
+
 function drawArguments(values: FieldValues, example: Command, nameWords: number): string[] {
   const { keyPrefix, subject } = values;
   const args = example.map((arg, at) => {

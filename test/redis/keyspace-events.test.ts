@@ -5,8 +5,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Redis } from "ioredis";
 import { Random } from "#src/core/base/random.ts";
-import { COMMAND_GROUPS } from "#src/gateway/redis/commands/groups.ts";
-import { EVENT_RULES } from "#src/gateway/redis/session/keyspace-events.ts";
 import { RawRedisClient, redisNode } from "../support/raw-redis-client.ts";
 import { drawCommand } from "../support/redis-commands.ts";
 import { isComparable, skip, startRedis } from "../support/redis-reference.ts";
@@ -19,6 +17,8 @@ const SCRIPTED = `
   BRPOPLPUSH l m 0; BRPOP m 0; BRPOP m 0; BLPOP m 0.01; ZADD z 1 a 2 b; BZPOPMAX z 0; BZMPOP 0 1 z MIN
   XADD x 1 a b; XADD x MAXLEN 1 2 a b; XADD x 3 a b; XDEL x 2; XDEL x 2; XTRIM x MAXLEN 5
   XTRIM x MAXLEN 0; XSETID x 9; XADD y NOMKSTREAM 1 a b
+  XGROUP CREATE x g 0; XGROUP SETID x g $; XGROUP CREATECONSUMER x g c; XGROUP DELCONSUMER x g c
+  XGROUP DESTROY x g
   MULTI + SET {t}a 1 + RPUSH {t}l 1 + BLPOP {t}l 0 + INCR {t}a + EXEC
   MULTI + SET c 1 + HSET d f 1 + EXEC
   EVAL "redis.call('HSET',KEYS[1],1,2) redis.call('HDEL',KEYS[1],1)" 1 h`;
@@ -85,16 +85,4 @@ test("notifications: the events of a script do not repeat its key in the result"
   await client.send("CONFIG SET notify-keyspace-events KEA");
   const script = "for i = 1, 100 do redis.call('INCR', KEYS[1]) end return 1";
   assert.equal(await client.send(`EVAL "${script}" 1 ${"k".repeat(500)}`), ":1\r\n");
-});
-
-test("notifications: every write command has a rule for its events", () => {
-  const without = COMMAND_GROUPS.flatMap(({ commands }) => commands)
-    .filter(
-      ({ name, flags, isScript }) => flags.includes("write") && !isScript && !EVENT_RULES.has(name),
-    )
-    .map(({ name }) => name);
-  assert.deepEqual(
-    without.filter((name) => !/^(flush(db|all)|x(ack|(auto)?claim|readgroup))$/.test(name)),
-    [],
-  );
 });

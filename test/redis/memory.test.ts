@@ -115,9 +115,8 @@ test("memory: multi-key commands wait for capacity instead of failing halfway", 
 
 test("memory: a pipeline waits for capacity, whether or not its commands are transactions", async () => {
   await using node = await serve({ request: { inFlightMax: 4 } });
-  const commands = Array.from(
-    { length: 2_000 },
-    (_, at) => `${at % 2 ? "APPEND" : "INCRBY"} k${at} 1`,
+  const commands = Array.from({ length: 2_000 }, (_, at) =>
+    at % 2 ? `SETRANGE k${at} 0 1` : `INCRBY k${at} 1`,
   );
   assert.deepEqual(new Set(await node.run(commands)), new Set([":1"]));
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import { Redis } from "ioredis";
-import { ConsumerGroup } from "#src/gateway/redis/commands/support/consumer-group.ts";
+import { ConsumerGroup } from "#src/core/commands/streams/consumer-group.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import { eventually } from "../support/eventually.ts";
 import { LocalCluster, until } from "../support/local-cluster.ts";
@@ -115,7 +115,7 @@ describe("streams: after a network partition", async () => {
   test("late entries are delivered without reading the pending entries between them", async (t) => {
     const pending = t.mock.method(ConsumerGroup.prototype, "pending");
     assert.deepEqual(valuesOf(await read(left, "g c STREAMS apart >")), ["first", "second"]);
-    // Any earlier calls belong to a run on one side's rows, which the transaction has discarded.
+    // Any earlier calls belong to a run whose write was refused.
     const ranges = pending.mock.calls.slice(-2).map(({ arguments: [from, to] }) => [from, to]);
     const singleIds = [1n << 64n, 3n << 64n].map((id) => [id, id]);
     assert.deepEqual(ranges, singleIds);

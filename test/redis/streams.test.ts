@@ -179,5 +179,5 @@ test("streams: the TypeScript API and the Redis commands share entries and group
   assert.deepEqual(await call("XRANGE shared - +"), rest);
   assert.deepEqual(await call("XREADGROUP GROUP g c STREAMS shared >"), [["shared", rest]]);
   await call("XADD shared 18446744073709551615-18446744073709551615 from redis");
-  await assert.rejects(stream.append({ from: "api" }), /cannot have an ID above the last one/);
+  await assert.rejects(stream.append({ from: "api" }), /exhausted the last possible ID/);
 });

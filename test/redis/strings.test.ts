@@ -53,3 +53,16 @@ test("redis strings: GETRANGE interprets offsets as Redis does", async () => {
     assert.equal(await client.send(`GETRANGE k ${start} ${end}`), `$${part.length}\r\n${part}\r\n`);
   }
 });
+
+test("redis strings: an absolute expiry time is exact, however late the write runs", async () => {
+  await using node = await redisNode();
+  using client = new RawRedisClient(node.port);
+  const seconds = Math.floor(Date.now() / 1000) + 3_600;
+  const slow = "redis.call('GET', 'k') for i = 1, 1e6 do end return redis.call(unpack(ARGV))";
+  for (const expiry of [`EXAT ${seconds}`, `PXAT ${seconds}000`]) {
+    for (const start of ["", `EVAL "${slow}" 1 k `]) {
+      const replies = await client.send(`${start}SET k v ${expiry}`, "PEXPIRETIME k");
+      assert.equal(replies, `+OK\r\n:${seconds}000\r\n`);
+    }
+  }
+});

@@ -5,13 +5,13 @@ import { utf8Encode } from "#src/core/base/utf8.ts";
 import { type BucketMode, clientRequest } from "#src/core/protocol/requests.ts";
 import { keyHash, leafOf } from "#src/core/storage/merkle-tree.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
-import type { Command, Reply } from "#src/sim/cluster/commands.ts";
+import type { SimulatedCommand, Reply } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { dropMessages } from "../support/drop-messages.ts";
 
 const READS = new Set(["read", "range-read", "index-read", "collection"]);
-const RANGE: Command = { kind: "range", key: '["a"]', reverse: false, limit: 3 };
+const RANGE: SimulatedCommand = { kind: "range", key: '["a"]', reverse: false, limit: 3 };
 
 const tuple = (index: number): string => `["a",${index}]`;
 const put = (key: string, value: string) => ({ kind: "put", key, value }) as const;
@@ -26,7 +26,7 @@ function started(mode: BucketMode) {
   const [first, second] = sim.replicas(client.keyOf(tuple(0)));
   const sent: string[] = [];
   sim.observe({ onSend: (_from, _to, { kind }) => void sent.push(kind) });
-  const run = (command: Command, node = first!): Reply => {
+  const run = (command: SimulatedCommand, node = first!): Reply => {
     const entry = client.run(command, node)!;
     assert.equal(entry.status, "ok");
     return entry.reply!;
@@ -44,7 +44,7 @@ function started(mode: BucketMode) {
     /** Returns the number of reads of rows that were sent since the last call. */
     takeReads: () => sent.splice(0).filter((kind) => READS.has(kind)).length,
     /** The first node misses these writes. Nothing repairs it until the result is called. */
-    missWrites: (commands: readonly Command[]) => {
+    missWrites: (commands: readonly SimulatedCommand[]) => {
       const repair = dropMessages(sim, ({ kind }) => kind === "anti-entropy");
       sim.node(first!).crash();
       for (const command of commands) run(command, second);
@@ -56,7 +56,7 @@ function started(mode: BucketMode) {
   };
 }
 
-function scriptOf(...names: readonly string[]): Command {
+function scriptOf(...names: readonly string[]): SimulatedCommand {
   const commands = names.map((name) => ({ kind: "get", key: `{a}${name}` }) as const);
   return { kind: "script", commands, commits: true };
 }

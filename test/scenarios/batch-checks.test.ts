@@ -4,13 +4,13 @@ import { test } from "node:test";
 import { GrammeError } from "gramme";
 import { checkApplication } from "gramme/sim";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
-import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
+import type { SimulatedCommand, CommandEntry } from "#src/sim/cluster/commands.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 const ORDER = '["ada","order"]';
-const GET: Command = { kind: "get", key: ORDER };
+const GET: SimulatedCommand = { kind: "get", key: ORDER };
 
-function closeOrder(status: string): Command {
+function closeOrder(status: string): SimulatedCommand {
   const commands = [ORDER, `["ada","${status}"]`].map(
     (key) => ({ kind: "put", key, value: status }) as const,
   );

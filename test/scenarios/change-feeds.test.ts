@@ -4,10 +4,10 @@ import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import { WallTime } from "#src/core/base/wall-time.ts";
-import { encodeMutation, type MutationStep } from "#src/core/model/crdt/mutation.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { decodeEntries, NO_STAMP } from "#src/core/replication/journal/entry.ts";
 import { Journals } from "#src/core/replication/journal/journals.ts";
+import type { Step } from "#src/sim/cluster/commands.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { FeedConsumer, SIMULATED_RETENTION_MS } from "#src/sim/cluster/journal-clients.ts";
@@ -16,12 +16,12 @@ import { Simulation } from "#src/sim/index.ts";
 import { patchMethod } from "#src/sim/mutations/patch.ts";
 import { done } from "../support/answered.ts";
 import { dropMessages } from "../support/drop-messages.ts";
-import { KEY, mutate, puts, send, start } from "../support/large-collection.ts";
+import { KEY, mutate, mutation, puts, send, start } from "../support/large-collection.ts";
 
 const PATH = "fmember";
-const ADD: MutationStep = { kind: "add", path: PATH, amount: 1, arithmetic: "integer" };
-const PUT: MutationStep = { kind: "put", path: PATH, value: utf8Encode("7"), when: "always" };
-const REMOVE: MutationStep = { kind: "remove", path: PATH };
+const ADD: Step = { kind: "add", name: "member", amount: 1, arithmetic: "integer" };
+const PUT: Step = { kind: "put", name: "member", value: "7", when: "always" };
+const REMOVE: Step = { kind: "remove", name: "member" };
 
 function expectCopy(sim: Simulation, { record }: FeedConsumer, expected: string): void {
   sim.runFor(30_000);
@@ -56,12 +56,12 @@ for (const [name, inMinority, inMajority, expected] of [
         sim.network.clog(other, first!, 2_000);
       }
       if (repair !== "late messages") sim.network.partition([first!]);
-      const write = (steps: readonly MutationStep[], node: typeof first): void => {
-        const value = encodeMutation({ dataType: "hash", steps });
-        send(sim, { operation: "mutate", value, r: "one", w: "one", forwarded: true }, node);
+      const write = (steps: readonly Step[], node: typeof first): void => {
+        send(sim, { ...mutation(steps), r: "one", w: "one", forwarded: true }, node);
       };
       // The other new members fill a row, so the two sides choose different rows.
-      write([...puts(100, 140), ...inMinority], first);
+      write(puts(100, 140), first);
+      write(inMinority, first);
       for (const step of inMajority) write([step], second);
       sim.runFor(1_500);
       sim.network.heal();
@@ -144,9 +144,8 @@ test("change feeds: an acceptor that has missed commits journals the same rows a
   const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, wire: true, buckets, config });
   const key = keyIn(mode, "map");
   const [leader, , behind] = sim.replicas(key);
-  const write = (...steps: readonly MutationStep[]): void => {
-    const value = encodeMutation({ dataType: "hash", steps });
-    sim.client("c").send(clientRequest({ operation: "mutate", key, mode, value }), leader!);
+  const write = (...steps: readonly Step[]): void => {
+    sim.client("c").send(clientRequest({ ...mutation(steps), key, mode }), leader!);
     sim.runFor(900);
   };
   sim.runFor(3_000);

@@ -2,12 +2,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Encode } from "#src/core/base/utf8.ts";
-import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation.ts";
+import type { FoundParts } from "#src/core/commands/fields.ts";
 import { type Key, kindOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
+import { type ClientRequest, clientRequest, commandRequest } from "#src/core/protocol/requests.ts";
 import { isMarkedRow } from "#src/core/storage/row.ts";
 import { CONNECT_MS } from "#src/core/replication/handover/handover.ts";
+import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { encodeScript, outcomesOf } from "#src/sim/cluster/script.ts";
@@ -18,14 +19,15 @@ import {
   type Fields,
   KEY,
   mutate,
+  mutation,
   puts,
+  QUERY,
   send,
   sizeOf,
   start,
-  SUMMARY,
+  summaryIn,
 } from "../support/large-collection.ts";
 
-const QUERY: Fields = { operation: "query", value: SUMMARY };
 const CHUNK_PARTS = 8;
 
 test("collection faults: expired members stay removed after a step of their removal has failed", () => {
@@ -59,7 +61,7 @@ test("collection faults: removing expired members spares what another coordinato
     const early = add(first, 5_000);
     sim.runFor(delayMs);
     const late = add(second, 5_001);
-    for (const each of [early, late]) assert.equal(answered(sim, each).outcome?.kind, "parts");
+    for (const each of [early, late]) assert.equal(answered(sim, each).outcome?.kind, "reply");
     sim.runFor(1_000);
     assert.equal(sizeOf(sim, first), 2, `${delayMs} ms apart`);
   }
@@ -78,9 +80,10 @@ for (const operation of ["query", "mutate"] as const) {
       answered(sim, submit(sim, { operation: "get" }));
       sim.runFor(10);
       send(sim, { operation: "delete", r: 1 });
-      const fields = operation === "query" ? QUERY : mutation(puts(100, 101));
-      const outcome = send(sim, fields, isForwarded ? second : first);
-      assert.equal(outcome.kind === "parts" && outcome.summary?.size, 100);
+      const node = isForwarded ? second : first;
+      if (operation === "query") return assert.equal(sizeOf(sim, node), 100);
+      const outcome = send(sim, mutation(puts(0, 101)), node);
+      assert.equal(outcome.kind === "reply" && outcome.reply, 1, "the new fields");
     });
   }
 }
@@ -110,9 +113,7 @@ test("collection faults: the tombstones of a deleted collection do not make its 
   const [first] = replicasOf(sim);
   send(sim, { operation: "delete" });
   sim.node(first).fillDisk();
-  const step = { kind: "add", path: "", amount: 1, arithmetic: "integer" } as const;
-  const value = encodeMutation({ dataType: "text", steps: [step] });
-  const script = encodeScript([clientRequest({ operation: "mutate", key: KEY, value })], true);
+  const script = encodeScript([increment(KEY)], true);
   for (let count = 0; count < 3; count++) send(sim, { operation: "transaction", value: script });
 });
 
@@ -156,10 +157,6 @@ for (const syncMs of [1, 80]) {
     const sim = start(0, { disk: { syncMs, syncMsMean: syncMs } });
     const [counter, log] = [keyIn("overwrite", "{map}counter"), keyIn("overwrite", "{map}log")];
     const [first] = sim.replicas(counter);
-    const step = { kind: "add", path: "", amount: 1, arithmetic: "integer" } as const;
-    const value = encodeMutation({ dataType: "text", steps: [step] });
-    const increment = (key: Key): ClientRequest =>
-      clientRequest({ operation: "mutate", key, value });
     const script = encodeScript([increment(counter), increment(log)], true);
     const run = (request: ClientRequest): ClientOperation =>
       sim.client("c").send({ ...request, w: 1 }, first!, 0);
@@ -171,7 +168,7 @@ for (const syncMs of [1, 80]) {
     const { outcome } = answered(sim, run(increment(counter)));
     assert.equal(outcome?.kind === "failed" && outcome.code, "OVERLOADED");
     sim.runFor(10_000);
-    assert.equal(answered(sim, run(increment(counter))).outcome?.kind, "parts");
+    assert.equal(answered(sim, run(increment(counter))).outcome?.kind, "reply");
   });
 }
 
@@ -184,7 +181,7 @@ test("collection faults: a read does not omit a row that is found damaged after 
   assert.ok(sim.node(first).damage(KEY));
   submit(sim, QUERY);
   const { outcome } = answered(sim, read);
-  if (outcome?.kind === "parts") assert.equal(outcome.summary?.size, 100);
+  if (outcome?.kind === "reply") assert.equal(summaryIn(outcome).size, 100);
   else assert.equal(outcome?.kind, "failed");
 });
 
@@ -204,9 +201,8 @@ test("collection faults: a script does not use stale rows after a full disk disc
   const other = clientRequest({ operation: "get", key: keyIn("overwrite", "{map}other") });
   const value = encodeScript([other, clientRequest({ ...QUERY, key: KEY })], true);
   const { outcome } = answered(sim, submit(sim, { operation: "transaction", value }));
-  const result = outcome?.kind === "result" ? outcomesOf(outcome.result)[1] : outcome;
-  if (result?.kind === "parts") assert.equal(result.summary?.size, 300);
-  else assert.equal(result?.kind, "failed");
+  if (outcome?.kind !== "result") return assert.equal(outcome?.kind, "failed");
+  assert.equal((outcomesOf(outcome.result)[1]!.reply as FoundParts).summary.size, 300);
 });
 
 test("collection faults: a script that reads many keys stays within the limit of open requests", () => {
@@ -311,7 +307,7 @@ test("collection faults: a damaged chunk that tombstone GC finds is repaired and
     const node = replicasOf(sim)[victim]!;
     mutate(
       sim,
-      Array.from({ length: 150 }, (_, at) => ({ kind: "remove", path: `f${150 + at}` })),
+      Array.from({ length: 150 }, (_, at) => ({ kind: "remove", name: `${150 + at}` })),
     );
     send(sim, { ...QUERY, r: "all" });
     const { key } = sim.tombstones.findLast((tombstone) => tombstone.node === node)!;
@@ -350,8 +346,8 @@ function chunksOf(sim: Simulation, node: NodeId): readonly Key[] {
     .toSorted();
 }
 
-function mutation(steps: readonly MutationStep[]): Fields {
-  return { operation: "mutate", value: encodeMutation({ dataType: "hash", steps }) };
+function increment(key: Key): ClientRequest {
+  return commandRequest(key, redisCall("incr"));
 }
 
 /** Sends a request to the preferred coordinator, and does not wait for its outcome. */
@@ -364,9 +360,7 @@ test("collection faults: a script sees the previous one although their coordinat
   const key = keyIn("overwrite", "{map}counter");
   const [node] = sim.replicas(key);
   sim.node(node!).fillDisk();
-  const step = { kind: "add", path: "", amount: 1, arithmetic: "integer" } as const;
-  const add = encodeMutation({ dataType: "text", steps: [step] });
-  const value = encodeScript([clientRequest({ operation: "mutate", key, value: add })], true);
+  const value = encodeScript([increment(key)], true);
   const request = clientRequest({ operation: "transaction", key, value, w: 1 });
   // The replicas do not have the first write when the second script reads them.
   let writes = 0;
@@ -374,6 +368,5 @@ test("collection faults: a script sees the previous one although their coordinat
   const [, second] = [1, 2].map(() => sim.client("c").send(request, node!));
   const { outcome } = answered(sim, second!);
   assert.ok(outcome?.kind === "result");
-  const [before] = outcomesOf(outcome.result);
-  assert.deepEqual(before?.kind === "parts" && before.parts, [["", utf8Encode("1")]]);
+  assert.deepEqual(outcomesOf(outcome.result), [{ reply: 2 }]);
 });

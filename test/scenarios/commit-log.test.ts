@@ -6,12 +6,12 @@ import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { serializability } from "#src/sim/checks/serializability.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
-import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
+import type { SimulatedCommand, CommandEntry } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { headerKeyOf } from "#src/core/model/ring/key.ts";
-import { encodeMutation } from "#src/core/model/crdt/mutation.ts";
+import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { recordBytesOf } from "#src/core/storage/row.ts";
 import { dropMessages } from "../support/drop-messages.ts";
@@ -31,7 +31,7 @@ function started(options: Partial<SimulationOptions> = {}) {
     NodeId,
     NodeId,
   ];
-  const run = (node: string, command: Command): CommandEntry => client.run(command, node)!;
+  const run = (node: string, command: SimulatedCommand): CommandEntry => client.run(command, node)!;
   return {
     sim,
     client,
@@ -83,8 +83,8 @@ test("commit log: a leader that was paused does not answer from its old rows", (
 
 test("commit log: writes to one key share entries, and each has its own fencing token", () => {
   const commands = {
-    text: (value: string): Command => ({ kind: "put", key: KEY, value }),
-    "large hash": (name: string): Command => {
+    text: (value: string): SimulatedCommand => ({ kind: "put", key: KEY, value }),
+    "large hash": (name: string): SimulatedCommand => {
       const steps = [{ kind: "put", name, value: name, when: "always" }] as const;
       return { kind: "mutate", key: KEY, type: "hash", steps };
     },
@@ -134,9 +134,8 @@ test("commit log: a plan runs again if a write that it has built on times out in
   assert.equal(put(first, "100"), "ok");
   const restore = dropMessages(sim, ({ kind }) => kind === "commit-log");
   const add = (amount: number, timeoutMs: number) => {
-    const step = { kind: "add", path: "", amount, arithmetic: "integer" } as const;
-    const value = encodeMutation({ dataType: "text", steps: [step] });
-    const request = { key: client.keyOf(KEY), value, timeoutMs, mode: "linearizable" } as const;
+    const body = redisCall("incrby", amount);
+    const request = { key: client.keyOf(KEY), body, timeoutMs, mode: "linearizable" } as const;
     const sent = sim
       .client("adder")
       .send(clientRequest({ operation: "mutate", ...request }), first, 0);
@@ -303,7 +302,7 @@ test("commit log: an expired large collection does not return under a slower clo
   const puts = ["p", "q", "r", "s", "t", "u"].map((name) => {
     return { kind: "put", name, value: name, when: "always" } as const;
   });
-  const steps = [...puts, { kind: "expire-after", ms: 60_000 } as const];
+  const steps = [{ kind: "clear" }, ...puts, { kind: "expire-after", ms: 60_000 }] as const;
   assert.equal(run(first, { kind: "mutate", key, type: "hash", steps }).status, "ok");
   const size = (node: string) => run(node, { kind: "query", key, type: "hash" }).reply?.size;
   assert.equal(size(first), 6);
@@ -581,7 +580,10 @@ test("commit log: a member that was still in the log expires with its large coll
   });
   const list = { kind: "mutate", key: KEY, type: "list" } as const;
   const push = { kind: "push", end: "last", value: "v" } as const;
-  run(first, { ...list, steps: [push, push, { kind: "expire-after", ms: 3_000 }] });
+  run(first, {
+    ...list,
+    steps: [{ kind: "clear" }, push, push, { kind: "expire-after", ms: 3_000 }],
+  });
   sim.runFor(1_000);
   const stop = dropMessages(sim, ({ kind }) => kind === "commit-log");
   client.send({ ...list, steps: [push] }, first, {}, () => {});

@@ -1,13 +1,12 @@
 /**
  * Writes with the default settings, while one node fails. Each reply of an increment is
- * the previous count, so the replies of one server are 0, 1, 2 and so on.
+ * the new count, so the replies of one server are 1, 2, 3 and so on.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { StoredReplies } from "#src/core/consensus/commit-log/stored-replies.ts";
 import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
 import { bucketOf, type Key } from "#src/core/model/ring/key.ts";
-import { encodeAtomicBatch } from "#src/core/protocol/atomic-batch.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
 import { type CallId, newCallId } from "#src/core/protocol/call-id.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
@@ -19,7 +18,7 @@ import { Proposals } from "#src/core/replication/coordinator/proposals.ts";
 import { Votes } from "#src/core/replication/coordinator/votes.ts";
 import { WriteOperation } from "#src/core/replication/coordinator/write.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
-import type { Command } from "#src/sim/cluster/commands.ts";
+import type { SimulatedCommand } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
@@ -27,8 +26,8 @@ import { patchMethod, type Undo } from "#src/sim/mutations/patch.ts";
 import { dropMessages } from "../support/drop-messages.ts";
 
 const STEP = { kind: "add", name: "", amount: 1, arithmetic: "integer" } as const;
-const INCREMENT: Command = { kind: "mutate", key: "k", type: "text", steps: [STEP] };
-const GET: Command = { kind: "get", key: "k" };
+const INCREMENT: SimulatedCommand = { kind: "mutate", key: "k", type: "text", steps: [STEP] };
+const GET: SimulatedCommand = { kind: "get", key: "k" };
 
 const MODES = ["linearizable", "overwrite"] as const;
 type Mode = (typeof MODES)[number];
@@ -66,7 +65,7 @@ function countDuring({ sim, client }: Cluster, nodes: readonly string[], run: ()
   const next = (node: string): void => {
     if (!isRunning) return;
     client.send(INCREMENT, node, {}, ({ reply, call }) => {
-      replies.push(reply === undefined ? call.code! : Number(reply.parts?.[0]?.[1] ?? 0));
+      replies.push(reply === undefined ? call.code! : reply.sum!);
       longestMs = Math.max(longestMs, sim.now - call.invokedAt);
       sim.after(1, () => next(node));
     });
@@ -77,7 +76,7 @@ function countDuring({ sim, client }: Cluster, nodes: readonly string[], run: ()
   sim.runFor(3_000);
   assert.ok(replies.length > 10);
   const wrong = replies.filter(
-    (reply, at) => !(Number(reply) < replies.length) || replies.indexOf(reply) < at,
+    (reply, at) => !(Number(reply) <= replies.length) || replies.indexOf(reply) < at,
   );
   assert.deepEqual(wrong, [], `a reply is wrong: ${wrong.join()}`);
   assert.deepEqual(client.run(GET, nodes[0]!)!.reply!.values, [`${replies.length}`]);
@@ -239,9 +238,9 @@ testModes("a resent batch that only checks a whole bucket gets its reply", (mode
   const { sim, replicas } = cluster;
   const key = `${mode},/` as Key;
   const checks = [{ key, bounds: { from: "", to: RANGE_END }, version: ABSENT_VERSION }];
-  const value = encodeAtomicBatch({ checks, items: [] });
+  const body = { checks, items: [] };
   const call = { ...newCall(cluster), isResent: true };
-  const request = clientRequest({ operation: "batch", key, value, mode, call });
+  const request = clientRequest({ operation: "batch", key, body, mode, call });
   const operation = sim.client("checks").send(request, replicas[1]!);
   assert.ok(sim.runUntil(() => operation.isDone, { within: 5_000 }));
   assert.equal(operation.outcome!.kind, "result");
@@ -507,10 +506,10 @@ testModes("a node that returns from a long pause drops no new call as expired", 
 
 test("exactly once: a plan reads again if a proposal has timed out since its read", () => {
   const { sim, client, replicas } = started("overwrite");
-  const replies: (string | undefined)[] = [];
+  const replies: (number | undefined)[] = [];
   const increment = (timeoutMs: number): void => {
     client.send(INCREMENT, replicas[0]!, { timeoutMs }, ({ reply }) => {
-      replies.push(reply?.parts?.[0]?.[1]);
+      replies.push(reply?.sum);
     });
   };
   client.run(INCREMENT, replicas[0]!);
@@ -529,15 +528,15 @@ test("exactly once: a plan reads again if a proposal has timed out since its rea
   for (const each of late) sim.network.send(...each);
   deliver();
   sim.runFor(3_000);
-  assert.deepEqual(new Set(replies), new Set(["1", "2"]));
+  assert.deepEqual(new Set(replies), new Set([2, 3]));
 });
 
 test("exactly once: the next plan finds a timed-out proposal that only one replica has", () => {
   for (const holder of [1, 2]) {
     const { sim, client, replicas } = started("overwrite");
-    const replies = new Set<string | undefined>();
+    const replies = new Set<number | undefined>();
     const increment = (): void => {
-      client.send(INCREMENT, replicas[0]!, {}, ({ reply }) => replies.add(reply?.parts?.[0]?.[1]));
+      client.send(INCREMENT, replicas[0]!, {}, ({ reply }) => replies.add(reply?.sum));
     };
     client.run(INCREMENT, replicas[0]!);
     sim.runFor(100);
@@ -551,7 +550,7 @@ test("exactly once: the next plan finds a timed-out proposal that only one repli
     deliver();
     increment();
     sim.runFor(3_000);
-    assert.deepEqual(replies, new Set(["1", "2"]));
+    assert.deepEqual(replies, new Set([2, 3]));
   }
 });
 
@@ -561,7 +560,7 @@ test("exactly once: plans find a timed-out proposal while a slow disk keeps it u
     const client = new CommandClient(sim, mode, true);
     const replies: unknown[] = [];
     const increment = (): void => {
-      client.send(INCREMENT, replicas[0]!, {}, ({ reply }) => replies.push(reply?.parts?.[0]?.[1]));
+      client.send(INCREMENT, replicas[0]!, {}, ({ reply }) => replies.push(reply?.sum));
     };
     client.run(INCREMENT, replicas[0]!);
     sim.runFor(100);
@@ -646,9 +645,9 @@ test("exactly once: a call does not act again if the clocks go back while replic
 test("exactly once: a coordinator with a full disk does not plan from an old digest", () => {
   const distinctReplies = (): number => {
     const { sim, client, replicas } = started("overwrite", { nodes: 4 });
-    const replies = new Set<string | undefined>();
+    const replies = new Set<number | undefined>();
     const increment = (node: string): void => {
-      client.send(INCREMENT, node, {}, ({ reply }) => replies.add(reply!.parts?.[0]?.[1]));
+      client.send(INCREMENT, node, {}, ({ reply }) => replies.add(reply!.sum));
     };
     client.run(INCREMENT, replicas[0]!);
     sim.runFor(3_000);

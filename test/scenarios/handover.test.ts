@@ -9,7 +9,7 @@ import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
 import { Handover } from "#src/core/replication/handover/handover.ts";
 import { checkLinearizability, type RegisterEvent } from "#src/sim/checks/linearizability.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
-import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
+import type { SimulatedCommand, CommandEntry } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { patchMethod } from "#src/sim/mutations/patch.ts";
@@ -50,7 +50,7 @@ function problemsOf(
     }
     const [key, invokedAt] = [KEYS[random.integer(KEYS.length)]!, sim.now];
     const steps = [{ kind: "add", name: "", amount: 1, arithmetic: "integer" }] as const;
-    const commands: Command[] = [
+    const commands: SimulatedCommand[] = [
       { kind: "get", key },
       { kind: "put", key, value: `${++puts * PUT_STEP}` },
       { kind: "mutate", key, type: "text", steps },
@@ -86,8 +86,9 @@ function eventOf(
   if (command.kind === "get") {
     return { kind: "read", value: reply!.values?.join() || undefined, ...times };
   }
-  const expected = reply!.parts?.[0]?.[1];
-  return { kind: "swap", expected, value: `${Number(expected ?? 0) + 1}`, isDone: true, ...times };
+  const sum = reply!.sum!;
+  const expected = sum === 1 ? undefined : `${sum - 1}`;
+  return { kind: "swap", expected, value: `${sum}`, isDone: true, ...times };
 }
 
 /** With `lateMs`, one peer connects to each returning node this much later than the others. */

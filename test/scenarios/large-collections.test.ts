@@ -1,15 +1,27 @@
 /** Collections that span many rows: their cost, repair, clearing and expiry. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation.ts";
+import { callOf } from "#src/core/commands/command.ts";
+import { CHECK_MARKER } from "#src/core/commands/keys.ts";
 import { kindOf } from "#src/core/model/ring/key.ts";
 import { rowsOf } from "#src/core/protocol/messages.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
+import type { Step } from "#src/sim/cluster/commands.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { Network } from "#src/sim/cluster/network.ts";
 import type { Simulation } from "#src/sim/index.ts";
-import { KEY, mutate, puts, send, sizeOf, start, SUMMARY } from "../support/large-collection.ts";
+import {
+  KEY,
+  mutate,
+  mutation,
+  puts,
+  QUERY,
+  send,
+  sizeOf,
+  start,
+  summaryIn,
+} from "../support/large-collection.ts";
 import { trustOwnClocks } from "../support/own-clocks.ts";
 
 type Sent = Parameters<Network["send"]>;
@@ -49,7 +61,7 @@ test("large collections: a stale coordinator pulls only the rows that differ", (
   const [first, second] = sim.replicas(KEY);
   sim.node(first!).crash();
   sim.runFor(100);
-  mutate(sim, [{ kind: "remove", path: "f1500" }], second);
+  mutate(sim, [{ kind: "remove", name: "1500" }], second);
   sim.node(first!).restart();
   sim.runFor(100);
   assert.equal(costOf(sim, () => assert.equal(sizeOf(sim), 2_999)).rows, 2);
@@ -137,14 +149,14 @@ test("large collections: a read that overlaps a write to an expired key shows no
     if (!isLossy || !isToSecond || isHeader) deliver.apply(this, args);
   });
   sim.network.hold(third!, second!);
-  const query = clientRequest({ operation: "query", key: KEY, value: SUMMARY, forwarded: true });
+  const query = clientRequest({ ...QUERY, key: KEY, forwarded: true });
   const read = sim.client("reader").send(query, second!);
   sim.runFor(30);
   mutate(sim, puts(0, 1));
   isLossy = false;
   sim.network.release(third!, second!);
   sim.runUntil(() => read.isDone, { within: 5_000 });
-  assert.equal(read.outcome!.kind === "parts" && read.outcome!.summary.size, 1);
+  assert.equal(summaryIn(read.outcome!).size, 1);
 });
 
 test("large collections: a write keeps the TTL if the coordinator has only the header", () => {
@@ -153,10 +165,11 @@ test("large collections: a write keeps the TTL if the coordinator has only the h
   sim.node(first!).crash();
   sim.runFor(100);
   mutate(sim, puts(0, 100), second);
-  const headerParts = Array.from({ length: 32 }, (_, at): MutationStep => {
-    return { kind: "remove", path: `f${at}` };
+  const headerParts = Array.from({ length: 32 }, (_, at): Step => {
+    return { kind: "remove", name: `${at}` };
   });
-  mutate(sim, [...headerParts, { kind: "expire-after", ms: 600_000 }], second);
+  mutate(sim, headerParts, second);
+  mutate(sim, [{ kind: "expire-after", ms: 600_000 }], second);
   sim.node(first!).restart();
   sim.runFor(100);
   // The get fails because of the key's type, but its read repair delivers the header.
@@ -167,13 +180,12 @@ test("large collections: a write keeps the TTL if the coordinator has only the h
     [KEY],
   );
   // At R = 1, this node would take the marker for a leftover.
-  const value = encodeMutation({ dataType: "hash", steps: [] });
-  assert.equal(costOf(sim, () => send(sim, { operation: "mutate", value, r: 1 })).rows, 0);
+  const body = callOf(CHECK_MARKER, undefined);
+  assert.equal(costOf(sim, () => send(sim, { operation: "mutate", body, r: 1 })).rows, 0);
   mutate(sim, puts(100, 101));
-  const outcome = send(sim, { operation: "query", value: SUMMARY });
-  assert.equal(outcome.kind, "parts");
-  assert.equal(outcome.summary?.size, 69);
-  assert.ok(Number.isFinite(outcome.summary.expiresAtMs), "the write has removed the TTL");
+  const summary = summaryIn(send(sim, QUERY));
+  assert.equal(summary.size, 69);
+  assert.ok(Number.isFinite(summary.expiresAtMs), "the write has removed the TTL");
 });
 
 test("large collections: a replica does not load an index because the coordinator is slow", () => {
@@ -196,11 +208,10 @@ test("large collections: an eviction spares a collection that is written meanwhi
     "evict",
     function (this: Evictor, ...args: Parameters<typeof evict>) {
       if (write !== undefined) return;
-      const value = encodeMutation({ dataType: "hash", steps: puts(200, 201) });
       const [first, ...others] = sim.replicas(KEY);
       for (const other of others) sim.node(other).pause();
       sim.after(100, () => others.forEach((other) => sim.node(other).resume()));
-      const request = clientRequest({ operation: "mutate", key: KEY, value });
+      const request = clientRequest({ ...mutation(puts(200, 201)), key: KEY });
       sim.after(10, () => void (write = sim.client("c").send(request, first!)));
       evict.apply(this, args);
     },
@@ -210,7 +221,7 @@ test("large collections: an eviction spares a collection that is written meanwhi
     .reduce((sum, { key, row }) => sum + key.length + row.length, 0);
   sim.changeBucket("overwrite", { maxBytes: bytes - 20, policy: "lru" }, "n1");
   sim.runFor(3_000);
-  assert.equal(write?.outcome?.kind, "parts");
+  assert.equal(write?.outcome?.kind, "reply");
   assert.equal(sizeOf(sim), 201);
   t.mock.restoreAll();
   sim.runFor(1_000);

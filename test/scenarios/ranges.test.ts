@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Decode } from "#src/core/base/utf8.ts";
-import { encodeMutation } from "#src/core/model/crdt/mutation.ts";
 import { chunkKeyOf, keyOf } from "#src/core/model/ring/key.ts";
 import {
   decodeRangeResult,
@@ -127,15 +126,11 @@ test("ranges: a replica that lost part of its log counts again once it is repair
   assert.deepEqual(pagesOf(sim, ALL, { node: "n3", r: "all" }), [values]);
 });
 
-test("ranges: chunk keys, members of tuple keys and unsupported ranges are rejected", () => {
+test("ranges: chunk keys and unsupported ranges are rejected", () => {
   const sim = clusterWith(0);
   const client = sim.client("c1");
   const key = chunkKeyOf(keyOf("b", "k"), "\x01");
-  const steps = [{ kind: "add", path: "hfield", amount: 1, arithmetic: "integer" }] as const;
-  const value = encodeMutation({ dataType: undefined, steps });
-  const tuple = keyIn("overwrite", nameOf(1));
   const rejected = [
-    client.send(clientRequest({ operation: "mutate", key: tuple, value }), "n1"),
     client.send(clientRequest({ operation: "put", key }), "n1"),
     client.range("ada", ALL),
     client.range('["ada"]', ALL, { session: true }),

@@ -1,13 +1,12 @@
 /** The lag and the repair of collections when replicas in another region miss writes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeMutation } from "#src/core/model/crdt/mutation.ts";
-import { encodeQuery } from "#src/core/model/crdt/query.ts";
 import { kindOf } from "#src/core/model/ring/key.ts";
-import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation, type SimulationOptions } from "#src/sim/index.ts";
 import { done } from "../support/answered.ts";
+import { type Fields, mutation, puts, QUERY, summaryIn } from "../support/large-collection.ts";
 
 const EU = ["n1", "n2", "n3"];
 const US = ["n4", "n5", "n6"];
@@ -50,26 +49,15 @@ test("regions: a replica with a damaged chunk counts only after a sync with all 
   const sim = started({ hintedHandoff: false });
   const key = keyIn("overwrite", "map");
   const [first, second, third] = sim.replicas(key).filter((node) => EU.includes(node));
-  const send = (fields: Pick<ClientRequest, "operation" | "value">): string | number => {
+  const send = (fields: Fields): string | number => {
     const operation = sim.client("c").send(clientRequest({ ...fields, ...LOCAL, key }), first!);
     sim.runUntil(() => operation.isDone, { within: 5_000 });
     const outcome = operation.outcome!;
     sim.runFor(500);
-    return outcome.kind === "parts" ? (outcome.summary?.size ?? 0) : outcome.kind;
+    return fields === QUERY && outcome.kind === "reply" ? summaryIn(outcome).size : outcome.kind;
   };
-  const put = (from: number, length: number): unknown => {
-    const steps = Array.from({ length }, (_, at) => {
-      return {
-        kind: "put",
-        path: `f${from + at}`,
-        value: Uint8Array.of(1),
-        when: "always",
-      } as const;
-    });
-    return send({ operation: "mutate", value: encodeMutation({ dataType: "hash", steps }) });
-  };
-  const value = encodeQuery({ dataType: "hash", paths: undefined, select: { kind: "summary" } });
-  const size = (): string | number => send({ operation: "query", value });
+  const put = (from: number, length: number): unknown => send(mutation(puts(from, from + length)));
+  const size = (): string | number => send(QUERY);
   put(0, 1_000);
   // Only the first two replicas store the last field.
   sim.network.partition([first!, second!]);

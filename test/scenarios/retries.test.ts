@@ -12,7 +12,7 @@ const sortedSet = (step: Step): KeyCommand => {
 
 const CASES: Readonly<Record<string, readonly [first: KeyCommand, opposite: KeyCommand]>> = {
   "a member that was added and removed": [
-    sortedSet({ kind: "put-member", name: "ada", value: "1", when: "always" }),
+    sortedSet({ kind: "put", name: "ada", value: "1", when: "always" }),
     sortedSet({ kind: "remove", name: "ada" }),
   ],
   "a value that was put and deleted": [

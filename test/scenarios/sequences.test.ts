@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { sequences } from "#src/sim/checks/sequences.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import {
-  type Command,
+  type SimulatedCommand,
   type CommandEntry,
   type KeyCommand,
   keysOf,
@@ -24,13 +24,13 @@ import { dropMessages } from "../support/drop-messages.ts";
 
 interface Sequence {
   /** These commands reach all replicas. */
-  readonly before?: readonly Command[];
+  readonly before?: readonly SimulatedCommand[];
   /** One replica misses these commands. */
-  readonly missed: readonly Command[];
+  readonly missed: readonly SimulatedCommand[];
   /** The time for which that replica then stays down. */
   readonly downMs?: number;
   /** These commands follow as soon as that replica is back. */
-  readonly after: readonly Command[];
+  readonly after: readonly SimulatedCommand[];
 }
 
 const HOUR_MS = 3_600_000;
@@ -65,12 +65,12 @@ const lpop = mutate("list", {
   kind: "pop",
   select: { kind: "range", range: { by: "rank", start: 0, stop: 0 } },
 });
-const script = (...commands: KeyCommand[]): Command => ({
+const script = (...commands: KeyCommand[]): SimulatedCommand => ({
   kind: "script",
   commands,
   commits: true,
 });
-const batch = (value: string, ttlMs = 0): Command => {
+const batch = (value: string, ttlMs = 0): SimulatedCommand => {
   return { kind: "batch", commands: [{ kind: "put", key: TUPLE, value, ...(ttlMs && { ttlMs }) }] };
 };
 
@@ -303,7 +303,7 @@ function whileDown(sim: Simulation, node: string, act: () => void): void {
 function sendUntilReading(
   sim: Simulation,
   client: CommandClient,
-  command: Command,
+  command: SimulatedCommand,
   node: string,
   coordinator: NodeId,
 ): () => CommandEntry {
@@ -326,7 +326,7 @@ function violationsOf(sequence: Sequence, stale: string, via: string): readonly 
     collections: { rowLimits: { parts: 3, bytes: 1_024 } },
   });
   const client = new CommandClient(sim);
-  const run = (commands: readonly Command[], node: string): void => {
+  const run = (commands: readonly SimulatedCommand[], node: string): void => {
     for (const command of commands) assert.equal(client.run(command, node)?.status, "ok");
   };
   const other = sim.nodes.find((node) => node !== stale)!;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
-import type { Command, CommandEntry } from "#src/sim/cluster/commands.ts";
+import type { SimulatedCommand, CommandEntry } from "#src/sim/cluster/commands.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 
 test("linearizable: a range over a damaged row has a lower token than a put that it missed", () => {
@@ -29,7 +29,7 @@ test("linearizable: an eviction that meets an increment removes no part of its h
   const sim = new Simulation({ seed: 1, nodes: 3, buckets: { linearizable: settings } });
   const client = new CommandClient(sim, "linearizable");
   const leader = sim.replicas(client.keyOf("sums"))[0]!;
-  const add = (name: string): Command => {
+  const add = (name: string): SimulatedCommand => {
     const steps = [{ kind: "add", name, amount: 1, arithmetic: "integer" }] as const;
     return { kind: "mutate", key: "sums", type: "hash", steps };
   };
@@ -41,12 +41,12 @@ test("linearizable: an eviction that meets an increment removes no part of its h
   for (const node of sim.nodes) sim.node(node).slowDisk(100);
   client.send({ kind: "put", key: "excess", value: "v" }, leader, {}, () => {});
   sim.runFor(50);
-  client.send(add("b"), leader, {}, ({ reply }) => assert.equal(reply!.size, 1));
+  client.send(add("b"), leader, {}, ({ reply }) => assert.equal(reply!.sum, 1));
   sim.runFor(20);
   // These reads make the hash the oldest key again.
   for (let at = 1; at < 200; at++) {
     client.send({ kind: "get", key: `k${at}` }, leader, {}, () => {});
   }
   sim.runFor(2_000);
-  assert.equal(client.run(add("c"), leader)!.reply!.size, 2);
+  assert.equal(client.run({ kind: "query", key: "sums", type: "hash" }, leader)!.reply!.size, 2);
 });

@@ -1,23 +1,24 @@
 /** A simulated cluster without hints that stores one map, and the requests that use it. */
 import assert from "node:assert/strict";
-import { type MutationStep, encodeMutation } from "#src/core/model/crdt/mutation.ts";
-import { encodeQuery } from "#src/core/model/crdt/query.ts";
+import { callOf, type CommandCall } from "#src/core/commands/command.ts";
+import type { FoundParts, KeySummary } from "#src/core/commands/fields.ts";
+import { READ_PARTS } from "#src/core/commands/parts.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
+import { replyOf } from "#src/core/protocol/outcomes.ts";
+import { type ClientRequestInit, clientRequest } from "#src/core/protocol/requests.ts";
 import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
+import { translate } from "#src/sim/cluster/command-calls.ts";
+import type { Step } from "#src/sim/cluster/commands.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/index.ts";
 
 export const KEY: Key = keyIn("overwrite", "map");
-export const SUMMARY: Uint8Array = encodeQuery({
-  dataType: "hash",
-  paths: undefined,
-  select: { kind: "summary" },
-});
+const SUMMARY: CommandCall<FoundParts> = callOf(READ_PARTS, { dataType: "hash", names: [] });
+export const QUERY: Fields = { operation: "query", body: SUMMARY };
 
-export type Fields = Pick<ClientRequest, "operation"> & Partial<ClientRequest>;
+export type Fields = Omit<ClientRequestInit, "key">;
 
 export function start(size: number, options: Partial<SimulationOptions> = {}): Simulation {
   const sim = new Simulation({
@@ -28,7 +29,7 @@ export function start(size: number, options: Partial<SimulationOptions> = {}): S
     ...options,
   });
   sim.runFor(1_000);
-  mutate(sim, puts(0, size));
+  if (size > 0) mutate(sim, puts(0, size));
   return sim;
 }
 
@@ -44,18 +45,27 @@ export function send(
   return operation.outcome!;
 }
 
-export function puts(from: number, to: number): readonly MutationStep[] {
+export function puts(from: number, to: number): readonly Step[] {
   return Array.from({ length: to - from }, (_, at) => {
-    return { kind: "put", path: `f${from + at}`, value: Uint8Array.of(1), when: "always" };
+    return { kind: "put", name: `${from + at}`, value: "1", when: "always" };
   });
 }
 
-export function mutate(sim: Simulation, steps: readonly MutationStep[], node?: NodeId): void {
-  send(sim, { operation: "mutate", value: encodeMutation({ dataType: "hash", steps }) }, node);
+export function mutation(steps: readonly Step[]): Fields {
+  const { call } = translate({ kind: "mutate", key: "map", type: "hash", steps });
+  return { operation: "mutate", body: call };
+}
+
+export function mutate(sim: Simulation, steps: readonly Step[], node?: NodeId): void {
+  send(sim, mutation(steps), node);
 }
 
 export function sizeOf(sim: Simulation, node?: NodeId): number {
-  const outcome = send(sim, { operation: "query", value: SUMMARY }, node);
-  assert.equal(outcome.kind, "parts");
-  return outcome.summary?.size ?? 0;
+  return summaryIn(send(sim, QUERY, node)).size;
+}
+
+/** Returns the summary in the outcome of `QUERY`. */
+export function summaryIn(outcome: CallOutcome): KeySummary {
+  assert.equal(outcome.kind, "reply");
+  return replyOf(SUMMARY, outcome).summary;
 }

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Backend } from "#src/client/request/backend.ts";
 import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
-import type { ClientRequest } from "#src/core/protocol/requests.ts";
+import type { ClientRequestInit } from "#src/core/protocol/requests.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { runRedisProgram } from "#src/gateway/redis/lazy-program-runner.ts";
@@ -126,7 +126,7 @@ export async function waitForPeers(node: RunningNode, timeoutMs: number): Promis
 /** Submits one request and resolves with its outcome. */
 export function done(
   backend: Pick<Backend, "submit">,
-  request: Partial<ClientRequest> & Pick<ClientRequest, "operation" | "key">,
+  request: ClientRequestInit,
 ): Promise<CallOutcome> {
   return new Promise((resolve) => {
     backend.submit(clientRequest(request), resolve);

@@ -25,7 +25,11 @@ import { DEFAULT_CONFIG, type NodeConfig } from "#src/core/protocol/config.ts";
 import type { Effects } from "#src/core/protocol/effects.ts";
 import { GOODBYE, hello } from "#src/core/protocol/messages.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
-import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";
+import {
+  clientRequest,
+  type ClientRequest,
+  type ClientRequestInit,
+} from "#src/core/protocol/requests.ts";
 import { DEFAULT_ANTI_ENTROPY_CONFIG } from "#src/core/replication/anti-entropy/config.ts";
 import { decodeRow } from "#src/core/storage/row.ts";
 import { DEFAULT_TOMBSTONE_GC_CONFIG } from "#src/core/replication/tombstone-gc/config.ts";
@@ -303,14 +307,17 @@ export class SmallCluster {
   }
 
   /** Submits a request to a node and returns its ID. No messages are delivered yet. */
-  submit(at: string, options: Partial<ClientRequest> & Pick<ClientRequest, "operation">): number {
+  submit(
+    at: string,
+    options: Partial<ClientRequestInit> & Pick<ClientRequest, "operation">,
+  ): number {
     return this.submitAll(at, [options])[0]!;
   }
 
   /** Like `submit`, for requests that arrive together. */
   submitAll(
     at: string,
-    all: readonly (Partial<ClientRequest> & Pick<ClientRequest, "operation">)[],
+    all: readonly (Partial<ClientRequestInit> & Pick<ClientRequest, "operation">)[],
   ): number[] {
     const requests = all.map((options) =>
       clientRequest({ key: KEY, wallMs: this.now, ...options, id: ++this.#lastRequest }),
@@ -321,21 +328,21 @@ export class SmallCluster {
   }
 
   /** Submits a request, runs until idle and returns the outcome. */
-  do(at: string, options: Partial<ClientRequest> & Pick<ClientRequest, "operation">): Outcome {
+  do(at: string, options: Partial<ClientRequestInit> & Pick<ClientRequest, "operation">): Outcome {
     const id = this.submit(at, options);
     this.run();
     return this.reply(id);
   }
 
-  put(at: string, text: string, options: Partial<ClientRequest> = {}): Outcome {
+  put(at: string, text: string, options: Partial<ClientRequestInit> = {}): Outcome {
     return this.do(at, { operation: "put", value: bytesOf(text), ...options });
   }
 
-  get(at: string, options: Partial<ClientRequest> = {}): Outcome {
+  get(at: string, options: Partial<ClientRequestInit> = {}): Outcome {
     return this.do(at, { operation: "get", ...options });
   }
 
-  delete(at: string, options: Partial<ClientRequest> = {}): Outcome {
+  delete(at: string, options: Partial<ClientRequestInit> = {}): Outcome {
     return this.do(at, { operation: "delete", ...options });
   }
 

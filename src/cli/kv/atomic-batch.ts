@@ -7,7 +7,7 @@ import {
   readAtomicResults,
   toAtomicBatch,
 } from "../../client/api/atomic-batch.ts";
-import { batchKeysOf, encodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
+import { batchKeysOf } from "../../core/protocol/atomic-batch.ts";
 import { toUserKey, type UserKey } from "../../client/request/user-key.ts";
 import { keyFields } from "../../gateway/http/response.ts";
 import { bytes } from "../../client/request/codec.ts";
@@ -47,7 +47,7 @@ export function defineAtomicBatch(command: Command): void {
     const { items, checks } = parseSteps(args);
     const batch = toAtomicBatch(flags.bucket, bytes, items, checks);
     checkAtomicBatchSize(batch);
-    const target = { key: toUserKey(batchKeysOf(batch)[0]!), value: encodeAtomicBatch(batch) };
+    const target = { key: toUserKey(batchKeysOf(batch)[0]!), body: batch };
     const done = await withCluster(flags, (client) => {
       return sendRequest(client, buildRequest(client, "batch", flags, target));
     });

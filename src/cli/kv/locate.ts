@@ -14,6 +14,8 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { locateKey } from "../../core/node/locate-key.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
+import { callOf } from "../../core/commands/command.ts";
+import { SUMMARY } from "../../core/commands/keys.ts";
 import { sendRequest, withCluster } from "../shared/cluster.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import { colorize, print, printJson, formatTable } from "../shared/output.ts";
@@ -43,9 +45,10 @@ export function defineLocate(command: Command): void {
       const { slot, partition } = locateKey(layout, key);
       const name = flags.tuple ? `${flags.bucket}/${userKey}` : key;
       const location = { key: name, slot, partition, epoch: layout.epochOf(partition) };
-      // A query reads a key of any type.
       const mode = defaultMode(client, flags.bucket);
-      const request = clientRequest({ operation: "query", key, mode, value: new Uint8Array(2) });
+      // Unlike a get, this reads a key of any type.
+      const body = callOf(SUMMARY, undefined);
+      const request = clientRequest({ operation: "query", key, mode, body });
       const reading = sendRequest(client, request).then(({ receipt }) => {
         return receiptDocument(receipt, request, layout);
       });

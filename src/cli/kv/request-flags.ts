@@ -19,6 +19,7 @@ import { clusterFlags, durationOption, parseLevel, type ClusterFlags } from "../
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { printStderr } from "../shared/output.ts";
 import { NAMED_LEVELS, type NamedLevel } from "../../core/model/ring/level.ts";
+import type { AtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { withCondition } from "../../client/request/key-version.ts";
 
 export interface RequestFlags extends ClusterFlags {
@@ -169,13 +170,14 @@ export function buildRequest(
   client: Pick<RequestBackend, "layout">,
   operation: OperationKind,
   flags: RequestFlags,
-  target: { readonly key: UserKey; readonly value?: Uint8Array },
+  target: { readonly key: UserKey; readonly value?: Uint8Array; readonly body?: AtomicBatch },
 ): ClientRequest {
   const { consistency = "default", r = consistency, w = consistency } = flags;
   const mode = modeOf(client, flags);
   const request = clientRequest({
     operation,
     key: toFullKey(flags.bucket, target.key),
+    body: target.body,
     mode,
     r,
     w,

@@ -12,11 +12,10 @@ import type { CollectionType } from "../../client/api/collections/collection-rea
 import { LONE_SURROGATE } from "../../client/request/codec.ts";
 import { tupleFromJson } from "../../client/request/tuple-json.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
-import { parseDecimal } from "../../core/base/decimal.ts";
-import type { CrdtMutation } from "../../core/model/crdt/mutation.ts";
+import type { Part } from "../../core/model/crdt/key-view.ts";
 import { isJson, unquote } from "../../gateway/http/json-text.ts";
 import { keyFields, textOrBase64 } from "../../gateway/http/response.ts";
-import { dataTypeFor, memberSteps } from "./members.ts";
+import { memberParts } from "./members.ts";
 
 export interface Entry {
   readonly key: UserKey;
@@ -101,20 +100,11 @@ export function entryOfFields(fields: Fields): Entry {
   };
 }
 
-/** Returns the mutation that stores a counter or a collection, or undefined for a plain value. */
-export function mutationOf({ type, value, offset = 0 }: Entry): CrdtMutation | undefined {
-  if (type === undefined) return undefined;
-  if (type === "counter") {
-    const amount = parseDecimal(value);
-    if (amount === undefined) throw new RowError("counter must be a number");
-    const add = { kind: "add", path: "", amount, arithmetic: "exact" } as const;
-    return { dataType: undefined, steps: [{ kind: "clear" }, add] };
-  }
-  const steps = memberSteps(type, JSON.parse(Buffer.from(value).toString()), offset);
-  if (steps === undefined) {
-    throw new RowError(`${type} must be an array of members, in the form that an export has`);
-  }
-  return { dataType: offset === 0 ? undefined : dataTypeFor(type), steps };
+/** Returns the parts in the value of a collection's entry. */
+export function partsOfEntry(type: CollectionType, value: Uint8Array): readonly Part[] {
+  const parts = memberParts(type, JSON.parse(Buffer.from(value).toString()));
+  if (parts !== undefined) return parts;
+  throw new RowError(`${type} must be an array of members, in the form that an export has`);
 }
 
 /** One field makes a plain key, and several make a tuple key. */

@@ -241,7 +241,7 @@ function csvLine(cells: string[]): string {
 function scanKeys(client: RemoteClient, flags: ExportFlags, cursor?: string): Scan<ReadKey> {
   const scope = new OpenStoreScope(client, (key) => client.layout().ownersOf(key), client);
   const mode = modeOf(client, flags);
-  const query = { operation: "query", value: RECORD_QUERY } as const;
+  const query = { operation: "query", body: RECORD_QUERY } as const;
   const read = (key: Key): Promise<ReadKey | typeof GONE> => {
     const ref = { scope, mode, key };
     return readListedValue({ timeoutMs: flags.timeout }, (options) => {

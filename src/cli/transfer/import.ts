@@ -8,12 +8,16 @@ import { createReadStream, statSync } from "node:fs";
 import { type Command, InvalidArgumentError } from "commander";
 import type { Bucket } from "../../client/api/bucket.ts";
 import { OpenStoreScope } from "../../client/api/buckets.ts";
-import { expiryStep, requestHandle } from "../../client/api/collections/collection-handle.ts";
+import { requestHandle } from "../../client/api/collections/collection-handle.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { PutOptions } from "../../client/request/call-options.ts";
+import { type PutOptions, checkTtl } from "../../client/request/call-options.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
-import { isPartStep, type MutationStep, NAMED_PARTS_MAX } from "../../core/model/crdt/mutation.ts";
+import { parseDecimal } from "../../core/base/decimal.ts";
+import { NAMED_PARTS_MAX } from "../../core/commands/command.ts";
+import { IMPORT_COUNTER } from "../../core/commands/numbers.ts";
+import { IMPORT_PARTS } from "../../core/commands/parts.ts";
+import type { Part } from "../../core/model/crdt/key-view.ts";
 import { type RequestFlags, requestFlags } from "../kv/request-flags.ts";
 import { bucketOf } from "../kv/scan.ts";
 import { limitYoungGeneration } from "../node/young-generation.ts";
@@ -25,7 +29,8 @@ import { formatCount, print, printJson } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { type Column, parseColumn } from "./csv-columns.ts";
-import { type Entry, mutationOf, RowError } from "./entry.ts";
+import { type Entry, partsOfEntry, RowError } from "./entry.ts";
+import { dataTypeFor } from "./members.ts";
 import { csvRows, ndjsonRows, type InputRow, type RowFormat } from "./read-rows.ts";
 import {
   checkIsRegular,
@@ -225,27 +230,34 @@ class RowWriter {
   }
 
   async #put(entry: Entry): Promise<RowResult> {
-    const { key, value, expiresAt } = entry;
+    const { expiresAt } = entry;
     const ttlMs = expiresAt === undefined ? undefined : expiresAt - Date.now();
     if (ttlMs !== undefined && ttlMs <= 0) return "expired";
     try {
-      const mutation = mutationOf(entry);
-      if (mutation !== undefined) {
-        const { name, mode } = this.#bucket;
-        const ref = { scope: this.#scope, mode, key: toFullKey(name, key) };
-        const handle = requestHandle(ref, mutation.dataType);
-        const expiry = ttlMs === undefined ? [] : [expiryStep(ttlMs)];
-        await sendSteps(mutation.steps, (some) =>
-          handle.change([...some, ...expiry], this.#options),
-        );
-        return "stored";
-      }
-      const options = ttlMs === undefined ? this.#options : { ...this.#options, ttlMs };
-      await this.#bucket.put(key, value, options);
+      await this.#store(entry, ttlMs);
       return "stored";
     } catch (error) {
       return error as Error;
     }
+  }
+
+  #store({ key, type, value, offset = 0 }: Entry, ttlMs: number | undefined): Promise<unknown> {
+    const options = this.#options;
+    if (type === undefined) {
+      return this.#bucket.put(key, value, ttlMs === undefined ? options : { ...options, ttlMs });
+    }
+    if (ttlMs !== undefined) checkTtl(ttlMs);
+    const { name, mode } = this.#bucket;
+    const ref = { scope: this.#scope, mode, key: toFullKey(name, key) };
+    if (type === "counter") {
+      if (parseDecimal(value) === undefined) throw new RowError("counter must be a number");
+      return requestHandle(ref, "text").mutate(IMPORT_COUNTER, { total: value, ttlMs }, options);
+    }
+    const dataType = dataTypeFor(type);
+    const handle = requestHandle(ref, dataType);
+    return sendParts(partsOfEntry(type, value), offset, (parts, at) => {
+      return handle.mutate(IMPORT_PARTS, { dataType, parts, offset: at, ttlMs }, options);
+    });
   }
 
   /** Completes the oldest row, or throws its error if the row is not at fault. */
@@ -263,21 +275,20 @@ class RowWriter {
   }
 }
 
-/** Sends the steps in one mutation, or in halves if they exceed its limits. */
-async function sendSteps(
-  steps: readonly MutationStep[],
-  send: (steps: readonly MutationStep[]) => Promise<unknown>,
+/** Sends the parts in one command, or in halves if they exceed its limits. */
+async function sendParts(
+  parts: readonly Part[],
+  offset: number,
+  send: (parts: readonly Part[], offset: number) => Promise<void>,
 ): Promise<void> {
   try {
-    if (steps.length <= NAMED_PARTS_MAX) return void (await send(steps));
+    if (parts.length <= NAMED_PARTS_MAX) return await send(parts, offset);
   } catch (error) {
-    if (!GrammeError.is(error, "VALUE_TOO_LARGE") || steps.filter(isPartStep).length < 2) {
-      throw error;
-    }
+    if (!GrammeError.is(error, "VALUE_TOO_LARGE") || parts.length < 2) throw error;
   }
-  const half = Math.ceil(steps.length / 2);
-  await sendSteps(steps.slice(0, half), send);
-  await sendSteps(steps.slice(half), send);
+  const half = Math.ceil(parts.length / 2);
+  await sendParts(parts.slice(0, half), offset, send);
+  await sendParts(parts.slice(half), offset + half, send);
 }
 
 function isCausedByRow(error: Error): boolean {

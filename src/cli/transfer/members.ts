@@ -1,5 +1,5 @@
 /**
- * Converts the members of a collection to the JSON of an entry, and that JSON to mutation steps.
+ * Converts the members of a collection to the JSON of an entry, and back.
  * Bytes are a string, or `{"base64":…}` if they are not UTF-8.
  *
  *     set, list    bytes
@@ -13,9 +13,8 @@ import type { CollectionType } from "../../client/api/collections/collection-rea
 import { LONE_SURROGATE } from "../../client/request/codec.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { binaryToBytes, bytesToBinary, utf8Encode } from "../../core/base/utf8.ts";
-import type { Part } from "../../core/model/crdt/answer.ts";
-import { type DataType, partPath } from "../../core/model/crdt/data-type.ts";
-import type { MutationStep } from "../../core/model/crdt/mutation.ts";
+import type { Part } from "../../core/model/crdt/key-view.ts";
+import type { DataType } from "../../core/model/crdt/data-type.ts";
 import { scoreOf } from "../../core/model/crdt/score.ts";
 import {
   encodeFields,
@@ -101,24 +100,10 @@ export function memberJson(type: CollectionType, [binary, value]: Part): string 
   return JSON.stringify([name, Number.isFinite(score) ? score : score < 0 ? "-inf" : "inf"]);
 }
 
-/**
- * Returns the steps that store an array of members after the first `offset` ones, or undefined if
- * it is invalid. A resumed import can repeat them.
- */
-export function memberSteps(
-  type: CollectionType,
-  json: unknown,
-  offset: number,
-): readonly MutationStep[] | undefined {
+/** Returns the parts for an array of members, or undefined if it is invalid. */
+export function memberParts(type: CollectionType, json: unknown): readonly Part[] | undefined {
   const parsed = v.safeParse(v.array(MEMBERS[type]), json);
-  if (!parsed.success) return undefined;
-  const steps = parsed.output.map(([name, value]): MutationStep => {
-    if (type === "list") return { kind: "push", end: "last", value };
-    return { kind: "put", path: partPath(dataTypeFor(type), name), value, when: "always" };
-  });
-  if (offset === 0) return [{ kind: "clear" }, ...steps];
-  if (type !== "list") return steps;
-  return [{ kind: "remove-range", range: { by: "rank", start: offset, stop: -1 } }, ...steps];
+  return parsed.success ? parsed.output : undefined;
 }
 
 export function dataTypeFor(type: CollectionType): DataType {

@@ -2,7 +2,6 @@
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { ABSENT_VERSION, addVersions, formatVersion } from "../../core/model/crdt/key-version.ts";
-import { encodeMutation } from "../../core/model/crdt/mutation.ts";
 import {
   type AtomicBatch,
   type AtomicItem,
@@ -10,10 +9,12 @@ import {
   type AtomicCheck,
   batchKeysOf,
   decodeAtomicResults,
-  encodeAtomicBatch,
   writtenItemsOf,
+  commandItem,
 } from "../../core/protocol/atomic-batch.ts";
 import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
+import { callOf, type CommandCall } from "../../core/commands/command.ts";
+import { ADD } from "../../core/commands/numbers.ts";
 import { type BatchOptions, checkNames, invalidOption } from "../request/call-options.ts";
 import type { SuccessOutcome } from "../request/call.ts";
 import { type Codec, encodeWith } from "../request/codec.ts";
@@ -74,14 +75,12 @@ export function toAtomicBatch<V>(
     checks: checks.map((check, index) => toBatchCheck(bucket, check, `check ${index}`)),
     items: items.map((item, index): AtomicItem => {
       const common = { key: toFullKey(bucket, item.key), context: EMPTY_BYTES, ttlMs: 0 };
-      if (item.type === "add") {
-        return { ...common, operation: "mutate", value: additionOf(item, index) };
-      }
+      if (item.type === "add") return commandItem(common.key, additionOf(item, index));
       const context = contextBytes(item.context);
       if (item.type === "delete") {
         return { ...common, operation: "delete", context, value: EMPTY_BYTES };
       }
-      const value = encodeWith(codec, item.value, common.key);
+      const value = encodeWith(codec, item.value, common.key).slice();
       return { ...common, operation: "put", context, ttlMs: item.ttlMs ?? 0, value };
     }),
   };
@@ -112,7 +111,7 @@ export async function sendAtomicBatch<T>(
 ): Promise<T> {
   checkAtomicBatchSize(batch);
   const ref = { ...bucket, key: batchKeysOf(batch)[0]! };
-  const request = { operation: "batch", value: encodeAtomicBatch(batch) } as const;
+  const request = { operation: "batch", body: batch } as const;
   const readResult = (done: SuccessOutcome): T => {
     assert(done.kind === "result", "unexpected outcome {} for an atomic batch", done.kind);
     return read(done);
@@ -148,12 +147,11 @@ export function readAtomicResults(
   });
 }
 
-function additionOf(item: { readonly amount: number }, index: number): Uint8Array {
+function additionOf(item: { readonly amount: number }, index: number): CommandCall {
   checkNames(`batch item ${index}`, item, ADD_FIELDS);
   const { amount } = item;
   if (!Number.isFinite(amount)) throw invalidOption("amount", "a finite number", amount);
-  const step = { kind: "add", path: "", amount, arithmetic: "double" } as const;
-  return encodeMutation({ dataType: "text", steps: [step] });
+  return callOf(ADD, { dataType: "text", name: "", amount });
 }
 
 function toBatchCheck(bucket: string, check: AtomicBatchCheck, name: string): AtomicCheck {

@@ -3,7 +3,6 @@ import { test } from "node:test";
 import { retryBudget } from "../../core/retry/retries.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
-import { decodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { BucketOptions } from "./bucket.ts";
 import { Bucket } from "./bucket.ts";
@@ -24,7 +23,8 @@ import {
   STORED,
   UNKNOWN,
 } from "../request/scripted-backend.test.ts";
-import { decodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
+import { type CommandCall, callOf } from "../../core/commands/command.ts";
+import { REPLACE, CLEAR } from "../../core/commands/keys.ts";
 
 const JOINED = resolver<string>("joined", (siblings) => siblings.toSorted().join("+"));
 
@@ -200,8 +200,10 @@ test("ownersOf lists the replicas in preference order, and fullKey prefixes the 
   assert.equal(bucket.fullKey("k"), "texts/k");
 });
 
-function lastStep({ requests }: ScriptedBackend): MutationStep | undefined {
-  return decodeMutation(decodeAtomicBatch(requests.at(-1)!.value)!.items[0]!.value)?.steps.at(-1);
+function lastCall({ requests }: ScriptedBackend): CommandCall {
+  const { operation, body } = requests.at(-1)!;
+  assert.ok(operation === "batch" && body.items[0]?.operation === "mutate");
+  return body.items[0].body;
 }
 
 /** Returns a script in which every key has these siblings, and every atomic batch commits. */
@@ -216,7 +218,7 @@ test("update: keeps the expiry unless ttlMs is set", async () => {
   const { bucket, backend } = createBucket(holding(["a"]));
   for (const ttlMs of [undefined, 1, Infinity]) {
     assert.equal(await bucket.update("k", (current) => `${current}!`, { ttlMs }), "a!");
-    assert.deepEqual(lastStep(backend), { kind: "replace", ttlMs, value: utf8Encode("a!") });
+    assert.deepEqual(lastCall(backend), callOf(REPLACE, { ttlMs, value: utf8Encode("a!") }));
   }
 });
 
@@ -240,7 +242,7 @@ test("update: an overwrite bucket continues from the newest sibling, unless merg
 test("update: DELETE deletes the values read, and sends no write for a missing key", async () => {
   const { bucket, backend } = createBucket(holding(["a"]));
   assert.equal(await bucket.update("k", () => DELETE), undefined);
-  assert.deepEqual(lastStep(backend), { kind: "clear" });
+  assert.deepEqual(lastCall(backend), callOf(CLEAR, undefined));
 
   const empty = createBucket(holding([]));
   assert.equal(await empty.bucket.update("k", () => undefined), undefined);

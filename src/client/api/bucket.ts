@@ -4,7 +4,6 @@
  */
 import { isLocalLevel } from "../../core/model/ring/level.ts";
 import { AssertionFailure } from "../../core/base/assert.ts";
-import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { DataType, KeyType } from "../../core/model/crdt/data-type.ts";
 import { isEmptySealedContext } from "../../core/model/causality/sealed-context.ts";
 import type { BucketMode, ClientRequest } from "../../core/protocol/requests.ts";
@@ -388,7 +387,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
       rows: () => this.#journals().rows,
       read: (key, options) => {
         const ref = { scope: this.#scope, mode: this.mode, key };
-        return sendRequest(ref, { operation: "get", value: EMPTY_BYTES }, options, (done) => {
+        return sendRequest(ref, { operation: "get" }, options, (done) => {
           if (done.kind !== "found") return undefined;
           return { siblings: done.siblings.map(({ value }) => value), version: versionIn(done)! };
         }).catch((error: unknown) => {
@@ -482,7 +481,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     return new Promise((resolve, reject) => {
       const checked = checkOptions("put", options);
       const at = toFullKey(this.name, key);
-      const request = keyRequest(this.mode, "put", at, encodeWith(this.#codec, value, at), checked);
+      const put = { operation: "put", value: encodeWith(this.#codec, value, at) } as const;
+      const request = keyRequest(this.mode, at, put, checked);
       new Call(this.#scope, withCondition(request, checked), checked, {
         read: readStored as (outcome: SuccessOutcome) => PutResult & PutFields<M>,
         resolve,
@@ -498,13 +498,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   delete(key: K, options?: DeleteOptions & ForMode<M>): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const checked = checkOptions("delete", options);
-      const request = keyRequest(
-        this.mode,
-        "delete",
-        toFullKey(this.name, key),
-        EMPTY_BYTES,
-        checked,
-      );
+      const at = toFullKey(this.name, key);
+      const request = keyRequest(this.mode, at, { operation: "delete" }, checked);
       new Call(this.#scope, withCondition(request, checked), checked, {
         read: readDeleted,
         resolve,
@@ -1071,7 +1066,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
 
   async *#contents({ prefix, signal }: ChangesOptions): AsyncGenerator<readonly KeyChange[]> {
     const { snapshotOf } = await import("./snapshot.ts");
-    const query = { operation: "query", value: RECORD_QUERY } as const;
+    const query = { operation: "query", body: RECORD_QUERY } as const;
     const listed = this.#scan({ prefix, signal }, async (key) => {
       const ref = this.#ref(toUserKey(key));
       return sendRequest(ref, query, { signal }, (done) => {
@@ -1168,7 +1163,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     return new Promise((resolve, reject) => {
       const checked = checkOptions("get", options);
       const at = toFullKey(this.name, key);
-      const request = keyRequest(this.mode, "get", at, EMPTY_BYTES, checked);
+      const request = keyRequest(this.mode, at, { operation: "get" }, checked);
       new Call(this.#scope, request, checked, { read, resolve, reject }).start();
     });
   }
@@ -1206,7 +1201,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
     };
     return readListedValue(r === undefined ? options : { ...options, r }, (getOptions) => {
       return new Promise<ListedRead<T>>((resolve, reject) => {
-        const request = keyRequest(this.mode, "get", key, EMPTY_BYTES, getOptions);
+        const request = keyRequest(this.mode, key, { operation: "get" }, getOptions);
         new Call(this.#scope, request, getOptions, { read, resolve, reject }).start();
       });
     });

@@ -4,8 +4,12 @@ import {
   type BucketMode,
   type ClientRequest,
   clientRequest,
-  type OperationKind,
+  type ClientRequestInit,
+  operationOf,
 } from "../../core/protocol/requests.ts";
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import type { CommandCall } from "../../core/commands/command.ts";
+import { replyOf } from "../../core/protocol/outcomes.ts";
 import {
   type AnyOptions,
   readLevel,
@@ -24,17 +28,19 @@ export interface KeyRef extends BucketRef {
   readonly key: Key;
 }
 
+type RequestContent = Pick<ClientRequestInit, "operation" | "value" | "body">;
+
 export function keyRequest(
   mode: BucketMode,
-  operation: OperationKind,
   key: Key,
-  value: Uint8Array,
+  { operation, value = EMPTY_BYTES, body }: RequestContent,
   options: AnyOptions,
 ): ClientRequest {
   return clientRequest({
     operation,
     key,
     value,
+    body,
     mode,
     context: contextBytes(options.context),
     r: readLevel(options),
@@ -49,13 +55,23 @@ export function keyRequest(
 
 export function sendRequest<T>(
   { scope, mode, key }: KeyRef,
-  request: { readonly operation: OperationKind; readonly value: Uint8Array },
+  content: RequestContent,
   options: AnyOptions,
   read: (done: SuccessOutcome) => T,
   readConflict?: (context: Uint8Array) => T,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    const built = keyRequest(mode, request.operation, key, request.value, options);
+    const built = keyRequest(mode, key, content, options);
     new Call(scope, built, options, { read, readConflict, resolve, reject }).start();
   });
+}
+
+export function sendCommand<Reply>(
+  ref: KeyRef,
+  body: CommandCall<Reply>,
+  options: AnyOptions,
+): Promise<Reply> {
+  return sendRequest(ref, { operation: operationOf(body), body }, options, (done) =>
+    replyOf(body, done),
+  );
 }

@@ -1,9 +1,8 @@
 /** Implements `has`, `ttl` and `touch`, for plain values and collections. */
-import { encodeMutation } from "../../core/model/crdt/mutation.ts";
-import { encodeQuery } from "../../core/model/crdt/query.ts";
-import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
-import { expiryStep, answerOf } from "./collections/collection-handle.ts";
-import { type KeyRef, sendRequest } from "./key-request.ts";
+import { callOf } from "../../core/commands/command.ts";
+import { SET_TTL, SUMMARY } from "../../core/commands/keys.ts";
+import { type GetOptions, type ReadWriteOptions, checkTtl } from "../request/call-options.ts";
+import { type KeyRef, sendCommand } from "./key-request.ts";
 
 export async function hasKey(ref: KeyRef, options: GetOptions): Promise<boolean> {
   return (await readExpiry(ref, options)) !== undefined;
@@ -25,19 +24,11 @@ export async function touchKey(
   ttlMs: number,
   options: ReadWriteOptions,
 ): Promise<boolean> {
-  const step = expiryStep(ttlMs);
-  const mutation = encodeMutation({ dataType: undefined, steps: [step] });
-  const before = await sendRequest(
-    ref,
-    { operation: "mutate", value: mutation },
-    options,
-    answerOf,
-  );
-  return before.summary.dataType !== undefined;
+  if (ttlMs !== Infinity) checkTtl(ttlMs);
+  return sendCommand(ref, callOf(SET_TTL, { dataType: undefined, ttlMs }), options);
 }
 
 async function readExpiry(ref: KeyRef, options: GetOptions): Promise<number | undefined> {
-  const value = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
-  const { summary } = await sendRequest(ref, { operation: "query", value }, options, answerOf);
+  const summary = await sendCommand(ref, callOf(SUMMARY, undefined), options);
   return summary.dataType === undefined ? undefined : summary.expiresAtMs;
 }

@@ -4,7 +4,6 @@ import { type Key, type KeyBounds, keyspace } from "../../core/model/ring/key.ts
 import { partTypeBoundsOf } from "../../core/model/ring/tuple.ts";
 import {
   decodeRangeResult,
-  encodeRangeQuery,
   RANGE_END,
   RANGE_ROWS_MAX,
   rangeAfter,
@@ -223,16 +222,11 @@ export function readRangePage(
   query: RangeQuery,
   options: GetOptions,
 ): Promise<RangeResult> {
-  return sendRequest(
-    ref,
-    { operation: "range", value: encodeRangeQuery(query) },
-    options,
-    (done) => {
-      const result = done.kind === "result" ? decodeRangeResult(done.result) : undefined;
-      assert(result !== undefined, "the response to a range cannot be decoded");
-      return result;
-    },
-  );
+  return sendRequest(ref, { operation: "range", body: query }, options, (done) => {
+    const result = done.kind === "result" ? decodeRangeResult(done.result) : undefined;
+    assert(result !== undefined, "the response to a range cannot be decoded");
+    return result;
+  });
 }
 
 /** Validates the options that select keys of one kind. */

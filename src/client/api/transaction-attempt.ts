@@ -8,16 +8,13 @@
  *     a range        one check for each page
  */
 import { assert } from "../../core/base/assert.ts";
-import { ByteReader, EMPTY_BYTES } from "../../core/base/bytes.ts";
-import { type Answer, valuesOf } from "../../core/model/crdt/answer.ts";
+import { valuesOf } from "../../core/model/crdt/key-view.ts";
 import {
   ABSENT_VERSION,
   addVersions,
   formatVersion,
   type KeyVersion,
 } from "../../core/model/crdt/key-version.ts";
-import { encodeMutation, type MutationStep, readDataType } from "../../core/model/crdt/mutation.ts";
-import { encodeQuery } from "../../core/model/crdt/query.ts";
 import { PARTITION_KEY_PATH } from "../../core/model/ring/index-definition.ts";
 import { boundAfter, bucketOf, type Key, keyOf } from "../../core/model/ring/key.ts";
 import {
@@ -26,10 +23,15 @@ import {
   type AtomicCheck,
   decodePreviewResult,
   needsLinearizable,
+  commandItem,
 } from "../../core/protocol/atomic-batch.ts";
 import type { IndexSelection } from "../../core/protocol/index-page.ts";
 import type { RangeQuery, RangeResult, RangeResultEntry } from "../../core/protocol/range.ts";
 import { type BucketMode, readsNewest } from "../../core/protocol/requests.ts";
+import { callOf, type CommandCall } from "../../core/commands/command.ts";
+import { REPLACE, CLEAR } from "../../core/commands/keys.ts";
+import { READ_PARTS } from "../../core/commands/parts.ts";
+import type { DataType } from "../../core/model/crdt/data-type.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { parseVersion } from "../request/key-version.ts";
@@ -39,9 +41,6 @@ import { sendAtomicBatch } from "./atomic-batch.ts";
 import type { IndexPageRequest, MatchPage } from "./indexes/index-contract.ts";
 import { type BucketRef, sendRequest } from "./key-request.ts";
 import { readRangePage } from "./range.ts";
-
-/** The step of a put or a delete. */
-export type WholeKeyStep = Extract<MutationStep, { kind: "replace" | "clear" }>;
 
 /** A stored value, as a get or a conflict has returned it. */
 export interface KeyRead {
@@ -55,11 +54,13 @@ export type Conflict = ReadonlyMap<Key, KeyRead>;
 
 interface KeyWrites {
   readonly items: readonly AtomicItem[];
-  /** Set if the last item is a put or a delete. */
-  readonly last: WholeKeyStep | undefined;
+  /** The values of the key, if the last item is a put or a delete. */
+  readonly values?: readonly Uint8Array[];
+  /** The type of the key, if the last item is any other write. */
+  readonly dataType?: DataType;
 }
 
-const TEXT_QUERY = encodeQuery({ dataType: "text", paths: [""] });
+const TEXT_QUERY = callOf(READ_PARTS, { dataType: "text", names: [""] });
 
 export class TransactionAttempt {
   /** It has the mode of the buckets that the attempt uses. */
@@ -121,25 +122,21 @@ export class TransactionAttempt {
     this.#assertRunning();
     const writes = this.#writes.get(key);
     if (writes === undefined) return (await this.#read(key)).values;
-    if (writes.last !== undefined) return writes.last.kind === "replace" ? [writes.last.value] : [];
+    if (writes.values !== undefined) return writes.values;
     const values = valuesOf((await this.query(key, TEXT_QUERY, {})).parts[0]);
     return readsNewest(this.bucket.mode) ? values.slice(0, 1) : values;
   }
 
-  /** Answers an encoded query, after the writes that this attempt has made so far. */
-  query(key: Key, query: Uint8Array, options: GetOptions): Promise<Answer> {
-    const batch = {
-      checks: [],
-      items: this.#writes.get(key)?.items ?? [],
-      preview: { key, query },
-    };
+  /** Runs a command that only reads, after the writes that this attempt has made so far. */
+  query<Reply>(key: Key, query: CommandCall<Reply>, options: GetOptions): Promise<Reply> {
+    const batch = { checks: [], items: this.#itemsOf(key), preview: { key, query } };
     return this.#request(options, async (merged) => {
       const preview = await sendAtomicBatch(this.bucket, batch, merged, ({ result }) => {
-        return decodePreviewResult(result.slice());
+        return decodePreviewResult(query, result.slice());
       });
       assert(preview !== undefined, "the response to a preview cannot be decoded");
       this.#addCheck({ key, version: preview.version });
-      return preview.answer;
+      return preview.reply;
     });
   }
 
@@ -166,10 +163,10 @@ export class TransactionAttempt {
         bySuffix.set(entry.suffix, entry);
       }
       this.#addCheck({ key: prefix, bounds: { from, to }, version });
-      for (const [key, { items }] of this.#writes) {
+      for (const [key, { dataType = "text" }] of this.#writes) {
         if (key < prefix + from || key >= prefix + to) continue;
         const suffix = key.slice(prefix.length);
-        if (changesCollection(items.at(-1)!)) bySuffix.delete(suffix);
+        if (dataType !== "text") bySuffix.delete(suffix);
         else bySuffix.set(suffix, { suffix, values: [], version: ABSENT_VERSION });
       }
       const ascending = [...bySuffix.keys()].sort().map((suffix) => bySuffix.get(suffix)!);
@@ -189,11 +186,11 @@ export class TransactionAttempt {
       const written = new Map([...this.#writes].filter(([key]) => bucketOf(key) === bucket));
       const { page, matches: stored, next } = await request.read(options);
       const matches = stored.filter(({ key }) => !written.has(key));
-      for (const [key, { last }] of written) {
+      for (const [key, { values: [value] = [] }] of written) {
         // Only a put can leave a key with a JSON object.
-        if (last?.kind !== "replace") continue;
-        const position = page.positionOf(key, last.value, next);
-        const own = { siblings: [last.value], version: formatVersion(ABSENT_VERSION) };
+        if (value === undefined) continue;
+        const position = page.positionOf(key, value, next);
+        const own = { siblings: [value], version: formatVersion(ABSENT_VERSION) };
         if (position !== undefined) matches.push({ key, position, stored: own });
       }
       matches.sort((one, other) => page.compare(one.position, other.position));
@@ -208,25 +205,21 @@ export class TransactionAttempt {
     });
   }
 
-  /**
-   * Adds a put or a delete. It supersedes the earlier writes of the key, unless it needs their TTL.
-   */
-  replace(key: Key, step: WholeKeyStep): void {
-    this.#assertRunning();
-    if (step.kind === "clear" || step.ttlMs !== undefined) this.#writes.delete(key);
-    this.mutate(key, encodeMutation({ dataType: undefined, steps: [step] }), step);
+  /** It supersedes the earlier writes of the key, unless an undefined `ttlMs` keeps their TTL. */
+  put(key: Key, encoded: Uint8Array, ttlMs: number | undefined): void {
+    // The callback may reuse its bytes before the commit.
+    const value = encoded.slice();
+    const earlier = ttlMs === undefined ? this.#itemsOf(key) : [];
+    const items = [...earlier, commandItem(key, callOf(REPLACE, { value, ttlMs }))];
+    this.#write(key, { items, values: [value] });
   }
 
-  mutate(key: Key, mutation: Uint8Array, last?: WholeKeyStep): void {
-    this.#assertRunning();
-    const item: AtomicItem = {
-      operation: "mutate",
-      key,
-      value: mutation,
-      context: EMPTY_BYTES,
-      ttlMs: 0,
-    };
-    this.#writes.set(key, { items: [...(this.#writes.get(key)?.items ?? []), item], last });
+  delete(key: Key): void {
+    this.#write(key, { items: [commandItem(key, callOf(CLEAR, undefined))], values: [] });
+  }
+
+  mutate(key: Key, call: CommandCall, dataType: DataType): void {
+    this.#write(key, { items: [...this.#itemsOf(key), commandItem(key, call)], dataType });
   }
 
   /** Calls the method of a collection that adds a write. If it rejects, the attempt fails. */
@@ -252,6 +245,15 @@ export class TransactionAttempt {
     return { checks: [...this.#checks.values()], items };
   }
 
+  #itemsOf(key: Key): readonly AtomicItem[] {
+    return this.#writes.get(key)?.items ?? [];
+  }
+
+  #write(key: Key, writes: KeyWrites): void {
+    this.#assertRunning();
+    this.#writes.set(key, writes);
+  }
+
   #read(key: Key): Promise<KeyRead> {
     let read = this.#reads.get(key);
     if (read !== undefined) return read;
@@ -265,7 +267,7 @@ export class TransactionAttempt {
   }
 
   async #get(key: Key, options: ReadWriteOptions): Promise<KeyRead> {
-    const get = { operation: "get", value: EMPTY_BYTES } as const;
+    const get = { operation: "get" } as const;
     const done = await sendRequest({ ...this.bucket, key }, get, options, (outcome) => outcome);
     if (done.kind !== "found") {
       return { values: [], version: ABSENT_VERSION };
@@ -309,11 +311,6 @@ function indexOutOfScope(name: string, { bucket, paths }: IndexSelection): Gramm
     `Use an index with { paths: ${scoped} } and a prefix that starts with the first part of the ` +
     "keys, or declare the bucket with configure({ sharded: false })";
   return new GrammeError("CROSS_PARTITION", problem, { hint });
-}
-
-function changesCollection({ value }: AtomicItem): boolean {
-  const dataType = readDataType(new ByteReader(value));
-  return dataType !== "any" && dataType !== "text";
 }
 
 function ignoreCollection(error: unknown): undefined {

@@ -1,6 +1,5 @@
 /** The `Transaction` class, through which the callback of `Bucket.transaction` reads and writes. */
 import type { DataType } from "../../core/model/crdt/data-type.ts";
-import { encodeQuery } from "../../core/model/crdt/query.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import {
   checkNames,
@@ -31,6 +30,8 @@ import {
   type TransactionStream,
 } from "./collections/transaction-collections.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
+import { callOf } from "../../core/commands/command.ts";
+import { SUMMARY } from "../../core/commands/keys.ts";
 import type { KeyPrefix, RangeKey, RangePrefix } from "./type-parameters.ts";
 import { withValue } from "./listed-entry.ts";
 import { GONE } from "./scan.ts";
@@ -55,13 +56,6 @@ export interface ValueRules<V> {
 }
 
 const PUT_OPTIONS: ReadonlySet<string> = new Set<keyof TransactionPutOptions>(["ttlMs", "keepTtl"]);
-const SUMMARY_QUERY = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
-/** The answer to a write that has not run yet. No caller sees the result that follows from it. */
-const NO_ANSWER = {
-  parts: [],
-  summary: { dataType: undefined, size: 0, expiresAtMs: Infinity, count: 0, rank: -1, cursor: 0 },
-  history: new Uint8Array(0),
-};
 
 /**
  * The reads and writes of one run of a {@link Bucket.transaction}. Reads return promises, and see
@@ -131,7 +125,7 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
 
   /** Returns whether the key holds a value or a collection. */
   async has(key: K): Promise<boolean> {
-    const { summary } = await this.#attempt.query(this.#key(key), SUMMARY_QUERY, {});
+    const summary = await this.#attempt.query(this.#key(key), callOf(SUMMARY, undefined), {});
     return summary.dataType !== undefined;
   }
 
@@ -180,15 +174,13 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
       throw invalidOption("keepTtl", "true or false, and used without ttlMs", keepTtl);
     }
     const at = this.#key(key);
-    // The callback may reuse its bytes before the commit.
-    const encoded = encodeWith(this.#rules.codec, value, at).slice();
-    const expiry = keepTtl ? undefined : (ttlMs ?? Infinity);
-    this.#attempt.replace(at, { kind: "replace", value: encoded, ttlMs: expiry });
+    const encoded = encodeWith(this.#rules.codec, value, at);
+    this.#attempt.put(at, encoded, keepTtl ? undefined : (ttlMs ?? Infinity));
   }
 
   /** Deletes a value or a collection. */
   delete(key: K): void {
-    this.#attempt.replace(this.#key(key), { kind: "clear" });
+    this.#attempt.delete(this.#key(key));
   }
 
   /** Returns a handle to the counter at this key. */
@@ -228,10 +220,11 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
 
   #collection(shape: DataType, key: UserKey): DeferredHandle {
     const [attempt, at] = [this.#attempt, this.#key(key)];
-    const handle = new CollectionHandle(shape, async (operation, value, options) => {
-      if (operation === "query") return attempt.query(at, value, options);
-      attempt.mutate(at, value);
-      return NO_ANSWER;
+    const handle = new CollectionHandle(shape, async (call, options) => {
+      if (call.command.effect === "read") return attempt.query(at, call, options);
+      attempt.mutate(at, call, shape);
+      // The write has not run yet, and the application never sees what follows from this reply.
+      return undefined as never;
     });
     return { handle, defer: (write) => attempt.defer(write) };
   }

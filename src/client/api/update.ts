@@ -59,14 +59,14 @@ export async function runUpdate<V>(
     });
     if (changed !== undefined && changed !== DELETE) {
       const value = encodeWith(codec, changed, key);
-      attempt.replace(key, { kind: "replace", value, ttlMs });
+      attempt.put(key, value, ttlMs);
       // A schema may have added defaults to the callback's result.
       return decodeWith(codec, value, key);
     }
     if (values.length === 0) return undefined;
     // A forgotten `return` must not delete the key.
     if (changed === undefined) throw returnedNothing(ref);
-    attempt.replace(key, { kind: "clear" });
+    attempt.delete(key);
     return undefined;
   };
   const budget = new TimeBudget(timeoutMs, clockOf(scope));

@@ -24,7 +24,7 @@ import {
   unavailable,
 } from "../../core/retry/call-outcome.ts";
 import { isRetryable } from "../../core/retry/retries.ts";
-import { excessValueBytes } from "../../core/protocol/value-size.ts";
+import { excessValueBytes } from "../../core/protocol/request-size.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
 import { CallbackQueue } from "../../net/tcp/callback-queue.ts";
 import { KeepAlive } from "../../net/tcp/keep-alive.ts";

@@ -5,6 +5,7 @@
  * is counted in checks and not on the clock, so a pause of this process counts as one interval.
  */
 import { canResend } from "../../core/protocol/requests.ts";
+import { payloadBytes } from "../../core/protocol/request-size.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
 import type { ConnectionPool } from "./connection-pool.ts";
 import type { Connection } from "./connection.ts";
@@ -56,7 +57,7 @@ export class SilenceDetector {
       for (const pending of this.#requests.values()) {
         const { request, sendCount, sentAt, respondBy } = pending;
         if (pending.connection !== connection || !canResend(request)) continue;
-        const waitMs = (limitMs + request.value.length / BYTES_PER_MS) * 2 ** (sendCount - 1);
+        const waitMs = (limitMs + payloadBytes(request) / BYTES_PER_MS) * 2 ** (sendCount - 1);
         const isOverdue = Math.min(silentMs, now - sentAt) >= waitMs;
         if (isOverdue && now + waitMs < respondBy) this.#onOverdue(pending, connection, now);
       }

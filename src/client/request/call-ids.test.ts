@@ -7,7 +7,7 @@ import { nodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement.ts";
 import { LOW_DEFAULT, SLOPPY_DEFAULT } from "../../core/protocol/call-id.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
-import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
+import { type ClientRequestInit, clientRequest } from "../../core/protocol/requests.ts";
 import type { RequestBackend } from "./backend.ts";
 import { callTimeOf, onStaleCall } from "./call-ids.ts";
 
@@ -33,12 +33,12 @@ function backendOf(replicas: number): RequestBackend {
   };
 }
 
-function takesId(backend: RequestBackend, changes: Partial<ClientRequest> = {}): boolean {
-  return callTimeOf(backend, { ...PUT, ...changes }) !== undefined;
+function takesId(backend: RequestBackend, changes: Partial<ClientRequestInit> = {}): boolean {
+  return callTimeOf(backend, clientRequest({ ...PUT, ...changes })) !== undefined;
 }
 
 test("call IDs: an ordered write with a strict quorum of several replicas takes one", () => {
-  const cases: Partial<ClientRequest>[] = [
+  const cases: Partial<ClientRequestInit>[] = [
     {},
     { mode: "lww" },
     { operation: "mutate" },
@@ -50,7 +50,7 @@ test("call IDs: an ordered write with a strict quorum of several replicas takes 
 });
 
 test("call IDs: reads, other modes and weaker quorums take none", () => {
-  const cases: Partial<ClientRequest>[] = [
+  const cases: Partial<ClientRequestInit>[] = [
     { operation: "get" },
     { mode: "siblings" },
     { mode: "merge" },

@@ -11,7 +11,7 @@ import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { bucketOf, kindOf } from "../../core/model/ring/key.ts";
 import { formatUserKey, isValidKey, type Tuple } from "../../core/model/ring/tuple.ts";
 import { formatVersion } from "../../core/model/crdt/key-version.ts";
-import { decodeAtomicBatch, decodeConflict } from "../../core/protocol/atomic-batch.ts";
+import { decodeConflict } from "../../core/protocol/atomic-batch.ts";
 import { brand } from "./brand.ts";
 
 /**
@@ -241,8 +241,8 @@ export function toGrammeError(failure: CallFailure, request: ClientRequest): Gra
 }
 
 /** A conditional put or delete is sent as a batch of one item, but its caller has sent no batch. */
-function nameOf({ operation, value }: ClientRequest): string {
-  const items = operation === "batch" ? decodeAtomicBatch(value)?.items : undefined;
+function nameOf({ operation, body }: ClientRequest): string {
+  const items = operation === "batch" ? body.items : undefined;
   return items?.length === 1 ? items[0]!.operation : operation;
 }
 
@@ -250,7 +250,7 @@ function nameOf({ operation, value }: ClientRequest): string {
 function conflictDetails({ context }: CallFailure, request: ClientRequest): ErrorDetails {
   if (request.operation !== "batch") return { version: textOf(context) };
   const [first] = decodeConflict(context) ?? [];
-  const check = first && decodeAtomicBatch(request.value)?.checks[first.index];
+  const check = first && request.body.checks[first.index];
   if (first === undefined || check === undefined) return {};
   return check.bounds
     ? { key: check.key }

@@ -9,7 +9,7 @@ import {
   formatVersion,
   type KeyVersion,
 } from "../../core/model/crdt/key-version.ts";
-import { decodeAtomicResults, encodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
+import { decodeAtomicResults } from "../../core/protocol/atomic-batch.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { SuccessOutcome } from "./call.ts";
 import type { PutOptions } from "./call-options.ts";
@@ -38,14 +38,15 @@ export function withCondition(
   { ifVersion, ifAbsent }: Pick<PutOptions, "ifVersion" | "ifAbsent">,
 ): ClientRequest {
   if (ifVersion === undefined && ifAbsent !== true) return request;
-  const { key, value } = request;
+  const [key, value] = [request.key, request.value.slice()];
   const operation = request.operation === "put" ? "put" : "delete";
   const version = ifVersion === undefined ? ABSENT_VERSION : parseVersion(ifVersion);
   const items = [{ operation, key, value, context: EMPTY_BYTES, ttlMs: 0 } as const];
   return {
     ...request,
     operation: "batch",
-    value: encodeAtomicBatch({ checks: [{ key, version }], items }),
+    value: EMPTY_BYTES,
+    body: { checks: [{ key, version }], items },
   };
 }
 

@@ -1,6 +1,7 @@
 /** Connects large collections to the rows, the coordinator and tombstone GC of a node. */
 import type { Instant } from "../base/instant.ts";
-import { encodeMutation } from "../model/crdt/mutation.ts";
+import { callOf } from "../commands/command.ts";
+import { CHECK_MARKER } from "../commands/keys.ts";
 import { type Key, kindOf } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { clientRequest } from "../protocol/requests.ts";
@@ -56,7 +57,6 @@ export function createCollections(
       },
       send: (to, payload) => effects.send(to, { kind: "collection", payload }),
       normalize: (now, key, asOfMs, r, done) => {
-        const value = encodeMutation({ dataType: undefined, steps: [] });
         const { catalogue, partitioner } = node.layout();
         const mode = catalogue.of(key)?.mode;
         // Without a declared mode, the key may have a linearizable write that no row shows yet.
@@ -66,7 +66,7 @@ export function createCollections(
         const request = clientRequest({
           operation: "mutate",
           key,
-          value,
+          body: callOf(CHECK_MARKER, undefined),
           wallMs: asOfMs,
           ...reading,
         });

@@ -13,6 +13,7 @@ import type { Instant } from "../base/instant.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { NodeConfig } from "../protocol/config.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
+import { heldBytes } from "../protocol/request-size.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import { timeoutMsOf } from "../replication/coordinator/request-timeout.ts";
 import { afterWaiting, type HeldRequest, requestOf } from "./held-input.ts";
@@ -74,7 +75,7 @@ export class LayoutGate {
     const held: Held = { input, at: now, deadline };
     deadlines.set(deadline, now + timeoutMs * HOLD_SHARE);
     this.#held.add(held);
-    this.#bytes += request.value.length;
+    this.#bytes += heldBytes(request);
   }
 
   /** Call this after each input. The requests run from a timer, which reads the wall clock. */
@@ -104,7 +105,7 @@ export class LayoutGate {
   #take(held: Held): HeldRequest {
     this.#held.delete(held);
     this.#deps.deadlines.cancel(held.deadline);
-    this.#bytes -= requestOf(held.input).value.length;
+    this.#bytes -= heldBytes(requestOf(held.input));
     return held.input;
   }
 

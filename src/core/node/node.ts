@@ -4,7 +4,7 @@
  *
  *     request, abandon   client requests start or are canceled ┐
  *     receive            a peer message arrives                ├─▶ subsystems ─▶ effects
- *     step, endProgram   the program of a transaction runs     │
+ *     call, endProgram   the program of a transaction runs     │
  *     completed          disk writes finish                    │
  *     loaded             rows have been read from the disk     │
  *     advance            time passes                           │
@@ -27,6 +27,7 @@ import type { LayoutAgreement } from "../cluster/rebalance/layout-register.ts";
 import { layoutResponse } from "../cluster/rebalance/messages.ts";
 import type { RefillReport } from "../cluster/rebalance/refill.ts";
 import { BARRIER_WRITE } from "../cluster/rebalance/system-rows.ts";
+import type { CommandCall } from "../commands/command.ts";
 import { bucketOf, type Key } from "../model/ring/key.ts";
 import { copysetsOf, neededMembers } from "../model/ring/copysets.ts";
 import type { Layout } from "../model/ring/layout.ts";
@@ -51,8 +52,8 @@ import { type PartitionRoot, partitionRoot } from "../protocol/partition-root.ts
 import { PendingRows } from "../protocol/pending-rows.ts";
 import { SloppyBuckets } from "../protocol/sloppy-buckets.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
-import type { ProgramEnd } from "../protocol/transaction.ts";
-import type { Failed, LocalValue, Outcome } from "../protocol/outcomes.ts";
+import type { ProgramEnd, ProgramReply } from "../protocol/transaction.ts";
+import type { Failed, LocalValue } from "../protocol/outcomes.ts";
 import {
   type BucketMode,
   canResend,
@@ -400,11 +401,17 @@ export class Node {
     return value;
   }
 
-  /** Runs one request of a transaction's program, and returns its outcome at once. */
-  step(now: Instant, run: number, request: ClientRequest): Outcome {
+  /** Runs one command of a transaction's program. The first one sets the wall time of the run. */
+  call(
+    now: Instant,
+    run: number,
+    wallMs: number,
+    key: Key,
+    call: CommandCall,
+  ): ProgramReply | Failed {
     this.#now = now;
     this.background.onClientOperation(now);
-    return this.#coordinator.step(now, run, request);
+    return this.#coordinator.call(now, run, wallMs, key, call);
   }
 
   /** Ends the run of a program. After a failure, nothing is written. */

@@ -45,7 +45,7 @@ import type { Vote, Votes } from "../replication/coordinator/votes.ts";
 import type { Handoff } from "../replication/handoff/handoff.ts";
 import type { Replica } from "../replication/replica/replica.ts";
 import type { LocalIndexes } from "../replication/secondary-index/local-indexes.ts";
-import { encodeKeys } from "../protocol/key-codec.ts";
+import { encodeKeys } from "../codec/key-codec.ts";
 import { encodeRoot, type PartitionRoot } from "../protocol/partition-root.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import { detached } from "./messages.ts";

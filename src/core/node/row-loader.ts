@@ -22,10 +22,10 @@ import type { Instant } from "../base/instant.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import { batchKeysOf, decodeAtomicBatch } from "../protocol/atomic-batch.ts";
+import { batchKeysOf } from "../protocol/atomic-batch.ts";
 import { type Forwarded, requestBatch, rowsOf } from "../protocol/messages.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
-import { storedBounds, decodeRangeQuery, type RangeQuery } from "../protocol/range.ts";
+import { storedBounds, isValidRangeQuery, type RangeQuery } from "../protocol/range.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import type { RowLoads, RowRange, ScanPosition } from "../storage/engine.ts";
 import type { KeyLoader, Loading } from "../storage/row-cache.ts";
@@ -293,10 +293,10 @@ export function unloadedFailure(self: NodeId): Failed {
 }
 
 /** A program chooses its keys while it runs, so only the key of its request is loaded. */
-function needsOfRequest({ operation, key, value }: ClientRequest): Needs {
-  if (operation === "range") return { keys: [key], range: decodeRangeQuery(value) };
-  const batch = operation === "batch" ? decodeAtomicBatch(value) : undefined;
-  return { keys: batch === undefined ? [key] : batchKeysOf(batch) };
+function needsOfRequest({ operation, key, body }: ClientRequest): Needs {
+  // The request has not been admitted yet, so its range may be invalid.
+  if (operation === "range" && isValidRangeQuery(body)) return { keys: [key], range: body };
+  return { keys: operation === "batch" ? batchKeysOf(body) : [key] };
 }
 
 function needsOfMessage(message: Message): Needs | undefined {

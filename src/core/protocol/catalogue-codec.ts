@@ -40,7 +40,7 @@ import {
   stageOf,
   UNIQUE_STAGES,
 } from "../model/ring/index-definition.ts";
-import { readName, readNameOrNone } from "./field-codec.ts";
+import { readName, readNameOrNone } from "../codec/field-codec.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { NAMED_LEVELS } from "../model/ring/level.ts";
 

@@ -114,7 +114,7 @@ export interface RequestFinished {
   readonly kind: "request-finished";
   readonly operation: OperationKind;
   readonly key: Key;
-  readonly outcome: "found" | "not-found" | "stored" | "deleted" | "parts" | "result" | FailureCode;
+  readonly outcome: "found" | "not-found" | "stored" | "deleted" | "reply" | "result" | FailureCode;
   readonly elapsedMs: number;
   /**
    * The quorum size, out of `replicaCount`. Both are 0 if the request was rejected on admission.

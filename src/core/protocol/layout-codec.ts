@@ -27,7 +27,7 @@ import { LAYOUT_NODES_MAX, layoutFrom } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { ownReplicas, regionNames } from "../model/ring/regions.ts";
 import { readCatalogue, writeCatalogue } from "./catalogue-codec.ts";
-import { readName, readNameOrNone, readText, writeText } from "./field-codec.ts";
+import { readName, readNameOrNone, readText, writeText } from "../codec/field-codec.ts";
 
 export const ADDRESS_BYTES_MAX = 255;
 

@@ -522,6 +522,7 @@ export interface Forwarded extends Pick<ForwardRequest, "request" | "digest"> {
   readonly from: NodeId;
 }
 
+/** `readRequest` has already copied the bytes of the body. */
 export function forwarded(from: NodeId, { request, digest }: ForwardRequest): Forwarded {
   const copy = {
     ...request,

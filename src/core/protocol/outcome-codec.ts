@@ -6,7 +6,7 @@
  *     2 stored     │ receipt │ context │ version?
  *     3 deleted    │ existed │ receipt │ context
  *     4 failed     │ code │ needed │ got │ retryAfterMs │ detail │ context
- *     5 parts      │ receipt │ context │ answer (`model/crdt/answer.ts`)
+ *     5 reply      │ receipt │ context │ existed │ count │ count × event │ command │ reply
  *     6 result     │ receipt │ context │ result
  *     7 settled    │ like `failed`
  *
@@ -23,7 +23,9 @@
 import { assert, unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
-import { writeAnswer, readAnswer } from "../model/crdt/answer.ts";
+import { binary, bool, list, name, u8 } from "../codec/schema.ts";
+import type { Command } from "../commands/command.ts";
+import { commandNamed } from "../commands/table.ts";
 import {
   type DeletedOutcome,
   type Failed,
@@ -31,7 +33,7 @@ import {
   type NotFoundOutcome,
   type Outcome,
   type CoreReceipt,
-  type PartsOutcome,
+  type ReplyOutcome,
   type StoredOutcome,
   FAILURE_CODES,
   SIBLINGS_MAX,
@@ -39,7 +41,7 @@ import {
 } from "./outcomes.ts";
 import { REPLICAS_MAX } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import { readBytes, readName, readText, writeText } from "./field-codec.ts";
+import { readBytes, readName, readText, writeText } from "../codec/field-codec.ts";
 import { readOptionalVersion, writeOptionalVersion } from "../model/crdt/key-version.ts";
 
 /** The limit on a failure's human-readable detail. Longer text is truncated. */
@@ -51,7 +53,7 @@ const NOT_FOUND = 1;
 const STORED = 2;
 const DELETED = 3;
 const FAILED = 4;
-const PARTS = 5;
+const REPLY = 5;
 const RESULT = 6;
 const SETTLED = 7;
 
@@ -59,6 +61,8 @@ const SETTLED = 7;
 const MASK_END: number = 1 << REPLICAS_MAX;
 /** A sibling has at least a timestamp and a value length. */
 const SIBLING_BYTES_MIN = 2;
+const EVENTS = list(u8, name);
+const COMMAND_NAME = binary(64);
 
 export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
   switch (outcome.kind) {
@@ -77,10 +81,8 @@ export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
       return writeReceiptAndContext(writer, outcome);
     case "failed":
       return writeFailed(writer, outcome);
-    case "parts":
-      writer.u8(PARTS);
-      writeReceiptAndContext(writer, outcome);
-      return writeAnswer(writer, outcome);
+    case "reply":
+      return writeReply(writer, outcome);
     case "result":
       writer.u8(RESULT);
       writeReceiptAndContext(writer, outcome);
@@ -110,8 +112,8 @@ export function readOutcome(reader: ByteReader): Outcome | undefined {
       const failure = readFailed(reader);
       return failure && { ...failure, isSettled: true };
     }
-    case PARTS:
-      return readParts(reader);
+    case REPLY:
+      return readReply(reader);
     case RESULT:
       return readResult(reader);
     default:
@@ -163,11 +165,29 @@ function readStored(reader: ByteReader): StoredOutcome {
   return { kind: "stored", context, receipt, version };
 }
 
-function readParts(reader: ByteReader): PartsOutcome {
+function writeReply(writer: ByteWriter, outcome: ReplyOutcome): void {
+  writer.u8(REPLY);
+  writeReceiptAndContext(writer, outcome);
+  bool.write(writer, outcome.existed);
+  EVENTS.write(writer, outcome.events);
+  writer.binary(outcome.command.name);
+  outcome.command.reply.write(writer, outcome.reply);
+}
+
+function readReply(reader: ByteReader): ReplyOutcome | undefined {
   const receipt = readReceipt(reader);
   const context = readBytes(reader);
-  const { parts, summary, history } = readAnswer(reader);
-  return { kind: "parts", parts, summary, history, context, receipt };
+  const existed = bool.read(reader);
+  const events = EVENTS.read(reader);
+  const command = readCommand(reader);
+  if (command === undefined) return undefined;
+  const reply = command.reply.read(reader);
+  return { kind: "reply", command, reply, events, existed, context, receipt };
+}
+
+/** Reads the name of a command. Returns undefined if it is unknown. */
+export function readCommand(reader: ByteReader): Command | undefined {
+  return commandNamed(COMMAND_NAME.read(reader));
 }
 
 function readResult(reader: ByteReader): ResultOutcome {

@@ -6,11 +6,12 @@
  *     not-found  R replicas responded and none has a live value
  *     stored     W distinct nodes have stored the write, as durably as their sync policy requires
  *     deleted    W distinct nodes have stored the tombstone; `existed` is true if there was a value
- *     parts      parts of a collection: the current ones (query) or the previous ones (mutation)
+ *     reply      the reply of a command, and its keyspace events
  *     result     the encoded result of a range, an atomic batch or a transaction
  *     failed     an error code; only OUTCOME_UNKNOWN means that the request may have taken effect
  */
-import type { Answer } from "../model/crdt/answer.ts";
+import { assert } from "../base/assert.ts";
+import type { Command, CommandCall } from "../commands/command.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
@@ -75,9 +76,16 @@ export interface DeletedOutcome {
   readonly receipt: CoreReceipt;
 }
 
-export interface PartsOutcome extends Answer {
-  readonly kind: "parts";
-  /** Empty unless the answer has a history and the key is a single row. */
+export interface ReplyOutcome {
+  readonly kind: "reply";
+  readonly command: Command;
+  /** `replyOf` returns it with its type. */
+  readonly reply: unknown;
+  /** The names of the command's keyspace events, as far as their classes are enabled. */
+  readonly events: readonly string[];
+  /** Whether the key existed before the command. */
+  readonly existed: boolean;
+  /** Empty unless the command reads the whole key and the key is a single row. */
   readonly context: Uint8Array;
   readonly receipt: CoreReceipt;
 }
@@ -151,7 +159,7 @@ export type Outcome =
   | NotFoundOutcome
   | StoredOutcome
   | DeletedOutcome
-  | PartsOutcome
+  | ReplyOutcome
   | ResultOutcome
   | Failed;
 
@@ -159,6 +167,16 @@ export type Outcome =
 export const COLLECTION_BUSY_DETAIL = "is loading or clearing this large collection";
 /** Marks the OVERLOADED of a closed bucket, which says nothing about the load. */
 export const BUCKET_CLOSED_DETAIL = "is closed for a moment, at the end of its move";
+
+/** Returns the reply from the successful outcome of a call. */
+export function replyOf<Reply>({ command }: CommandCall<Reply>, outcome: Outcome): Reply {
+  assert(
+    outcome.kind === "reply" && outcome.command.name === command.name,
+    "the outcome is not a reply of the command {}",
+    command.name,
+  );
+  return outcome.reply as Reply;
+}
 
 export function failed(
   code: FailureCode,

@@ -107,9 +107,13 @@ export function decodeRangeQuery(bytes: Uint8Array): RangeQuery | undefined {
   const direction = reader.u8();
   const limit = reader.varint();
   const { from, to } = readBounds(reader);
-  if (Math.max(from.length, to.length) > RANGE_BOUND_BYTES_MAX) return undefined;
-  if (!reader.finished || direction > 1 || limit < 1 || limit > RANGE_ROWS_MAX) return undefined;
-  return { from, to, reverse: direction === 1, limit };
+  const query = { from, to, reverse: direction === 1, limit };
+  return reader.finished && direction <= 1 && isValidRangeQuery(query) ? query : undefined;
+}
+
+export function isValidRangeQuery({ from, to, limit }: RangeQuery): boolean {
+  if (Math.max(from.length, to.length) > RANGE_BOUND_BYTES_MAX) return false;
+  return Number.isInteger(limit) && limit >= 1 && limit <= RANGE_ROWS_MAX;
 }
 
 export function encodeRangeResult({ entries, next }: RangeResult): Uint8Array {

@@ -8,23 +8,25 @@ import type { Key } from "../model/ring/key.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import { isLocalLevel, type NamedLevel } from "../model/ring/level.ts";
+import type { CommandCall } from "../commands/command.ts";
+import type { AtomicBatch } from "./atomic-batch.ts";
 import type { CallId } from "./call-id.ts";
+import type { RangeQuery } from "./range.ts";
 
 /**
- * `query` reads parts of a collection and `mutate` updates them. The request's `value` encodes the
- * query or mutation; see `model/crdt/`. `range` reads tuple keys in order; see `range.ts`.
- * `batch` checks and writes several keys atomically; see `atomic-batch.ts`. `transaction` runs a
- * program on the keys of one slot; see `transaction.ts`.
+ * `query` runs a command that only reads, and `mutate` any other; see `commands/command.ts`.
+ * `range` reads tuple keys in order; see `range.ts`. `batch` checks and writes several keys
+ * atomically; see `atomic-batch.ts`. `transaction` runs a program on the keys of one slot; see
+ * `transaction.ts`. A body is not copied, so its caller must not change it.
  */
-export type OperationKind =
-  | "get"
-  | "put"
-  | "delete"
-  | "query"
-  | "mutate"
-  | "range"
-  | "batch"
-  | "transaction";
+export type ClientRequest =
+  | RequestOf<"get" | "put" | "delete" | "transaction", undefined>
+  | RequestOf<"query" | "mutate", CommandCall>
+  | RequestOf<"range", RangeQuery>
+  | RequestOf<"batch", AtomicBatch>;
+
+export type OperationKind = ClientRequest["operation"];
+export type ClientRequestBody = ClientRequest["body"];
 
 /** Whether the operation has no side effects, so that it can be retried on any node. */
 export function isReadOnly(operation: OperationKind): boolean {
@@ -55,13 +57,14 @@ export function readsNewest(mode: BucketMode): boolean {
   return mode === "lww" || mode === "linearizable";
 }
 
-export interface ClientRequest {
+export interface RequestOf<Operation, Body> {
   /** The caller's ID for the request, which is returned with the outcome. */
   readonly id: number;
-  readonly operation: OperationKind;
+  readonly operation: Operation;
   readonly key: Key;
-  /** The value of a put, which may be empty, or an encoded query or mutation. */
+  /** The value of a put, which may be empty, or the program of a transaction. */
   readonly value: Uint8Array;
+  readonly body: Body;
   /** A sealed causal context, or an empty array for none. */
   readonly context: Uint8Array;
   readonly mode: BucketMode;
@@ -138,7 +141,8 @@ export function dependsOnState({ operation, context }: ClientRequest): boolean {
 
 export { TTL_MS_MAX } from "../model/ring/catalogue.ts";
 
-type ClientRequestInit = Pick<ClientRequest, "operation" | "key"> & Partial<ClientRequest>;
+export type ClientRequestInit = Pick<ClientRequest, "operation" | "key"> &
+  Partial<RequestOf<OperationKind, ClientRequestBody>>;
 
 export function clientRequest(init: ClientRequestInit): ClientRequest {
   return {
@@ -146,6 +150,7 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
     operation: init.operation,
     key: init.key,
     value: init.value ?? EMPTY_BYTES,
+    body: init.body,
     context: init.context ?? EMPTY_BYTES,
     mode: init.mode ?? "overwrite",
     r: init.r ?? "default",
@@ -161,7 +166,15 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
     traceparent: init.traceparent ?? "",
     ignoresContext: init.ignoresContext ?? false,
     call: init.call,
-  };
+  } as ClientRequest;
+}
+
+export function commandRequest(key: Key, body: CommandCall): ClientRequest {
+  return clientRequest({ operation: operationOf(body), key, body });
+}
+
+export function operationOf({ command }: CommandCall): "query" | "mutate" {
+  return command.effect === "read" ? "query" : "mutate";
 }
 
 /**
@@ -177,6 +190,7 @@ export function withEnvelope(
     operation: request.operation,
     key: request.key,
     value: request.value,
+    body: request.body,
     context: request.context,
     mode: request.mode,
     r: request.r,
@@ -192,7 +206,7 @@ export function withEnvelope(
     traceparent: request.traceparent,
     ignoresContext: request.ignoresContext,
     call: envelope.call ?? request.call,
-  };
+  } as ClientRequest;
 }
 
 export function withCallId(request: ClientRequest, call: CallId): ClientRequest {

@@ -3,12 +3,17 @@
  * program that the core cannot read, such as a Lua script. The host runs it on the coordinator:
  *
  *     node ── `program-due` event ──▶ host
- *     node ◀── `Node.step`, once for each get, put, delete, query or mutation ── host
+ *     node ◀── `Node.call`, once for each command ── host
  *     node ◀── `Node.endProgram` ── host
  *
  * A program may run several times. Only the writes and the result of its last run take effect.
  */
-import type { Failed, FailureCode } from "./outcomes.ts";
+import type { Failed, FailureCode, ReplyOutcome } from "./outcomes.ts";
+
+export interface ProgramReply extends ReplyOutcome {
+  /** The size of the command's changes, which can be far larger than its input. */
+  readonly writtenBytes: number;
+}
 
 export interface ProgramEnd {
   /** The response to the request, in its `result`. */
@@ -17,7 +22,7 @@ export interface ProgramEnd {
   readonly commits: boolean;
 }
 
-const STEP_ERRORS: ReadonlySet<FailureCode> = new Set<FailureCode>([
+const COMMAND_ERRORS: ReadonlySet<FailureCode> = new Set<FailureCode>([
   "WRONG_TYPE",
   "NOT_A_NUMBER",
   "INVALID_REQUEST",
@@ -25,7 +30,7 @@ const STEP_ERRORS: ReadonlySet<FailureCode> = new Set<FailureCode>([
   "FORBIDDEN",
 ]);
 
-/** Whether the program must end after this failure of a step. After others, it may continue. */
+/** Whether the program must end after this failure of a command. After others, it may continue. */
 export function abortsProgram({ code }: Failed): boolean {
-  return !STEP_ERRORS.has(code);
+  return !COMMAND_ERRORS.has(code);
 }

@@ -1,14 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
-import { encodeMutation, type MutationStep } from "../model/crdt/mutation.ts";
-import { wholeKey } from "../model/crdt/run-query.ts";
+import { callOf } from "../commands/command.ts";
+import { HSET } from "../commands/hashes.ts";
+import { REPLACE } from "../commands/keys.ts";
 import { keyOf } from "../model/ring/key.ts";
-import { clientRequest } from "../protocol/requests.ts";
-import { excessValueBytes } from "../protocol/value-size.ts";
+import { commandRequest } from "../protocol/requests.ts";
+import { excessValueBytes, payloadBytes } from "../protocol/request-size.ts";
 import { ConflictRetries } from "./conflict-retries.ts";
-import { valuesOf } from "../model/crdt/answer.ts";
-import { applyMutation, viewOfRow } from "../model/crdt/single-row.test.ts";
+import { valuesOf } from "../model/crdt/key-view.ts";
+import {
+  applyMutation,
+  type Change,
+  changing,
+  expireAfter,
+  viewOfRow,
+} from "../model/crdt/single-row.test.ts";
 
 function turnsOf(retriesMax: number, runsMs: readonly number[]): number[] {
   const retries = new ConflictRetries(retriesMax, 0.5);
@@ -28,41 +35,39 @@ test("conflict retries: a callback that has outlasted three turns gets no more",
 });
 
 const ONE = Uint8Array.of(1);
-const CREATE = [{ kind: "replace", value: ONE, ttlMs: 60_000 }] as const;
-const PUT: readonly MutationStep[] = [{ kind: "put", path: "", value: ONE, when: "always" }];
+const CREATE: readonly Change[] = [(view) => view.replace(ONE, 60_000)];
+const PUT: readonly Change[] = [(view) => view.put("", ONE)];
 
 /** Applies each mutation on two coordinators, in the same millisecond, and joins their rows. */
-function valuesAfter(...mutations: readonly (readonly MutationStep[])[]): readonly Uint8Array[] {
+function valuesAfter(...mutations: readonly (readonly Change[])[]): readonly Uint8Array[] {
   const [left, right] = [1, 2].map((low) =>
     mutations.reduce((record, steps, index) => {
       const author = { high: 0, low, epoch: 1, n: index + 1, wallMs: 5 };
-      const result = applyMutation(record, { dataType: "text", steps }, author);
+      const result = applyMutation(record, changing("text", steps), author);
       assert.ok("delta" in result);
       return record.join(result.delta);
     }, EMPTY_RECORD),
   );
-  return valuesOf(wholeKey(viewOfRow(left!.join(right!), 0)).parts[0]);
+  return valuesOf(viewOfRow(left!.join(right!), 0).part(""));
 }
 
 test("update: equal results on two coordinators are two siblings, unlike equal puts", () => {
   assert.deepEqual(valuesAfter(CREATE), [ONE, ONE]);
-  assert.deepEqual(valuesAfter([{ kind: "replace", value: ONE, ttlMs: undefined }]), [ONE, ONE]);
-  assert.deepEqual(valuesAfter(CREATE, [{ kind: "expire-after", ms: 10 }]), [ONE, ONE]);
+  assert.deepEqual(valuesAfter([(view) => view.replace(ONE, Infinity)]), [ONE, ONE]);
+  assert.deepEqual(valuesAfter(CREATE, [expireAfter(10)]), [ONE, ONE]);
   assert.deepEqual(valuesAfter(PUT), [ONE]);
 });
 
 test("update: concurrent touches of one result leave one sibling", () => {
-  const apply = (record: CausalRecord, low: number, steps: readonly MutationStep[]) => {
+  const apply = (record: CausalRecord, low: number, steps: readonly Change[]) => {
     const author = { high: 0, low, epoch: 1, n: 1, wallMs: 5 };
-    const result = applyMutation(record, { dataType: "text", steps }, author);
+    const result = applyMutation(record, changing("text", steps), author);
     assert.ok("delta" in result);
     return record.join(result.delta);
   };
   const touchTwice = (record: CausalRecord): readonly Uint8Array[] => {
-    const [left, right] = [3, 4].map((low) =>
-      apply(record, low, [{ kind: "expire-after", ms: 9 }]),
-    );
-    return valuesOf(wholeKey(viewOfRow(left!.join(right!), 0)).parts[0]);
+    const [left, right] = [3, 4].map((low) => apply(record, low, [expireAfter(9)]));
+    return valuesOf(viewOfRow(left!.join(right!), 0).part(""));
   };
   const created = apply(EMPTY_RECORD, 1, CREATE);
   assert.deepEqual(touchTwice(created), [ONE]);
@@ -70,11 +75,10 @@ test("update: concurrent touches of one result leave one sibling", () => {
 });
 
 test("update: only the value counts toward the size limit", () => {
-  const value = encodeMutation({ dataType: "text", steps: CREATE });
-  const request = clientRequest({ operation: "mutate", key: keyOf("a", "b"), value });
+  const request = commandRequest(keyOf("a", "b"), callOf(REPLACE, { value: ONE, ttlMs: 60_000 }));
   assert.equal(excessValueBytes(request, 1), undefined);
   assert.equal(excessValueBytes(request, 0), 1);
-  const steps = new Array<MutationStep>(2 ** 20).fill({ kind: "clear" });
-  const padded = { ...request, value: encodeMutation({ dataType: "text", steps }) };
-  assert.equal(excessValueBytes(padded, 1), padded.value.length);
+  const empty = new Array<Uint8Array>(2 ** 18).fill(new Uint8Array());
+  const padded = commandRequest(request.key, callOf(HSET, empty));
+  assert.equal(excessValueBytes(padded, 1), payloadBytes(padded));
 });

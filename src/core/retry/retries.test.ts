@@ -130,7 +130,7 @@ test("retries: a linearizable write is not retried after an unknown outcome", ()
   const context = Uint8Array.of(1);
   const request = clientRequest({ operation: "delete", key: KEY, mode: "linearizable", context });
   assert.equal(isRetryable("QUORUM_NOT_MET", request), true);
-  assert.equal(isRetryable("OUTCOME_UNKNOWN", { ...request, operation: "get" }), true);
+  assert.equal(isRetryable("OUTCOME_UNKNOWN", { ...GET, mode: "linearizable", context }), true);
   assert.equal(isRetryable("OUTCOME_UNKNOWN", request), false);
 });
 

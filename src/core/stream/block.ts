@@ -7,7 +7,7 @@
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { crc32c } from "../base/crc32c.ts";
 import type { Key } from "../model/ring/key.ts";
-import { readKey, writeKey } from "../protocol/key-codec.ts";
+import { readKey, writeKey } from "../codec/key-codec.ts";
 import { CURSOR_BYTES_MAX } from "../storage/page-reader.ts";
 
 export interface BlockRow {

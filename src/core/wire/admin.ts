@@ -11,7 +11,7 @@
  */
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import { utf8Decode, utf8Encode } from "../base/utf8.ts";
-import { readName } from "../protocol/field-codec.ts";
+import { readName } from "../codec/field-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 
 export interface AdminFrame {

@@ -31,7 +31,7 @@ import {
   u32,
   u64,
   varint,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 import { BRANCHES, LEAVES, LEAVES_PER_BRANCH } from "../storage/merkle-shape.ts";
 
 const HASH_BYTES = 8;

@@ -5,7 +5,7 @@
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import { type FrameKind, FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 import { printableText } from "./rejection.ts";
-import { MessageTable, binary, blob, bool, oneOf, u64, where } from "./schema.ts";
+import { MessageTable, binary, blob, bool, oneOf, u64, where } from "../codec/schema.ts";
 
 export const NONCE_BYTES = 32;
 const PROOF_BYTES = 32;

@@ -10,8 +10,8 @@
  * A coordinator numbers its requests consecutively, so one run usually acknowledges a whole batch.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { readBytes } from "../protocol/field-codec.ts";
-import { readKey, writeKey } from "../protocol/key-codec.ts";
+import { readBytes } from "../codec/field-codec.ts";
+import { readKey, writeKey } from "../codec/key-codec.ts";
 import {
   type AckBatch,
   ackBatch,

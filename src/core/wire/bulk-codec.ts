@@ -58,7 +58,7 @@ import {
   u64,
   varint,
   type WireField,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 import { nestedStreamMessage } from "./stream-codec.ts";
 
 /** A key and its encoded record. */

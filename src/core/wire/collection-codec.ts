@@ -14,7 +14,7 @@ import {
   u64,
   varint,
   where,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 
 const key = where(anyKey, (value) => kindOf(value) !== "chunk");
 const digests = list(varint, struct<NumberedDigest>({ number: u32, high: u32, low: u32 }), 12);

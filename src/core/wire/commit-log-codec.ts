@@ -30,7 +30,7 @@ import {
   varint,
   where,
   type WireField,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 
 const anyBallot: WireField<Ballot> = { write: writeBallot, read: readBallot };
 const ballot = where(anyBallot, ({ counter }) => counter > 0);

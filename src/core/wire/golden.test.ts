@@ -22,7 +22,12 @@ import { nodeId } from "../model/ring/node-id.ts";
 import type { Message } from "../node/messages.ts";
 import * as messages from "../protocol/messages.ts";
 import { type CoreReceipt, failed } from "../protocol/outcomes.ts";
-import { clientRequest } from "../protocol/requests.ts";
+import { callOf } from "../commands/command.ts";
+import { HGET, HSET } from "../commands/hashes.ts";
+import { CLEAR } from "../commands/keys.ts";
+import { OK, REPLY } from "../commands/reply.ts";
+import { commandItem } from "../protocol/atomic-batch.ts";
+import { clientRequest, commandRequest } from "../protocol/requests.ts";
 import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
 import type { CollectionMessage } from "../replication/collections/messages.ts";
 import { gcEnvelope } from "../replication/tombstone-gc/messages.ts";
@@ -245,6 +250,21 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       { epoch: 3, high: 1, low: 2 },
     ),
   ],
+  ["ask-command", messages.forwardRequest(commandRequest(KEY, callOf(HSET, [EMPTY_BYTES, BYTES])))],
+  [
+    "ask-batch",
+    messages.forwardRequest(
+      clientRequest({
+        operation: "batch",
+        key: KEY,
+        body: {
+          checks: [{ key: KEY, version: { high: 1, low: 2 } }],
+          items: [commandItem(KEY, callOf(CLEAR, undefined))],
+          preview: { key: KEY, query: callOf(HGET, [BYTES]) },
+        },
+      }),
+    ),
+  ],
   [
     "answer-found",
     messages.forwardResponse(7, {
@@ -288,21 +308,15 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     }),
   ],
   [
-    "answer-parts",
+    "answer-reply",
     messages.forwardResponse(7, {
-      kind: "parts",
-      parts: [["a", Uint8Array.of(9), [Uint8Array.of(8)]]],
-      history: Uint8Array.of(7),
+      kind: "reply",
+      command: CLEAR,
+      reply: true,
+      events: ["del"],
+      existed: true,
       context: EMPTY_BYTES,
       receipt: RECEIPT,
-      summary: {
-        dataType: "sorted-set",
-        size: 1000,
-        expiresAtMs: Infinity,
-        count: 5,
-        rank: 2,
-        cursor: 0,
-      },
     }),
   ],
   [
@@ -944,6 +958,13 @@ test("golden bytes: status", () => {
   const { kind, bytes, start, end } = frameOf("status-told");
   assert.equal(kind, FRAME_KIND.statusResponse);
   assert.deepEqual(decodeStatusResponse(bytes, start, end), STATUS);
+});
+
+test("golden bytes: the reply of a Redis command", () => {
+  assert.equal(
+    hexOf((writer) => REPLY.write(writer, [OK, BYTES, 1, null])),
+    ["0d04", "00024f4b", "0304deadbeef", "053ff0000000000000", "07"].join(""),
+  );
 });
 
 test("golden bytes: every frame kind has a fixture", () => {

@@ -2,7 +2,7 @@
 import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
 import { ROLES_PER_PARTITION } from "../protocol/coordinator-role.ts";
 import type { HandoverMessage } from "../replication/handover/messages.ts";
-import { MessageTable, restList, u64, varint } from "./schema.ts";
+import { MessageTable, restList, u64, varint } from "../codec/schema.ts";
 
 const fields = { id: u64, roles: restList(varint, PARTITION_COUNT_MAX * ROLES_PER_PARTITION) };
 

@@ -35,7 +35,7 @@ import {
   utf8Text,
   u16,
   varint,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 import { type ClockReading, NO_READING } from "../base/wall-time.ts";
 
 /** The range of protocol versions that this code supports. */

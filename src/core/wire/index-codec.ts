@@ -29,7 +29,7 @@ import {
   varint,
   where,
   type WireField,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 
 export interface IndexRequest extends IndexQuery {
   readonly kind: "index-request";

@@ -33,7 +33,7 @@ import {
   u64,
   varint,
   where,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 
 export interface JournalRequest extends JournalQuery {
   readonly kind: "journal-request";

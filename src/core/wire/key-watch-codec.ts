@@ -1,6 +1,6 @@
 /** The wire format of the messages of key watches. */
 import type { KeyWatchMessage } from "../replication/key-watch/messages.ts";
-import { key, MessageTable, u64 } from "./schema.ts";
+import { key, MessageTable, u64 } from "../codec/schema.ts";
 
 const fields = { key, version: u64 };
 

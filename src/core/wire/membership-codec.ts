@@ -29,7 +29,7 @@ import {
   u32,
   varint,
   where,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 
 /** The size of an update with a one-character id and the shortest form of every other field. */
 const UPDATE_BYTES_MIN = 11;

@@ -41,8 +41,8 @@ import { type RebalanceEnvelope, LAYOUT_REQUEST } from "../cluster/rebalance/mes
 import { type Key, kindOf } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { ConditionMessage, Message } from "../node/messages.ts";
-import { readBytes, readName, readRest } from "../protocol/field-codec.ts";
-import { readKey, readKeyOrPrefix, writeKey } from "../protocol/key-codec.ts";
+import { readBytes, readName, readRest } from "../codec/field-codec.ts";
+import { readKey, readKeyOrPrefix, writeKey } from "../codec/key-codec.ts";
 import {
   type AckBatch,
   type RequestBatch,

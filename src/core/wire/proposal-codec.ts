@@ -1,7 +1,7 @@
 /** The wire format of the terms of a proposal, and of the messages that refuse or settle one. */
 import { type ByteReader, type ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { readCallId, writeCallId } from "../protocol/call-id.ts";
-import { readBytes } from "../protocol/field-codec.ts";
+import { readBytes } from "../codec/field-codec.ts";
 import {
   type ChosenWrite,
   NO_NUMBERS,
@@ -23,7 +23,7 @@ import {
   struct,
   u64,
   varint,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 
 const [IS_PROPOSAL, IS_OVERWRITE, HAS_CALL, HAS_LOCAL_ROLE, HAS_GENERATION] = [1, 2, 4, 8, 16];
 const FLAGS_END = 32;

@@ -3,7 +3,15 @@
  * client connection like the messages of `bulk-codec.ts`, and the core never sees it.
  */
 import { FRAME_KIND, type FrameKind } from "./frame.ts";
-import { type MessageSchema, binary, blob, restList, struct, u64, varint } from "./schema.ts";
+import {
+  type MessageSchema,
+  binary,
+  blob,
+  restList,
+  struct,
+  u64,
+  varint,
+} from "../codec/schema.ts";
 
 export interface PubSubMessage {
   /** A binary string: `#c` and a channel, `#s` and a shard channel, or `#k` and a key. */

@@ -20,7 +20,7 @@ import {
   u16,
   u64,
   varint,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 
 /** This code is followed by a whole Paxos message, which has a code of its own. */
 const PAXOS_CODE = 9;

@@ -13,7 +13,7 @@ import {
   u64,
   varint,
   where,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 
 const ballot: WireField<Ballot> = { write: writeBallot, read: readBallot };
 /** Any ballot except `NO_BALLOT`. */

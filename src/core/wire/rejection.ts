@@ -11,7 +11,7 @@
  */
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
-import { name, struct, utf8Text, where, type WireField } from "./schema.ts";
+import { name, struct, utf8Text, where, type WireField } from "../codec/schema.ts";
 
 /** Fits two ids and two addresses, and stays within the handshake frame limit. */
 export const REJECTION_MESSAGE_BYTES_MAX = 768;

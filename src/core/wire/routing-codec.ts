@@ -7,7 +7,7 @@ import { LAYOUT_NODES_MAX } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { ADDRESS_BYTES_MAX } from "../protocol/layout-codec.ts";
 import { type FrameKind, FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
-import { MessageTable, nodeName, restList, struct, utf8Text } from "./schema.ts";
+import { MessageTable, nodeName, restList, struct, utf8Text } from "../codec/schema.ts";
 
 /** The rejection code of a node that cannot relay because it does not reach the member either. */
 export const UNREACHABLE = "UNREACHABLE";

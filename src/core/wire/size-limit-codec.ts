@@ -16,7 +16,7 @@ import {
   restList,
   struct,
   varint,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 
 const size = struct<PartitionSize>({ partition: partitionIndex, keys: varint, bytes: varint });
 

@@ -13,7 +13,7 @@ import {
   u64,
   varint,
   type WireField,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 
 const subject = { subjectKind: oneOf(SUBJECT_KINDS), subject: rest };
 const grant = { credit: varint, blockBytes: inRange(varint, 1, Infinity) };

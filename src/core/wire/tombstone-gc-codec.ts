@@ -21,7 +21,7 @@ import {
   u64,
   varint,
   where,
-} from "./schema.ts";
+} from "../codec/schema.ts";
 
 const candidate = struct<GcCandidate>({ key, high: u32, low: u32 });
 const rows = assertMaxLength(restList(candidate, GC_KEYS_MAX), GC_KEYS_MAX);

@@ -7,7 +7,6 @@ import { Buckets } from "../../client/api/buckets.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { ABSENT_VERSION } from "../../core/model/crdt/key-version.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
-import { decodeAtomicBatch, encodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { temporaryDirectory } from "../../server/disk/temporary-directory.test.ts";
@@ -36,13 +35,10 @@ test("tokens: a batch of checks takes a turn only if its token may write", (t) =
   const access = new TokenAccess(new TokenFile(path, () => {}), token, { client: LOCAL_CLIENT });
   const turn = { id: 1, isRerun: false, waitedMs: 0, turnMs: 1_000 };
   const turns = [keyOf("carts", "k"), keyOf("prices", "k")].map((key) => {
-    const value = encodeAtomicBatch({
-      checks: [{ key, version: ABSENT_VERSION }],
-      items: [],
-      turn,
-    });
-    const request = access.withPermittedTurn(clientRequest({ operation: "batch", key, value }));
-    return decodeAtomicBatch(request.value)!.turn;
+    const body = { checks: [{ key, version: ABSENT_VERSION }], items: [], turn };
+    const request = access.withPermittedTurn(clientRequest({ operation: "batch", key, body }));
+    assert.ok(request.operation === "batch");
+    return request.body.turn;
   });
   assert.deepEqual(turns, [turn, undefined]);
 });

@@ -2,7 +2,6 @@
 import {
   requestHandle,
   RECORD_QUERY,
-  answerOf,
   storedRecordOf,
 } from "../../client/api/collections/collection-handle.ts";
 import { sendRequest } from "../../client/api/key-request.ts";
@@ -12,6 +11,7 @@ import { toFullKey } from "../../client/request/user-key.ts";
 import { formatVersion, valueVersionOf } from "../../core/model/crdt/key-version.ts";
 import { NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
+import { dataTypeOf } from "../../core/model/crdt/data-type.ts";
 import { parseGrant } from "../../net/auth/grant.ts";
 import { assertReadable, assertWithinRate } from "../auth/authorized-backend.ts";
 import { MEMBERS_MAX, PREVIEW_BYTES, pageContents, recordContents } from "./key-contents.ts";
@@ -124,12 +124,12 @@ async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<Ins
   const { mode } = ctx.bucket(bucketParam(request), stated);
   const checked = checkOptions("get", options);
   const ref = { scope: ctx.scope, mode, key: fullKeyParam(request) };
-  const query = { operation: "query", value: RECORD_QUERY } as const;
+  const query = { operation: "query", body: RECORD_QUERY } as const;
   const read = await sendRequest(ref, query, checked, (done) => done);
   const context = new Context(read.context).toString();
-  const { dataType: shape = "text" } = answerOf(read).summary;
+  const record = storedRecordOf(read);
+  const shape = dataTypeOf(record, NO_EXPIRY_CHECK) ?? "text";
   if (shape === "text") {
-    const record = storedRecordOf(read);
     const version = formatVersion(valueVersionOf(record, NO_EXPIRY_CHECK));
     return {
       ...recordContents(record, ctx.node.host.wallMs(), Infinity, NO_EXPIRY_CHECK),

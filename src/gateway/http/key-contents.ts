@@ -1,12 +1,11 @@
 /** Describes a stored record of any type as JSON, with bounded sizes. */
-import type { PartsPage } from "../../client/api/collections/collection-handle.ts";
 import { readableEntries } from "../../client/api/collections/entry-fields.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { binaryToBytes } from "../../core/base/utf8.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";
 import { type CausalRecord, KEY_TTL } from "../../core/model/causality/record.ts";
 import { registerTime, registerValue, siblingsOf } from "../../core/model/causality/register.ts";
-import type { Part } from "../../core/model/crdt/answer.ts";
+import type { Part } from "../../core/model/crdt/key-view.ts";
 import {
   type DataType,
   dataTypeOf,
@@ -15,6 +14,7 @@ import {
   TYPE_NAMES,
 } from "../../core/model/crdt/data-type.ts";
 import { effectiveExpiryOf, orderedParts } from "../../core/model/crdt/stored-parts.ts";
+import type { FoundParts } from "../../core/commands/fields.ts";
 import type { KeyContents, PartDocument, SiblingDocument, ValueDocument } from "./key-documents.ts";
 import { textOrBase64, valueFields } from "./response.ts";
 
@@ -71,7 +71,7 @@ function membersOf(
 }
 
 /** Describes a collection by one page of its members. */
-export function pageContents({ parts, summary }: PartsPage, wallMs: number): KeyContents {
+export function pageContents({ parts, summary }: FoundParts, wallMs: number): KeyContents {
   const { dataType, size, expiresAtMs } = summary;
   if (dataType === undefined) return NO_CONTENTS;
   return {

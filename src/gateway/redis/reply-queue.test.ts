@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { copyTransient } from "../../core/base/bytes.ts";
 import { ReplyQueue } from "./reply-queue.ts";
-import type { RespReply } from "./resp/reply.ts";
+import type { RespReply } from "../../core/commands/reply.ts";
 import type { RedisSession } from "./session/session.ts";
 
 function ignore(): void {}

@@ -7,11 +7,11 @@
  */
 import type { ResultHandler, SuccessOutcome } from "../../client/request/call.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import type { StoreCall, CommandSpec } from "./session/command-spec.ts";
+import type { CommandSpec, StoreCall } from "./session/command-spec.ts";
 import { toErrorReply } from "./resp/redis-error.ts";
-import { ErrorReply, type RespReply } from "./resp/reply.ts";
+import { ErrorReply, replyBytes, type RespReply } from "../../core/commands/reply.ts";
 import type { RedisSession } from "./session/session.ts";
-import { bytesOf, ReplySize, retainableReply } from "./resp/reply-size.ts";
+import { ReplySize, retainableReply } from "./resp/reply-size.ts";
 import { isNoPermission } from "./session/program-session.ts";
 
 /** The connection to which replies are written. */
@@ -128,7 +128,7 @@ export class ReplyQueue {
   }
 
   onReady(ready: QueuedReply): void {
-    this.#charge(ready, bytesOf(ready.reply!), 0);
+    this.#charge(ready, replyBytes(ready.reply!), 0);
     if (ready.isStoreCall) return this.#sink.flushLater();
     if (ready === this.#first) return this.flush();
     if (!this.#sink.isWritable) ready.retain();

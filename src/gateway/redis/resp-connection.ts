@@ -22,13 +22,13 @@ import {
 } from "../../net/tcp/batching-socket.ts";
 import type { TickTask } from "../../net/tcp/tick.ts";
 import type { ServerLimits } from "../../server/config/server-limits.ts";
-import type { RedisCommand } from "./commands/command.ts";
+import type { GatewayCommand } from "./commands/command.ts";
 import { enqueue } from "./commands/transactions.ts";
 import { type ReplySink, ReplyQueue } from "./reply-queue.ts";
 import { toErrorReply } from "./resp/redis-error.ts";
 import { ARG_OVERHEAD_BYTES, type CommandLimits, CommandReader } from "./resp/command-reader.ts";
 import { writeReply } from "./resp/reply-writer.ts";
-import { ErrorReply, type RespReply, PushReply } from "./resp/reply.ts";
+import { ErrorReply, type RespReply, PushReply } from "../../core/commands/reply.ts";
 import {
   type Invocation,
   commandKeys,
@@ -109,7 +109,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   readonly #replies: ReplyQueue;
   readonly #inFlightKeys: InFlightKeys = new InFlightKeys();
   /** The next command, if it is waiting for in-flight commands to finish. */
-  #waiting: Invocation<RedisCommand> | undefined = undefined;
+  #waiting: Invocation<GatewayCommand> | undefined = undefined;
   readonly #account: BufferAccount;
   /** The size of the replies that commands are still building. */
   #partialBytes = 0;
@@ -329,7 +329,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   }
 
   /** Parses the next command. Returns an error reply for malformed input or an invalid command. */
-  #readNext(): Invocation<RedisCommand> | ErrorReply | undefined {
+  #readNext(): Invocation<GatewayCommand> | ErrorReply | undefined {
     const session = this.#session;
     const { reader } = this.#socket;
     reader.limits = session.user === undefined ? UNAUTHENTICATED_LIMITS : this.#deps.commandLimits;
@@ -353,7 +353,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
    * A command that waits too long also ends its connection. The commands after a refused `SELECT`
    * or `MULTI` would otherwise run in the wrong database, or outside of their transaction.
    */
-  #waitsForStartup({ command }: Invocation<RedisCommand>): boolean {
+  #waitsForStartup({ command }: Invocation<GatewayCommand>): boolean {
     const { host } = this.#session.server;
     if (waitReasonOf(host) === undefined || STARTUP_COMMANDS.test(command.name)) return false;
     const endsAt = performance.now() + host.requestTimeoutMs;
@@ -369,7 +369,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     return true;
   }
 
-  #canStart(invocation: Invocation<RedisCommand>): boolean {
+  #canStart(invocation: Invocation<GatewayCommand>): boolean {
     if (this.#replies.length > 0) {
       return this.#inFlightKeys.tryAdd(invocation, this.#session.isSharded);
     }
@@ -377,7 +377,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     return true;
   }
 
-  #start(invocation: Invocation<RedisCommand>): void {
+  #start(invocation: Invocation<GatewayCommand>): void {
     const session = this.#session;
     const { command } = invocation;
     const isAlone = this.#replies.length === 0;
@@ -429,7 +429,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     return NO_REPLY;
   };
 
-  #run(invocation: Invocation<RedisCommand>): CommandResult {
+  #run(invocation: Invocation<GatewayCommand>): CommandResult {
     const session = this.#session;
     const { name, flags, runBlocking } = invocation.command;
     if (session.user === undefined && !flags.includes("no_auth")) {
@@ -446,7 +446,7 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   }
 
   /** Reserves the reply's place in the queue. */
-  #enqueueReply(result: CommandResult, command?: RedisCommand): void {
+  #enqueueReply(result: CommandResult, command?: GatewayCommand): void {
     const session = this.#session;
     const isSuppressed = !session.shouldReply();
     if (result instanceof StoreCall) {

@@ -4,12 +4,18 @@
  * in the audit log.
  */
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
-import { decodeAtomicBatch, encodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { clientFields } from "./access-events.ts";
-import { allows, formatGrant, type Grant, type Permission, requiredPermissions } from "./grant.ts";
+import {
+  accessOf,
+  allows,
+  formatGrant,
+  type Grant,
+  type Permission,
+  requiredPermissions,
+} from "./grant.ts";
 import type { TokenFile } from "./token-file.ts";
 import type { Token } from "./token.ts";
 
@@ -64,9 +70,9 @@ export class TokenAccess {
   /** A turn delays the writes of others, so the batch of a token that only reads takes none. */
   withPermittedTurn(request: ClientRequest): ClientRequest {
     if (request.operation !== "batch" || this.allows("write", request.key)) return request;
-    const batch = decodeAtomicBatch(request.value);
-    if (batch?.turn === undefined || batch.items.length > 0) return request;
-    return { ...request, value: encodeAtomicBatch({ ...batch, turn: undefined }) };
+    const batch = request.body;
+    if (batch.turn === undefined || batch.items.length > 0) return request;
+    return { ...request, body: { ...batch, turn: undefined } };
   }
 
   /** Whether the token has a permission. Unlike a check, this only asks and is not recorded. */
@@ -132,8 +138,11 @@ export class TokenAccess {
 
 /** A check needs the permission of a get, because a conflict returns the key's value. */
 function accessesOf(request: ClientRequest): readonly Pick<ClientRequest, "operation" | "key">[] {
-  const batch = request.operation === "batch" ? decodeAtomicBatch(request.value) : undefined;
-  if (batch === undefined) return [request];
+  if (request.operation === "mutate") {
+    return [{ operation: accessOf(request.body), key: request.key }];
+  }
+  if (request.operation !== "batch") return [request];
+  const batch = request.body;
   // The result of an index check can depend on any key of the bucket.
   const checks = batch.checks.map(({ key, index }) => {
     return { key: index === undefined ? key : (`${bucketOf(key)}/` as Key) };

@@ -26,7 +26,8 @@ import { resolveSettings, initialLayout } from "../config/node-settings.ts";
 import type { NodeEvent } from "./events.ts";
 import { type HostDeps, type Transport, Host } from "./host.ts";
 import { NodeLog } from "./node-log.ts";
-import { encodeMutation } from "../../core/model/crdt/mutation.ts";
+import { callOf } from "../../core/commands/command.ts";
+import { REPLACE } from "../../core/commands/keys.ts";
 
 const HASH_SECRET = { high: 1, low: 2 };
 const N2 = nodeId("n2");
@@ -347,9 +348,8 @@ test("host: a write rejected for lack of memory counts as failed, and has no lat
   );
   const { writes, failed, readLatency, writeLatency } = host.requests.status();
   assert.deepEqual([writes, failed, writeLatency.count, readLatency.count], [1, 1, 0, 1]);
-  const steps = [{ kind: "replace", value: new Uint8Array(10), ttlMs: undefined }] as const;
-  const value = encodeMutation({ dataType: "text", steps });
-  const update = await settled(host, { ...put, operation: "mutate", value });
+  const body = callOf(REPLACE, { value: new Uint8Array(10), ttlMs: undefined });
+  const update = await settled(host, clientRequest({ operation: "mutate", key: KEY, body }));
   assert.equal(update.kind === "failed" && update.code, "OUT_OF_MEMORY");
   await host.close();
 });

@@ -46,6 +46,7 @@ import {
   canResend,
   type BucketMode,
   type ClientRequest,
+  commandRequest,
   isReadOnly,
   withEnvelope,
   type OperationKind,
@@ -81,7 +82,7 @@ import { recordSpan } from "../../net/telemetry.ts";
 import type { NodeEvent } from "./events.ts";
 import { HotKeys } from "./hot-keys.ts";
 import { KeySurveys } from "./key-survey.ts";
-import { type ProgramRunner, RUN_EVICTED } from "./program-runner.ts";
+import { type ProgramRunner, type ProgramStore, RUN_EVICTED } from "./program-runner.ts";
 import type { NodeLog } from "./node-log.ts";
 import { ReadingHistory, takeReading } from "./reading-history.ts";
 import { SlowRequests } from "./slow-requests.ts";
@@ -96,7 +97,8 @@ import type { DiskSpace } from "../../core/node/status.ts";
 import { HealthMonitor } from "./health-monitor.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import { addsData } from "../../core/protocol/adds-data.ts";
-import { decodeAtomicBatch, writtenItemsOf } from "../../core/protocol/atomic-batch.ts";
+import { heldBytes, payloadBytes } from "../../core/protocol/request-size.ts";
+import { writtenItemsOf } from "../../core/protocol/atomic-batch.ts";
 import type { ClockReading } from "../../core/base/wall-time.ts";
 
 /** Receives the outcome of a request that was submitted from this process. */
@@ -129,10 +131,12 @@ interface OpenRequest extends GatedRequest {
   readonly callback: OutcomeHandler | undefined;
   readonly client: RequestClient;
   readonly arrival: Arrival;
+  /** The part of `bytes` that the value or the body takes. */
+  readonly valueBytes: number;
 }
 
 /** The host's own copy of a request, which gets its timestamp when its batch starts. */
-type UnstampedRequest = Omit<ClientRequest, "wallMs"> & { wallMs: number };
+type UnstampedRequest = ClientRequest & { wallMs: number };
 
 /** The part of `NodeStorage` that the host needs in order to persist the node's identity. */
 
@@ -889,10 +893,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const id = this.#open.nextId();
     const rowBytes = this.#rowLength(request.key);
     this.loadedBytes += rowBytes;
+    const valueBytes = heldBytes(request);
     const open: OpenRequest = {
       id,
       request,
-      bytes: request.value.length + rowBytes,
+      bytes: valueBytes + rowBytes,
+      valueBytes,
       waitsForCapacity,
       timeoutMs: request.timeoutMs || (requester !== undefined ? this.requestTimeoutMs : Infinity),
       state: "new",
@@ -902,7 +908,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       client,
       arrival,
     };
-    requester?.onHeld?.(request.value.length, rowBytes);
+    requester?.onHeld?.(valueBytes, rowBytes);
     const isRunning = this.#stopped === undefined && this.#closing === undefined;
     const rejection = isRunning ? this.#checkNewWrite(request) : this.#rejection();
     if (rejection !== undefined) {
@@ -920,9 +926,13 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return request.call?.isResent ? undefined : this.#checkSpace(request);
   }
 
+  get #isAnyNodeFull(): boolean {
+    return this.shortage !== null || this.health.fullPeers.size > 0;
+  }
+
   #checkSpace(request: ClientRequest): Failed | undefined {
+    if (!this.#isAnyNodeFull || !addsData(request)) return undefined;
     const { shortage, health } = this;
-    if ((shortage === null && health.fullPeers.size === 0) || !addsData(request)) return undefined;
     const full = new Map(health.fullPeers);
     if (shortage !== null) full.set(this.id, shortage);
     if (this.#needsNoMemory(request)) {
@@ -932,11 +942,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   /** If this node lacks a replica of the keys, it leaves the decision to their replicas. */
-  #needsNoMemory({ operation, key, value }: ClientRequest): boolean {
+  #needsNoMemory({ operation, key, body }: ClientRequest): boolean {
     if (this.#engine.keepsOnlyKeys !== true) return false;
     const { layout } = this.#node;
     if (!layout.isHolder(this.id, layout.partitioner.of(key))) return true;
-    const written = operation === "batch" ? writtenItemsOf(decodeAtomicBatch(value)) : [{ key }];
+    const written = operation === "batch" ? writtenItemsOf(body) : [{ key }];
     return written.every((item) => this.row(item.key) !== undefined);
   }
 
@@ -945,7 +955,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false }),
     );
     // The memory budget and the gate must see a large row before they admit the next request.
-    const isLarge = request.value.length > BATCHED_BYTES_MAX;
+    const isLarge = payloadBytes(request) > BATCHED_BYTES_MAX;
     if (count === BATCH_REQUESTS_MAX || isLarge) this.#startBatch();
   }
 
@@ -954,7 +964,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (rejection !== undefined) {
       return this.send(request.from, forwardResponse(request.request.id, rejection));
     }
-    const isLarge = request.request.value.length > BATCHED_BYTES_MAX;
+    const isLarge = payloadBytes(request.request) > BATCHED_BYTES_MAX;
     if (this.#forwarded.push(request) === BATCH_REQUESTS_MAX || isLarge) this.#startForwarded();
     this.#tick.schedule();
   }
@@ -1012,23 +1022,24 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     writes.release(run);
     let writtenBytes = 0;
     const whenRoom = (): Promise<void> | undefined => writes.whenRoom(run);
-    const step = (request: ClientRequest): Outcome => {
-      this.hotKeys.onRequest(this.#inputAt, request);
-      const bytes = isReadOnly(request.operation) ? 0 : request.value.length;
-      writes.onWrite(run, key, (writtenBytes += bytes));
-      const envelope = { id: 0, timeoutMs: 0, wallMs: this.wallMs(), forwarded: false };
-      const stamped = withEnvelope(request, envelope);
-      return (
-        this.#checkNewWrite(request) ??
-        hold(bytes) ??
-        this.input((node, now) => node.step(now, run, stamped)) ??
-        this.#rejection()
-      );
+    let startMs: number | undefined;
+    const call: ProgramStore["call"] = (target, body) => {
+      const isWrite = body.command.effect !== "read";
+      this.hotKeys.count(this.#inputAt, target, isWrite);
+      const wallMs = (startMs ??= this.wallMs());
+      const mayLackSpace = isWrite && this.#isAnyNodeFull;
+      const outcome =
+        (mayLackSpace ? this.#checkSpace(commandRequest(target, body)) : undefined) ??
+        this.input((node, now) => node.call(now, run, wallMs, target, body)) ??
+        this.#rejection();
+      if (outcome.kind === "failed") return outcome;
+      writes.onWrite(run, key, (writtenBytes += outcome.writtenBytes));
+      return hold(outcome.writtenBytes) ?? outcome;
     };
     const { subscribers } = this;
     const { catalogue } = this.layout();
     const store = {
-      step,
+      call,
       hold,
       whenRoom,
       wallMs: () => this.wallMs(),
@@ -1049,6 +1060,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       );
     }
     account.close();
+    // The commit must notice the keys that have expired during the run.
+    this.wallMs();
     this.input((node, now) => node.endProgram(now, run, end));
   }
 
@@ -1116,7 +1129,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #deliver(id: number, open: OpenRequest, outcome: Outcome): void {
-    const valueBytes = open.request.value.length;
+    const { valueBytes } = open;
     open.requester?.onHeld?.(-valueBytes, valueBytes - open.bytes);
     open.requester?.onOutcome(open.requestId, outcome, open.request.operation);
     if (open.callback !== undefined) this.#callbacks.push(id, open.callback, outcome);

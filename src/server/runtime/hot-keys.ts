@@ -11,7 +11,7 @@
 import { hash32OfString } from "../../core/base/hash.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { type HotKey, keyNameOf, largestFirst } from "../../core/node/top-report.ts";
-import { decodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
+import type { AtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { type ClientRequest, isReadOnly } from "../../core/protocol/requests.ts";
 
 export const TRACKED_KEYS_MAX = 512;
@@ -115,9 +115,9 @@ export class HotKeys {
     return this.#current.size + this.#previous.length;
   }
 
-  /** A transaction is not counted, because each step of its program is. */
-  onRequest(now: number, { operation, key, value }: ClientRequest): void {
-    if (operation === "batch") this.#onBatch(now, value);
+  /** A transaction is not counted, because each command of its program is. */
+  onRequest(now: number, { operation, key, body }: ClientRequest): void {
+    if (operation === "batch") this.#onBatch(now, body);
     else if (operation !== "transaction") this.count(now, key, !isReadOnly(operation));
   }
 
@@ -145,8 +145,7 @@ export class HotKeys {
     });
   }
 
-  #onBatch(now: number, value: Uint8Array): void {
-    const { checks = [], items = [], preview } = decodeAtomicBatch(value) ?? {};
+  #onBatch(now: number, { checks, items, preview }: AtomicBatch): void {
     for (const { key } of checks) this.count(now, key, false);
     if (preview !== undefined) this.count(now, preview.key, false);
     else for (const { key } of items) this.count(now, key, true);

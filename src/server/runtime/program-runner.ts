@@ -2,9 +2,10 @@
  * The interface of the code that runs the programs of transactions
  * (`core/protocol/transaction.ts`).
  */
+import type { CommandCall } from "../../core/commands/command.ts";
+import type { Key } from "../../core/model/ring/key.ts";
 import type { Catalogue } from "../../core/model/ring/catalogue.ts";
-import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { type Failed, failed, type ReplyOutcome } from "../../core/protocol/outcomes.ts";
 import type { ProgramEnd } from "../../core/protocol/transaction.ts";
 import type { SubscriberCounts } from "./subscriber-counts.ts";
 
@@ -15,7 +16,7 @@ export interface ProgramStore {
   readonly catalogue: Catalogue;
   /** See `Host.wallMs`. */
   wallMs(): number;
-  step(request: ClientRequest): Outcome;
+  call(key: Key, call: CommandCall): ReplyOutcome | Failed;
   /** Counts memory that the run keeps until it ends. After a failure, the run must end. */
   hold(bytes: number): Failed | undefined;
   /** Returns a promise while other runs hold too many large writes. Call it again afterward. */

@@ -11,11 +11,11 @@
  */
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
-import { partsBytes } from "../../core/model/crdt/answer.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { forwardResponse } from "../../core/protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
+import { heldBytes } from "../../core/protocol/request-size.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import {
   type ClientRequest,
@@ -229,9 +229,10 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
       return outcome;
     }
     const { kind } = outcome;
-    if (kind !== "found" && kind !== "parts" && kind !== "result") return outcome;
+    if (kind !== "found" && kind !== "reply" && kind !== "result") return outcome;
     if (kind === "found" || isReadOnly(operation)) return slowReaderOutcome();
-    const bytes = kind === "parts" ? partsBytes(outcome.parts) : outcome.result.length;
+    const bytes =
+      kind === "reply" ? (outcome.command.replyBytes?.(outcome.reply) ?? 0) : outcome.result.length;
     if (bytes <= SMALL_RESULT_BYTES) return outcome;
     if (this.#overflowBytes >= clientOutboundBytesMax) return droppedResultOutcome();
     this.#overflowBytes += bytes;
@@ -258,7 +259,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
       const { request } = message;
       if (this.#isPaused) {
         this.#queued.push({ request, sinceMs: performance.now() });
-        this.#queuedBytes += request.value.length;
+        this.#queuedBytes += heldBytes(request);
       } else {
         this.#serve(request);
       }
@@ -369,7 +370,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
    * Deducts the time spent in the queue from the timeout, and fails the request if none is left.
    */
   #serveQueued({ request, sinceMs }: QueuedRequest): void {
-    this.#queuedBytes -= request.value.length;
+    this.#queuedBytes -= heldBytes(request);
     const budgetMs = request.timeoutMs === 0 ? this.#delegate.requestTimeoutMs : request.timeoutMs;
     const timeoutMs = Math.floor(budgetMs - (performance.now() - sinceMs));
     if (timeoutMs >= 1) return this.#serve(withEnvelope(request, { ...request, timeoutMs }));

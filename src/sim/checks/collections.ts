@@ -23,6 +23,7 @@ import {
   type NamedValue,
   type Period,
   readAll,
+  readByRank,
   type Reply,
   selectorOf,
   setsTtl,
@@ -121,7 +122,8 @@ class CollectionsChecker extends CommandChecker {
       if (reply?.parts === undefined || !isRead(command!)) continue;
       const earlier = writes.filter((write) => write.entry.sentAt <= entry.endedAt);
       const changes = earlier.flatMap((write) => write.changes);
-      const isWhole = JSON.stringify(command) === JSON.stringify(readAll(key));
+      const wholeReads = reply.type === "text" ? [readAll] : [readAll, readByRank];
+      const isWhole = wholeReads.some((of) => JSON.stringify(command) === JSON.stringify(of(key)));
       const problems = findPhantoms(reply, changes, isWhole);
       if (!this.mayBeEvicted(entry, key)) {
         const read = { key, entry, parts: partsOf(reply), writes: earlier, changes };
@@ -244,7 +246,7 @@ function writeOf(entry: CommandEntry, command: KeyCommand, reply: Reply | undefi
   });
   const [expiry] = expiries.toSorted((one, other) => one.fromMs - other.fromMs);
   const changes = changesOf(entry, command, reply);
-  const isExpire = expiry !== undefined && changes.length === 0 && (reply?.size ?? 0) > 0;
+  const isExpire = expiry !== undefined && changes.length === 0 && reply?.existed === true;
   return { entry, type: typeOf(command), changes, setsTtl: setsTtl(command), expiry, isExpire };
 }
 
@@ -288,7 +290,6 @@ function changesOf(entry: CommandEntry, command: KeyCommand, reply: Reply | unde
   return steps.flatMap((step): Change | Change[] => {
     switch (step.kind) {
       case "put":
-      case "put-member":
       case "put-score": {
         const isAlways = step.when === "always" && step.kind !== "put-score";
         return { ...put, name: step.name, value: step.value, isCertain: isCertain && isAlways };

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { CheckerFactory } from "../cluster/checker.ts";
 import { keyIn } from "../cluster/clients.ts";
-import { type Command, readAll, type Reply, type Step } from "../cluster/commands.ts";
+import { type SimulatedCommand, readAll, type Reply, type Step } from "../cluster/commands.ts";
 import type { HistoryEntry } from "../cluster/history.ts";
 import { Simulation } from "../cluster/simulation.ts";
 import { collections } from "./collections.ts";
@@ -11,7 +11,7 @@ import { sequences } from "./sequences.ts";
 import { serializability } from "./serializability.ts";
 
 /** A command that overlaps was sent before the previous one had ended. */
-type Event = readonly [command: Command, result: Reply | "fail" | "info", overlaps?: true];
+type Event = readonly [command: SimulatedCommand, result: Reply | "fail" | "info", overlaps?: true];
 
 const LEVELS = { r: "default", w: "default" };
 
@@ -50,7 +50,12 @@ function checkWith(factory: CheckerFactory, mode: BucketMode = "overwrite") {
 const inSequence = checkWith(sequences);
 const planned = checkWith((run) => sequences(run, true));
 const linearizable = checkWith(serializability, "linearizable");
-const put = (value: string, ttlMs = Infinity): Command => ({ kind: "put", key: "k", value, ttlMs });
+const put = (value: string, ttlMs = Infinity): SimulatedCommand => ({
+  kind: "put",
+  key: "k",
+  value,
+  ttlMs,
+});
 const get = (...values: string[]): Event => [{ kind: "get", key: "k" }, { values }];
 
 test("sequences: a get returns the last value and no sibling", () => {
@@ -108,7 +113,7 @@ test("collections: after an unknown outcome, a key has a value that was written"
 const inCollections = (...events: Event[]): number => checkWith(collections)(...events).violations;
 const mutate = (step: Step): Event => [
   { kind: "mutate", key: "k", type: "hash", steps: [step] },
-  { size: 1 },
+  { existed: true },
 ];
 const setField = (value: string): Event =>
   mutate({ kind: "put", name: "f", value, when: "always" });
@@ -116,6 +121,14 @@ const fields = (...values: string[]): Event => [
   readAll("k"),
   { size: values.length, parts: values.map((value) => ["f", value]) },
 ];
+
+test("sequences: a mutation is checked by the fields that its command returns", () => {
+  const [add] = mutate({ kind: "add", name: "f", amount: 2, arithmetic: "integer" });
+  const violationsOf = (added: number, sum: number): number => {
+    return inSequence([setField("1")[0], { added }], [add, { sum }]).violations;
+  };
+  assert.deepEqual([violationsOf(1, 3), violationsOf(0, 3), violationsOf(1, 2)], [0, 1, 1]);
+});
 
 test("collections: an overwritten value does not return after an unknown outcome", () => {
   const writes: Event[] = [setField("a"), setField("b"), [setField("c")[0], "info"]];

@@ -27,7 +27,7 @@ export const counters: CheckerFactory = (run) => new CounterChecker(run);
 export const scriptAtomicity: CheckerFactory = (run) => new AtomicityChecker(run);
 export const scriptIsolation: CheckerFactory = (run) => new IsolationChecker(run);
 
-/** What a command has seen of a counter and its log. */
+/** What a command has seen of a counter and its log, including its own changes. */
 interface View {
   readonly sum: bigint | undefined;
   readonly log: readonly string[] | undefined;
@@ -185,9 +185,13 @@ class IsolationChecker extends TallyChecker {
 function viewOf(entries: readonly CommandEntry[]): View {
   const steps = entries.flatMap(stepsOf);
   const [counter, log] = [COUNTER, LOG].map((name) => {
-    return steps.findLast(([{ key }]) => key.endsWith(name))?.[1]?.parts;
+    return steps.findLast(([{ key }]) => key.endsWith(name))?.[1];
   });
-  return { sum: counter && BigInt(counter[0]?.[1] ?? 0), log: log?.map(([name]) => name) };
+  const sum = counter?.parts ? (counter.parts[0]?.[1] ?? 0) : counter?.sum;
+  return {
+    sum: sum === undefined ? undefined : BigInt(sum),
+    log: log?.parts?.map(([name]) => name),
+  };
 }
 
 function has({ sum = 0n }: View, bit: bigint): boolean {

@@ -7,7 +7,7 @@
  */
 import {
   ANY_TIME,
-  type Command,
+  type SimulatedCommand,
   type CommandEntry,
   covers,
   isInRange,
@@ -154,7 +154,8 @@ function explains(
   if (error !== undefined || reply === undefined) return error === undefined;
   if (command.kind === "preview") return matches(reply, predictions.at(-1));
   return predictions.every((each, at) => {
-    return matches(reply.replies![at], each && { existed: each.existed ?? false });
+    const existed = steps[at]![0].kind === "delete" && each?.existed === true;
+    return matches(reply.replies![at], each && { existed });
   });
 }
 
@@ -167,7 +168,7 @@ function mayExpireAtOnce(command: KeyCommand, { toMs }: Period): boolean {
 
 function explainsPage(
   { values }: SingleServer,
-  range: Command & { kind: "range" },
+  range: SimulatedCommand & { kind: "range" },
   { parts = [], lastKey }: Reply,
   isKnown: (key: string) => boolean,
 ): boolean {
@@ -189,10 +190,10 @@ function matches(reply: Reply | undefined, prediction: Prediction | undefined): 
   if (prediction === undefined) return true;
   const { expiry, ...fields } = prediction;
   if (reply === undefined || reply.error !== fields.error) return false;
-  const { expiresAtMs = Number.NaN } = reply;
-  if (expiry && !(expiresAtMs >= expiry.fromMs && expiresAtMs <= expiry.toMs)) return false;
+  const { expiresAtMs: atMs } = reply;
+  if (expiry && atMs !== undefined && !(atMs >= expiry.fromMs && atMs <= expiry.toMs)) return false;
   return Object.entries(fields).every(([name, value]) => {
-    return JSON.stringify(reply[name as keyof Reply]) === JSON.stringify(value);
+    return !(name in reply) || JSON.stringify(reply[name as keyof Reply]) === JSON.stringify(value);
   });
 }
 

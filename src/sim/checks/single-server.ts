@@ -29,7 +29,7 @@ export interface Value {
   readonly expiry: Period;
 }
 
-/** A reply that the model predicts. Any value of a field that it omits is correct. */
+/** All that a reply may show. Any value of a field that the model omits is correct. */
 export type Prediction = Omit<Reply, "expiresAtMs"> & { readonly expiry?: Period };
 
 const NEVER: Period = { fromMs: Infinity, toMs: Infinity };
@@ -75,7 +75,7 @@ export class SingleServer {
         this.values.delete(key);
         return { existed: value !== undefined };
       default:
-        if (value !== undefined && (command.type ?? value.type) !== value.type) return WRONG_TYPE;
+        if (value !== undefined && !acceptsType(command, value.type)) return WRONG_TYPE;
         if (command.kind === "query") return answer(command, value, sampled);
         return this.#mutate(command, value, now, sampled);
     }
@@ -91,17 +91,22 @@ export class SingleServer {
     let value = before;
     let taken: readonly NamedValue[] = [];
     let count = 0;
+    let isStored = true;
     for (const step of steps) {
       if (step.kind === "require") {
-        if (!isMet(step.when, before !== undefined)) break;
+        isStored = isMet(step.when, before !== undefined);
+        if (!isStored) break;
       } else if (step.kind === "pop") {
         taken = select(before, step.select, sampled).parts;
         value = without(value, taken, step.claimMs === undefined ? 0 : taken.length);
       } else if (step.kind === "trim") {
-        count += Math.max(0, (before?.parts.length ?? 0) - step.maxLength);
+        count += Math.max(0, sizeOf(value) - step.maxLength);
         value = value && { ...value, parts: value.parts.slice(count) };
-      } else if (step.kind === "remove-range") {
-        const { parts } = select(before, { kind: "range", range: step.range }, undefined);
+      } else if (step.kind === "remove" || step.kind === "remove-range") {
+        const parts =
+          step.kind === "remove"
+            ? named(value, [step.name])
+            : select(value, { kind: "range", range: step.range }, undefined).parts;
         count += parts.length;
         value = without(value, parts, 0);
       } else if (step.kind === "add" && !canAdd(partOf(value, step.name), step.arithmetic)) {
@@ -112,14 +117,32 @@ export class SingleServer {
     else this.values.set(key, value);
     const isRandom = selectorOf(mutation)?.kind === "sample" && sampled === undefined;
     if (isRandom && value !== undefined) this.forget(key);
-    const summary = { ...summaryOf(before), count };
-    if (selectorOf(mutation) !== undefined) return { ...summary, parts: taken };
-    if (before?.type === "text") return { ...summary, parts: before.parts };
-    // A mutation that also applies to the whole key may return any of its parts.
-    if (!steps.every((step) => "name" in step)) return summary;
-    const names = steps.map(({ name }) => name);
-    return { ...summary, parts: named(before, names) };
+    const addition = steps.find((step) => step.kind === "add");
+    return {
+      ...summaryOf(before),
+      existed: before !== undefined,
+      hadExpiry: (before?.expiry ?? NEVER).fromMs < Infinity,
+      isStored,
+      count,
+      added: sizeOf(value) - sizeOf(before),
+      length: sizeOf(value),
+      parts: before?.type === "text" ? before.parts : taken,
+      ...(addition && { sum: Number(partOf(value, addition.name)) }),
+    };
   }
+}
+
+/** The old type is irrelevant to parts that replace the key, or that are only for a new key. */
+function acceptsType(command: Query | Mutation, type: ValueType): boolean {
+  if ((command.type ?? type) === type) return true;
+  if (command.kind === "query" || command.type === "text") return false;
+  return command.steps.some((step) => {
+    return step.kind === "clear" || (step.kind === "require" && step.when === "if-absent");
+  });
+}
+
+function sizeOf(value: Value | undefined): number {
+  return value?.parts.length ?? 0;
 }
 
 function answer(
@@ -149,8 +172,6 @@ function select(
   switch (selector.kind) {
     case "summary":
       return { parts: [] };
-    case "page":
-      return { parts: byName(all) };
     case "rank":
       return {
         parts: named(value, [selector.name]),
@@ -188,7 +209,7 @@ function partsWithin(all: readonly NamedValue[], span: Span): readonly NamedValu
 }
 
 function apply(
-  step: Exclude<Step, { kind: "require" | "pop" | "remove-range" | "trim" }>,
+  step: Exclude<Step, { kind: "require" | "pop" | "remove" | "remove-range" | "trim" }>,
   value: Value | undefined,
   type: ValueType,
   now: Period,
@@ -196,7 +217,6 @@ function apply(
   const existing = value ?? { type, parts: [], claimed: 0, expiry: NEVER };
   switch (step.kind) {
     case "put":
-    case "put-member":
     case "put-score": {
       const old = partOf(value, step.name);
       if (!isMet(step.when, old !== undefined)) return value;
@@ -212,8 +232,6 @@ function apply(
         step.name,
         `${Number(partOf(value, step.name) ?? 0) + step.amount}`,
       );
-    case "remove":
-      return without(value, named(value, [step.name]), 0);
     case "clear":
       return undefined;
     case "replace":

@@ -10,6 +10,7 @@
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
+import type { AtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import { Retries } from "../../core/retry/retries.ts";
@@ -30,7 +31,7 @@ export interface ClientState {
  * that it amounts to, so that all checkers apply.
  */
 export interface UpdateRequest {
-  readonly batch: Uint8Array;
+  readonly batch: AtomicBatch;
   readonly expectedValues: readonly string[];
 }
 

@@ -12,12 +12,12 @@
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import { Throttle } from "../../core/retry/throttle.ts";
-import type { MutationStep } from "../../core/model/crdt/mutation.ts";
-import { encodeMutation } from "../../core/model/crdt/mutation.ts";
-import { encodeRangeQuery, type RangeQuery } from "../../core/protocol/range.ts";
+import type { CommandCall } from "../../core/commands/command.ts";
+import type { RangeQuery } from "../../core/protocol/range.ts";
 import type { ClientRequest, OperationKind } from "../../core/protocol/requests.ts";
 import type { ClientState, ClientOperation, UpdateRequest } from "./client-operation.ts";
 import type { BatchInput, Clients, OperationOptions } from "./clients.ts";
+import { redisCall } from "./command-calls.ts";
 
 /** A simulated client. Create one with `Simulation.client`. */
 export class Client implements ClientState {
@@ -57,7 +57,7 @@ export class Client implements ClientState {
 
   /** Starts a read of one page of a range. `prefix` is a JSON array such as `["ada"]`. */
   range(prefix: string, query: RangeQuery, options?: OperationOptions): ClientOperation {
-    return this.#start("range", prefix, encodeRangeQuery(query), options);
+    return this.#start("range", prefix, query, options);
   }
 
   /** Starts an atomic batch. */
@@ -67,18 +67,17 @@ export class Client implements ClientState {
 
   /** Adds to a counter. */
   add(key: string, amount: number, options?: OperationOptions): ClientOperation {
-    return this.#change(key, { kind: "add", path: "", amount, arithmetic: "integer" }, options);
+    return this.#start("mutate", key, redisCall("incrby", amount), options);
   }
 
   /** Resets a counter. */
   reset(key: string, options?: OperationOptions): ClientOperation {
-    return this.#change(key, { kind: "clear" }, options);
+    return this.#start("mutate", key, redisCall("getdel"), options);
   }
 
   /** Sets the TTL of a whole key, like the Redis command PEXPIRE. */
   expire(key: string, ms: number, options?: OperationOptions): ClientOperation {
-    const mutation = encodeMutation({ dataType: undefined, steps: [{ kind: "expire-after", ms }] });
-    return this.#start("mutate", key, mutation, options);
+    return this.#start("mutate", key, redisCall("pexpire", ms), options);
   }
 
   /** Starts the write of an `Update`, which is a delete if there is no value. */
@@ -103,15 +102,10 @@ export class Client implements ClientState {
     this.isClosed = true;
   }
 
-  #change(key: string, step: MutationStep, options: OperationOptions | undefined): ClientOperation {
-    const change = encodeMutation({ dataType: "text", steps: [step] });
-    return this.#start("mutate", key, change, options);
-  }
-
   #start(
     operation: OperationKind,
     key: string,
-    value: string | Uint8Array | undefined,
+    value: string | CommandCall | RangeQuery | undefined,
     options: OperationOptions | undefined,
   ): ClientOperation {
     const merged = options === undefined ? this.#defaults : { ...this.#defaults, ...options };

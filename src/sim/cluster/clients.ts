@@ -22,12 +22,9 @@ import { toBinary, utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import { type Key, keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type Tuple, tupleKeyOf } from "../../core/model/ring/tuple.ts";
-import { decodeRangeQuery } from "../../core/protocol/range.ts";
-import {
-  type AtomicItem,
-  decodeAtomicResults,
-  encodeAtomicBatch,
-} from "../../core/protocol/atomic-batch.ts";
+import type { CommandCall } from "../../core/commands/command.ts";
+import type { RangeQuery } from "../../core/protocol/range.ts";
+import { type AtomicItem, decodeAtomicResults } from "../../core/protocol/atomic-batch.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
@@ -145,8 +142,8 @@ export class Clients {
     operation: OperationKind,
     input: {
       readonly key: string;
-      /** Text, or an encoded mutation. */
-      readonly value: string | Uint8Array | undefined;
+      /** The text of a put, or the body of a request. */
+      readonly value: string | CommandCall | RangeQuery | undefined;
       readonly options: OperationOptions;
       readonly update?: UpdateRequest;
     },
@@ -156,21 +153,21 @@ export class Clients {
     const { context = EMPTY_BYTES, timeoutMs = 0, retries = 0 } = options;
     const host = this.#hostFor(options.node);
     const key = this.#key(options.mode ?? "overwrite", input.key);
-    const bytes = typeof value === "string" ? utf8Encode(value) : (value ?? EMPTY_BYTES);
-    const text = typeof value === "string" ? value : undefined;
+    const [text, body] = typeof value === "string" ? [value, undefined] : [undefined, value];
+    const bytes = text === undefined ? EMPTY_BYTES : utf8Encode(text);
     const entry = this.#entry(client.name, operation, key, { host, value: text, options });
     const { mode, r, w, session, ttlMs } = entry;
-    const fields = { operation, key, value: bytes, context, mode, r, w, session, ttlMs, timeoutMs };
+    const fields = { operation, key, context, mode, r, w, session, ttlMs, timeoutMs };
     const hasHiddenSiblings = mode === "lww" && options.withHiddenSiblings === true;
     const request = clientRequest(
       update === undefined
-        ? { ...fields, mode: hasHiddenSiblings ? "siblings" : mode }
-        : { ...fields, operation: "batch", value: update.batch, context: EMPTY_BYTES },
+        ? { ...fields, value: bytes, body, mode: hasHiddenSiblings ? "siblings" : mode }
+        : { ...fields, operation: "batch", body: update.batch, context: EMPTY_BYTES },
     );
     const first = this.#identified(request, host);
     const started = new ClientOperation(client, entry, first, retries);
     started.hasHiddenSiblings = hasHiddenSiblings;
-    if (operation === "range") entry.range = decodeRangeQuery(bytes);
+    if (request.operation === "range") entry.range = request.body;
     entry.expectedValues = update?.expectedValues;
     this.#deps.recorder.invoke(entry);
     this.#attempt(started, host, first);
@@ -209,11 +206,10 @@ export class Clients {
     }
     entry.batch = batch;
     const { r, w, session } = entry;
-    const value = encodeAtomicBatch({ checks: [], items });
     const request = clientRequest({
       operation: "batch",
       key,
-      value,
+      body: { checks: [], items },
       mode,
       r,
       w,

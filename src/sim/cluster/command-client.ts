@@ -3,11 +3,7 @@
  * library, and records their replies in `Simulation.commandHistory`.
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
-import { partPath } from "../../core/model/crdt/data-type.ts";
-import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
-import { encodeQuery } from "../../core/model/crdt/query.ts";
-import { ENTRIES } from "../../core/model/crdt/stream-entries.ts";
+import { utf8Encode } from "../../core/base/utf8.ts";
 import { PARTITION_KEY_PATH } from "../../core/model/ring/index-definition.ts";
 import { AFTER_ALL, encodeEntry, type IndexSpan } from "../../core/model/ring/index-entry.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -16,16 +12,20 @@ import {
   type AtomicCheck,
   decodeAtomicResults,
   decodePreviewResult,
-  encodeAtomicBatch,
 } from "../../core/protocol/atomic-batch.ts";
-import { decodeRangeResult, encodeRangeQuery, RANGE_END } from "../../core/protocol/range.ts";
-import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
+import { decodeRangeResult, RANGE_END } from "../../core/protocol/range.ts";
+import {
+  type ClientRequest,
+  clientRequest,
+  type ClientRequestInit,
+} from "../../core/protocol/requests.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { Client } from "./client.ts";
 import { keyIn } from "./clients.ts";
+import { translate, valueText } from "./command-calls.ts";
 import {
   ANY_TIME,
-  type Command,
+  type SimulatedCommand,
   type CommandEntry,
   isInRange,
   type Mutation,
@@ -34,14 +34,12 @@ import {
   type Query,
   type Reply,
   type PlainWrite,
-  selectorOf,
+  type KeyCommand,
   versionedKeyOf,
-  type Step,
 } from "./commands.ts";
-import { encodeScript, outcomesOf } from "./script.ts";
+import { encodeScript, outcomesOf, type ScriptOutcome } from "./script.ts";
 import type { Simulation } from "./simulation.ts";
 import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
-import type { Answer } from "../../core/model/crdt/answer.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import { ABSENT_VERSION, addVersions } from "../../core/model/crdt/key-version.ts";
 
@@ -73,7 +71,7 @@ export class CommandClient {
 
   /** `onDone` may run inside a node, so it must only schedule work. */
   send(
-    command: Command,
+    command: SimulatedCommand,
     node: string,
     options: RequestOptions,
     onDone: (entry: CommandEntry) => void,
@@ -113,7 +111,11 @@ export class CommandClient {
   }
 
   /** Sends a command and runs the cluster until it has ended. */
-  run(command: Command, node: string, options: RequestOptions = {}): CommandEntry | undefined {
+  run(
+    command: SimulatedCommand,
+    node: string,
+    options: RequestOptions = {},
+  ): CommandEntry | undefined {
     let ended: CommandEntry | undefined;
     this.send(command, node, options, (entry) => (ended = entry));
     const within = 4 * (RETRIES + 1) * this.#sim.config.requestTimeoutMs;
@@ -144,17 +146,18 @@ export class CommandClient {
     return this.#sim.nodes.map((node) => this.#sim.node(node).clockMs);
   }
 
-  #remember(name: string, command: Command, outcome: CallOutcome): void {
+  #remember(name: string, command: SimulatedCommand, outcome: CallOutcome): void {
     const key = this.keyOf(name);
     if (outcome.kind === "result" && command.kind === "range") {
       const version = decodeRangeResult(outcome.result)!
-        .entries.filter(({ values }) => isInRange(command, textOf(values[0] ?? EMPTY_BYTES)))
+        .entries.filter(({ values }) => isInRange(command, valueText(values[0] ?? EMPTY_BYTES)))
         .reduce((sum, each) => addVersions(sum, each.version), ABSENT_VERSION);
       const bounds = { from: "", to: RANGE_END };
       const checked = command.byIndex ? { index: spanOf(name) } : { bounds };
       this.#checks.set(name, { key, version, ...checked });
-    } else if (outcome.kind === "result") {
-      this.#checks.set(name, { key, version: decodePreviewResult(outcome.result)!.version });
+    } else if (outcome.kind === "result" && command.kind === "preview") {
+      const { call } = translate(command.commands.at(-1)!);
+      this.#checks.set(name, { key, version: decodePreviewResult(call, outcome.result)!.version });
     } else {
       const version = outcome.kind === "found" ? outcome.version : ABSENT_VERSION;
       // A get that ignores its context has no version.
@@ -163,120 +166,93 @@ export class CommandClient {
     }
   }
 
-  #requestOf(command: Command): ClientRequest {
+  #requestOf(command: SimulatedCommand): ClientRequest {
     const key = this.keyOf("commands" in command ? command.commands[0]!.key : command.key);
-    const operation =
-      command.kind === "script"
-        ? "transaction"
-        : command.kind === "preview"
-          ? "batch"
-          : command.kind;
-    const ttlMs = command.kind === "put" ? (command.ttlMs ?? 0) : 0;
-    const value = this.#valueOf(command);
-    return clientRequest({ operation, key, value, ttlMs, mode: this.#mode });
+    return clientRequest({ ...this.#fieldsOf(command), key, mode: this.#mode });
   }
 
-  #valueOf(command: Command): Uint8Array {
+  #fieldsOf(command: SimulatedCommand): Omit<ClientRequestInit, "key"> {
     switch (command.kind) {
       case "get":
       case "delete":
-        return EMPTY_BYTES;
+        return { operation: command.kind };
       case "put":
-        return utf8Encode(command.value);
-      case "query": {
-        const { type: dataType, names, select } = command;
-        const paths = names?.map((name) => partPath(dataType ?? "text", name));
-        return encodeQuery({ dataType, paths, ...(select && { select }) });
+        return { operation: "put", value: utf8Encode(command.value), ttlMs: command.ttlMs ?? 0 };
+      case "query":
+      case "mutate":
+        return { operation: command.kind, body: translate(command).call };
+      case "range": {
+        const { reverse, limit } = command;
+        return { operation: "range", body: { from: "", to: RANGE_END, reverse, limit } };
       }
-      case "mutate": {
-        const steps = command.steps.map((step) => this.#stepOf(command, step));
-        return encodeMutation({ dataType: command.type, steps });
-      }
-      case "range":
-        return encodeRangeQuery({ ...command, from: "", to: RANGE_END });
       case "batch": {
         const checks = (command.checks ?? []).map((name) => this.#checks.get(name)!);
-        return encodeAtomicBatch({
-          checks,
-          items: command.commands.map((each) => this.#itemOf(each)),
-        });
+        const items = command.commands.map((each) => this.#itemOf(each));
+        return { operation: "batch", body: { checks, items } };
       }
       case "preview": {
         const items = command.commands.flatMap((each) =>
           each.kind === "query" ? [] : this.#itemOf(each),
         );
-        const { key, value: query } = this.#requestOf(command.commands.at(-1)!);
-        return encodeAtomicBatch({ checks: [], items, preview: { key, query } });
+        const query = command.commands.at(-1)!;
+        const preview = { key: this.keyOf(query.key), query: translate(query).call };
+        return { operation: "batch", body: { checks: [], items, preview } };
       }
       case "script": {
         const requests = command.commands.map((each) => this.#requestOf(each));
-        return encodeScript(requests, command.commits);
+        return { operation: "transaction", value: encodeScript(requests, command.commits) };
       }
     }
   }
 
   #itemOf(command: PlainWrite | Mutation): AtomicItem {
-    return { ...this.#requestOf(command), operation: command.kind };
+    return this.#requestOf(command) as AtomicItem;
   }
 
-  #stepOf({ type }: Mutation, step: Step): MutationStep {
-    return {
-      ...step,
-      ...("name" in step && { path: partPath(type!, step.name) }),
-      ...(step.kind === "trim" && { minId: 0n }),
-      ...("value" in step && { value: utf8Encode(step.value) }),
-    } as MutationStep;
-  }
-
-  #replyOf(command: Command, outcome: CallOutcome): Reply {
+  #replyOf(command: SimulatedCommand, outcome: CallOutcome): Reply {
     if (outcome.kind === "failed") return { error: outcome.code };
     if (outcome.kind === "stored") return {};
     if (outcome.kind === "deleted") return { existed: outcome.existed };
     if (outcome.kind === "not-found") return { values: [] };
-    if (outcome.kind === "found") return { values: outcome.siblings.map((s) => textOf(s.value)) };
-    if (outcome.kind === "parts") {
-      const { dataType: type = "none", size, expiresAtMs, count, rank } = outcome.summary;
-      const isOrdered = selectorOf(command as Query | Mutation)?.kind === "range";
-      if (type === "stream") {
-        const entries = outcome.parts.filter(([name]) => name.startsWith(ENTRIES));
-        const parts = entries.map(([, value]): NamedValue => ["", textOf(value)]);
-        // One part of a stream is its metadata, unless a concurrent delete has removed it.
-        const metadata = command.kind === "query" && entries.length === size ? 0 : 1;
-        const selected = isOrdered ? count - metadata : count;
-        return { type, size: size - metadata, expiresAtMs, count: selected, parts };
-      }
-      return { type, size, expiresAtMs, count, rank, parts: namedValuesOf(outcome, isOrdered) };
+    if (outcome.kind === "found") {
+      return { values: outcome.siblings.map((s) => valueText(s.value)) };
+    }
+    if (outcome.kind === "reply") {
+      return translate(command as Query | Mutation).toReply(outcome.reply);
     }
     if (command.kind === "preview") {
-      const { answer } = decodePreviewResult(outcome.result)!;
-      return this.#replyOf(command.commands.at(-1)!, { ...outcome, ...answer, kind: "parts" });
+      const query = translate(command.commands.at(-1)!);
+      return query.toReply(decodePreviewResult(query.call, outcome.result)!.reply);
     }
     if (command.kind === "batch") {
       return { replies: decodeAtomicResults(outcome.result)!.map(({ existed }) => ({ existed })) };
     }
     if (command.kind === "script") {
       const outcomes = outcomesOf(outcome.result);
-      return { replies: outcomes.map((each, at) => this.#replyOf(command.commands[at]!, each)) };
+      return { replies: outcomes.map((each, at) => replyInScript(command.commands[at]!, each)) };
     }
-    return this.#pageOf(command as Command & { kind: "range" }, outcome);
+    return this.#pageOf(command as SimulatedCommand & { kind: "range" }, outcome);
   }
 
-  #pageOf(range: Command & { kind: "range" }, outcome: ResultOutcome): Reply {
+  #pageOf(range: SimulatedCommand & { kind: "range" }, outcome: ResultOutcome): Reply {
     const prefix = this.keyOf(range.key);
     const { entries, next } = decodeRangeResult(outcome.result)!;
     const nameOf = (suffix: string): string => this.#names.get(prefix + suffix)!;
     const parts = entries.flatMap(({ suffix, values }) => {
-      const texts = values.map(textOf).filter((text) => isInRange(range, text));
+      const texts = values.map(valueText).filter((text) => isInRange(range, text));
       return texts.map((text): NamedValue => [nameOf(suffix), text]);
     });
     return next === undefined ? { parts } : { parts, lastKey: nameOf(next) };
   }
 }
 
-/** Returns the parts of an answer. Unless a range has selected them, they are sorted by name. */
-function namedValuesOf({ parts, summary }: Answer, isOrdered: boolean): readonly NamedValue[] {
-  const sorted = isOrdered ? parts : parts.toSorted(([one], [other]) => (one < other ? -1 : 1));
-  return sorted.map(([name, value]) => [summary.dataType === "list" ? "" : name, textOf(value)]);
+function replyInScript(command: KeyCommand, { reply, error }: ScriptOutcome): Reply {
+  if (error !== undefined) return { error };
+  if (command.kind === "get") {
+    return { values: reply === null ? [] : [valueText(reply as Uint8Array)] };
+  }
+  if (command.kind === "delete") return { existed: reply as boolean };
+  return command.kind === "put" ? {} : translate(command).toReply(reply);
 }
 
 /** Selects the JSON objects whose keys start with a tuple of one part. */
@@ -284,8 +260,4 @@ function spanOf(prefix: string): IndexSpan {
   const from = encodeEntry(JSON.parse(prefix) as [string]);
   const entries = { from, to: from + AFTER_ALL };
   return { paths: [PARTITION_KEY_PATH, "rank"], reverse: false, entries, positions: entries };
-}
-
-function textOf(value: Uint8Array): string {
-  return utf8Decode(value) ?? "(not text)";
 }

@@ -37,8 +37,6 @@ export type PartSelection =
   | { readonly kind: "summary" }
   | { readonly kind: "range"; readonly range: Span }
   | { readonly kind: "rank"; readonly name: string }
-  /** The model knows nothing about rows, so a page must be large enough for the whole key. */
-  | { readonly kind: "page"; readonly cursor: 0; readonly count: number }
   | { readonly kind: "sample"; readonly count: number; readonly seed: number };
 
 interface PartWrite {
@@ -47,15 +45,18 @@ interface PartWrite {
   readonly when: Condition;
 }
 
-/** The steps have the meanings that `core/model/crdt/mutation.ts` documents. */
+/**
+ * One effect of a mutation. `require` ends the mutation unless the key meets the condition. An
+ * `untilMs` of 0 and a `ttlMs` of Infinity remove the expiry, and an undefined `ttlMs` keeps it.
+ */
 export type Step =
-  | ({ readonly kind: "put" | "put-member" } & PartWrite)
+  | ({ readonly kind: "put" } & PartWrite)
   | ({ readonly kind: "put-score"; readonly only: "greater" | "less" } & PartWrite)
   | {
       readonly kind: "add";
       readonly name: string;
       readonly amount: number;
-      readonly arithmetic: "integer" | "double" | "extended" | "score" | "exact";
+      readonly arithmetic: "integer" | "double" | "extended" | "score";
     }
   | { readonly kind: "remove"; readonly name: string }
   | { readonly kind: "clear" }
@@ -74,6 +75,7 @@ export type PlainWrite =
   | { readonly kind: "put"; readonly key: string; readonly value: string; readonly ttlMs?: number }
   | { readonly kind: "delete"; readonly key: string };
 
+/** Without `names` and `select`, it reads the whole key, which must fit in one page. */
 export interface Query {
   readonly kind: "query";
   readonly key: string;
@@ -83,6 +85,10 @@ export interface Query {
   readonly select?: PartSelection;
 }
 
+/**
+ * The effects of one real command. `command-calls.ts` lists the possible sequences of steps. Steps
+ * of one kind differ only in their names and values.
+ */
 export interface Mutation {
   readonly kind: "mutate";
   readonly key: string;
@@ -97,7 +103,7 @@ export type KeyCommand =
   | Query
   | Mutation;
 
-export type Command =
+export type SimulatedCommand =
   | KeyCommand
   | {
       readonly kind: "batch";
@@ -121,7 +127,10 @@ export type Command =
 /** The elements of a list or a stream have no names. */
 export type NamedValue = readonly [name: string, value: string];
 
-/** A reply has the fields that apply to its command. Those of a mutation describe the old state. */
+/**
+ * A reply has the fields that its real command returns. Those of a mutation describe the old state,
+ * unless their comment says otherwise.
+ */
 export interface Reply {
   /** An error that depends only on the data: `WRONG_TYPE`, `NOT_A_NUMBER` or `CONFLICT`. */
   readonly error?: string;
@@ -131,7 +140,17 @@ export interface Reply {
   readonly type?: string;
   readonly size?: number;
   readonly expiresAtMs?: number;
+  readonly hadExpiry?: boolean;
+  /** The number of parts within the bounds of a query, or of those that a mutation has removed. */
   readonly count?: number;
+  /** The number of new parts. */
+  readonly added?: number;
+  /** The size after a push. */
+  readonly length?: number;
+  /** The result of an increment. */
+  readonly sum?: number;
+  /** Whether the key has met the condition of a mutation. */
+  readonly isStored?: boolean;
   readonly rank?: number;
   /** In the order of the selected range, or else by name. A range of tuples has one per sibling. */
   readonly parts?: readonly NamedValue[];
@@ -151,7 +170,7 @@ export const ANY_TIME: Period = { fromMs: 0, toMs: Number.MAX_SAFE_INTEGER };
 
 /** A command that has ended. */
 export interface CommandEntry {
-  readonly command: Command;
+  readonly command: SimulatedCommand;
   /** The node that received the first attempt. */
   readonly node: string;
   /** A command whose reply is an `error` counts as `ok`. */
@@ -173,7 +192,7 @@ export interface CommandEntry {
   readonly token: number | undefined;
 }
 
-export function keysOf(command: Command): readonly string[] {
+export function keysOf(command: SimulatedCommand): readonly string[] {
   return "commands" in command ? command.commands.map(({ key }) => key) : [command.key];
 }
 
@@ -227,7 +246,7 @@ export function setsTtl(command: KeyCommand): boolean {
   });
 }
 
-export function writtenKeysOf(command: Command): readonly string[] {
+export function writtenKeysOf(command: SimulatedCommand): readonly string[] {
   if (command.kind === "preview" || (command.kind === "script" && !command.commits)) return [];
   if ("commands" in command) return command.commands.flatMap(writtenKeysOf);
   return ["put", "delete", "mutate"].includes(command.kind) ? [command.key] : [];
@@ -236,7 +255,10 @@ export function writtenKeysOf(command: Command): readonly string[] {
 /**
  * Returns the key, or the prefix of a whole range, whose version this reply has given the client.
  */
-export function versionedKeyOf(command: Command, { error, lastKey }: Reply): string | undefined {
+export function versionedKeyOf(
+  command: SimulatedCommand,
+  { error, lastKey }: Reply,
+): string | undefined {
   if (error !== undefined || lastKey !== undefined) return undefined;
   if (command.kind === "preview") return command.commands[0].key;
   return command.kind === "get" || command.kind === "range" ? command.key : undefined;
@@ -250,11 +272,19 @@ export function selectorOf(command: Query | Mutation): PartSelection | undefined
 
 /** Returns a query for all parts of a key of any type. */
 export function readAll(key: string): Query {
+  return { kind: "query", key, type: undefined };
+}
+
+/** Like `readAll`, but it uses the order of a collection, and finds no part of a text. */
+export function readByRank(key: string): Query {
   const range = { by: "rank", start: 0, stop: -1 } as const;
-  return { kind: "query", key, type: undefined, names: [""], select: { kind: "range", range } };
+  return { kind: "query", key, type: undefined, select: { kind: "range", range } };
 }
 
 /** Whether the reply of a range includes this value. */
-export function isInRange({ byIndex }: Command & { kind: "range" }, text: string): boolean {
+export function isInRange(
+  { byIndex }: SimulatedCommand & { kind: "range" },
+  text: string,
+): boolean {
   return byIndex !== true || text.startsWith("{");
 }

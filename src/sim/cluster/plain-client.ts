@@ -7,7 +7,7 @@ import type { Random } from "../../core/base/random.ts";
 import type { ClientOperation } from "./client-operation.ts";
 import type { Client } from "./client.ts";
 import type { OperationOptions } from "./clients.ts";
-import { type Command, keysOf, type PlainWrite } from "./commands.ts";
+import { type SimulatedCommand, keysOf, type PlainWrite } from "./commands.ts";
 import { withSuffix } from "./index-history.ts";
 import type { Simulation } from "./simulation.ts";
 import { Update } from "./update.ts";
@@ -35,7 +35,7 @@ export class PlainClient {
     this.#backoffRandom = backoffRandom;
   }
 
-  send(command: Command, options: PlainOptions, onDone: () => void): void {
+  send(command: SimulatedCommand, options: PlainOptions, onDone: () => void): void {
     const finish = ({ entry }: ClientOperation): void => {
       for (const [at, key] of keysOf(command).entries()) {
         const { sealed } = entry.batch?.[at] ?? entry;
@@ -58,7 +58,7 @@ export class PlainClient {
     this.#client.close();
   }
 
-  #start(command: Command, options: PlainOptions): ClientOperation {
+  #start(command: SimulatedCommand, options: PlainOptions): ClientOperation {
     const client = this.#client;
     const context = options.contexts[0]!;
     if (command.kind === "get") return client.get(command.key, options);

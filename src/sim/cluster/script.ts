@@ -1,49 +1,80 @@
 /**
  * The program of a simulated transaction, which stands for a Lua script or a `MULTI` block. It is a
- * list of requests, and its result is the list of their outcomes.
+ * list of requests, each of which runs as a command, and its result is the list of their replies.
  */
 import { ByteReader, ByteWriter } from "../../core/base/bytes.ts";
-import type { Failed, Outcome } from "../../core/protocol/outcomes.ts";
+import { utf8Encode } from "../../core/base/utf8.ts";
+import { callOf, type CommandCall } from "../../core/commands/command.ts";
+import { CLEAR } from "../../core/commands/keys.ts";
+import { GET, SET } from "../../core/commands/strings.ts";
+import { commandNamed } from "../../core/commands/table.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import { abortsProgram, type ProgramEnd } from "../../core/protocol/transaction.ts";
-import { readOutcome, writeOutcome } from "../../core/protocol/outcome-codec.ts";
+import {
+  abortsProgram,
+  type ProgramEnd,
+  type ProgramReply,
+} from "../../core/protocol/transaction.ts";
 import { readRequest, writeRequest } from "../../core/wire/request-codec.ts";
 
-/** Yields each request, and continues with its outcome. */
-export type ScriptRun = Generator<ClientRequest, ProgramEnd | Failed, Outcome>;
+/** Yields each call, and continues with its outcome. */
+export type ScriptRun = Generator<
+  readonly [Key, CommandCall],
+  ProgramEnd | Failed,
+  ProgramReply | Failed
+>;
+
+/** The reply of one command, or the code of its error. */
+export interface ScriptOutcome {
+  readonly reply?: unknown;
+  readonly error?: string;
+}
 
 /** Without `commits`, the script ends like one that has exceeded a limit. */
 export function encodeScript(requests: readonly ClientRequest[], commits: boolean): Uint8Array {
-  return Uint8Array.of(commits ? 1 : 0, ...encodeList(requests, writeRequest));
+  const program = new ByteWriter();
+  program.u8(commits ? 1 : 0);
+  for (const request of requests) {
+    const writer = new ByteWriter();
+    writeRequest(writer, request);
+    program.blob(writer.finish());
+  }
+  return program.finish();
 }
 
 export function* runScript(program: Uint8Array): ScriptRun {
-  const outcomes: Outcome[] = [];
-  for (const request of decodeList(program.subarray(1), readRequest)) {
-    const outcome = yield request;
-    if (outcome.kind === "failed" && abortsProgram(outcome)) return outcome;
-    outcomes.push(outcome);
+  const reader = new ByteReader(program);
+  const commits = reader.u8() === 1;
+  const result = new ByteWriter();
+  while (!reader.finished) {
+    const request = readRequest(new ByteReader(reader.blob()))!;
+    const call = callInScript(request);
+    const outcome = yield [request.key, call];
+    if (outcome.kind !== "failed") {
+      result.binary(call.command.name);
+      call.command.reply.write(result, outcome.reply);
+    } else if (abortsProgram(outcome)) return outcome;
+    else result.binary(outcome.code);
   }
-  return { result: encodeList(outcomes, writeOutcome), commits: program[0] === 1 };
+  return { result: result.finish(), commits };
 }
 
-export function outcomesOf(result: Uint8Array): readonly Outcome[] {
-  return decodeList(result, readOutcome);
-}
-
-function encodeList<T>(items: readonly T[], write: (to: ByteWriter, item: T) => void): Uint8Array {
-  const list = new ByteWriter();
-  for (const item of items) {
-    const writer = new ByteWriter();
-    write(writer, item);
-    list.blob(writer.finish());
+export function outcomesOf(result: Uint8Array): readonly ScriptOutcome[] {
+  const reader = new ByteReader(result);
+  const outcomes: ScriptOutcome[] = [];
+  while (reader.remaining > 0 && !reader.failed) {
+    const name = reader.binary();
+    const command = commandNamed(name);
+    outcomes.push(command ? { reply: command.reply.read(reader) } : { error: name });
   }
-  return list.finish();
+  return outcomes;
 }
 
-function decodeList<T>(bytes: Uint8Array, read: (from: ByteReader) => T | undefined): T[] {
-  const list = new ByteReader(bytes);
-  const items: T[] = [];
-  while (!list.finished) items.push(read(new ByteReader(list.blob()))!);
-  return items;
+/** In a program, a get, a put and a delete are commands too. */
+function callInScript({ operation, body, value, ttlMs }: ClientRequest): CommandCall {
+  if (operation === "query" || operation === "mutate") return body;
+  if (operation === "get") return callOf(GET, []);
+  if (operation === "delete") return callOf(CLEAR, undefined);
+  return callOf(SET, ttlMs > 0 ? [value, utf8Encode("PX"), utf8Encode(`${ttlMs}`)] : [value]);
 }

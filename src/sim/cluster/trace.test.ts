@@ -67,7 +67,7 @@ test("trace: different messages have different digests", () => {
     read(1, 1, 10, KEY, { high: 1, low: 2 }),
     read(1, 1, 10, KEY, { high: 1, low: 3 }),
     forwardRequest(put),
-    forwardRequest({ ...put, operation: "get" }),
+    forwardRequest({ ...put, operation: "get", body: undefined }),
     forwardRequest({ ...put, context: bytes(9) }),
     forwardRequest({ ...put, value: bytes(2) }),
   ];

@@ -6,12 +6,14 @@
  * its message. Two 32-bit lanes mix each word with different constants, using only integer
  * arithmetic.
  */
+import { ByteWriter } from "../../core/base/bytes.ts";
 import { hash32, hash32OfString } from "../../core/base/hash.ts";
 import { type Message, unbatched } from "../../core/node/messages.ts";
 import type { WrittenRows } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { GcMessage } from "../../core/replication/tombstone-gc/messages.ts";
+import { writeBody } from "../../core/wire/request-codec.ts";
 import type { EventKind } from "./scheduler.ts";
 
 const BYTES_SEED = 0x5eed;
@@ -148,8 +150,15 @@ function gcDigest(payload: GcMessage): number {
 
 function requestDigest(request: ClientRequest): number {
   const header = mix(request.id, textDigest(request.operation));
-  const key = mix(textDigest(request.key), bytesDigest(request.value));
+  const key = mix(textDigest(request.key), bytesDigest(payloadOf(request)));
   return mix(mix(header, key), bytesDigest(request.context));
+}
+
+function payloadOf(request: ClientRequest): Uint8Array {
+  if (request.body === undefined) return request.value;
+  const writer = new ByteWriter();
+  writeBody(writer, request);
+  return writer.finish();
 }
 
 function outcomeDigest(outcome: Outcome): number {

@@ -5,13 +5,13 @@
  * in the history and may be retried. Unlike the library, it reads again after every conflict,
  * because the checkers need the causal context of the values that a write replaces.
  */
-import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import { ABSENT_VERSION } from "../../core/model/crdt/key-version.ts";
-import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
-import { encodeAtomicBatch } from "../../core/protocol/atomic-batch.ts";
+import { callOf } from "../../core/commands/command.ts";
+import { CLEAR, REPLACE } from "../../core/commands/keys.ts";
+import { commandItem } from "../../core/protocol/atomic-batch.ts";
 import { ConflictRetries } from "../../core/retry/conflict-retries.ts";
 import type { ClientOperation } from "./client-operation.ts";
 import type { Client } from "./client.ts";
@@ -70,20 +70,13 @@ export class Update {
     const siblings = outcome!.kind === "found" ? outcome!.siblings : [];
     const expectedValues = siblings.map((sibling) => utf8Decode(sibling.value) ?? "(not text)");
     // The checkers take the expiry of a value from its own history entry, so none is inherited.
-    const step: MutationStep =
+    const call =
       value === undefined
-        ? { kind: "clear" }
-        : { kind: "replace", value: utf8Encode(value), ttlMs: Infinity };
-    const mutation = encodeMutation({ dataType: undefined, steps: [step] });
-    const item = {
-      operation: "mutate",
-      key: entry.key,
-      value: mutation,
-      context: EMPTY_BYTES,
-      ttlMs: 0,
-    } as const;
+        ? callOf(CLEAR, undefined)
+        : callOf(REPLACE, { value: utf8Encode(value), ttlMs: Infinity });
+    const item = commandItem(entry.key, call);
     const turn = this.#rounds.afterRun(this.#deps.clock.now - this.#readAt);
-    const batch = encodeAtomicBatch({ checks: [{ key: entry.key, version }], items: [item], turn });
+    const batch = { checks: [{ key: entry.key, version }], items: [item], turn };
     const options = { ...this.#options(), context: read.context };
     const sent = client.writeForUpdate(key, value, { batch, expectedValues }, options);
     this.#whenDone(sent, () => this.#onWritten(sent));

@@ -1,7 +1,6 @@
 /** Injected bugs in key watches and blocking pops. */
-import { decodeMutation, encodeMutation } from "../../core/model/crdt/mutation.ts";
-import { Node } from "../../core/node/node.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { CLAIM } from "../../core/commands/list-claims.ts";
+import { POP } from "../../core/commands/parts.ts";
 import { KeyWatches } from "../../core/replication/key-watch/key-watches.ts";
 import { withBlocking } from "../runner/command-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
@@ -14,10 +13,8 @@ export const BLOCKING_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, I
       description: "a blocking pop removes its element before the client has it",
       checker: "queues",
       apply: () =>
-        patchMethod(Node.prototype, "request", (original) => {
-          return function (this: Node, now, requests) {
-            return original.call(this, now, requests.map(withoutClaims));
-          };
+        patchMethod(CLAIM, "run", () => (view, { from, count }, context) => {
+          return POP.run(view, { dataType: "list", from, count }, context);
         }),
       provoke: withBlocking,
     },
@@ -46,10 +43,3 @@ export const BLOCKING_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, I
     },
   ],
 ]);
-
-function withoutClaims(request: ClientRequest): ClientRequest {
-  const step = request.operation === "mutate" ? decodeMutation(request.value)?.steps[0] : undefined;
-  if (step?.kind !== "pop") return request;
-  const steps = [{ kind: "pop", select: step.select }] as const;
-  return { ...request, value: encodeMutation({ dataType: "list", steps }) };
-}

@@ -1,11 +1,12 @@
 /** Injected bugs in large collections. */
 import { dataTypeOfPath } from "../../core/model/crdt/data-type.ts";
 import { KeyView } from "../../core/model/crdt/key-view.ts";
-import { decodeMutation } from "../../core/model/crdt/mutation.ts";
+import { CLAIM } from "../../core/commands/list-claims.ts";
+import { POP } from "../../core/commands/parts.ts";
 import { PartOrder } from "../../core/model/crdt/part-order.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { LoadedCollection } from "../../core/replication/collections/loaded-collection.ts";
-import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
+import { CommandPlan } from "../../core/replication/coordinator/command-plan.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { onHealthyCluster, onLaggingCoordinators } from "./write-path-bugs.ts";
 import { patchMethod, type Undo, patchGetter } from "./patch.ts";
@@ -72,8 +73,8 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
       description: "a pop returns parts of chunks without removing them",
       checker: "collections",
       apply: () =>
-        writeOnlyHeader(({ operation, value }) => {
-          return operation === "mutate" && decodeMutation(value)?.steps[0]?.kind === "pop";
+        writeOnlyHeader(({ operation, body }) => {
+          return operation === "mutate" && [POP.name, CLAIM.name].includes(body.command.name);
         }),
       provoke: onHealthyCluster,
     },
@@ -81,8 +82,8 @@ export const COLLECTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
 ]);
 
 function writeOnlyHeader(isAffected: (request: ClientRequest) => boolean): Undo {
-  return patchMethod(MutationPlan.prototype, "run", (original) => {
-    return function (this: MutationPlan, now, write) {
+  return patchMethod(CommandPlan.prototype, "run", (original) => {
+    return function (this: CommandPlan, now, write) {
       const { request } = write.admitted;
       const commit = original.call(this, now, write);
       if (!isAffected(request) || commit.kind !== "commit") return commit;

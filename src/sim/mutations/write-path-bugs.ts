@@ -1,8 +1,7 @@
 /** Injected bugs in the phases of a write. Each makes a coordinator trust its own row. */
 import { keyExpiryOf } from "../../core/model/causality/register.ts";
-import { decodeMutation } from "../../core/model/crdt/mutation.ts";
 import { Coordinator } from "../../core/replication/coordinator/coordinator.ts";
-import { MutationPlan } from "../../core/replication/coordinator/mutation-plan.ts";
+import { CommandPlan } from "../../core/replication/coordinator/command-plan.ts";
 import { NO_READS } from "../../core/replication/coordinator/prepare.ts";
 import { Replica } from "../../core/replication/replica/replica.ts";
 import { Handover } from "../../core/replication/handover/handover.ts";
@@ -20,16 +19,15 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
       description: "a mutation that only adds data does not wait for a read quorum",
       checker: "sequences",
       apply: () =>
-        patchMethod(MutationPlan.prototype, "reads", (original) => {
-          return function (this: MutationPlan, now, write) {
+        patchMethod(CommandPlan.prototype, "reads", (original) => {
+          return function (this: CommandPlan, now, write) {
             const reads = original.call(this, now, write);
             const { key } = write.admitted.rowId;
             const isSmall = write.keys.collection(now, key) === undefined;
             const row = write.keys.row(key);
             const hasNoTtl = row !== DAMAGED && keyExpiryOf(row.record) === Infinity;
-            const { operation, value } = write.admitted.request;
-            const steps = operation === "mutate" ? decodeMutation(value)?.steps : undefined;
-            const onlyAdds = steps?.every(({ kind }) => ["put", "add", "push"].includes(kind));
+            const { operation, body } = write.admitted.request;
+            const onlyAdds = operation === "mutate" && body.command.onlyAdds?.(body.input);
             return onlyAdds === true && isSmall && hasNoTtl ? NO_READS : reads;
           };
         }),

@@ -8,7 +8,7 @@
 import type { Random } from "../../core/base/random.ts";
 import { plainKeyOf } from "../../core/model/ring/key.ts";
 import {
-  type Command,
+  type SimulatedCommand,
   type CommandEntry,
   COUNTER,
   type KeyCommand,
@@ -17,7 +17,9 @@ import {
   type Mutation,
   type PartSelection,
   type PlainWrite,
+  type Query,
   readAll,
+  readByRank,
   selectorOf,
   type Span,
   type Step,
@@ -62,18 +64,18 @@ export class CommandGenerator {
   }
 
   /** Returns a key in the bucket and partition of the command. */
-  targetOf(command: Command): TypedKey {
+  targetOf(command: SimulatedCommand): TypedKey {
     const [first] = keysOf(command);
     return this.#targets.find(({ key }) => key === first) ?? this.#targets[0]!;
   }
 
   /** Returns the commands that read all keys of the group. */
-  finalReads(): readonly Command[] {
+  finalReads(): readonly SimulatedCommand[] {
     const tallies =
       this.#bit > 1 ? [COUNTER, LOG].map((name) => readAll(this.#group.prefix + name)) : [];
     // Only a get shows the siblings of a text.
-    const reads = this.#targets.flatMap(({ key, type }): Command[] => {
-      return type === "text" ? [readAll(key), { kind: "get", key }] : [readAll(key)];
+    const reads = this.#targets.flatMap(({ key, type }): SimulatedCommand[] => {
+      return [readAll(key), type === "text" ? { kind: "get", key } : readByRank(key)];
     });
     return [...reads, ...tallies];
   }
@@ -85,7 +87,7 @@ export class CommandGenerator {
   }
 
   /** A batch can check the keys and prefixes in `checkable`. */
-  next(step: number, checkable: readonly string[]): Command {
+  next(step: number, checkable: readonly string[]): SimulatedCommand {
     const random = this.#random;
     const { weights, queue, hasScripts } = this.#group;
     const target = random.pick(this.#targets);
@@ -100,7 +102,7 @@ export class CommandGenerator {
   }
 
   /** Returns a push to the group's queue: alone, in a batch or in a script. */
-  nextPush(): Command {
+  nextPush(): SimulatedCommand {
     const { key } = this.#group.queue!;
     const push = { kind: "mutate", key, type: "list", steps: this.#drawChanges("list") } as const;
     const draw = this.#random.integer(4);
@@ -110,7 +112,7 @@ export class CommandGenerator {
     return { kind: "script", commands: [other, push], commits: true };
   }
 
-  #drawByWeight(target: Target, weights: Weights, checkable: readonly string[]): Command {
+  #drawByWeight(target: Target, weights: Weights, checkable: readonly string[]): SimulatedCommand {
     const random = this.#random;
     const { gets, puts, deletes, batches, ranges } = weights;
     const { key } = target;
@@ -132,7 +134,7 @@ export class CommandGenerator {
     return { kind: "mutate", key: this.#group.prefix + COUNTER, type: "text", steps: [step] };
   }
 
-  #drawScript(): Command {
+  #drawScript(): SimulatedCommand {
     const random = this.#random;
     const commands = [
       ...this.#several(() => this.#drawKeyCommand(random.pick(this.#targets), true)),
@@ -147,7 +149,7 @@ export class CommandGenerator {
     return { kind: "script", commands, commits: random.chance(0.95) };
   }
 
-  #drawBatch(first: Target, checkable: readonly string[]): Command {
+  #drawBatch(first: Target, checkable: readonly string[]): SimulatedCommand {
     const random = this.#random;
     const related = this.#targets.filter(({ id }) => {
       return this.#group.prefix !== "" || plainKeyOf(id) === plainKeyOf(first.id);
@@ -164,11 +166,15 @@ export class CommandGenerator {
     return { kind: "batch", commands, checks };
   }
 
-  #drawPreview(target: Target): Command {
+  #drawPreview(target: Target): SimulatedCommand {
     const mutations = this.#random.chance(0.5)
       ? []
       : this.#several(() => this.#drawMutation(target));
-    return { kind: "preview", commands: [...mutations, readAll(target.key)] };
+    return { kind: "preview", commands: [...mutations, this.#drawWholeRead(target)] };
+  }
+
+  #drawWholeRead({ key, type }: Target): Query {
+    return type === "text" || this.#random.chance(0.5) ? readAll(key) : readByRank(key);
   }
 
   /** A batch does not return the parts that it pops, so the model could not follow a sample. */
@@ -196,36 +202,52 @@ export class CommandGenerator {
       this.#group.mixesTypes && random.chance(0.1) ? random.pick(VALUE_TYPES) : target.type;
     const draw = random.integer(100);
     if (draw < 3 || (target.hasWrongType && draw < 70)) return { kind: "delete", key };
-    if (draw < 22 && !this.#drawsTtl(0.5)) return readAll(key);
+    if (draw < 22 && !this.#drawsTtl(0.5)) return this.#drawWholeRead(target);
     if (draw < 22) return { kind: "mutate", key, type: undefined, steps: [this.#drawExpiry()] };
     if (type === "text") {
       if (draw < 32) return { kind: "get", key };
       if (draw < 40) return { kind: "query", key, type };
+      if (draw < 42) return { kind: "mutate", key, type, steps: [{ kind: "clear" }] };
       if (draw < 68) return this.#drawPlainWrite(key, isInScript);
     } else if (draw < 40) {
-      if (type === "stream") return readAll(key);
+      if (type === "stream") return this.#drawWholeRead(target);
       const isNamed = type !== "list" && random.chance(0.4);
       if (isNamed) {
         return { kind: "query", key, type, names: this.#several(() => this.#drawName()) };
       }
-      if (type !== "list" && random.chance(0.2)) return { kind: "query", key, type };
+      if (random.chance(0.25)) return { kind: "query", key, type };
       return { kind: "query", key, type, select: this.#drawSelector(type) };
     } else if (draw < 52) return { kind: "mutate", key, type, steps: this.#drawRemoval(type) };
-    const steps = [...this.#drawChanges(type)];
-    const isReplace = steps[0]!.kind === "replace";
-    if (this.#drawsTtl(0.1)) steps.push(this.#drawExpiry());
-    // A `put-score` compares with the score from before the mutation, even after a clear.
-    if (random.chance(0.04) && steps[0]!.kind !== "put-score") steps.unshift({ kind: "clear" });
-    if (random.chance(0.15)) {
-      steps.unshift({ kind: "require", when: random.pick(CONDITIONS.slice(-2)) });
-    } else if (isReplace) return { kind: "mutate", key, type: undefined, steps };
-    return { kind: "mutate", key, type, steps };
+    const steps = this.#withOptions(this.#drawChanges(type));
+    const acceptsAnyType = steps.at(-1)!.kind === "replace" && random.chance(0.6);
+    return { kind: "mutate", key, type: acceptsAnyType ? undefined : type, steps };
+  }
+
+  /** Sometimes adds a condition, a clear or an expiry, if a real command has that option. */
+  #withOptions(changes: readonly Step[]): readonly Step[] {
+    const random = this.#random;
+    const first = changes[0]!;
+    const isPut = first.kind === "put" && first.when !== "if-present";
+    const isElement = first.kind === "push" || first.kind === "append";
+    if (!isPut && !isElement && first.kind !== "replace") return changes;
+    const steps = [...changes];
+    if ((isPut ? first.when === "always" : first.kind === "push") && random.chance(0.08)) {
+      steps.unshift({ kind: "clear" });
+      if (this.#drawsTtl(0.4)) {
+        return [...steps, { kind: "expire-after", ms: random.pick(TTLS_MS) }];
+      }
+      if (isElement) return steps;
+    }
+    if (isPut && this.#drawsTtl(0.2)) steps.push(this.#drawExpiryTime());
+    const when = isElement ? "if-present" : random.pick(CONDITIONS.slice(-2));
+    return random.chance(0.15) ? [{ kind: "require", when }, ...steps] : steps;
   }
 
   #drawChanges(type: ValueType): readonly Step[] {
     const random = this.#random;
     if (type === "stream") {
-      return this.#several(() => ({ kind: "append", value: this.#drawValue() }));
+      const append = { kind: "append", value: this.#drawValue() } as const;
+      return random.chance(0.1) ? [append, ...this.#drawRemoval(type)] : [append];
     }
     if (type === "list") {
       const end = random.pick(["first", "last"] as const);
@@ -236,16 +258,16 @@ export class CommandGenerator {
       const ttlMs = random.pick(this.#drawsTtl(0.3) ? TTLS_MS : [undefined, Infinity]);
       return [{ kind: "replace", value: this.#group.drawText(this.#step, false), ttlMs }];
     }
-    const when = random.pick(CONDITIONS);
+    const when = random.pick(type === "sorted-set" ? CONDITIONS : CONDITIONS.slice(0, -1));
     const only = random.pick(["greater", "less", undefined, undefined, undefined] as const);
-    const kind = type === "hash" ? "put" : random.pick(["put", "put-member"] as const);
     return this.#several((): Step => {
       const name = this.#drawName();
       if (type !== "sorted-set") {
-        return { kind, name, value: type === "set" ? "" : this.#drawValue(), when };
+        return { kind: "put", name, value: type === "set" ? "" : this.#drawValue(), when };
       }
       const put = { name, value: `${this.#drawScore()}`, when };
-      return only === undefined ? { kind, ...put } : { kind: "put-score", only, ...put };
+      if (only === undefined || when === "if-absent") return { kind: "put", ...put };
+      return { kind: "put-score", only, ...put };
     });
   }
 
@@ -258,14 +280,14 @@ export class CommandGenerator {
       return { kind: "add", name, amount: amount / 2, arithmetic: "score" };
     }
     if (random.chance(0.8)) return { kind: "add", name, amount, arithmetic: "integer" };
-    const arithmetic = random.pick(["double", "extended", "exact"] as const);
+    const arithmetic = random.pick(["double", "extended"] as const);
     return { kind: "add", name, amount: amount / 2, arithmetic };
   }
 
   #drawRemoval(type: ValueType): readonly Step[] {
     const random = this.#random;
     const draw = random.integer(10);
-    if (type === "stream") return [{ kind: "trim", maxLength: draw }];
+    if (type === "stream") return [{ kind: "trim", maxLength: draw >> 1 }];
     if (draw < 2) return [{ kind: "remove-range", range: this.#drawSpan(type) }];
     if (draw >= 5 && type !== "list") {
       return this.#several(() => ({ kind: "remove", name: this.#drawName() }));
@@ -287,11 +309,13 @@ export class CommandGenerator {
 
   #drawExpiry(): Step {
     const random = this.#random;
-    const ms = random.pick(TTLS_MS);
-    const draw = random.integer(10);
-    if (draw < 2) return { kind: "expire-at", untilMs: 0 };
-    if (draw < 6) return { kind: "expire-after", ms };
-    return { kind: "expire-at", untilMs: this.#clockMs() + ms };
+    if (random.chance(0.6)) return this.#drawExpiryTime();
+    return { kind: "expire-after", ms: random.pick(TTLS_MS) };
+  }
+
+  #drawExpiryTime(): Step {
+    const untilMs = this.#clockMs() + this.#random.pick(TTLS_MS);
+    return { kind: "expire-at", untilMs: this.#random.chance(0.33) ? 0 : untilMs };
   }
 
   #drawSelector(type: ValueType): PartSelection {
@@ -299,8 +323,7 @@ export class CommandGenerator {
     const draw = random.integer(10);
     if (draw === 0) return { kind: "summary" };
     if (draw > 4 || type === "list") return { kind: "range", range: this.#drawSpan(type) };
-    if (draw === 1) return { kind: "page", cursor: 0, count: NAMES.length + 1 };
-    if (draw === 2) {
+    if (draw <= 2) {
       return { kind: "sample", count: random.between(1, 5), seed: random.integer(1_000) };
     }
     return { kind: "rank", name: this.#drawName() };

@@ -7,17 +7,12 @@
  */
 import type { Random } from "../../core/base/random.ts";
 import { utf8Decode } from "../../core/base/utf8.ts";
-import {
-  CLAIM_MS,
-  claimDeadlineOf,
-  claimStep,
-  hasOnlyClaims,
-  releaseStep,
-} from "../../core/model/crdt/list-claims.ts";
+import { callOf, type CommandCall } from "../../core/commands/command.ts";
+import { CLAIM, CLAIM_MS, hasOnlyClaims, RELEASE } from "../../core/commands/list-claims.ts";
 import { isClaimed } from "../../core/model/crdt/list-positions.ts";
-import { encodeMutation, type MutationStep } from "../../core/model/crdt/mutation.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { replyOf } from "../../core/protocol/outcomes.ts";
 import { type BucketMode, clientRequest } from "../../core/protocol/requests.ts";
 import {
   type Miss,
@@ -30,6 +25,7 @@ import type { Client } from "../cluster/client.ts";
 import type { CommandEntry } from "../cluster/commands.ts";
 import type { Simulation } from "../cluster/simulation.ts";
 
+const CLAIM_FIRST = callOf(CLAIM, { from: "first", count: 1, claimMs: CLAIM_MS });
 const LIST_COUNT = 8;
 const WORKERS_PER_LIST = 2;
 const THINK_MS_MEAN = 100;
@@ -204,8 +200,8 @@ export class QueueWorkers {
     }
     this.#triedAt.set(key, this.#sim.now);
     const onOutcome = (outcome: CallOutcome): void => {
-      if (outcome.kind !== "parts") return this.#attempt(wait, rest, "failed");
-      const { parts, summary } = outcome;
+      if (outcome.kind !== "reply") return this.#attempt(wait, rest, "failed");
+      const { parts, summary } = replyOf(CLAIM_FIRST, outcome);
       const [taken] = parts;
       if (taken === undefined) {
         const isContended = miss === "empty" && hasOnlyClaims(summary);
@@ -214,20 +210,20 @@ export class QueueWorkers {
       // Some workers are gone before the reply, and their claim must expire.
       if (this.#sim.phase !== "safety" || !this.#random.chance(0.05)) {
         this.#sim.receivedElements.get(key)!.push(utf8Decode(taken[1])!);
-        const release = releaseStep(taken[0], claimDeadlineOf(summary));
+        const release = callOf(RELEASE, { names: [taken[0]], isDelivered: true });
         this.#release(gateway, key, release, this.#sim.now + CLAIM_MS);
       }
       this.#end(wait);
     };
-    this.#send(gateway.node, key, claimStep("first", 1), (outcome) => {
+    this.#send(gateway.node, key, CLAIM_FIRST, (outcome) => {
       this.#later(gateway, 0, () => onOutcome(outcome));
     });
   }
 
-  #release(gateway: Gateway, key: Key, step: MutationStep, until: number): void {
-    this.#send(gateway.node, key, step, ({ kind }) => {
+  #release(gateway: Gateway, key: Key, call: CommandCall, until: number): void {
+    this.#send(gateway.node, key, call, ({ kind }) => {
       if (kind !== "failed" || this.#sim.now >= until || this.#isQuiet) return;
-      this.#later(gateway, RETRY_MS, () => this.#release(gateway, key, step, until));
+      this.#later(gateway, RETRY_MS, () => this.#release(gateway, key, call, until));
     });
   }
 
@@ -261,12 +257,11 @@ export class QueueWorkers {
   #send(
     node: NodeId,
     key: Key,
-    step: MutationStep,
+    call: CommandCall,
     onOutcome: (outcome: CallOutcome) => void,
   ): void {
-    const value = encodeMutation({ dataType: "list", steps: [step] });
     const mode = bucketOf(key) as BucketMode;
-    const request = clientRequest({ operation: "mutate", key, value, mode });
+    const request = clientRequest({ operation: "mutate", key, body: call, mode });
     const operation = this.#client.send(request, node);
     operation.onDone = () => onOutcome(operation.outcome!);
     if (operation.isDone) operation.onDone();

@@ -29,7 +29,8 @@ import type { Client } from "../cluster/client.ts";
 import { checkersFor } from "../checks/all.ts";
 import { findUnsettled } from "../checks/collections.ts";
 import { isCommandKey } from "../cluster/commands.ts";
-import { encodeQuery } from "../../core/model/crdt/query.ts";
+import { callOf } from "../../core/commands/command.ts";
+import { SUMMARY } from "../../core/commands/keys.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { isCacheRun } from "./cache-run.ts";
 import { Deaths } from "./death-run.ts";
@@ -583,12 +584,12 @@ class Run {
     // A hint waits for a read if its target has a damaged chunk that no other replica stores.
     const keys = [...divergent, ...sim.hints.map(({ key }) => key), ...findUnsettled(sim).keys()];
     const own = keys.filter((key) => isCommandKey(key) || this.#isLinearizableRun);
-    const value = encodeQuery({ dataType: undefined, select: { kind: "summary" } });
+    const body = callOf(SUMMARY, undefined);
     const headers = [...new Set(own.map(headerKeyOf))];
     // With a low in-flight limit, only the first reads of a round are admitted.
     new Random(this.#seed).fork(`reads ${sim.now}`).shuffle(headers);
     for (const key of headers.slice(0, REPAIRS_PER_ROUND)) {
-      const read = { operation: "query", key, value, forwarded: true } as const;
+      const read = { operation: "query", key, body, forwarded: true } as const;
       for (const node of sim.replicas(key)) {
         for (const r of ["all", "one"] as const) {
           this.#reader.send(clientRequest({ ...read, r }), node);

@@ -13,7 +13,7 @@ import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Random } from "../../core/base/random.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { CommandClient } from "../cluster/command-client.ts";
-import { type Command, keysOf } from "../cluster/commands.ts";
+import { type SimulatedCommand, keysOf } from "../cluster/commands.ts";
 import { CONTEXTS_MAX, PlainClient } from "../cluster/plain-client.ts";
 import type { Simulation } from "../cluster/simulation.ts";
 import { CommandGenerator } from "./command-generator.ts";
@@ -99,7 +99,7 @@ export class RandomWorkload {
     return [];
   }
 
-  #read({ client, generator }: Group, read: Command): boolean {
+  #read({ client, generator }: Group, read: SimulatedCommand): boolean {
     const r = generator.targetOf(read).mode === "linearizable" ? "default" : "all";
     for (let attempt = 0; attempt < FINAL_READ_ATTEMPTS; attempt++) {
       const node = this.#random.pick(this.#sim.members);

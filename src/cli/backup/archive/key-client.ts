@@ -13,7 +13,7 @@ import { RatioBudget } from "../../../core/base/ratio-budget.ts";
 import type { CausalRecord } from "../../../core/model/causality/record.ts";
 import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
+import { clientRequest, type ClientRequestInit } from "../../../core/protocol/requests.ts";
 import { CONSUMERS_BUCKET, FROM_NOW } from "../../../core/replication/journal/reads.ts";
 
 /** The cluster access that backup and restore need. `RemoteClient` provides it. */
@@ -25,8 +25,6 @@ export interface CurrentRecord {
   /** In a linearizable bucket, the node that now answers reads of the key from its own row. */
   readonly leader: NodeId | undefined;
 }
-
-type RequestFields = Pick<ClientRequest, "operation" | "key"> & Partial<ClientRequest>;
 
 const TIMEOUT_MS = 5_000;
 const FAIL_FAST_TIMEOUT_MS = 1_000;
@@ -47,7 +45,7 @@ export class KeyClient {
 
   /** Rejects with a GrammeError. */
   async read(key: Key): Promise<CurrentRecord> {
-    const done = await this.#send({ operation: "query", key, value: RECORD_QUERY });
+    const done = await this.#send({ operation: "query", key, body: RECORD_QUERY });
     const { sequence, coordinator } = done.receipt;
     return {
       record: storedRecordOf(done),
@@ -74,7 +72,7 @@ export class KeyClient {
     return states.length === 0 || states.includes(true);
   }
 
-  async #send(fields: RequestFields): Promise<SuccessOutcome> {
+  async #send(fields: ClientRequestInit): Promise<SuccessOutcome> {
     const timeoutMs = Math.min(
       this.#isFailingFast ? FAIL_FAST_TIMEOUT_MS : TIMEOUT_MS,
       this.#timeoutMsMax,

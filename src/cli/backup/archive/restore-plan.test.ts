@@ -2,11 +2,18 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
 import { CausalRecord, EMPTY_RECORD } from "../../../core/model/causality/record.ts";
-import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
 import { visibleText } from "../../../core/model/crdt/stored-parts.ts";
 import { splitRecord } from "./record-fragments.ts";
 import { planRestore } from "./restore-plan.ts";
-import { applyMutation } from "../../../core/model/crdt/single-row.test.ts";
+import {
+  add,
+  applyMutation,
+  type Change,
+  changing,
+  expireAfter,
+  put,
+  remove,
+} from "../../../core/model/crdt/single-row.test.ts";
 
 const NOW = 1_000;
 
@@ -14,20 +21,12 @@ function actor(low: number): { high: number; low: number; epoch: number } {
   return { high: 0, low, epoch: 1 };
 }
 
-function mutate(record: CausalRecord, low: number, ...steps: MutationStep[]): CausalRecord {
+function mutate(record: CausalRecord, low: number, ...changes: Change[]): CausalRecord {
   const n = (record.context.find((entry) => entry.low === low)?.n ?? 0) + 1;
   const author = { ...actor(low), n, wallMs: NOW };
-  const result = applyMutation(record, { dataType: undefined, steps }, author);
+  const result = applyMutation(record, changing(undefined, changes), author);
   assert.ok("delta" in result);
   return record.join(result.delta);
-}
-
-function put(path: string, text: string): MutationStep {
-  return { kind: "put", path, value: Buffer.from(text), when: "always" };
-}
-
-function add(amount: number): MutationStep {
-  return { kind: "add", path: "", amount, arithmetic: "integer" };
 }
 
 function plan(saved: CausalRecord, current: CausalRecord, overwriteAs?: number) {
@@ -41,7 +40,7 @@ function textOf(record: CausalRecord): string {
 
 test("restore plan: a key whose version vector was pruned is left alone", () => {
   const saved = mutate(mutate(EMPTY_RECORD, 1, put("ma", "")), 2, put("mb", ""));
-  const { context, dots } = mutate(saved, 3, { kind: "remove", path: "ma" });
+  const { context, dots } = mutate(saved, 3, remove("ma"));
   const pruned = new CausalRecord(
     context.filter(({ low }) => low === 2),
     dots,
@@ -53,23 +52,23 @@ test("restore plan: a key whose version vector was pruned is left alone", () => 
 test("restore plan: a changed TTL is a change", () => {
   const saved = mutate(EMPTY_RECORD, 1, put("", "x"));
   assert.equal(plan(saved, mutate(saved, 1, put("", "x"))), "present");
-  assert.equal(plan(saved, mutate(saved, 1, { kind: "expire-after", ms: 5 })), "changed");
+  assert.equal(plan(saved, mutate(saved, 1, expireAfter(5))), "changed");
 });
 
 test("restore plan: an overwritten counter is not doubled, and keeps a concurrent increment", () => {
-  const saved = mutate(mutate(EMPTY_RECORD, 1, add(3)), 2, add(4));
-  const current = mutate(saved, 1, add(10));
+  const saved = mutate(mutate(EMPTY_RECORD, 1, add("", 3)), 2, add("", 4));
+  const current = mutate(saved, 1, add("", 10));
   const [first, second] = [plan(saved, current, 8), plan(saved, current, 9)];
   assert.ok(typeof first !== "string" && typeof second !== "string");
   const restored = current.join(decodeRecord(encodeRecord(first))!).join(second);
   assert.equal(textOf(restored), "7");
   assert.equal(plan(saved, restored, 10), "present");
-  assert.equal(textOf(restored.join(mutate(current, 1, add(1)))), "8");
+  assert.equal(textOf(restored.join(mutate(current, 1, add("", 1)))), "8");
 });
 
 test("restore plan: continues a record of which only some fragments were stored", () => {
-  const steps = ["fa", "fa", "fb", "fc"].map((path) => put(path, "x".repeat(100)));
-  const saved = mutate(EMPTY_RECORD, 1, ...steps);
+  const changes = ["fa", "fa", "fb", "fc"].map((path) => put(path, "x".repeat(100)));
+  const saved = mutate(EMPTY_RECORD, 1, ...changes);
   const fragments = splitRecord(encodeRecord(saved), 200);
   assert.equal(fragments.length, 4);
   let current = EMPTY_RECORD;
@@ -78,5 +77,5 @@ test("restore plan: continues a record of which only some fragments were stored"
     current = current.join(decodeRecord(fragment)!);
   }
   assert.equal(plan(saved, current), "present");
-  assert.equal(plan(saved, mutate(current, 2, { kind: "remove", path: "fb" })), "changed");
+  assert.equal(plan(saved, mutate(current, 2, remove("fb"))), "changed");
 });

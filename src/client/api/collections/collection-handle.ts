@@ -1,17 +1,11 @@
-/**
- * The two requests on which counters and collections are built: a query of some parts of a key, and
- * a mutation of them. A part is one field or member.
- */
-import { assert, AssertionFailure } from "../../../core/base/assert.ts";
-import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
+/** Sends the commands of a counter or a collection. A part is one field or member. */
+import { assert } from "../../../core/base/assert.ts";
+import { toBinary, binaryToBytes } from "../../../core/base/utf8.ts";
 import { decodeRecord } from "../../../core/model/causality/record-codec.ts";
 import type { CausalRecord } from "../../../core/model/causality/record.ts";
-import type { KeySummary, Part, Answer } from "../../../core/model/crdt/answer.ts";
-import { partPath, type DataType } from "../../../core/model/crdt/data-type.ts";
-import { type MutationStep, encodeMutation } from "../../../core/model/crdt/mutation.ts";
-import { encodeQuery } from "../../../core/model/crdt/query.ts";
-import type { PartRange, Selection } from "../../../core/model/crdt/selection.ts";
+import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { DataType } from "../../../core/model/crdt/data-type.ts";
+import type { PartRange } from "../../../core/model/crdt/part-range.ts";
 import {
   type AnyOptions,
   type ChangeOptions,
@@ -32,105 +26,103 @@ import {
 } from "./page-options.ts";
 import { rangeAfter, restOfRange } from "./range-pages.ts";
 import { ENTRIES, section } from "../../../core/model/crdt/stream-entries.ts";
+import { callOf, type Command, type CommandCall } from "../../../core/commands/command.ts";
+import type { FoundParts } from "../../../core/commands/fields.ts";
+import { SET_TTL, READ_RECORD } from "../../../core/commands/keys.ts";
+import { ADD } from "../../../core/commands/numbers.ts";
+import {
+  type FoundRange,
+  READ_PARTS,
+  READ_RANGE,
+  REMOVE_PARTS,
+} from "../../../core/commands/parts.ts";
+import { replyOf } from "../../../core/protocol/outcomes.ts";
 import { readableEntries } from "./entry-fields.ts";
-import { type KeyRef, sendRequest } from "../key-request.ts";
+import { type KeyRef, sendCommand } from "../key-request.ts";
 
-/** Sends an encoded query or mutation of one key. */
-export type SendParts = (
-  operation: "query" | "mutate",
-  value: Uint8Array,
-  options: AnyOptions,
-) => Promise<Answer>;
-
-export interface PartsPage {
-  readonly parts: readonly Part[];
-  readonly summary: KeySummary;
-}
+/** Sends a command for one key. The input is not copied, so it must not hold a caller's bytes. */
+type SendCommand = <Reply>(call: CommandCall<Reply>, options: AnyOptions) => Promise<Reply>;
 
 export class CollectionHandle {
   /** Undefined for a handle that only reads, and accepts any type. */
   readonly #shape: DataType | undefined;
-  readonly #send: SendParts;
+  readonly #send: SendCommand;
 
-  constructor(shape: DataType | undefined, send: SendParts) {
+  constructor(shape: DataType | undefined, send: SendCommand) {
     this.#shape = shape;
     this.#send = send;
   }
 
-  /** Returns the names and values of the requested parts that exist, or the value of a text. */
-  async query(
+  query<Input, Reply>(
+    command: Command<Input, Reply>,
+    input: NoInfer<Input>,
     options: GetOptions | undefined,
-    names?: readonly string[],
-  ): Promise<ReadonlyMap<string, Uint8Array>> {
-    const dataType = this.#shape;
-    const paths = names?.map((name) => this.path(name));
-    const checked = checkOptions("get", options);
-    return this.#visible(await this.#send("query", encodeQuery({ dataType, paths }), checked));
+  ): Promise<Reply> {
+    return this.#send(callOf(command, input), checkOptions("get", options));
   }
 
-  /** Like `query`, with names that are binary strings. */
+  /** In a transaction, the command runs with the commit, and the reply is undefined. */
+  mutate<Input, Reply>(
+    command: Command<Input, Reply>,
+    input: NoInfer<Input>,
+    options: ChangeOptions | undefined,
+  ): Promise<Reply> {
+    return this.#send(callOf(command, input), checkOptions("mutate", options));
+  }
+
+  /** Stands for a write without members, which Redis commands reject. Returns the size. */
+  async writeNothing(options: ChangeOptions | undefined): Promise<number> {
+    const found = await this.mutate(REMOVE_PARTS, { dataType: this.#shape!, names: [] }, options);
+    return found?.summary.size;
+  }
+
+  /** Adds to a part, or to a counter if `member` is empty, and returns the sum. */
+  async add(
+    member: string,
+    amount: number,
+    options: ChangeOptions | undefined,
+    ttlMs?: number,
+  ): Promise<number> {
+    if (typeof amount !== "number") throw invalidOption("amount", "a number", amount);
+    const input = { dataType: this.#shape!, name: binaryName(member), amount, ttlMs };
+    return this.mutate(ADD, input, options);
+  }
+
+  /** Returns the values of the named parts that exist. The names are binary strings. */
   async parts(
     names: readonly string[],
     options: GetOptions,
   ): Promise<ReadonlyMap<string, Uint8Array>> {
-    const paths = names.map((name) => partPath(this.#shape!, name));
-    const query = encodeQuery({ dataType: this.#shape, paths });
-    const { parts } = await this.#send("query", query, options);
+    const { parts } = await this.query(READ_PARTS, { dataType: this.#shape!, names }, options);
     return new Map(parts.map(([name, value]) => [name, value]));
   }
 
-  /** Applies the steps and returns the previous values of the parts that they name. */
-  async mutate(
-    steps: readonly MutationStep[],
-    options: ChangeOptions | undefined,
-  ): Promise<ReadonlyMap<string, Uint8Array>> {
-    const dataType = this.#shape;
-    const checked = checkOptions("mutate", options);
-    return this.#visible(await this.#send("mutate", encodeMutation({ dataType, steps }), checked));
-  }
-
-  /** Like `mutate`, but returns the previous parts in order, and the previous summary. */
-  async change(
-    steps: readonly MutationStep[],
-    options: ChangeOptions | undefined,
-  ): Promise<PartsPage> {
-    const value = encodeMutation({ dataType: this.#shape, steps });
-    const checked = checkOptions("mutate", options);
-    return this.#send("mutate", value, checked);
-  }
-
-  async select(select: Selection, options: GetOptions | undefined): Promise<PartsPage> {
-    const range = select.kind === "range" ? select.range : undefined;
-    const dataType = this.#shape ?? (range?.by === "score" ? "sorted-set" : undefined);
-    return this.#send("query", encodeQuery({ dataType, select }), checkOptions("get", options));
-  }
-
   async size(options: GetOptions | undefined): Promise<number> {
-    return (await this.select({ kind: "summary" }, options)).summary.size;
+    const found = await this.query(READ_PARTS, { dataType: this.#shape!, names: [] }, options);
+    return found.summary.size;
   }
 
   async page(
     selector: Selector,
     options: GetOptions | undefined,
-  ): Promise<PartsPage & { readonly cursor: string | undefined }> {
+  ): Promise<FoundParts & { readonly cursor: string | undefined }> {
     let range = pageRangeOf(selector, this.#shape);
-    let { parts, summary } = await this.select({ kind: "range", range }, options);
+    let { parts, summary, count } = await this.#firstPage(range, options);
     const isStream = summary.dataType === "stream";
     if (isStream) {
       // The groups of a stream are parts too, but not members.
       if (range.by === "rank") range = { ...range, ...section(ENTRIES) };
-      ({ parts, summary } = await this.select({ kind: "range", range }, options));
+      ({ parts, summary, count } = await this.#firstPage(range, options));
       summary = { ...summary, size: await this.count(section(ENTRIES), options) };
     }
     const last = parts.at(-1);
-    const hasMore = last !== undefined && parts.length < summary.count - (range.offset ?? 0);
+    const hasMore = last !== undefined && parts.length < count - (range.offset ?? 0);
     const cursor = hasMore ? encodeCursor(rangeAfter(summary.dataType!, range, last)) : undefined;
     return { parts: isStream ? readableEntries(parts) : parts, summary, cursor };
   }
 
   async count(range: PartRange, options: GetOptions | undefined): Promise<number> {
-    return (await this.select({ kind: "range", range: { ...range, limit: 0 } }, options)).summary
-      .count;
+    return (await this.#firstPage({ ...range, limit: 0 }, options)).count;
   }
 
   async pageOf<Item>(
@@ -157,9 +149,9 @@ export class CollectionHandle {
   async *read(first: PartRange, options: GetOptions | undefined): AsyncGenerator<Part, undefined> {
     let range: PartRange | undefined = first;
     while (range !== undefined) {
-      const page: PartsPage = await this.select({ kind: "range", range }, options);
+      const page: FoundRange = await this.#firstPage(range, options);
       yield* page.parts;
-      range = restOfRange(range, page.parts, page.summary);
+      range = restOfRange(range, page);
     }
   }
 
@@ -175,47 +167,38 @@ export class CollectionHandle {
 
   /** Sets the collection's TTL, or removes it if undefined. It has no effect on a missing key. */
   async expire(ttlMs: number | undefined, options: ChangeOptions | undefined): Promise<void> {
-    await this.mutate([expiryStep(ttlMs ?? Infinity)], options);
+    const input = { dataType: this.#shape, ttlMs: ttlMs ?? Infinity };
+    if (input.ttlMs !== Infinity) checkTtl(input.ttlMs);
+    await this.mutate(SET_TTL, input, options);
   }
 
-  path(name: string): string {
-    if (typeof name !== "string") throw invalidOption("a member or field name", "a string", name);
-    return partPath(this.#shape!, toBinary(name));
-  }
-
-  #visible({ parts }: Answer): ReadonlyMap<string, Uint8Array> {
-    return new Map(parts.map(([name, value]) => [fromBinary(name), value]));
+  #firstPage(range: PartRange, options: GetOptions | undefined): Promise<FoundRange> {
+    const dataType = this.#shape ?? (range.by === "score" ? "sorted-set" : undefined);
+    return this.query(READ_RANGE, { dataType, range }, options);
   }
 }
 
-/** Returns the step that sets the TTL of a key, or removes it for Infinity. */
-export function expiryStep(ttlMs: number): MutationStep {
-  if (ttlMs === Infinity) return { kind: "expire-at", untilMs: 0 };
-  checkTtl(ttlMs);
-  return { kind: "expire-after", ms: ttlMs };
+/** Returns the name of a member or field as an internal command takes it. */
+export function binaryName(name: string): string {
+  if (typeof name !== "string") throw invalidOption("a member or field name", "a string", name);
+  return toBinary(name);
 }
 
-/** Returns a handle that sends each query and mutation as a request. */
+/** Returns a name or another text as a Redis command takes it. */
+export function operandOf(text: string): Uint8Array {
+  return binaryToBytes(binaryName(text));
+}
+
+/** Returns a handle that sends each command as a request. */
 export function requestHandle(ref: KeyRef, shape: DataType | undefined): CollectionHandle {
-  return new CollectionHandle(shape, (operation, value, options) => {
-    return sendRequest(ref, { operation, value }, options, answerOf);
-  });
-}
-
-/** Returns the answer to a query or a mutation. */
-export function answerOf(done: SuccessOutcome): Answer {
-  if (done.kind === "parts") return done;
-  throw new AssertionFailure(`expected collection parts, got outcome ${done.kind}`);
+  return new CollectionHandle(shape, (call, options) => sendCommand(ref, call, options));
 }
 
 /** The query for the record of a key's own row. Pass its outcome to `storedRecordOf`. */
-export const RECORD_QUERY: Uint8Array = encodeQuery({
-  dataType: undefined,
-  select: { kind: "record" },
-});
+export const RECORD_QUERY: CommandCall<Uint8Array> = callOf(READ_RECORD, undefined);
 
 export function storedRecordOf(done: SuccessOutcome): CausalRecord {
-  const record = decodeRecord(answerOf(done).parts[0]?.[1] ?? EMPTY_BYTES);
+  const record = decodeRecord(replyOf(RECORD_QUERY, done));
   assert(record !== undefined, "the response to a query has no valid record");
   return record;
 }

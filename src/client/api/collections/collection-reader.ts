@@ -1,6 +1,6 @@
 /** The client API for reading a collection whose type is not known, as tools and gateways do. */
 import { binaryToBytes, bytesToBinary, toBinary } from "../../../core/base/utf8.ts";
-import type { Part } from "../../../core/model/crdt/answer.ts";
+import type { Part } from "../../../core/model/crdt/key-view.ts";
 import { type DataType, TYPE_NAMES } from "../../../core/model/crdt/data-type.ts";
 import { scoreOf } from "../../../core/model/crdt/score.ts";
 import { type GetOptions, invalidOption } from "../../request/call-options.ts";
@@ -8,6 +8,7 @@ import { GrammeError } from "../../request/gramme-error.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
 import type { CollectionPage, PageOptions, ScoreRange } from "./page-options.ts";
 import { ENTRIES, idRange, matchId } from "../../../core/model/crdt/stream-entries.ts";
+import { READ_RANK } from "../../../core/commands/parts.ts";
 
 export type CollectionType = "map" | "set" | "sorted-set" | "list" | "stream";
 
@@ -48,13 +49,16 @@ export class CollectionReader {
       throw invalidOption("a member or field name", "a string or a Uint8Array", name);
     }
     const binary = typeof name === "string" ? toBinary(name) : bytesToBinary(name);
-    const { parts, summary } = await this.#collection.select(
-      { kind: "rank", name: binary },
-      options,
-    );
-    const { dataType, size, rank } = summary;
+    const input = { dataType: undefined, name: binary };
+    const { parts, summary, rank } = await this.#collection.query(READ_RANK, input, options);
+    const { dataType, size } = summary;
     if (dataType === "stream") return this.#findEntry(binary, options);
-    return { ...memberPage(dataType, parts), size, cursor: undefined, ...(rank >= 0 && { rank }) };
+    return {
+      ...memberPage(dataType, parts),
+      size,
+      cursor: undefined,
+      ...(rank !== undefined && { rank }),
+    };
   }
 
   async #findEntry(text: string, options: GetOptions | undefined): Promise<MemberPage> {

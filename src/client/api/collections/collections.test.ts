@@ -2,9 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import { decodeMutation } from "../../../core/model/crdt/mutation.ts";
 import type { StoredOutcome } from "../../../core/protocol/outcomes.ts";
+import { callOf } from "../../../core/commands/command.ts";
+import { SET_TTL } from "../../../core/commands/keys.ts";
+import { READ_RANGE } from "../../../core/commands/parts.ts";
 import { open } from "../../../index.ts";
+import { bytes } from "../../request/codec.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { ScriptedBackend, STORED } from "../../request/scripted-backend.test.ts";
 import { Store } from "../store.ts";
@@ -194,19 +197,49 @@ test("collections: a large one is one key for scans, watches, default TTLs and d
 
 test("collections: expiry follows the node's clock, not the client's", async () => {
   const receipt = { ...(STORED as StoredOutcome).receipt };
-  const backend = new ScriptedBackend(() => ({
-    kind: "parts",
-    parts: [["a", EMPTY_BYTES]],
-    summary: { dataType: "set", size: 1, expiresAtMs: 1, count: 1, rank: -1, cursor: 0 },
-    history: EMPTY_BYTES,
+  const summary = { dataType: "set", size: 1, expiresAtMs: 1 };
+  const found = { command: READ_RANGE, reply: { parts: [["a", EMPTY_BYTES]], summary, count: 1 } };
+  const backend = new ScriptedBackend(({ operation }) => ({
+    kind: "reply",
+    ...(operation === "query" ? found : { command: SET_TTL, reply: true }),
+    events: [],
+    existed: true,
     context: EMPTY_BYTES,
     receipt,
   }));
   const set = new Store({ backend, rows: backend, status: async () => [] }).memberSet("k");
   assert.deepEqual(await set.members(), new Set(["a"]));
   await set.expire(1_000);
-  const { steps } = decodeMutation(backend.requests[1]!.value)!;
-  assert.deepEqual(steps, [{ kind: "expire-after", ms: 1_000 }]);
+  assert.deepEqual(backend.requests[1]!.body, callOf(SET_TTL, { dataType: "set", ttlMs: 1_000 }));
+});
+
+test("collections: a write without members checks the type and changes nothing", async () => {
+  await using db = await open({ memory: true });
+  const [set, list] = [db.memberSet("set"), db.valueList("list")];
+  await Promise.all([set.add("a"), list.push("a")]);
+  await db.transaction((tx) => tx.valueList("list").pushAll([]));
+  assert.deepEqual([await set.add([]), await set.delete([]), await list.pushAll([])], [0, 0, 1]);
+  await assert.rejects(db.memberSet("list").add([]), { code: "WRONG_TYPE" });
+});
+
+test("collections: a node in the process never sees the caller's own arguments", async () => {
+  await using db = await open({ memory: true });
+  const raw = db.bucket("raw", bytes);
+  const [map, list, stream] = [raw.fieldMap("m"), raw.valueList("l"), raw.stream("s")];
+  const value = Uint8Array.of(1);
+  const writes = [
+    map.set("f", value),
+    list.push(value),
+    stream.append({ value }),
+    raw.atomicBatch([{ type: "put", key: "k", value }]),
+  ];
+  value.fill(0);
+  await Promise.all(writes);
+  const [entry] = await stream.entries();
+  const stored = [await map.get("f"), await list.at(0), entry!.fields["value"], await raw.get("k")];
+  for (const each of stored) assert.deepEqual(each, Uint8Array.of(1));
+  await assert.rejects(list.pushAll(Array<Uint8Array>(1)), { code: "CODEC_FAILED" });
+  await assert.rejects(raw.counter("c").add(1n as never), { code: "INVALID_ARGUMENT" });
 });
 
 test("collections: a plain value does not inherit the TTL of a sibling collection", async () => {

@@ -1,6 +1,6 @@
 /** The client API of replicated counters. */
 import { parseNumber } from "../../../core/model/causality/counter.ts";
-import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
+import { GET, GETDEL } from "../../../core/commands/strings.ts";
 import { type ChangeOptions, checkOptions, type GetOptions } from "../../request/call-options.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
 
@@ -41,28 +41,22 @@ export class Counter {
    */
   async add(amount = 1, options?: CounterAddOptions): Promise<number> {
     const { ttlMs, ...rest } = checkOptions("add", options);
-    const steps: MutationStep[] = [{ kind: "add", path: "", amount, arithmetic: "double" }];
-    if (ttlMs !== undefined) steps.push({ kind: "ensure-expiry", ms: ttlMs });
-    return counterValue(await this.#collection.mutate(steps, rest)) + amount;
+    return this.#collection.add("", amount, rest, ttlMs);
   }
 
   /** Returns the current total, or 0 if the key does not exist. */
   async value(options?: GetOptions): Promise<number> {
-    return counterValue(await this.#collection.query(options));
+    const digits = await this.#collection.query(GET, [], options);
+    return digits === null ? 0 : (parseNumber(digits) ?? Number.NaN);
   }
 
   /** Resets the counter to 0. Concurrent increments are preserved. */
   async reset(options?: ChangeOptions): Promise<void> {
-    await this.#collection.mutate([{ kind: "clear" }], options);
+    await this.#collection.mutate(GETDEL, [], options);
   }
 
   /** Expires the counter after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
   expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
     return this.#collection.expire(ttlMs, options);
   }
-}
-
-function counterValue(visible: ReadonlyMap<string, Uint8Array>): number {
-  const digits = visible.get("");
-  return digits === undefined ? 0 : (parseNumber(digits) ?? Number.NaN);
 }

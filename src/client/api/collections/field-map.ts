@@ -1,10 +1,10 @@
 /** The client API of replicated maps, which correspond to Redis hashes. */
 import { fromBinary } from "../../../core/base/utf8.ts";
-import { parseNumber } from "../../../core/model/causality/counter.ts";
-import type { Part } from "../../../core/model/crdt/answer.ts";
+import type { Part } from "../../../core/model/crdt/key-view.ts";
+import { HSET, HGET, HDEL } from "../../../core/commands/hashes.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import { type Codec, decodeWith, encodeWith } from "../../request/codec.ts";
-import type { CollectionHandle } from "./collection-handle.ts";
+import { type CollectionHandle, operandOf } from "./collection-handle.ts";
 import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
 
 /**
@@ -30,29 +30,24 @@ export class FieldMap<V, Input = V> {
 
   /** Sets a field. Of concurrent writes to one field, the newest by the nodes' clocks wins. */
   async set(field: string, value: Input, options?: ChangeOptions): Promise<void> {
-    const encoded = encodeWith(this.#codec, value, field);
-    const path = this.#collection.path(field);
-    await this.#collection.mutate([{ kind: "put", path, value: encoded, when: "always" }], options);
+    const encoded = encodeWith(this.#codec, value, field).slice();
+    await this.#collection.mutate(HSET, [operandOf(field), encoded], options);
   }
 
   /** Returns the value of a field, or undefined if it does not exist. */
   async get(field: string, options?: GetOptions): Promise<V | undefined> {
-    const [value] = (await this.#collection.query(options, [field])).values();
-    return value === undefined ? undefined : decodeWith(this.#codec, value, field);
+    const value = await this.#collection.query(HGET, [operandOf(field)], options);
+    return value === null ? undefined : decodeWith(this.#codec, value, field);
   }
 
   /** Adds to a numeric field and returns the new total, like {@link Counter.add}. */
-  async add(field: string, amount = 1, options?: ChangeOptions): Promise<number> {
-    const path = this.#collection.path(field);
-    const step = { kind: "add", path, amount, arithmetic: "double" } as const;
-    const [before] = (await this.#collection.mutate([step], options)).values();
-    return (before === undefined ? 0 : (parseNumber(before) ?? Number.NaN)) + amount;
+  add(field: string, amount = 1, options?: ChangeOptions): Promise<number> {
+    return this.#collection.add(field, amount, options);
   }
 
   /** Deletes a field and returns whether it existed. */
   async delete(field: string, options?: ChangeOptions): Promise<boolean> {
-    const step = { kind: "remove", path: this.#collection.path(field) } as const;
-    return (await this.#collection.mutate([step], options)).size > 0;
+    return (await this.#collection.mutate(HDEL, [operandOf(field)], options)) > 0;
   }
 
   /** Returns all fields and their values. */

@@ -1,9 +1,10 @@
 /** The client API of replicated sets. */
-import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { fromBinary } from "../../../core/base/utf8.ts";
-import type { Part } from "../../../core/model/crdt/answer.ts";
+import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { RedisCommand } from "../../../core/commands/command.ts";
+import { SADD, SREM, SISMEMBER } from "../../../core/commands/sets.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
-import type { CollectionHandle } from "./collection-handle.ts";
+import { type CollectionHandle, operandOf } from "./collection-handle.ts";
 import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
 
 /**
@@ -24,27 +25,18 @@ export class MemberSet {
   }
 
   /** Adds one or more members and returns how many were new. */
-  async add(members: string | readonly string[], options?: ChangeOptions): Promise<number> {
-    const names = uniqueMembers(members);
-    const steps = names.map((name) => {
-      const path = this.#collection.path(name);
-      return { kind: "put", path, value: EMPTY_BYTES, when: "always" } as const;
-    });
-    const before = await this.#collection.mutate(steps, options);
-    return names.length - before.size;
+  add(members: string | readonly string[], options?: ChangeOptions): Promise<number> {
+    return this.#change(SADD, members, options);
   }
 
   /** Deletes one or more members and returns how many existed. */
-  async delete(members: string | readonly string[], options?: ChangeOptions): Promise<number> {
-    const steps = uniqueMembers(members).map((name) => {
-      return { kind: "remove", path: this.#collection.path(name) } as const;
-    });
-    return (await this.#collection.mutate(steps, options)).size;
+  delete(members: string | readonly string[], options?: ChangeOptions): Promise<number> {
+    return this.#change(SREM, members, options);
   }
 
   /** Returns whether the set contains the member. */
   async has(member: string, options?: GetOptions): Promise<boolean> {
-    return (await this.#collection.query(options, [member])).size > 0;
+    return (await this.#collection.query(SISMEMBER, [operandOf(member)], options)) > 0;
   }
 
   /** Returns all members. The result is empty if the key does not exist. */
@@ -71,12 +63,19 @@ export class MemberSet {
   expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
     return this.#collection.expire(ttlMs, options);
   }
+
+  async #change(
+    command: RedisCommand<number>,
+    members: string | readonly string[],
+    options: ChangeOptions | undefined,
+  ): Promise<number> {
+    const names = typeof members === "string" ? [members] : [...new Set(members)];
+    if (names.length > 0) return this.#collection.mutate(command, names.map(operandOf), options);
+    await this.#collection.writeNothing(options);
+    return 0;
+  }
 }
 
 function memberOf([name]: Part): string {
   return fromBinary(name);
-}
-
-function uniqueMembers(members: string | readonly string[]): readonly string[] {
-  return typeof members === "string" ? [members] : [...new Set(members)];
 }

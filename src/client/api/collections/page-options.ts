@@ -1,7 +1,7 @@
 /** The options that select members of a collection, and the cursors that continue a page. */
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
-import { type PartRange, readRange, writeRange } from "../../../core/model/crdt/selection.ts";
+import { type PartRange, readRange, writeRange } from "../../../core/model/crdt/part-range.ts";
 import { checkNames, invalidOption } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 

@@ -2,16 +2,16 @@
  * Continues a range after one page. The next page starts after the last part and not at a rank, so
  * concurrent writes do not shift the parts that they leave unchanged.
  */
-import type { KeySummary, Part } from "../../../core/model/crdt/answer.ts";
+import type { Part } from "../../../core/model/crdt/key-view.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
 import { scoreOf } from "../../../core/model/crdt/score.ts";
-import type { PartRange } from "../../../core/model/crdt/selection.ts";
+import type { PartRange } from "../../../core/model/crdt/part-range.ts";
+import type { FoundRange } from "../../../core/commands/parts.ts";
 
 /** Returns what a response has left out of a range, or undefined if it was complete. */
 export function restOfRange(
   range: PartRange,
-  parts: readonly Part[],
-  { dataType, count, size }: KeySummary,
+  { parts, count, summary: { dataType, size } }: FoundRange,
 ): PartRange | undefined {
   const { offset = 0, limit = Infinity } = range;
   const last = parts.at(-1);

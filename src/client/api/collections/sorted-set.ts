@@ -1,12 +1,13 @@
 /** The client API of replicated sorted sets. */
 import { fromBinary } from "../../../core/base/utf8.ts";
 import { encodeNumber } from "../../../core/model/causality/counter.ts";
-import type { Part } from "../../../core/model/crdt/answer.ts";
-import { partName } from "../../../core/model/crdt/data-type.ts";
+import type { Part } from "../../../core/model/crdt/key-view.ts";
 import { scoreOf } from "../../../core/model/crdt/score.ts";
+import { REMOVE_RANGE, READ_RANK } from "../../../core/commands/parts.ts";
+import { ZADD, ZREM, ZSCORE } from "../../../core/commands/sorted-sets.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
-import type { CollectionHandle } from "./collection-handle.ts";
+import { type CollectionHandle, binaryName, operandOf } from "./collection-handle.ts";
 import {
   type CollectionPage,
   ORDER_OPTIONS,
@@ -41,36 +42,28 @@ export class SortedSet {
     if (!Number.isFinite(score)) {
       throw new GrammeError("INVALID_ARGUMENT", `a score must be a finite number, got ${score}`);
     }
-    const path = this.#collection.path(member);
-    const value = encodeNumber(score);
-    await this.#collection.mutate([{ kind: "put", path, value, when: "always" }], options);
+    await this.#collection.mutate(ZADD, [encodeNumber(score), operandOf(member)], options);
   }
 
   /** Adds to a member's score and returns the new score, like {@link Counter.add}. */
-  async add(member: string, amount: number, options?: ChangeOptions): Promise<number> {
-    const path = this.#collection.path(member);
-    const step = { kind: "add", path, amount, arithmetic: "double" } as const;
-    const [before] = (await this.#collection.mutate([step], options)).values();
-    return (before === undefined ? 0 : scoreOf(before)) + amount;
+  add(member: string, amount: number, options?: ChangeOptions): Promise<number> {
+    return this.#collection.add(member, amount, options);
   }
 
   /** Returns a member's score, or undefined if it is not a member. */
   async score(member: string, options?: GetOptions): Promise<number | undefined> {
-    const [value] = (await this.#collection.query(options, [member])).values();
-    return value === undefined ? undefined : scoreOf(value);
+    return (await this.#collection.query(ZSCORE, [operandOf(member)], options))?.value;
   }
 
   /** Deletes a member and returns whether it existed. */
   async delete(member: string, options?: ChangeOptions): Promise<boolean> {
-    const step = { kind: "remove", path: this.#collection.path(member) } as const;
-    return (await this.#collection.mutate([step], options)).size > 0;
+    return (await this.#collection.mutate(ZREM, [operandOf(member)], options)) > 0;
   }
 
   /** Deletes the members that `entries` would return for a selection, and returns their number. */
   async deleteRange(order: OrderOptions & ScoreRange, options?: ChangeOptions): Promise<number> {
     const range = rangeOf(order, [...ORDER_OPTIONS, ...SCORE_OPTIONS]);
-    return (await this.#collection.change([{ kind: "remove-range", range }], options)).summary
-      .count;
+    return this.#collection.mutate(REMOVE_RANGE, { dataType: "sorted-set", range }, options);
   }
 
   /**
@@ -83,16 +76,14 @@ export class SortedSet {
     options?: GetOptions,
   ): Promise<number | undefined> {
     const { reverse } = rangeOf(order, ["reverse"]);
-    const name = partName(this.#collection.path(member));
-    const { rank, size } = (await this.#collection.select({ kind: "rank", name }, options)).summary;
-    if (rank < 0) return undefined;
-    return reverse === true ? size - 1 - rank : rank;
+    const input = { dataType: "sorted-set", name: binaryName(member) } as const;
+    const { rank, summary } = await this.#collection.query(READ_RANK, input, options);
+    return rank !== undefined && reverse === true ? summary.size - 1 - rank : rank;
   }
 
   /** Returns the number of members whose score is in a range. */
   async count(scores: ScoreRange, options?: GetOptions): Promise<number> {
-    const range = { ...rangeOf(scores, SCORE_OPTIONS), limit: 0 };
-    return (await this.#collection.select({ kind: "range", range }, options)).summary.count;
+    return this.#collection.count(rangeOf(scores, SCORE_OPTIONS), options);
   }
 
   /** Returns the selected members and scores, lowest score first, with ties ordered by member. */

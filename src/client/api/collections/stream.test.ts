@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Encode } from "../../../core/base/utf8.ts";
 import { encodeFields, encodeId, SEQUENCES } from "../../../core/model/crdt/stream-entries.ts";
+import type { FoundRange } from "../../../core/commands/parts.ts";
 import { open, text } from "../../../index.ts";
 import { CollectionHandle } from "./collection-handle.ts";
 import { Stream, type StreamSelection } from "./stream.ts";
@@ -81,9 +82,8 @@ test("stream: a limit does not separate entries that have the same ID", async ()
   const pages = [names.slice(0, 3), names.slice(2, 4)];
   const handle = new CollectionHandle("stream", async () => {
     const parts = pages.shift()!.map((name) => [name, value] as const);
-    const counts = { size: names.length, count: parts.length, rank: -1, cursor: 0 };
-    const summary = { dataType: "stream", expiresAtMs: Infinity, ...counts } as const;
-    return { parts, summary, history: new Uint8Array(0) };
+    const summary = { dataType: "stream", expiresAtMs: Infinity, size: names.length } as const;
+    return { parts, summary, count: parts.length } satisfies FoundRange as never;
   });
   const entries = await new Stream(handle, text).entries({ limit: 2 });
   assert.deepEqual(

@@ -1,16 +1,14 @@
 /** The client API of streams, which the Redis stream commands share. */
-import { binaryToBytes, toBinary } from "../../../core/base/utf8.ts";
-import type { Part } from "../../../core/model/crdt/answer.ts";
-import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
+import type { Part } from "../../../core/model/crdt/key-view.ts";
 import {
   decodeId,
-  encodeFields,
   ENTRIES,
   ID_MAX,
   idRange,
   matchId,
   section,
 } from "../../../core/model/crdt/stream-entries.ts";
+import { XADD, TRIM_STREAM } from "../../../core/commands/streams/entries.ts";
 import {
   type ChangeOptions,
   checkNames,
@@ -19,7 +17,7 @@ import {
   invalidOption,
 } from "../../request/call-options.ts";
 import { type Codec, encodeWith } from "../../request/codec.ts";
-import type { CollectionHandle } from "./collection-handle.ts";
+import { type CollectionHandle, operandOf } from "./collection-handle.ts";
 import { decodeFields, entryIdOf } from "./entry-fields.ts";
 import { rangeOf } from "./page-options.ts";
 
@@ -86,17 +84,11 @@ export class Stream<V, Input = V> {
     const { maxSize, ...rest }: AppendOptions = checkOptions("append", options);
     const isRecord = typeof fields === "object" && !(Symbol.iterator in (fields ?? []));
     const items = Object.entries(isRecord ? fields : {}).flatMap(([field, value]) => {
-      return [binaryToBytes(toBinary(field)), encodeWith(this.#codec, value, field)];
+      return [operandOf(field), encodeWith(this.#codec, value, field).slice()];
     });
     if (items.length === 0) throw invalidOption("fields", "an object with properties", fields);
-    const steps: MutationStep[] = [{ kind: "append", id: undefined, value: encodeFields(items) }];
-    // A trim counts the entries that existed before the mutation.
-    if (maxSize !== undefined) {
-      steps.unshift({ kind: "trim", maxLength: checkedSize(maxSize, 1) - 1, minId: 0n });
-    }
-    const [added] = (await this.#collection.change(steps, rest)).parts;
-    // The write of a transaction has no answer.
-    return added === undefined ? "" : entryIdOf(added[0]);
+    const head = maxSize === undefined ? ["*"] : ["MAXLEN", `${checkedSize(maxSize, 1)}`, "*"];
+    return (await this.#collection.mutate(XADD, [...head.map(operandOf), ...items], rest))!;
   }
 
   /** Removes the oldest entries, and returns their number. */
@@ -107,8 +99,7 @@ export class Stream<V, Input = V> {
       throw invalidOption("the argument of trim", "an object with maxSize or start", keep);
     }
     const [maxLength, minId] = [checkedSize(maxSize, 0), idOf("start", start)];
-    const step = { kind: "trim", maxLength, minId } as const;
-    return (await this.#collection.change([step], options)).summary.count;
+    return this.#collection.mutate(TRIM_STREAM, { maxLength, minId }, options);
   }
 
   /** Returns the number of entries, which is 0 if the key does not exist. */

@@ -1,6 +1,6 @@
 /**
  * The counters and collections of a transaction. They wrap the ordinary classes, whose methods
- * build their mutation before they first wait. A write returns nothing, because its result would be
+ * build their command before they first wait. A write returns nothing, because its result would be
  * a read: two transactions that only add to the same counter do not conflict.
  */
 import { checkNames } from "../../request/call-options.ts";
@@ -103,7 +103,7 @@ export interface TransactionStream<V, Input = V> extends Pick<
   expire(ttlMs?: number): void;
 }
 
-/** A handle whose mutations go to a transaction, and the function that runs a write method. */
+/** A handle whose writes go to a transaction, and the function that runs a write method. */
 export interface DeferredHandle {
   readonly handle: CollectionHandle;
   readonly defer: (write: () => Promise<unknown>) => void;

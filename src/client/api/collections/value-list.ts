@@ -1,10 +1,11 @@
 /** The client API of replicated lists. */
-import type { Part } from "../../../core/model/crdt/answer.ts";
-import type { MutationStep } from "../../../core/model/crdt/mutation.ts";
-import type { PartRange } from "../../../core/model/crdt/selection.ts";
+import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { RedisCommand } from "../../../core/commands/command.ts";
+import { LPUSH, RPUSH, LINDEX, LTRIM } from "../../../core/commands/lists.ts";
+import { POP } from "../../../core/commands/parts.ts";
 import { type ChangeOptions, type GetOptions, invalidOption } from "../../request/call-options.ts";
 import { type Codec, decodeWith, encodeWith } from "../../request/codec.ts";
-import type { CollectionHandle } from "./collection-handle.ts";
+import { type CollectionHandle, operandOf } from "./collection-handle.ts";
 import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
 
 /** Names the value in the errors of a codec. */
@@ -31,18 +32,18 @@ export class ValueList<V, Input = V> {
 
   /** Appends a value and returns the new size. */
   push(value: Input, options?: ChangeOptions): Promise<number> {
-    return this.#push("last", [value], options);
+    return this.#push(RPUSH, [value], options);
   }
 
   /** Appends several values in one write and returns the new size. */
   async pushAll(values: readonly Input[], options?: ChangeOptions): Promise<number> {
     if (!Array.isArray(values)) throw invalidOption("values", "an array", values);
-    return this.#push("last", values, options);
+    return this.#push(RPUSH, values, options);
   }
 
   /** Prepends a value and returns the new size. */
   unshift(value: Input, options?: ChangeOptions): Promise<number> {
-    return this.#push("first", [value], options);
+    return this.#push(LPUSH, [value], options);
   }
 
   /**
@@ -50,20 +51,19 @@ export class ValueList<V, Input = V> {
    * partition or a failover, two callers may get the same value.
    */
   pop(options?: ChangeOptions): Promise<V | undefined> {
-    return this.#take(-1, options);
+    return this.#take("last", options);
   }
 
   /** Like {@link ValueList.pop}, for the first value. */
   shift(options?: ChangeOptions): Promise<V | undefined> {
-    return this.#take(0, options);
+    return this.#take("first", options);
   }
 
   /** Returns the value at an index. A negative index counts from the end. */
   async at(index: number, options?: GetOptions): Promise<V | undefined> {
     checkIndex("index", index);
-    const select = { kind: "range", range: ranks(index, index) } as const;
-    const [part] = (await this.#collection.select(select, options)).parts;
-    return part && this.#decode(part);
+    const value = await this.#collection.query(LINDEX, [operandOf(`${index}`)], options);
+    return value === null ? undefined : decodeWith(this.#codec, value, ELEMENT);
   }
 
   /**
@@ -73,10 +73,9 @@ export class ValueList<V, Input = V> {
   async trim(start: number, end?: number, options?: ChangeOptions): Promise<void> {
     checkIndex("start", start);
     if (end !== undefined) checkIndex("end", end);
-    const steps: MutationStep[] = [];
-    if (start !== 0) steps.push({ kind: "remove-range", range: ranks(0, start - 1) });
-    if (end !== undefined) steps.push({ kind: "remove-range", range: ranks(end, -1) });
-    await this.#collection.change(steps, options);
+    // The last index of LTRIM is inclusive, so -1 would keep the rest of the list.
+    const kept = end === 0 ? [1, 0] : [start, (end ?? 0) - 1];
+    await this.#collection.mutate(LTRIM, kept.map(String).map(operandOf), options);
   }
 
   /** Returns the number of values, which is 0 if the key does not exist. */
@@ -105,29 +104,24 @@ export class ValueList<V, Input = V> {
   }
 
   async #push(
-    end: "first" | "last",
+    command: RedisCommand<number>,
     values: readonly Input[],
     options: ChangeOptions | undefined,
   ): Promise<number> {
-    const steps = values.map((value): MutationStep => {
-      return { kind: "push", end, value: encodeWith(this.#codec, value, ELEMENT) };
-    });
-    return (await this.#collection.change(steps, options)).summary.size + steps.length;
+    if (values.length === 0) return this.#collection.writeNothing(options);
+    const encoded = Array.from(values, (value) => encodeWith(this.#codec, value, ELEMENT).slice());
+    return this.#collection.mutate(command, encoded, options);
   }
 
-  async #take(index: number, options: ChangeOptions | undefined): Promise<V | undefined> {
-    const select = { kind: "range", range: ranks(index, index) } as const;
-    const [part] = (await this.#collection.change([{ kind: "pop", select }], options)).parts;
+  async #take(from: "first" | "last", options: ChangeOptions | undefined): Promise<V | undefined> {
+    const found = await this.#collection.mutate(POP, { dataType: "list", from, count: 1 }, options);
+    const part = found?.parts[0];
     return part && this.#decode(part);
   }
 
   #decode([, value]: Part): V {
     return decodeWith(this.#codec, value, ELEMENT);
   }
-}
-
-function ranks(start: number, stop: number): PartRange {
-  return { by: "rank", start, stop };
 }
 
 function checkIndex(name: string, index: number): void {

@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Decimal } from "../../base/decimal.ts";
 import { Random } from "../../base/random.ts";
 import { utf8Decode, utf8Encode } from "../../base/utf8.ts";
 import type { Actor } from "../causality/actor.ts";
@@ -10,9 +9,18 @@ import { EMPTY_RECORD, type CausalRecord } from "../causality/record.ts";
 import { isDead } from "../causality/register.ts";
 import type { DataType } from "./data-type.ts";
 import { historyOf } from "./key-version.ts";
-import { type Arithmetic, decodeMutation, encodeMutation, type MutationStep } from "./mutation.ts";
+import type { Arithmetic } from "./increment.ts";
 import { effectiveExpiryOf, visibleParts, visibleText } from "./stored-parts.ts";
-import { applyMutation } from "./single-row.test.ts";
+import {
+  add,
+  applyMutation,
+  type Change,
+  changing,
+  clear,
+  expireAfter,
+  put,
+  remove,
+} from "./single-row.test.ts";
 
 const NOW = 1_000_000;
 
@@ -28,24 +36,20 @@ class Replicas {
   /**
    * Applies a mutation on one replica and returns the delta without delivering it to the others.
    */
-  change(
-    at: number,
-    dataType: DataType | undefined,
-    ...steps: readonly MutationStep[]
-  ): CausalRecord {
+  change(at: number, dataType: DataType | undefined, ...steps: readonly Change[]): CausalRecord {
     const record = this.records[at]!;
     const author = { ...actorOf(at), n: this.#last[at]! + 1, wallMs: this.wallMs };
-    const result = applyMutation(record, { dataType, steps }, author);
-    assert.ok("delta" in result, "detail" in result ? result.detail : "");
+    const result = applyMutation(record, changing(dataType, steps), author);
+    assert.ok("delta" in result, "code" in result ? result.code : "");
     const { delta } = result;
     this.#last[at] = highestDotOf(delta.context, actorOf(at))?.n ?? this.#last[at]!;
     if (!this.full.has(at)) this.records[at] = record.join(delta);
     return delta;
   }
 
-  rejection(dataType: DataType, step: MutationStep): string | undefined {
+  rejection(dataType: DataType, step: Change): string | undefined {
     const author = { ...actorOf(0), n: 1, wallMs: this.wallMs };
-    const result = applyMutation(this.records[0]!, { dataType, steps: [step] }, author);
+    const result = applyMutation(this.records[0]!, changing(dataType, [step]), author);
     return "code" in result ? result.code : undefined;
   }
 
@@ -86,7 +90,7 @@ test("crdt: a concurrent add wins over the removal of a set member", () => {
   const copies = new Replicas();
   copies.change(0, "set", put("ma"), put("mb"));
   copies.sync();
-  copies.change(0, "set", { kind: "remove", path: "ma" }, { kind: "remove", path: "mb" });
+  copies.change(0, "set", remove("ma"), remove("mb"));
   copies.change(1, "set", put("ma"));
   assert.deepEqual(copies.parts("set"), ["a"]);
 });
@@ -95,7 +99,7 @@ test("crdt: a concurrent increment does not bring back a removed count", () => {
   const copies = new Replicas();
   copies.change(0, "hash", add("fx", 5));
   copies.sync();
-  copies.change(1, "hash", { kind: "remove", path: "fx" });
+  copies.change(1, "hash", remove("fx"));
   copies.change(0, "hash", add("fx", 2));
   assert.deepEqual(copies.parts("hash"), ["x2"]);
   copies.change(0, "hash", add("fx", 3));
@@ -108,7 +112,7 @@ test("crdt: a removal hides a counter even on a replica that missed the last inc
   copies.change(0, "hash", add("fx", 5), put("fy"));
   copies.sync();
   copies.receive(1, copies.change(0, "hash", add("fx", 7)));
-  copies.receive(2, copies.change(1, "hash", { kind: "remove", path: "fx" }));
+  copies.receive(2, copies.change(1, "hash", remove("fx")));
   assert.equal(visibleParts(copies.records[2]!, "hash", NOW).get("x"), undefined);
 });
 
@@ -127,7 +131,7 @@ test("crdt: a counter removed with a full disk restarts from zero", () => {
   const copies = new Replicas();
   copies.receive(1, copies.change(0, "hash", add("fx", 5), put("fy")));
   copies.full.add(0);
-  copies.receive(1, copies.change(0, "hash", { kind: "remove", path: "fx" }));
+  copies.receive(1, copies.change(0, "hash", remove("fx")));
   copies.receive(1, copies.change(0, "hash", add("fx", 1)));
   assert.deepEqual(copies.parts("hash"), ["x1", "y"]);
 });
@@ -136,7 +140,7 @@ test("crdt: repeatedly removing a counter does not grow the record", () => {
   const copies = new Replicas();
   for (let round = 0; round < 100; round++) {
     copies.receive(1, copies.change(0, "text", add("", 1)));
-    copies.receive(0, copies.change(1, "text", { kind: "clear" }));
+    copies.receive(0, copies.change(1, "text", clear));
   }
   assert.ok(encodeRecord(copies.sync()).length < 100);
 });
@@ -148,14 +152,14 @@ test("crdt: of two concurrent data types the first is visible, and the next writ
   assert.deepEqual(copies.parts("hash"), ["a1"]);
   assert.deepEqual(copies.parts("set"), []);
   assert.equal(copies.rejection("set", put("mb")), "WRONG_TYPE");
-  copies.change(2, "hash", { kind: "remove", path: "fa" });
+  copies.change(2, "hash", remove("fa"));
   assert.deepEqual(copies.parts("set"), [], "the write to the hash also removed the hidden set");
 });
 
 test("crdt: a key TTL expires all parts, and a later write starts an empty key", () => {
   const copies = new Replicas();
   copies.change(0, "hash", put("fa", "1"), add("fn", 4));
-  copies.change(0, undefined, { kind: "expire-at", untilMs: NOW + 100 });
+  copies.change(0, undefined, expireAfter(100));
   copies.change(1, "hash", put("fb", "2"));
   assert.deepEqual(copies.parts("hash"), ["a1", "b2", "n4"]);
   assert.equal(effectiveExpiryOf(copies.sync(), NOW), NOW + 100);
@@ -169,9 +173,9 @@ test("crdt: a key TTL expires all parts, and a later write starts an empty key",
 
 test("crdt: a relative TTL starts now, and the expiry is capped at 2^48 - 1", () => {
   const copies = new Replicas();
-  copies.change(0, "set", put("ma"), { kind: "expire-after", ms: 100 });
+  copies.change(0, "set", put("ma"), expireAfter(100));
   assert.equal(effectiveExpiryOf(copies.sync(), NOW), NOW + 100);
-  copies.change(0, "set", { kind: "expire-after", ms: Number.MAX_SAFE_INTEGER });
+  copies.change(0, "set", expireAfter(Number.MAX_SAFE_INTEGER));
   assert.equal(effectiveExpiryOf(copies.sync(), NOW), 2 ** 48 - 1);
 });
 
@@ -181,7 +185,7 @@ test("crdt: rejects an increment of a non-number or beyond 64 bits", () => {
   assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
   copies.change(0, "text", put("", "1.5"));
   assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
-  copies.change(0, "text", { kind: "add", path: "", amount: 1, arithmetic: "double" });
+  copies.change(0, "text", add("", 1, "double"));
   assert.equal(copies.text(), "2.5");
   copies.change(0, "text", put("", "007"));
   assert.equal(copies.rejection("text", add("", 1)), "NOT_A_NUMBER");
@@ -191,12 +195,12 @@ test("crdt: rejects an increment of a non-number or beyond 64 bits", () => {
 
 test("crdt: rejects an increment that overflows, and clamps concurrent ones", () => {
   const copies = new Replicas();
-  const more = { kind: "add", path: "", amount: 1.7e308, arithmetic: "double" } as const;
+  const more = add("", 1.7e308, "double");
   copies.change(0, "text", put("", "-1.7e308"));
   copies.change(0, "text", more);
   assert.equal(copies.rejection("text", more), "NOT_A_NUMBER");
-  copies.change(1, "text", { ...more, amount: Number.MAX_VALUE });
-  copies.change(2, "text", { ...more, amount: Number.MAX_VALUE });
+  copies.change(1, "text", add("", Number.MAX_VALUE, "double"));
+  copies.change(2, "text", add("", Number.MAX_VALUE, "double"));
   assert.equal(Number(copies.text()), Number.MAX_VALUE);
 });
 
@@ -206,7 +210,7 @@ test("crdt: concurrent 64-bit increments and a concurrent reset merge exactly", 
   copies.change(1, "text", add("", "4611686018427387901"));
   copies.change(2, "text", add("", 1));
   assert.equal(copies.text(), "9223372036854775807");
-  copies.change(2, "text", { kind: "clear" });
+  copies.change(2, "text", clear);
   copies.change(0, "text", add("", -3));
   assert.equal(copies.text(), "-3");
   assert.deepEqual(decodeRecord(encodeRecord(copies.sync())), copies.sync());
@@ -215,9 +219,9 @@ test("crdt: concurrent 64-bit increments and a concurrent reset merge exactly", 
 test("crdt: a double increment does not round a 64-bit counter", () => {
   const copies = new Replicas();
   copies.change(0, "text", add("", "1798329600000000001"));
-  copies.change(0, "text", { kind: "add", path: "", amount: 1, arithmetic: "double" });
+  copies.change(0, "text", add("", 1, "double"));
   assert.equal(copies.text(), "1798329600000000002");
-  copies.change(0, "text", { kind: "add", path: "", amount: 0.5, arithmetic: "double" });
+  copies.change(0, "text", add("", 0.5, "double"));
   assert.equal(copies.text(), "1798329600000000002.5");
 });
 
@@ -236,7 +240,7 @@ test("crdt: one coordinator rounds each increment, and concurrent ones add up ex
   const totals = (arithmetic: Arithmetic, ...replicas: readonly number[]): string | undefined => {
     const copies = new Replicas();
     for (const at of replicas) {
-      copies.change(at, "text", { kind: "add", path: "", amount: 0.1, arithmetic });
+      copies.change(at, "text", add("", 0.1, arithmetic));
     }
     return copies.text();
   };
@@ -247,8 +251,8 @@ test("crdt: one coordinator rounds each increment, and concurrent ones add up ex
 
 test("crdt: adding a member again keeps the key's version, and wins over a concurrent removal", () => {
   const copies = new Replicas();
-  const member = (path: string): MutationStep => {
-    return { kind: "put-member", path, value: utf8Encode(""), when: "always" };
+  const member = (path: string): Change => {
+    return (view) => view.put(path, utf8Encode(""), true);
   };
   const version = (): unknown => historyOf(copies.records[0]!, NOW);
   copies.change(0, "set", member("ma"), member("mb"));
@@ -258,11 +262,11 @@ test("crdt: adding a member again keeps the key's version, and wins over a concu
   assert.deepEqual(version(), first);
   copies.change(0, "set", member("mc"));
   assert.notDeepEqual(version(), first);
-  copies.change(0, "set", { kind: "remove", path: "mc" });
+  copies.change(0, "set", remove("mc"));
   const last = version();
   assert.notDeepEqual(last, first);
   copies.change(0, "set", member("ma"));
-  copies.change(1, "set", { kind: "remove", path: "ma" });
+  copies.change(1, "set", remove("ma"));
   assert.deepEqual(copies.parts("set"), ["a", "b"]);
   assert.notDeepEqual(version(), last);
 });
@@ -301,7 +305,7 @@ function checkCounter(seed: number): void {
     } else if (roll < 0.55) {
       for (const added of received[at]!) removed.add(added);
       deltas.push({
-        delta: copies.change(at, "hash", { kind: "remove", path: "fn" }),
+        delta: copies.change(at, "hash", remove("fn")),
         deliveries: [],
       });
     } else if (deltas.length > 0) {
@@ -321,44 +325,6 @@ function checkCounter(seed: number): void {
   assert.deepEqual(decodeRecord(encodeRecord(record)), record);
 }
 
-function put(path: string, value = ""): MutationStep {
-  return { kind: "put", path, value: utf8Encode(value), when: "always" };
-}
-
-function add(path: string, amount: Decimal): MutationStep {
-  return { kind: "add", path, amount, arithmetic: "integer" };
-}
-
 function actorOf(at: number): Actor {
   return { high: at, low: 7, epoch: 1 };
 }
-
-test("crdt: a condition on the key applies to all following steps", () => {
-  const copies = new Replicas();
-  const lock = (value: string): readonly MutationStep[] => [
-    { kind: "require", when: "if-absent" },
-    { kind: "put", path: "", value: utf8Encode(value), when: "always" },
-    { kind: "expire-at", untilMs: copies.wallMs + 10 },
-  ];
-  copies.change(0, undefined, ...lock("a"));
-  copies.wallMs += 5;
-  copies.change(0, undefined, ...lock("b"));
-  assert.deepEqual(
-    [copies.text(), effectiveExpiryOf(copies.sync(), copies.wallMs)],
-    ["a", NOW + 10],
-  );
-  copies.wallMs += 5;
-  copies.change(0, undefined, ...lock("c"));
-  assert.equal(copies.text(), "c");
-});
-
-test("mutation: an unknown arithmetic is malformed", () => {
-  const step = { kind: "add", path: "", amount: 1, arithmetic: "integer" } as const;
-  const bytes = encodeMutation({ dataType: undefined, steps: [step] });
-  assert.deepEqual(decodeMutation(bytes)?.steps, [step]);
-  // The arithmetic follows the data type, the step count and the step kind.
-  bytes[3] = 0;
-  assert.deepEqual(decodeMutation(bytes)?.steps, [{ ...step, arithmetic: "double" }]);
-  bytes[3] = 5;
-  assert.equal(decodeMutation(bytes), undefined);
-});

@@ -42,8 +42,7 @@ import {
   registerPayload,
   withoutExpiry,
 } from "../causality/register.ts";
-import type { MutationError } from "./answer.ts";
-import { incrementError } from "./increment.ts";
+import { type IncrementError, incrementError } from "./increment.ts";
 import { keepingVersion } from "./key-version.ts";
 import { type DataType, markerPath } from "./data-type.ts";
 import type { ViewStep } from "./key-view.ts";
@@ -74,7 +73,7 @@ export function applySteps(
   record: CausalRecord,
   steps: readonly RowStep[],
   author: MutationAuthor,
-): CausalRecord | MutationError {
+): CausalRecord | IncrementError {
   const builder = new DeltaBuilder(record, author);
   for (const step of steps) {
     const problem = builder.apply(step);
@@ -112,7 +111,7 @@ class DeltaBuilder {
     }
   }
 
-  apply(step: RowStep): MutationError | undefined {
+  apply(step: RowStep): IncrementError | undefined {
     switch (step.kind) {
       case "put":
         return this.#put(step);
@@ -169,7 +168,7 @@ class DeltaBuilder {
    * The value carries its own expiry, like that of a put. A key TTL would also expire concurrent
    * values.
    */
-  #replace({ value, ttlMs = Infinity }: Extract<ViewStep, { kind: "replace" }>): undefined {
+  #replace({ value, ttlMs }: Extract<ViewStep, { kind: "replace" }>): undefined {
     this.#coverAll();
     const expires = ttlMs !== Infinity;
     const payload = expires
@@ -184,7 +183,7 @@ class DeltaBuilder {
     this.#mint("", expires ? EXPIRING : REGISTER, distinctPayload(payload, origin));
   }
 
-  #add({ path, amount }: Extract<ViewStep, { kind: "add" }>): MutationError | undefined {
+  #add({ path, amount }: Extract<ViewStep, { kind: "add" }>): IncrementError | undefined {
     if (path === "") this.#promoteValueTtl();
     const dots = this.#dotsAt(path);
     const parts = new CausalRecord(this.#record.context, dots, this.#record.resets);

@@ -4,32 +4,39 @@ import { Random } from "../../base/random.ts";
 import { utf8Decode, utf8Encode } from "../../base/utf8.ts";
 import { highestDotOf } from "../causality/context.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../causality/record.ts";
-import type { KeySummary, Answer } from "./answer.ts";
+import { removeRanges } from "../../commands/changes.ts";
+import type { CommandRun } from "../../commands/command-run.ts";
+import { type KeySummary, summaryOf } from "../../commands/fields.ts";
+import { CLAIM } from "../../commands/list-claims.ts";
+import { LPUSH, RPUSH } from "../../commands/lists.ts";
+import { POP } from "../../commands/parts.ts";
 import { applySteps, type MutationAuthor } from "./apply-steps.ts";
 import { Collection, ROW_LIMITS, type RowLimits } from "./collection.ts";
 import { type DataType, hasMarker, partPath } from "./data-type.ts";
 import { KeyView } from "./key-view.ts";
-import {
-  type CrdtMutation,
-  decodeMutation,
-  encodeMutation,
-  type MutationStep,
-} from "./mutation.ts";
-import { decodeQuery, encodeQuery } from "./query.ts";
 import { routeChanges, clearChunks, type RowSteps } from "./row-router.ts";
-import { runMutation, type MutationOptions } from "./run-mutation.ts";
-import { PAGE_PARTS_MAX, runQuery } from "./run-query.ts";
+import { PAGE_PARTS_MAX, rangePage, rankOf, rowPage, samplePage } from "./part-pages.ts";
 import { encodeScore, scoreOf } from "./score.ts";
-import type { PartRange, Selection } from "./selection.ts";
-import { SINGLE_ROW } from "./single-row.test.ts";
+import type { PartRange } from "./part-range.ts";
+import {
+  add,
+  type Change,
+  changing,
+  clear,
+  expireAfter,
+  remove,
+  runOf,
+  SINGLE_ROW,
+} from "./single-row.test.ts";
 
 const REMOVAL_ROWS = 32;
 const TINY: RowLimits = { parts: 2, bytes: 1000 };
-const ALL: Selection = { kind: "range", range: { by: "rank", start: 0, stop: -1 } };
+const ALL: PartRange = { by: "rank", start: 0, stop: -1 };
 
 interface Response {
   readonly parts: readonly (readonly [name: string, value: string])[];
   readonly summary: KeySummary;
+  readonly count: number;
 }
 
 /** The rows of one key on one replica. */
@@ -46,25 +53,29 @@ class Replica {
     this.#id = id;
   }
 
-  mutate(dataType: DataType | undefined, ...steps: readonly MutationStep[]): Response | string {
-    let answer: Answer | undefined = undefined;
-    let rest: CrdtMutation | undefined = decodeMutation(encodeMutation({ dataType, steps }));
-    while (rest !== undefined) {
-      const view: KeyView = new KeyView(this.index, this.wallMs);
-      const result = runMutation(view, rest, this.#options());
-      if ("code" in result) return result.code;
-      answer ??= result.answer;
-      const isLarge: boolean = view.isCleared && this.index.chunkCount > REMOVAL_ROWS;
-      this.commit(isLarge ? clearChunks(this.index, REMOVAL_ROWS) : routeChanges(view));
-      rest = isLarge ? { dataType: undefined, steps: view.steps } : result.rest;
+  get view(): KeyView {
+    return new KeyView(this.index, this.wallMs);
+  }
+
+  /** Returns the results of the changes, or an error code. */
+  mutate(dataType: DataType | undefined, ...changes: readonly Change[]): unknown {
+    const run = this.#runOf(dataType, changes);
+    while (!run.isDone) {
+      const { view } = this;
+      const failure = run.proceed(view);
+      if (failure !== undefined) return failure.code;
+      while (view.isCleared && this.index.chunkCount > REMOVAL_ROWS) {
+        this.commit(clearChunks(this.index, REMOVAL_ROWS));
+      }
+      this.commit(routeChanges(view));
     }
-    return respond(answer!);
+    return run.reply;
   }
 
   /** Runs a mutation on a view, as a script does, and leaves the commit to the caller. */
-  run(view: KeyView, dataType: DataType, steps: readonly MutationStep[]): Response | string {
-    const result = runMutation(view, { dataType, steps }, this.#options());
-    return "code" in result ? result.code : respond(result.answer!);
+  run(view: KeyView, dataType: DataType, changes: readonly Change[]): unknown {
+    const run = this.#runOf(dataType, changes);
+    return run.proceed(view)?.code ?? run.reply;
   }
 
   commit(rows: readonly RowSteps[]): void {
@@ -76,14 +87,14 @@ class Replica {
     this.receive(deltas);
   }
 
-  query(select: Selection, view = new KeyView(this.index, this.wallMs)): Response {
-    const query = decodeQuery(encodeQuery({ dataType: undefined, select }))!;
-    return respond(runQuery(view, query) as Answer);
+  query(range: PartRange, view = this.view): Response {
+    const { parts, count } = rangePage(view, range);
+    const texts = parts.map(([name, value]) => [name, utf8Decode(value)!] as const);
+    return { parts: texts, summary: summaryOf(view), count };
   }
 
-  #options(): MutationOptions {
-    const origin = `${this.#id}.${this.#mutations++}`;
-    return { origin, defaultTtlMs: undefined, removalRows: REMOVAL_ROWS };
+  #runOf(dataType: DataType | undefined, changes: readonly Change[]): CommandRun {
+    return runOf(changing(dataType, changes), `${this.#id}.${this.#mutations++}`, REMOVAL_ROWS);
   }
 
   receive(rows: ReadonlyMap<number, CausalRecord>): void {
@@ -104,21 +115,33 @@ class Replica {
   }
 }
 
-function respond({ parts, summary }: Answer): Response {
-  return { parts: parts.map(([name, value]) => [name, utf8Decode(value)!]), summary };
-}
-
-function put(dataType: DataType, name: string, value: number | string): MutationStep {
+function put(dataType: DataType, name: string, value: number | string): Change {
   const bytes = typeof value === "number" ? encodeScore(value) : utf8Encode(value);
-  return { kind: "put", path: partPath(dataType, name), value: bytes, when: "always" };
+  return (view) => view.put(partPath(dataType, name), bytes);
 }
 
-function push(end: "first" | "last", value: string): MutationStep {
-  return { kind: "push", end, value: utf8Encode(value) };
+function push(end: "first" | "last", value: string): Change {
+  const command = end === "first" ? LPUSH : RPUSH;
+  return (view, context) => command.run(view, [utf8Encode(value)], context);
 }
 
-function valuesOf(response: Response | string): string {
-  return (response as Response).parts.map(([, value]) => value).join("");
+/** Pops or claims elements of a list, and returns their values. */
+function pop(from: "first" | "last", count: number, claimMs = 0): Change {
+  return (view, context) => {
+    const { parts } =
+      claimMs === 0
+        ? POP.run(view, { dataType: "list", from, count }, context)
+        : CLAIM.run(view, { from, count, claimMs }, context);
+    return parts.map(([, value]) => utf8Decode(value)).join("");
+  };
+}
+
+function trim(...ranges: readonly PartRange[]): Change {
+  return (view, context) => removeRanges(view, context, ranges);
+}
+
+function valuesOf({ parts }: Response): string {
+  return parts.map(([, value]) => value).join("");
 }
 
 function randomRange(random: Random): PartRange {
@@ -142,18 +165,15 @@ function randomScore(random: Random): number {
   return random.pick([-Infinity, -2.5, -1, -0, 0, 1, 2, 3, 1e9, Infinity]);
 }
 
-function randomStep(random: Random, dataType: DataType): MutationStep {
+function randomStep(random: Random, dataType: DataType): Change {
   const path = partPath(dataType, String(random.integer(20)));
   const value = encodeScore(random.between(-3, 3));
-  const when = random.pick(["always", "always", "always", "if-absent", "if-present"] as const);
   const roll = random.integer(100);
-  if (roll < 45) return { kind: "put", path, value, when };
-  if (roll < 65) return { kind: "add", path, amount: random.between(1, 5), arithmetic: "integer" };
-  if (roll < 80) return { kind: "remove", path };
-  if (roll < 87) return { kind: "put-score", path, value, when, only: "greater" };
-  if (roll < 92) return { kind: "pop", select: { kind: "range", range: randomRange(random) } };
-  if (roll < 97) return { kind: "remove-range", range: randomRange(random) };
-  return roll < 99 ? { kind: "require", when } : { kind: "clear" };
+  if (roll < 40) return (view) => view.put(path, value);
+  if (roll < 52) return (view) => view.get(path) === undefined && view.put(path, value);
+  if (roll < 72) return add(path, random.between(1, 5));
+  if (roll < 88) return remove(path);
+  return roll < 99 ? trim(randomRange(random)) : clear;
 }
 
 test("collection: chunks behave like a single row in random concurrent histories", () => {
@@ -174,7 +194,7 @@ test("collection: chunks behave like a single row in random concurrent histories
         replica.wallMs = 1000 + turn;
         if (isSync) replica.receive(replicas[from]!.rows);
         const response = replica.mutate(dataType, ...steps);
-        return [typeof response === "string" ? response : response.summary, replica.query(ALL)];
+        return [response, replica.query(ALL)];
       });
       assert.deepEqual(chunked, single, `seed ${seed}, turn ${turn}`);
     }
@@ -191,23 +211,12 @@ test("collection: mutations on one view act like mutations that are committed on
       const view = new KeyView(together.index, together.wallMs);
       for (let turn = random.between(1, 12); turn > 0; turn--) {
         const dataType = random.pick<DataType>(dataTypes);
-        const steps = Array.from({ length: random.between(1, 2) }, (): MutationStep => {
+        const steps = Array.from({ length: random.between(1, 2) }, (): Change => {
           const roll = random.integer(100);
-          if (roll < 8) return { kind: "expire-after", ms: random.pick([0, 15, 500]) };
+          if (roll < 8) return expireAfter(random.pick([0, 15, 500]));
           if (dataType !== "list") return randomStep(random, dataType);
           if (roll < 65) return push(random.pick(["first", "last"] as const), `${roll}`);
-          const range = {
-            by: "rank",
-            start: 0,
-            stop: -1,
-            limit: 2,
-            reverse: roll % 2 === 0,
-          } as const;
-          return {
-            kind: "pop",
-            select: { kind: "range", range },
-            ...(roll > 90 && { claimMs: 25 }),
-          };
+          return pop(roll % 2 === 0 ? "last" : "first", 2, roll > 90 ? 25 : 0);
         });
         const where = `seed ${seed}, script ${script}`;
         assert.deepEqual(
@@ -215,8 +224,8 @@ test("collection: mutations on one view act like mutations that are committed on
           each.mutate(dataType, ...steps),
           where,
         );
-        const select = { kind: "range", range: randomRange(random) } as const;
-        assert.deepEqual(together.query(select, view), each.query(select), where);
+        const range = randomRange(random);
+        assert.deepEqual(together.query(range, view), each.query(range), where);
       }
       together.commit(routeChanges(view));
       assert.deepEqual(together.query(ALL), each.query(ALL), `seed ${seed}, script ${script}`);
@@ -234,7 +243,7 @@ test("collection: ranges, counts and ranks agree with a sorted array", () => {
     replica.mutate("sorted-set", put("sorted-set", name, scores.get(name)!));
     const byName = [...scores.keys()].sort();
     const byScore = byName.toSorted((a, b) => Math.sign(scores.get(a)! - scores.get(b)!) || 0);
-    assert.equal(replica.query({ kind: "rank", name }).summary.rank, byScore.indexOf(name));
+    assert.equal(rankOf(replica.view, partPath("sorted-set", name)), byScore.indexOf(name));
 
     const range = randomRange(random);
     const ascending = range.by === "name" ? byName : byScore;
@@ -250,9 +259,9 @@ test("collection: ranges, counts and ranks agree with a sorted array", () => {
       const isAbove = range.min!.isOpen ? own > low : own >= low;
       return isAbove && (range.max!.isOpen ? own < high : own <= high);
     });
-    const { parts, summary } = replica.query({ kind: "range", range });
+    const { parts, count } = replica.query(range);
     assert.deepEqual(
-      [parts.map(([each]) => each), summary.count],
+      [parts.map(([each]) => each), count],
       [within.slice(range.offset).slice(0, range.limit), within.length],
     );
   }
@@ -263,16 +272,12 @@ test("collection: a list keeps its order, and hides a claimed element until its 
     const list = new Replica(limits);
     list.mutate("list", push("last", "c"), push("first", "b"), push("last", "d"));
     list.mutate("list", push("first", "a"), push("last", "e"));
-    const at = (rank: number): Selection => {
-      return { kind: "range", range: { by: "rank", start: rank, stop: rank } };
-    };
-    assert.equal(valuesOf(list.mutate("list", { kind: "pop", select: at(-1) })), "e");
-    for (const expected of "bc") {
-      const response = list.mutate("list", { kind: "pop", select: at(1), claimMs: 1000 });
-      assert.equal((response as Response).summary.cursor, 2000);
-      assert.equal(valuesOf(response), expected);
+    assert.deepEqual(list.mutate("list", pop("last", 1)), ["e"]);
+    for (const expected of "ab") {
+      assert.deepEqual(list.mutate("list", pop("first", 1, 1000)), [expected]);
     }
-    assert.deepEqual([valuesOf(list.query(ALL)), list.query(ALL).summary.size], ["ad", 2]);
+    list.wallMs = 1999;
+    assert.deepEqual([valuesOf(list.query(ALL)), list.query(ALL).summary.size], ["cd", 2]);
     list.wallMs = 2000;
     assert.equal(valuesOf(list.query(ALL)), "abcd");
   }
@@ -301,18 +306,18 @@ test("collection: a write changes one chunk and the header, and responses are bo
   const replica = filled(1000, ROW_LIMITS);
   assert.equal(replica.mostRowsWritten, 2);
   assert.equal(replica.index.chunkCount, (1000 - 32) / 8);
-  const { parts, summary } = replica.query(ALL);
-  assert.deepEqual([parts.length, summary.count, summary.size], [PAGE_PARTS_MAX, 1000, 1000]);
-  const sample = replica.query({ kind: "sample", count: 100, seed: 1 });
-  assert.equal(sample.parts.length, 100);
-  assert.notDeepEqual(replica.query({ kind: "sample", count: 100, seed: 2 }), sample);
+  const { parts, summary, count } = replica.query(ALL);
+  assert.deepEqual([parts.length, count, summary.size], [PAGE_PARTS_MAX, 1000, 1000]);
+  const sample = samplePage(replica.view, 100, 1);
+  assert.equal(sample.length, 100);
+  assert.notDeepEqual(samplePage(replica.view, 100, 2), sample);
 
   const seen = new Set<string>();
   let cursor = 0;
   do {
-    const page = replica.query({ kind: "page", cursor, count: 50 });
+    const page = rowPage(replica.view, cursor, 50);
     for (const [name] of page.parts) seen.add(name);
-    cursor = page.summary.cursor;
+    cursor = page.cursor;
   } while (cursor !== 0);
   assert.equal(seen.size, 1000);
 });
@@ -321,18 +326,17 @@ test("collection: large removals take bounded writes and leave no chunks or mark
   const trimmed = filled(1000);
   const response = trimmed.mutate(
     "sorted-set",
-    { kind: "remove-range", range: { by: "rank", start: 0, stop: 399 } },
-    { kind: "remove-range", range: { by: "rank", start: 403, stop: -1 } },
+    trim({ by: "rank", start: 0, stop: 399 }, { by: "rank", start: 403, stop: -1 }),
   );
-  assert.equal((response as Response).summary.count, 997);
+  assert.deepEqual(response, [997]);
   assert.equal(valuesOf(trimmed.query(ALL)), "400401402");
-  trimmed.mutate("sorted-set", { kind: "pop", select: ALL });
+  trimmed.mutate("sorted-set", trim(ALL));
 
   const cleared = filled(1000);
-  assert.equal((cleared.mutate(undefined, { kind: "clear" }) as Response).summary.size, 1000);
+  cleared.mutate(undefined, clear);
 
   const expired = filled(1000);
-  expired.mutate(undefined, { kind: "expire-after", ms: 5 });
+  expired.mutate(undefined, expireAfter(5));
   assert.equal(expired.query(ALL).summary.expiresAtMs, 1005);
   expired.wallMs = 1005;
   assert.equal(expired.query(ALL).summary.dataType, undefined);
@@ -353,9 +357,9 @@ test("collection: every change to a chunk changes the version of the whole key",
     return new KeyView(replica.index, replica.wallMs).history.join(",");
   };
   const before = version();
-  replica.mutate("sorted-set", { kind: "remove", path: partPath("sorted-set", "missing") });
+  replica.mutate("sorted-set", remove(partPath("sorted-set", "missing")));
   assert.equal(version(), before);
-  replica.mutate("sorted-set", { kind: "remove", path: partPath("sorted-set", "m999") });
+  replica.mutate("sorted-set", remove(partPath("sorted-set", "m999")));
   assert.notEqual(version(), before);
   assert.equal(scoreOf(replica.index.value(partPath("sorted-set", "m1"))!), 919);
 });

@@ -6,7 +6,7 @@
  *     set           "m" + member           an empty value
  *     sorted set    "s" + member           the score
  *     list          "l" + position         an element; positions sort bytewise
- *     stream        "x" + name             entries and groups; see `stream-steps.ts`
+ *     stream        "x" + name             entries and groups; see `stream-editor.ts`
  *
  * The type of a key is not stored but derived from the paths of its parts. Concurrent writes can
  * leave parts of two types in one record. Every replica then shows the type that comes first in

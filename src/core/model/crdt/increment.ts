@@ -1,5 +1,5 @@
 /**
- * The arithmetic of increments. The coordinator rounds the result as the step requests, and stores
+ * The arithmetic of increments. The coordinator rounds the result as requested, and stores
  * the exact difference in the counter. One client therefore gets the results of that arithmetic,
  * and concurrent increments add up without further rounding, in any order.
  */
@@ -12,12 +12,26 @@ import {
 } from "../../base/decimal.ts";
 import { decodeBinaryString } from "../../base/bytes.ts";
 import { utf8Encode } from "../../base/utf8.ts";
-import type { MutationStep } from "./mutation.ts";
 import { encodeScore, parseInfinity } from "./score.ts";
 
-type AddStep = Extract<MutationStep, { kind: "add" }>;
+/**
+ * How an increment is rounded and checked.
+ *
+ *     double     rounds to a double, which must be finite
+ *     integer    requires the value and the result to be 64-bit integers without leading zeros
+ *     extended   rounds like Redis's `INCRBYFLOAT`
+ *     score      rounds to a double, which may be infinite
+ *     exact      does not round
+ */
+export type Arithmetic = "double" | "integer" | "extended" | "score" | "exact";
 
-interface IncrementError {
+export interface Addition {
+  readonly path: string;
+  readonly amount: Decimal;
+  readonly arithmetic: Arithmetic;
+}
+
+export interface IncrementError {
   readonly code: "NOT_A_NUMBER";
   readonly detail: string;
 }
@@ -34,12 +48,12 @@ export const INCREMENT_PROBLEMS = {
 const INTEGER = /^(?:0|-?[1-9]\d*)$/;
 
 /**
- * Returns the value after the step. Only a score can become infinite. A value that `isMerged` from
- * concurrent increments may exceed 64 bits, and an integer step can bring it back.
+ * Returns the value after the addition. Only a score can become infinite. A value that `isMerged`
+ * from concurrent increments may exceed 64 bits, and an integer amount can bring it back.
  */
 export function incremented(
   text: Uint8Array | undefined,
-  { path, amount, arithmetic }: AddStep,
+  { path, amount, arithmetic }: Addition,
   isMerged: boolean,
 ): Decimal | IncrementError {
   const before = text === undefined ? 0 : parseDecimal(text);
@@ -69,14 +83,14 @@ interface Increment {
 
 export function increment(
   text: Uint8Array | undefined,
-  step: AddStep,
+  addition: Addition,
   isMerged: boolean,
 ): Increment | IncrementError {
-  const after = incremented(text, step, isMerged);
+  const after = incremented(text, addition, isMerged);
   if (typeof after === "object") return after;
-  const { arithmetic } = step;
+  const { arithmetic } = addition;
   if (arithmetic === "integer" || arithmetic === "exact") {
-    return { value: utf8Encode(decimalText(after)), amount: step.amount };
+    return { value: utf8Encode(decimalText(after)), amount: addition.amount };
   }
   const before = text === undefined ? 0 : parseDecimal(text);
   if (before === undefined || !Number.isFinite(Number(after))) {

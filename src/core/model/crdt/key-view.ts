@@ -1,6 +1,6 @@
 /**
- * One key as plain, mutable data: a type, an expiry time, and values by path, in order. Queries and
- * mutations run against a view, and know nothing about rows and dots.
+ * One key as plain, mutable data: a type, an expiry time, and values by path, in order. Commands
+ * run against a view, and know nothing about rows and dots.
  *
  * A view reads the key's index as of one wall-clock time, and never changes it. It keeps its
  * changes in an overlay, and lists them in `steps`, from which the commit builds one delta per row
@@ -10,21 +10,31 @@ import { BTree } from "../../base/b-tree.ts";
 import { bytesEqual } from "../../base/bytes.ts";
 import { KEY_TTL } from "../causality/record.ts";
 import { EXPIRY_MS_MAX, keyExpiryOf, type Sibling, siblingsOf } from "../causality/register.ts";
-import type { Part } from "./answer.ts";
 import type { Collection } from "./collection.ts";
 import { DATA_TYPES, type DataType, dataTypeOfPath, hasMarker, partName } from "./data-type.ts";
 import { historyOf, type KeyVersion } from "./key-version.ts";
 import { isClaimed } from "./list-positions.ts";
-import type { MutationStep } from "./mutation.ts";
+import type { Addition } from "./increment.ts";
 import { PartOrder } from "./part-order.ts";
 import { SCORE_KEY_BYTES, scoreKey, scoreOf } from "./score.ts";
 import { effectiveExpiryOf } from "./stored-parts.ts";
 
 /** A change to a view. It names its parts and has no conditions. */
-export type ViewStep = Extract<
-  MutationStep,
-  { kind: "put" | "add" | "remove" | "clear" | "replace" | "expire-at" }
->;
+export type ViewStep =
+  | { readonly kind: "put"; readonly path: string; readonly value: Uint8Array }
+  | ({ readonly kind: "add" } & Addition)
+  | { readonly kind: "remove"; readonly path: string }
+  | { readonly kind: "clear" }
+  /** A `ttlMs` of Infinity means no expiry. */
+  | { readonly kind: "replace"; readonly value: Uint8Array; readonly ttlMs: number }
+  /** An `untilMs` of 0 removes the expiry. */
+  | { readonly kind: "expire-at"; readonly untilMs: number };
+
+/**
+ * A name as a binary string, and its newest value. `older` has the other concurrent values of a
+ * text or of a part of a stream, newest first, because their readers merge those.
+ */
+export type Part = readonly [name: string, value: Uint8Array, older?: readonly Uint8Array[]];
 
 const NO_PARTS = new BTree<undefined>();
 const CLEAR: ViewStep = { kind: "clear" };
@@ -47,6 +57,8 @@ export class KeyView {
   changeCount = 0;
   /** About the number of bytes by which the changes have grown the key. */
   addedBytes = 0;
+  /** The size of the paths and values of all changes, including those that were superseded. */
+  writtenBytes = 0;
   /** The type of the stored parts that the view shows. Undefined if it shows none of them. */
   #storedType: DataType | undefined;
   /** The number of parts of a collection, including list elements that are claimed. */
@@ -106,7 +118,7 @@ export class KeyView {
     return this.#values?.has(path) === true ? this.#values.get(path) : this.#storedValue(path);
   }
 
-  /** Returns a part as an answer has it, or undefined if it does not exist. */
+  /** Returns a part with its concurrent values, or undefined if it does not exist. */
   part(path: string): Part | undefined {
     const mayHaveSiblings =
       path === "" ||
@@ -196,7 +208,7 @@ export class KeyView {
    */
   put(path: string, value: Uint8Array, mayRenew = false): void {
     const before = this.#set(path, value);
-    this.steps.push({ kind: "put", path, value, when: "always" });
+    this.steps.push({ kind: "put", path, value });
     if (!mayRenew || before === undefined || !bytesEqual(before, value)) this.changeCount++;
   }
 
@@ -285,6 +297,7 @@ export class KeyView {
 
   #change(path: string, before: Uint8Array | undefined, after: Uint8Array | undefined): void {
     (this.#values ??= new Map()).set(path, after);
+    this.writtenBytes += path.length + (after?.length ?? 0);
     if (before !== undefined) this.addedBytes -= path.length + before.length;
     if (after !== undefined) this.addedBytes += path.length + after.length;
     if (this.#byName !== undefined) this.#sortByName(path, before, after);
@@ -317,6 +330,11 @@ export class KeyView {
     this.#values = this.#byName = this.#byScore = this.#claimed = undefined;
     this.#hasEnded = true;
   }
+}
+
+/** Returns all concurrent values of a part, newest first. */
+export function valuesOf(part: Part | undefined): readonly Uint8Array[] {
+  return part === undefined ? [] : [part[1], ...(part[2] ?? [])];
 }
 
 function emptyOrder(pathAt: number): PartOrder {

@@ -36,6 +36,10 @@ export function claimed(position: string, untilMs: number): string {
   return position + encodeNumber(untilMs) + CLAIM;
 }
 
+export function unclaimed(claim: string): string {
+  return claim.slice(0, -NUMBER_BYTES - CLAIM.length);
+}
+
 /** Returns true if the position has a claim, which may have expired. */
 export function isClaim(position: string): boolean {
   return position.endsWith(CLAIM);

@@ -48,7 +48,7 @@ function movesOf({ stored, isCleared, movedBytesMax }: KeyView): readonly PartSt
     if (amount === undefined && kind !== REGISTER) continue;
     steps.push({ kind: "remove", path });
     if (amount !== undefined) steps.push({ kind: "add", path, amount, arithmetic: "exact" });
-    else steps.push({ kind: "put", path, value: registerValue(dot), when: "always" });
+    else steps.push({ kind: "put", path, value: registerValue(dot) });
   }
   return steps;
 }

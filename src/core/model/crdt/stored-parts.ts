@@ -1,9 +1,10 @@
 /** Reads the visible values and the expiry time from the record of one row. */
 import { type Dot, KEY_TTL, CausalRecord } from "../causality/record.ts";
 import { keyExpiryOf, isExpired, expiryOf, siblingsOf, isDead } from "../causality/register.ts";
-import type { Part } from "./answer.ts";
 import { type DataType, partName, dataTypeOf, dataTypeOfPath, isMarker } from "./data-type.ts";
 import { scoreOf, scoreKey } from "./score.ts";
+
+type NamedValue = readonly [name: string, value: Uint8Array];
 
 /** The wall-clock time at which nothing has expired. */
 export const NO_EXPIRY_CHECK = 0;
@@ -44,10 +45,10 @@ export function visibleParts(
 }
 
 /** Returns the parts in the order of their data type: by score in a sorted set, or else by name. */
-export function orderedParts(record: CausalRecord, dataType: DataType): Part[] {
-  const keyOf = ([name, value]: Part): string =>
+export function orderedParts(record: CausalRecord, dataType: DataType): NamedValue[] {
+  const keyOf = ([name, value]: NamedValue): string =>
     dataType === "sorted-set" ? scoreKey(scoreOf(value), name) : name;
-  const parts: Part[] = [...visibleParts(record, dataType, NO_EXPIRY_CHECK)];
+  const parts: NamedValue[] = [...visibleParts(record, dataType, NO_EXPIRY_CHECK)];
   return parts.sort((left, right) => (keyOf(left) < keyOf(right) ? -1 : 1));
 }
 

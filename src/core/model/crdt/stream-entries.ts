@@ -1,5 +1,5 @@
 /**
- * The entries of a stream, which are some of its parts. `stream-steps.ts` lists the others.
+ * The entries of a stream, which are some of its parts. `stream-editor.ts` lists the others.
  *
  *     name     "e" │ milliseconds u64 │ sequence u64 │ 6 random bytes
  *     value    the fields and their values, each after its length
@@ -7,7 +7,7 @@
  * In memory, the ID `ms-seq` is one 128-bit integer, with the milliseconds in its upper half.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
-import type { PartRange } from "./selection.ts";
+import type { PartRange } from "./part-range.ts";
 
 export type NameRange = Extract<PartRange, { by: "name" }>;
 

@@ -14,6 +14,7 @@
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
+import type { CommandCall } from "../../commands/command.ts";
 import { type HybridTime, laterTime, TIME_ZERO } from "../../model/causality/hybrid-time.ts";
 import { recordBytes } from "../../model/causality/record-codec.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
@@ -46,12 +47,12 @@ import { COMMIT_ROWS_MAX, commitTooLarge, Draft, type DraftKey } from "./draft.t
 import type { CoordinatorEnv } from "./env.ts";
 import { IndexChecks } from "./index-checks.ts";
 import { damagedRow } from "./local-rows.ts";
-import { expiredMeanwhile } from "./mutation-plan.ts";
+import { expiredMeanwhile } from "./command-plan.ts";
 import { type AdmittedRequest, emptyReceipt } from "./operation.ts";
 import { type Commit, type Plan, type PlannedWrite, planTimeOf, writeTimeOf } from "./plan.ts";
 import type { DeclaredRange } from "./prepared-range.ts";
 import { NO_READS, type PreparedRow, type Reads } from "./prepare.ts";
-import { queryOutcome } from "./read-outcomes.ts";
+import { commandRunOf, runOnView } from "./read-outcomes.ts";
 import { TurnWait } from "./turns.ts";
 import {
   clearsChunks,
@@ -144,16 +145,22 @@ export class BatchPlan implements Plan {
     if (conflict !== undefined) return conflict;
 
     const existed = new Map<OpenedItem, boolean>();
+    let writtenBytes = 0;
     for (const item of onViews) {
       const opened = views.get(item.key)!;
       existed.set(item, item.operation === "delete" && opened.view.dataType !== undefined);
-      const result = draft.mutate(opened, item.mutation, COMMIT_ROWS_MAX);
-      if ("kind" in result) return this.#naming(item.key, result);
-      if (result.rest !== undefined) return commitTooLarge(env);
+      const run = commandRunOf(env, admitted, item.key, item.call, COMMIT_ROWS_MAX);
+      const before = opened.view.writtenBytes;
+      // The reply of an item is not returned, so its size does not matter.
+      const failure = run.proceed(opened.view);
+      if (failure) return this.#naming(item.key, failed(failure.code, failure.message));
+      // Items such as `APPEND` can compute far more bytes than the batch has.
+      writtenBytes += opened.view.writtenBytes - before;
+      if (!run.isDone || writtenBytes > env.config.recordBytesMax) return commitTooLarge(env);
     }
     if (preview === undefined) return this.#commit(write, draft, views, existed);
     env.sizeLimits.onUse(now, preview.key);
-    return previewOutcome(write, views.get(preview.key)!.view, preview.query);
+    return previewOutcome(write, views.get(preview.key)!, preview.query);
   }
 
   onCommitted(now: Instant): void {
@@ -317,13 +324,14 @@ function plainValuesOf({ admitted }: PlannedWrite, view: KeyView): Uint8Array[] 
 
 function previewOutcome(
   { env, admitted }: PlannedWrite,
-  view: KeyView,
-  query: Uint8Array,
+  { key, view }: DraftKey,
+  query: CommandCall,
 ): Outcome {
   const receipt = emptyReceipt(env, admitted);
-  const answer = queryOutcome(env, { ...admitted.request, value: query }, view, undefined, receipt);
-  if (answer.kind !== "parts") return answer;
-  const result = encodePreviewResult({ version: view.storedVersion, answer });
+  const run = commandRunOf(env, admitted, key, query);
+  const failure = runOnView(env, run, view);
+  if (failure !== undefined) return failure;
+  const result = encodePreviewResult(query, { version: view.storedVersion, reply: run.reply });
   return { kind: "result", result, context: EMPTY_BYTES, receipt };
 }
 

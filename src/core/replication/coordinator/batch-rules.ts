@@ -1,7 +1,7 @@
-/** Decodes and validates the atomic batch of a request, before any of its keys is read. */
+/** Validates the atomic batch of a request, before any of its keys is read. */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { openContext } from "../../model/causality/sealed-context.ts";
-import { type CrdtMutation, NAMED_PARTS_MAX, isPartStep } from "../../model/crdt/mutation.ts";
+import type { CommandCall } from "../../commands/command.ts";
 import { TTL_MS_MAX } from "../../model/ring/catalogue.ts";
 import { ENTRY_BYTES_MAX } from "../../model/ring/index-entry.ts";
 import { bucketOf, type Key, KEY_BYTES_MAX, kindOf } from "../../model/ring/key.ts";
@@ -10,9 +10,7 @@ import { formatUserKey } from "../../model/ring/tuple.ts";
 import {
   type AtomicBatch,
   type AtomicItem,
-  ATOMIC_ITEMS_MAX,
   batchKeysOf,
-  decodeAtomicBatch,
   needsLinearizable,
 } from "../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
@@ -20,21 +18,18 @@ import { checkRangePrefix, RANGE_BOUND_BYTES_MAX } from "../../protocol/range.ts
 import type { BucketMode } from "../../protocol/requests.ts";
 import { CONSUMERS_BUCKET } from "../journal/reads.ts";
 import type { CoordinatorEnv } from "./env.ts";
-import { mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts";
+import { callOfWrite } from "./command-plan.ts";
 import type { AdmittedRequest } from "./operation.ts";
 import { closedBucket } from "./replica-set.ts";
 import type { ValueItem } from "./value-plan.ts";
-
-/** A node runs all steps of a batch without yielding. An item needs up to two such steps. */
-const COSTLY_STEPS_MAX = 2 * ATOMIC_ITEMS_MAX;
 
 const DIFFERENT_KEYS =
   "its keys have different first parts or hash tags, so they do not belong to one partition; " +
   "nothing was written";
 
 export interface OpenedItem extends ValueItem {
-  /** The steps of the item, for the case that it runs on a view of its key. */
-  readonly mutation: CrdtMutation;
+  /** The command of the item, for the case that it runs on a view of its key. */
+  readonly call: CommandCall;
 }
 
 export interface OpenedBatch extends Omit<AtomicBatch, "items"> {
@@ -43,17 +38,14 @@ export interface OpenedBatch extends Omit<AtomicBatch, "items"> {
 
 export function openBatch(env: CoordinatorEnv, admitted: AdmittedRequest): OpenedBatch | Failed {
   const { request } = admitted;
-  const batch = decodeAtomicBatch(request.value);
-  if (batch === undefined || batchKeysOf(batch)[0] !== request.key || request.context.length > 0) {
-    return invalid(
-      `the atomic batch cannot be decoded, or has more than ${ATOMIC_ITEMS_MAX} items or checks`,
-    );
+  const batch = request.body as AtomicBatch;
+  if (batchKeysOf(batch)[0] !== request.key || request.context.length > 0) {
+    return invalid("the request of an atomic batch must have its first key, and no context");
   }
   const problem = checkRanges(env, batch, request.mode) ?? checkKeys(env, admitted, batch);
   if (problem !== undefined) return problem;
   const operations = new Map<Key, AtomicItem["operation"]>();
   const items: OpenedItem[] = [];
-  let [partSteps, costlySteps] = [0, 0];
   for (const item of batch.items) {
     const { key, operation } = item;
     const earlier = operations.get(key);
@@ -64,15 +56,6 @@ export function openBatch(env: CoordinatorEnv, admitted: AdmittedRequest): Opene
     const opened = openItem(env, admitted, item);
     if ("kind" in opened) return naming(key, opened);
     items.push(opened);
-    for (const step of opened.mutation.steps) {
-      if (isPartStep(step)) partSteps++;
-      else costlySteps++;
-    }
-    if (partSteps <= NAMED_PARTS_MAX && costlySteps <= COSTLY_STEPS_MAX) continue;
-    return invalid(
-      `an atomic batch may name at most ${NAMED_PARTS_MAX} members and have ` +
-        `${COSTLY_STEPS_MAX} other steps; split it`,
-    );
   }
   return { ...batch, items };
 }
@@ -160,8 +143,9 @@ function checkRanges(
 function openItem(
   env: CoordinatorEnv,
   { request }: AdmittedRequest,
-  { operation, key, value, ttlMs: ownTtlMs, context: sealed }: AtomicItem,
+  item: AtomicItem,
 ): OpenedItem | Failed {
+  const { operation, key, value, ttlMs: ownTtlMs, context: sealed } = item;
   if (ownTtlMs > TTL_MS_MAX) return invalid(`ttlMs must be at most ${TTL_MS_MAX}`);
   if (operation !== "put" && ownTtlMs > 0) return invalid("ttlMs applies only to a put");
   if (operation === "mutate" && sealed.length > 0) return invalid("a mutation has no context");
@@ -171,9 +155,7 @@ function openItem(
     return failed("CONTEXT_INVALID", detail);
   }
   const ttlMs = ownTtlMs || request.ttlMs || (env.layout().catalogue.of(key)?.ttlMs ?? 0);
-  const mutation = mutationOf({ ...request, operation, key, value, ttlMs });
-  if (mutation === undefined) return UNDECODABLE_MUTATION;
-  return { operation, key, value, ttlMs, context, mutation };
+  return { operation, key, value, ttlMs, context, call: callOfWrite({ ...item, ttlMs }) };
 }
 
 function invalid(detail: string): Failed {

@@ -216,7 +216,7 @@ export class CollectionRead extends CoordinatorOperation {
     const view = new KeyView(index, env.wall.ms);
     const receipt = this.receipt(this.#tracker, this.#tracker.acked, 0);
     // The response has no context, because that of the header does not cover the chunks.
-    const outcome = queryOutcome(env, admitted.request, view, undefined, receipt);
+    const outcome = queryOutcome(env, admitted, view, undefined, receipt);
     const proposal = env.proposals.use(admitted.rowId.key);
     if (proposal === undefined) return this.#return(now, outcome);
     // The index has the pending changes.

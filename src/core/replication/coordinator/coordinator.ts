@@ -15,6 +15,7 @@ import type { Random } from "../../base/random.ts";
 import { RatioBudget } from "../../base/ratio-budget.ts";
 import type { SipKey } from "../../base/siphash.ts";
 import type { WallTime } from "../../base/wall-time.ts";
+import { type CommandCall, NAMED_PARTS_MAX } from "../../commands/command.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import { openContext } from "../../model/causality/sealed-context.ts";
 import { Fallbacks } from "../../model/ring/fallbacks.ts";
@@ -33,18 +34,20 @@ import {
   type ProposalRefused,
   type SettleResponse,
 } from "../../protocol/messages.ts";
-import { type Failed, type LocalValue, type Outcome, failed } from "../../protocol/outcomes.ts";
+import { type Failed, type LocalValue, failed } from "../../protocol/outcomes.ts";
 import { NO_WAITS } from "../../protocol/request-timing.ts";
 import {
   type BucketMode,
   type ClientRequest,
+  commandRequest,
   isReadOnly,
   type Level,
   takesCallId,
   TTL_MS_MAX,
   withCallId,
 } from "../../protocol/requests.ts";
-import { excessValueBytes } from "../../protocol/value-size.ts";
+import { checkBody } from "../../protocol/request-body.ts";
+import { excessValueBytes, inputSizeOf, payloadBytes } from "../../protocol/request-size.ts";
 import { checkMoveFence } from "./calls.ts";
 import { BatchPlan } from "./batch-plan.ts";
 import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
@@ -63,7 +66,7 @@ import type {
   RequestChanges,
 } from "./env.ts";
 import { isCollectionQuery, isLarge } from "./local-rows.ts";
-import { MutationPlan } from "./mutation-plan.ts";
+import { CommandPlan } from "./command-plan.ts";
 import { OpenKeys } from "./open-keys.ts";
 import type { Plan } from "./plan.ts";
 import { RUN_AGAIN, ProgramPlan } from "./program-plan.ts";
@@ -83,14 +86,14 @@ import { type LocalRoles, roleOf } from "../../protocol/coordinator-role.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
 import { type AdmittedRequest, type CoordinatorOperation, failureFor } from "./operation.ts";
 import { resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
-import { bucketOf, isKeyspace, kindOf } from "../../model/ring/key.ts";
-import { checkRangePrefix, decodeRangeQuery } from "../../protocol/range.ts";
+import { bucketOf, isKeyspace, type Key, kindOf } from "../../model/ring/key.ts";
+import { checkRangePrefix } from "../../protocol/range.ts";
 import { AgreedRange, RangeOperation } from "./range.ts";
 import { RequestTimer } from "./request-timer.ts";
 import { GetOperation } from "./get.ts";
 import { SilentPeers } from "./silence.ts";
 import { StalledWrite } from "./stalled-write.ts";
-import type { ProgramEnd } from "../../protocol/transaction.ts";
+import type { ProgramEnd, ProgramReply } from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
 import { Turns } from "./turns.ts";
 import { UniquePlan } from "./unique-plan.ts";
@@ -347,10 +350,20 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.#reject(request, forwarder, failure);
   }
 
-  /** Runs a step of a transaction's program. It fails if the transaction has ended. */
-  step(now: Instant, run: number, request: ClientRequest): Outcome {
+  /** Runs a command of a transaction's program. It fails if the transaction has ended. */
+  call(
+    now: Instant,
+    run: number,
+    wallMs: number,
+    key: Key,
+    call: CommandCall,
+  ): ProgramReply | Failed {
     const plan = this.#programOf(run);
-    return plan === undefined ? RUN_AGAIN : (this.#checkLimits(request) ?? plan.step(now, request));
+    if (plan === undefined) return RUN_AGAIN;
+    const { parts, bytes } = inputSizeOf(call);
+    const fits = parts <= NAMED_PARTS_MAX && bytes <= this.config.valueBytesMax;
+    const excess = fits ? undefined : this.#checkLimits(commandRequest(key, call));
+    return excess ?? plan.call(now, wallMs, key, call);
   }
 
   endProgram(now: Instant, run: number, end: ProgramEnd | Failed): void {
@@ -818,7 +831,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (operation === "transaction") return new ProgramPlan(this.programs);
     if (operation === "batch") return new BatchPlan(this, admitted);
     const isMutation = operation === "mutate" || (operation === "delete" && !admitted.context);
-    return isMutation ? new MutationPlan(admitted) : new ValuePlan(admitted);
+    return isMutation ? new CommandPlan(admitted) : new ValuePlan(admitted);
   }
 
   /**
@@ -909,7 +922,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (mismatch !== undefined) return mismatch;
     const request = settings === undefined ? received : withBucketDefaults(received, settings);
     const partition = this.layout().partitioner.of(key);
-    const bytes = key.length + request.value.length + request.context.length;
+    const bytes = key.length + payloadBytes(request) + request.context.length;
     const timeoutMs = timeoutMsOf(request, this.config);
     const problem = this.#checkOverload(now, bytes, timeoutMs) ?? this.#checkLimits(request);
     if (problem !== undefined) return problem;
@@ -987,7 +1000,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       return failed("INVALID_REQUEST", detail, { needed: requestTimeoutMsMax, got: timeoutMs });
     }
     return (
-      checkKeyKind(this.layout(), request) ??
+      checkOperation(this.layout(), request) ??
       checkTtl(request) ??
       this.#checkCallId(request) ??
       (request.mode === "linearizable" ? checkLinearizable(request) : undefined) ??
@@ -1098,21 +1111,20 @@ function checkLevel(name: string, level: Level): Failed | undefined {
   return failed("INVALID_REQUEST", detail);
 }
 
-/** Rejects an operation that this kind of key does not allow. */
-function checkKeyKind(layout: Layout, request: ClientRequest): Failed | undefined {
-  const problem = problemOf(layout, request);
+/** Rejects an invalid body, and an operation that this kind of key does not allow. */
+function checkOperation(layout: Layout, request: ClientRequest): Failed | undefined {
+  const problem = problemOf(layout, request) ?? (request.body && checkBody(request));
   return problem === undefined ? undefined : failed("INVALID_REQUEST", problem);
 }
 
 function problemOf(
   { partitioner }: Layout,
-  { operation, key, value, session }: ClientRequest,
+  { operation, key, session }: ClientRequest,
 ): string | undefined {
   const kind = kindOf(key);
   if (kind === "chunk") return "the key is a chunk of a collection; use the collection's key";
   const isPrefix = operation === "range" || (operation === "batch" && isKeyspace(key));
   const problem = isPrefix ? checkRangePrefix(partitioner, key) : undefined;
   if (problem !== undefined || operation !== "range") return problem;
-  if (session) return "a range does not support session; use quorum reads and writes";
-  return decodeRangeQuery(value) === undefined ? "the range cannot be decoded" : undefined;
+  return session ? "a range does not support session; use quorum reads and writes" : undefined;
 }

@@ -11,9 +11,7 @@ import { isDead } from "../../model/causality/register.ts";
 import { type RowStep, applySteps } from "../../model/crdt/apply-steps.ts";
 import { Collection, HEADER_ROW } from "../../model/crdt/collection.ts";
 import { KeyView } from "../../model/crdt/key-view.ts";
-import type { CrdtMutation } from "../../model/crdt/mutation.ts";
 import { routeChanges, type RowSteps } from "../../model/crdt/row-router.ts";
-import { runMutation, type MutationResult } from "../../model/crdt/run-mutation.ts";
 import { rowKeyOf } from "../../model/ring/collection-row.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
@@ -83,18 +81,6 @@ export class Draft {
     const canMove = admitted.request.mode === "linearizable" && !env.journals.hasFeed(key);
     const movedBytesMax = canMove ? env.config.recordBytesMax * MOVED_BYTES_RATIO : 0;
     return { key, view: new KeyView(index, this.#wallMs, movedBytesMax), collection };
-  }
-
-  mutate(
-    { key, view }: DraftKey,
-    mutation: CrdtMutation,
-    removalRows: number,
-  ): MutationResult | Failed {
-    const { env, admitted } = this.#write;
-    const origin = `${env.identity.low}.${admitted.id}`;
-    const defaultTtlMs = env.layout().catalogue.of(key)?.ttlMs;
-    const result = runMutation(view, mutation, { origin, defaultTtlMs, removalRows });
-    return "code" in result ? failed(result.code, result.detail) : result;
   }
 
   /**

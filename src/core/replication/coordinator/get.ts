@@ -43,13 +43,13 @@ export class GetOperation extends MonotonicRead<CausalRecord> {
     const isQuery = admitted.request.operation === "query";
     const { tracker } = this.quorumRead;
     const outcome = isQuery
-      ? this.#partsOutcome(record, stored)
+      ? this.#queryOutcome(record, stored)
       : valueOutcome(env, admitted.request, record, this.receipt(tracker, stored, 1));
     this.respond(now, outcome);
     this.quorumRead.startReadRepair(now, 0);
   }
 
-  #partsOutcome(record: CausalRecord, stored: number): Outcome {
+  #queryOutcome(record: CausalRecord, stored: number): Outcome {
     const { env, admitted } = this;
     // Only a query of a text gets here with a marker. The header may have no parts to show the
     // type.
@@ -57,6 +57,6 @@ export class GetOperation extends MonotonicRead<CausalRecord> {
     if (problem !== undefined) return failed("WRONG_TYPE", problem);
     const view = new KeyView(Collection.of(record), env.wall.ms);
     const receipt = this.receipt(this.quorumRead.tracker, stored, 0);
-    return queryOutcome(env, admitted.request, view, clientContextOf(record), receipt);
+    return queryOutcome(env, admitted, view, clientContextOf(record), receipt);
   }
 }

@@ -1,7 +1,7 @@
 /** The quorum read that asks replicas for the keys that may match the lookup of an index. */
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { decodeKeys } from "../../protocol/key-codec.ts";
+import { decodeKeys } from "../../codec/key-codec.ts";
 import type { IndexLookup, ReplicationMessage } from "../../protocol/messages.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import { DAMAGED } from "../../storage/engine.ts";

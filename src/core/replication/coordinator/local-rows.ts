@@ -1,10 +1,8 @@
 /** The questions that requests ask about the coordinator's own rows, and the failures of those. */
-import { ByteReader } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Actor } from "../../model/causality/actor.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import { isMarkedRecord } from "../../model/causality/record-codec.ts";
-import { readDataType } from "../../model/crdt/mutation.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { failed, type Failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
@@ -15,8 +13,8 @@ import type { LocalRow, RowId, CoordinatorEnv } from "./env.ts";
 export type NewDot = Actor & { readonly n: number };
 
 /** Whether the request is a query that needs the index if its key turns out to have chunks. */
-export function isCollectionQuery({ operation, value }: ClientRequest): boolean {
-  return operation === "query" && dataTypeIn(value) !== "text";
+export function isCollectionQuery({ operation, body }: ClientRequest): boolean {
+  return operation === "query" && body.command.readsText !== true;
 }
 
 /** Whether the key is a large collection, according to the local rows. */
@@ -91,8 +89,4 @@ export function mixedModes({ self }: CoordinatorEnv): Failed {
     `node ${self} is committing a write of this key in another mode; nothing was written, so ` +
     "retry, and use one mode for all requests of a bucket";
   return failed("OVERLOADED", detail, { retryAfterMs: 50 });
-}
-
-function dataTypeIn(query: Uint8Array): ReturnType<typeof readDataType> {
-  return readDataType(new ByteReader(query));
 }

@@ -14,32 +14,31 @@
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
-import { checkType } from "../../model/crdt/run-query.ts";
+import type { CommandCall } from "../../commands/command.ts";
 import { type Key, kindOf } from "../../model/ring/key.ts";
 import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
-import { isReadOnly, type ClientRequest } from "../../protocol/requests.ts";
-import { type ProgramEnd, abortsProgram } from "../../protocol/transaction.ts";
+import { commandRequest } from "../../protocol/requests.ts";
+import { type ProgramEnd, type ProgramReply, abortsProgram } from "../../protocol/transaction.ts";
 import { COMMIT_ROWS_MAX, commitTooLarge, type DraftKey, Draft } from "./draft.ts";
-import { outcomeOf, mutationOf, UNDECODABLE_MUTATION } from "./mutation-plan.ts";
 import { emptyReceipt } from "./operation.ts";
 import { type PlannedWrite, type Commit, type Plan } from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
 import type { PlanQueues, QueuedPlan } from "./plan-queues.ts";
-import { queryOutcome, siblingsOutcome } from "./read-outcomes.ts";
+import { commandRunOf, runOnView } from "./read-outcomes.ts";
 
-/** The failure of every step after the run has become useless. The program then runs again. */
+/** The failure of every command after the run has become useless. The program then runs again. */
 export const RUN_AGAIN: Failed = failed("CONFLICT", "the transaction has to run again");
 
 interface UsedKey extends DraftKey {
   /** The version of the key when the view was opened. */
   readonly version: number;
-  /** Whether a step has tried to change the key. */
+  /** Whether a command has tried to change the key. */
   isMutated: boolean;
 }
 
 /** One run of the program. */
 class Run {
-  /** Created at the first step, which has the time of the run. */
+  /** Created at the first command, which has the time of the run. */
   draft: Draft | undefined = undefined;
   readonly opened: Map<Key, UsedKey> = new Map();
   /** The key that could not be opened. Its prepare loads the index, or repairs the row. */
@@ -107,18 +106,18 @@ export class ProgramPlan implements Plan {
     return undefined;
   }
 
-  /** Answers a request of the program from the views. */
-  step(now: Instant, request: ClientRequest): Outcome {
+  /** Runs a command of the program on the view of its key. */
+  call(now: Instant, wallMs: number, key: Key, call: CommandCall): ProgramReply | Failed {
     const run = this.#run!;
     if (run.failure !== undefined) return run.failure;
     const { keys } = this.#write!;
-    run.draft ??= new Draft(this.#write!, request.wallMs);
-    const opened = run.opened.get(request.key) ?? this.#open(now, run, request.key);
+    run.draft ??= new Draft(this.#write!, wallMs);
+    const opened = run.opened.get(key) ?? this.#open(now, run, key);
     const outcome =
       "kind" in opened
         ? opened
         : opened.version === keys.versionOf(opened.key)
-          ? this.#answer(now, run, opened, request)
+          ? this.#runCommand(now, run, opened, call)
           : RUN_AGAIN;
     if (outcome.kind === "failed" && abortsProgram(outcome)) run.failure ??= outcome;
     return outcome;
@@ -171,33 +170,39 @@ export class ProgramPlan implements Plan {
     return used;
   }
 
-  #answer(now: Instant, run: Run, opened: UsedKey, request: ClientRequest): Outcome {
+  #runCommand(now: Instant, run: Run, opened: UsedKey, call: CommandCall): ProgramReply | Failed {
     const { env, admitted } = this.#write!;
-    const { operation, key } = request;
-    const { view } = opened;
-    const receipt = emptyReceipt(env, admitted);
-    if (operation !== "put" && operation !== "delete") env.sizeLimits.onUse(now, key);
-    if (operation === "get") {
-      const problem = checkType(view, "text");
-      if (problem !== undefined) return failed(problem.code, problem.detail);
-      return siblingsOutcome(env, request, view.siblings(), EMPTY_BYTES, receipt);
+    const { key, view } = opened;
+    const { effect } = call.command;
+    env.sizeLimits.onUse(now, key);
+    opened.isMutated ||= effect !== "read";
+    const excess = effect === "write" ? this.#checkQuota(run, opened, call) : undefined;
+    if (excess !== undefined) return excess;
+    const { changeCount, writtenBytes } = view;
+    const commandRun = commandRunOf(env, admitted, key, call, COMMIT_ROWS_MAX);
+    const failure = runOnView(env, commandRun, view);
+    if (failure !== undefined) {
+      // A view cannot undo a change, so half of a command would be committed.
+      if (view.changeCount !== changeCount) run.failure = failure;
+      return failure;
     }
-    if (isReadOnly(operation)) return queryOutcome(env, request, view, undefined, receipt);
-    const mutation = mutationOf(request);
-    if (mutation === undefined) return UNDECODABLE_MUTATION;
-    opened.isMutated = true;
-    const result =
-      this.#checkQuota(run, opened, request) ??
-      run.draft!.mutate(opened, mutation, COMMIT_ROWS_MAX);
-    if ("kind" in result) return result;
-    if (result.rest !== undefined) return (run.failure = commitTooLarge(env));
-    return outcomeOf(env, request, result.answer!, undefined, receipt);
+    if (!commandRun.isDone) return (run.failure = commitTooLarge(env));
+    return {
+      kind: "reply",
+      command: call.command,
+      reply: commandRun.reply,
+      events: commandRun.events,
+      existed: commandRun.existed,
+      context: EMPTY_BYTES,
+      receipt: emptyReceipt(env, admitted),
+      writtenBytes: view.writtenBytes - writtenBytes,
+    };
   }
 
-  /** The keys and bytes that earlier steps have added count toward the bucket's limit. */
-  #checkQuota({ opened }: Run, own: UsedKey, request: ClientRequest): Failed | undefined {
+  /** The keys and bytes that earlier commands have added count toward the bucket's limit. */
+  #checkQuota({ opened }: Run, own: UsedKey, call: CommandCall): Failed | undefined {
     const { env, admitted } = this.#write!;
-    const limit = env.sizeLimits.of(request.key);
+    const limit = env.sizeLimits.of(own.key);
     if (limit === undefined) return undefined;
     let [otherKeys, bytes] = [0, 0];
     for (const { view } of opened.values()) {
@@ -205,7 +210,7 @@ export class ProgramPlan implements Plan {
       if (view === own.view || view.steps.length === 0) continue;
       otherKeys += Number(view.dataType !== undefined) - Number(!view.stored.header.isTombstone);
     }
-    return limit.check(request, admitted.rowId.partition, otherKeys, bytes);
+    return limit.check(commandRequest(own.key, call), admitted.rowId.partition, otherKeys, bytes);
   }
 
   #finish(run: Run, end: ProgramEnd | Failed): Commit | Outcome {

@@ -14,7 +14,6 @@ import { ATOMIC_ITEMS_MAX } from "../../protocol/atomic-batch.ts";
 import { type ReplicationMessage, type RowDelta, readRepair } from "../../protocol/messages.ts";
 import { type LocalPage, type PageRow, RangePage } from "../../protocol/range-page.ts";
 import {
-  decodeRangeQuery,
   encodeRangeResult,
   RANGE_BYTES_MAX,
   type RangeQuery,
@@ -39,7 +38,7 @@ export class AgreedRange extends RootRead {
   override takeRoot(): PartitionRoot {
     const { localReplica, wall } = this.env;
     const { request, rowId } = this.admitted;
-    const query = decodeRangeQuery(request.value)!;
+    const query = request.body as RangeQuery;
     const local = localReplica.page(rowId, query, wall.ms);
     if (local === DAMAGED || local.page.hasDamagedRows) return undefined;
     this.#result = rangeResultOf(request, local.page, query.limit, wall.ms);
@@ -60,8 +59,7 @@ export class RangeOperation extends MonotonicRead<RangePage> {
   readonly #limit: number;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
-    // The query was validated on admission.
-    const query = decodeRangeQuery(admitted.request.value)!;
+    const query = admitted.request.body as RangeQuery;
     super(env, admitted, new PageRead(env, admitted, query));
     this.#limit = query.limit;
   }

@@ -1,33 +1,27 @@
-/** Builds the outcomes that carry data: those of gets, queries and mutations. */
+/** Builds the outcomes that carry data: those of gets and commands. */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { type Sibling, siblingsOf } from "../../model/causality/register.ts";
-import { partsBytes, type Answer } from "../../model/crdt/answer.ts";
+import { CommandRun } from "../../commands/command-run.ts";
+import type { CommandCall } from "../../commands/command.ts";
 import { clientContextOf } from "../../model/crdt/client-context.ts";
 import { checkDataType } from "../../model/crdt/data-type.ts";
 import type { KeyView } from "../../model/crdt/key-view.ts";
-import { NAMED_PARTS_MAX } from "../../model/crdt/mutation.ts";
-import { decodeQuery } from "../../model/crdt/query.ts";
-import { runQuery } from "../../model/crdt/run-query.ts";
+import type { Key } from "../../model/ring/key.ts";
 import {
   type CoreReceipt,
   type Outcome,
   type Failed,
+  type ReplyOutcome,
   SIBLINGS_MAX,
   failed,
 } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { CoordinatorEnv } from "./env.ts";
-import { contextFor } from "./operation.ts";
+import { type AdmittedRequest, contextFor } from "./operation.ts";
 import { readsNewest } from "../../protocol/requests.ts";
 import { type KeyVersion, valueVersionOf } from "../../model/crdt/key-version.ts";
-
-const UNDECODABLE_QUERY: Failed = failed(
-  "INVALID_REQUEST",
-  `the collection query cannot be decoded; name at most ${NAMED_PARTS_MAX} members in it, and ` +
-    "check that the client and the node run compatible versions",
-);
 
 /** Returns the result of a get. */
 export function valueOutcome(
@@ -46,7 +40,7 @@ export function valueOutcome(
 }
 
 /** Like `valueOutcome`, for the live values of a text. It sets their number in the receipt. */
-export function siblingsOutcome(
+function siblingsOutcome(
   env: CoordinatorEnv,
   request: ClientRequest,
   all: readonly Sibling[],
@@ -68,42 +62,62 @@ export function siblingsOutcome(
     : { kind: "found", siblings, context, receipt, version };
 }
 
-/** Runs the request's query on a view. */
-export function queryOutcome(
+/** Prepares a command of the request. One that only reads needs no `removalRows`. */
+export function commandRunOf(
   env: CoordinatorEnv,
-  request: ClientRequest,
-  view: KeyView,
-  context: CausalContext | undefined,
-  receipt: CoreReceipt,
-): Outcome {
-  const query = decodeQuery(request.value);
-  if (query === undefined) return UNDECODABLE_QUERY;
-  const answer = runQuery(view, query);
-  if ("code" in answer) return failed(answer.code, answer.detail);
-  return checkAnswerSize(env, answer) ?? partsOutcome(env, request, answer, context, receipt);
+  { id }: AdmittedRequest,
+  key: Key,
+  call: CommandCall,
+  removalRows = 0,
+): CommandRun {
+  const { catalogue } = env.layout();
+  return new CommandRun(call, {
+    origin: `${env.identity.low}.${id}`,
+    valueBytesMax: env.config.valueBytesMax,
+    removalRows,
+    defaultTtlMs: call.command.effect === "read" ? undefined : catalogue.of(key)?.ttlMs,
+    catalogue,
+  });
 }
 
-/** Only an answer about the whole key gets the context, because a write with it replaces all. */
-export function partsOutcome(
-  env: CoordinatorEnv,
-  request: ClientRequest,
-  { parts, summary, history }: Answer,
-  seen: CausalContext | undefined,
-  receipt: CoreReceipt,
-): Outcome {
-  const context = seen && history.length > 0 ? contextFor(env, request, seen) : EMPTY_BYTES;
-  return { kind: "parts", parts, summary, history, context, receipt };
-}
-
-/** Limits the parts of a collection that a request names, because its response contains them. */
-export function checkAnswerSize(
+/** Runs or continues a command, and limits the parts of a collection that its reply contains. */
+export function runOnView(
   { config: { recordBytesMax } }: CoordinatorEnv,
-  { parts }: Answer,
+  run: CommandRun,
+  view: KeyView,
 ): Failed | undefined {
-  const bytes = parts.length < 2 ? 0 : partsBytes(parts);
+  const isText = view.dataType === "text";
+  const failure = run.proceed(view);
+  if (failure !== undefined) return failed(failure.code, failure.message);
+  if (isText || typeof run.reply !== "object") return undefined;
+  const bytes = run.call.command.replyBytes?.(run.reply) ?? 0;
   if (bytes <= recordBytesMax) return undefined;
   const detail =
     `the stored values that the request names have ${bytes} bytes, but ` +
     `request.recordBytesMax is ${recordBytesMax}; name fewer in one request`;
   return failed("VALUE_TOO_LARGE", detail, { needed: recordBytesMax, got: bytes });
+}
+
+/** Runs the command of a `query` request on a view. */
+export function queryOutcome(
+  env: CoordinatorEnv,
+  admitted: AdmittedRequest,
+  view: KeyView,
+  seen: CausalContext | undefined,
+  receipt: CoreReceipt,
+): Outcome {
+  const { request } = admitted;
+  const call = request.body as CommandCall;
+  const run = commandRunOf(env, admitted, request.key, call);
+  // Only a read of the whole key gets the context, because a write with it replaces all.
+  const context = seen && call.command.readsWholeKey ? contextFor(env, request, seen) : EMPTY_BYTES;
+  return runOnView(env, run, view) ?? replyOutcome(run, receipt, context);
+}
+
+export function replyOutcome(
+  { call: { command }, reply, events, existed }: CommandRun,
+  receipt: CoreReceipt,
+  context: Uint8Array = EMPTY_BYTES,
+): ReplyOutcome {
+  return { kind: "reply", command, reply, events, existed, context, receipt };
 }

@@ -9,16 +9,14 @@ import { type AdmittedRequest, emptyReceipt } from "./operation.ts";
 import { type Plan, type PlannedWrite, planTimeOf } from "./plan.ts";
 import type { Reads } from "./prepare.ts";
 import { queryOutcome, valueOutcome } from "./read-outcomes.ts";
-import { decodeRangeQuery } from "../../protocol/range.ts";
 import { rangeOutcome, rangeResultOf } from "./range.ts";
 import type { Key } from "../../model/ring/key.ts";
 
 export class ReadPlan implements Plan {
   readonly #reads: Reads;
 
-  constructor({ request: { operation, key, value } }: AdmittedRequest) {
-    // The query was validated on admission.
-    const firstPage = operation === "range" ? decodeRangeQuery(value) : undefined;
+  constructor({ request: { operation, key, body } }: AdmittedRequest) {
+    const firstPage = operation === "range" ? body : undefined;
     this.#reads =
       firstPage === undefined
         ? { keys: [key], needsQuorum: true }
@@ -54,6 +52,6 @@ export class ReadPlan implements Plan {
     if ("kind" in opened) return opened;
     const { view, collection } = opened;
     const context = collection === undefined ? clientContextOf(view.stored.header) : undefined;
-    return queryOutcome(env, request, view, context, receipt);
+    return queryOutcome(env, admitted, view, context, receipt);
   }
 }

@@ -10,7 +10,6 @@
 import type { Instant } from "../../base/instant.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { siblingsOf } from "../../model/causality/register.ts";
-import { decodeMutation } from "../../model/crdt/mutation.ts";
 import type { Catalogue } from "../../model/ring/catalogue.ts";
 import { type JsonObject, objectOf } from "../../base/json-fields.ts";
 import {
@@ -22,7 +21,7 @@ import {
   VALUE_ENTRIES_MAX,
 } from "../../model/ring/index-entry.ts";
 import { boundAfter, type Key, kindOf } from "../../model/ring/key.ts";
-import { decodeAtomicBatch } from "../../protocol/atomic-batch.ts";
+import type { AtomicItem } from "../../protocol/atomic-batch.ts";
 import type { IndexLookup } from "../../protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import { type ClientRequest, readsNewest } from "../../protocol/requests.ts";
@@ -37,7 +36,7 @@ interface NamedEntry extends IndexLookup {
   readonly entry: string;
 }
 
-type WrittenItem = Pick<ClientRequest, "operation" | "key" | "value">;
+type WrittenItem = ClientRequest | AtomicItem;
 
 /** Each entry needs a quorum read. This allows a full batch in a bucket with four indexes. */
 const ENTRIES_MAX = 4_000;
@@ -58,7 +57,7 @@ export class UniquePlan implements Plan {
   static around(plan: Plan, request: ClientRequest, catalogue: Catalogue): Plan {
     if (!catalogue.hasIndexes) return plan;
     const items: readonly WrittenItem[] =
-      request.operation === "batch" ? (decodeAtomicBatch(request.value)?.items ?? []) : [request];
+      request.operation === "batch" ? request.body.items : [request];
     const indexed = items.filter(({ key }) => catalogue.uniqueIndexesOf(key) !== undefined);
     return indexed.length === 0 ? plan : new UniquePlan(plan, indexed, catalogue);
   }
@@ -67,12 +66,10 @@ export class UniquePlan implements Plan {
     this.plan = plan;
     this.#catalogue = catalogue;
     const entries = new Map<string, NamedEntry>();
-    const fits = items.every(({ operation, key, value }) => {
-      const objects = plainValuesOf(operation, value).map(objectOf);
-      const some = this.#entriesOf(
-        key,
-        objects.filter((one) => one !== undefined),
-      );
+    const fits = items.every((item) => {
+      const value = plainValueOf(item);
+      const object = value && objectOf(value);
+      const some = this.#entriesOf(item.key, object ? [object] : []);
       for (const entry of some ?? []) entries.set(entryId(entry), entry);
       return some !== undefined && entries.size <= ENTRIES_MAX;
     });
@@ -146,11 +143,10 @@ export class UniquePlan implements Plan {
   }
 }
 
-/** The values that a request or an item of a batch would store. A transaction sends mutations. */
-function plainValuesOf(operation: string, bytes: Uint8Array): readonly Uint8Array[] {
-  if (operation === "put") return [bytes];
-  const steps = operation === "mutate" ? decodeMutation(bytes)?.steps : undefined;
-  return (steps ?? []).flatMap((step) => (step.kind === "replace" ? [step.value] : []));
+/** The value that a request or an item of a batch would store. A transaction sends mutations. */
+function plainValueOf(item: WrittenItem): Uint8Array | null | undefined {
+  if (item.operation === "mutate") return item.body.command.replacement?.(item.body.input);
+  return item.operation === "put" ? item.value : undefined;
 }
 
 /** Whether a value that a read could return has the entry, after the delta if there is one. */

@@ -43,7 +43,7 @@ import type { ClientRequest, BucketMode } from "../../protocol/requests.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { damagedRow, nextDotOf, type NewDot } from "./local-rows.ts";
-import { MutationPlan } from "./mutation-plan.ts";
+import { CommandPlan } from "./command-plan.ts";
 import { type AdmittedRequest, contextFor } from "./operation.ts";
 import { type Reads, NO_READS, type PreparedRow } from "./prepare.ts";
 import {
@@ -66,7 +66,7 @@ type Put = Pick<ClientRequest, "key" | "value" | "ttlMs">;
 export class ValuePlan implements Plan {
   readonly #item: ValueItem;
   /** Set if the request covers the marker of a large collection, and so must clear its chunks. */
-  #clearing: MutationPlan | undefined = undefined;
+  #clearing: CommandPlan | undefined = undefined;
   #hasRead = false;
 
   constructor({ request: { operation, key, value, ttlMs }, context }: AdmittedRequest) {
@@ -102,7 +102,7 @@ export class ValuePlan implements Plan {
     const record = row === DAMAGED ? EMPTY_RECORD : row.record;
     if (clearsChunks(write, item, record)) {
       if (!this.#mustForward(write)) {
-        return (this.#clearing = new MutationPlan(admitted)).run(now, write);
+        return (this.#clearing = new CommandPlan(admitted)).run(now, write);
       }
       env.restart(now, admitted.id, { needsIndex: true });
       return undefined;

@@ -17,7 +17,7 @@ import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { CallId } from "../../protocol/call-id.ts";
-import { readKey, writeKey } from "../../protocol/key-codec.ts";
+import { readKey, writeKey } from "../../codec/key-codec.ts";
 import type {
   ChosenWrite,
   RowDelta,

@@ -1,15 +1,14 @@
 /** Estimates how much a write changes the size of its bucket, from the rows of its coordinator. */
-import { decodeMutation } from "../../model/crdt/mutation.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { addsData } from "../../protocol/adds-data.ts";
-import { type AtomicItem, decodeAtomicBatch } from "../../protocol/atomic-batch.ts";
+import type { AtomicItem } from "../../protocol/atomic-batch.ts";
+import { callBytes, paddedBytes } from "../../protocol/request-size.ts";
 import type { BucketMode, ClientRequest } from "../../protocol/requests.ts";
 import type { RecencyIndex, Size } from "./recency-index.ts";
 
 /** The request must be one that adds data. The result is negative if it frees more than it adds. */
 export function growthOf(request: ClientRequest, index: RecencyIndex, partition: number): Size {
-  const writes =
-    request.operation === "batch" ? decodeAtomicBatch(request.value)!.items : [request];
+  const writes = request.operation === "batch" ? request.body.items : [request];
   /** The size of each written row after the writes so far, or undefined if it is deleted. */
   const rows = new Map<Key, number | undefined>();
   for (const write of writes) {
@@ -32,13 +31,14 @@ function rowBytesAfter(
 ): number | undefined {
   const { operation, key, value, context } = write;
   if (operation === "delete") return undefined;
-  if (operation === "put") {
+  if (write.operation !== "mutate") {
     return key.length + value.length + (replacesRow(mode, context) ? 0 : (before ?? 0));
   }
-  const steps = decodeMutation(value)?.steps ?? [];
-  if (!addsData(write)) return steps[0]?.kind === "clear" ? undefined : before;
-  const replace = steps.find((step) => step.kind === "replace");
-  return key.length + (replace?.value.length ?? value.length + (before ?? 0));
+  const replacement = write.body.command.replacement?.(write.body.input);
+  if (!addsData(write)) return replacement === null ? undefined : before;
+  const padded = paddedBytes(write);
+  if (padded > 0) return Math.max(key.length + padded + callBytes(write.body), before ?? 0);
+  return key.length + (replacement?.length ?? callBytes(write.body) + (before ?? 0));
 }
 
 /** In the modes that keep siblings, a put without a context adds one. */

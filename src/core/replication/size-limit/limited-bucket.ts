@@ -11,8 +11,9 @@ import type { BucketSettings } from "../../model/ring/catalogue.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { addsData } from "../../protocol/adds-data.ts";
-import { ATOMIC_ITEMS_MAX, decodeAtomicBatch } from "../../protocol/atomic-batch.ts";
+import { ATOMIC_ITEMS_MAX } from "../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
+import { paddedBytes, payloadBytes } from "../../protocol/request-size.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import { BucketUsage } from "./bucket-usage.ts";
 import type { Coordinators } from "./coordinators.ts";
@@ -135,8 +136,8 @@ export class LimitedBucket {
     const { index } = this.usage;
     const keys = this.usage.keys + uncommittedKeys;
     const bytes = this.usage.bytes + uncommittedBytes;
-    const { key, value, operation } = request;
-    const written = key.length + value.length;
+    const { key, operation } = request;
+    const written = key.length + payloadBytes(request) + paddedBytes(request);
     if (this.#isLru) {
       // Storing this value would evict everything else, and then the value itself.
       if (written <= this.#maxBytes || !addsData(request)) return undefined;
@@ -350,8 +351,6 @@ export class LimitedBucket {
   }
 }
 
-function keysOf({ operation, key, value }: ClientRequest): readonly Key[] {
-  return operation === "batch"
-    ? (decodeAtomicBatch(value)?.items ?? []).map((item) => item.key)
-    : [key];
+function keysOf({ operation, key, body }: ClientRequest): readonly Key[] {
+  return operation === "batch" ? body.items.map((item) => item.key) : [key];
 }

@@ -9,11 +9,7 @@ import { WorkTimer } from "../../base/work-timer.ts";
 import { hasSizeLimit } from "../../model/ring/catalogue.ts";
 import { bucketOf, type Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import {
-  decodeAtomicBatch,
-  encodeAtomicBatch,
-  writtenItemsOf,
-} from "../../protocol/atomic-batch.ts";
+import { writtenItemsOf } from "../../protocol/atomic-batch.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import { CombinedLimit } from "./combined-limit.ts";
@@ -61,15 +57,15 @@ export class SizeLimits implements Subsystem {
   /** Returns the limit of all buckets that the request writes. */
   ofWrite(request: ClientRequest): LimitedBucket | CombinedLimit | undefined {
     if (this.#buckets.size === 0 || request.operation !== "batch") return this.of(request.key);
-    const written = writtenItemsOf(decodeAtomicBatch(request.value));
+    const written = writtenItemsOf(request.body);
     const limits = new Set(written.map(({ key }) => this.of(key)));
     if (limits.size < 2) return this.of(request.key);
     const parts = [...limits]
       .filter((limit) => limit !== undefined)
       .map((limit) => {
         const items = written.filter(({ key }) => this.of(key) === limit);
-        const value = encodeAtomicBatch({ checks: [], items });
-        return [limit, { ...request, key: items[0]!.key, value }] as const;
+        const body = { checks: [], items };
+        return [limit, { ...request, key: items[0]!.key, body }] as const;
       });
     return new CombinedLimit(parts);
   }

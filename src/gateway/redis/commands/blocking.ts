@@ -3,32 +3,40 @@
  * (see `session/blocked-clients.ts`), and a list element stays claimed until the reply is written.
  */
 import { GrammeError } from "../../../client/request/gramme-error.ts";
-import type { Part } from "../../../core/model/crdt/answer.ts";
-import { PAGE_PARTS_MAX } from "../../../core/model/crdt/run-query.ts";
+import type { Part } from "../../../core/model/crdt/key-view.ts";
+import { PAGE_PARTS_MAX } from "../../../core/model/crdt/part-pages.ts";
 import { scoreOf } from "../../../core/model/crdt/score.ts";
-import { parseChoice, parseDouble } from "../resp/arguments.ts";
+import { parseChoice, parseDouble } from "../../../core/commands/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError, toErrorReply, WRONG_TYPE } from "../resp/redis-error.ts";
-import { DoubleReply, NullArray, type RespReply, ErrorReply } from "../resp/reply.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { toErrorReply, WRONG_TYPE } from "../resp/redis-error.ts";
+import {
+  DoubleReply,
+  ErrorReply,
+  NullArray,
+  type RespReply,
+} from "../../../core/commands/reply.ts";
 import { type Attempted, TRY_LATER } from "../session/blocked-clients.ts";
 import { type KeySpec, NO_KEYS, TWO_KEYS } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";
-import { KeySnapshot, summaryRequest } from "../session/key-snapshot.ts";
 import { redisKey } from "../session/redis-key.ts";
 import type { RedisSession } from "../session/session.ts";
 import { type BlockingCommand, BLOCKS } from "./command.ts";
 import { move } from "./lists.ts";
 import { ClaimedElements } from "./support/claimed-elements.ts";
-import { CollectionOps, nameReply, parseMultiPop } from "./support/collection-ops.ts";
+import { parseMultiPop } from "./support/picking.ts";
 import { pagedReply } from "./support/paged-reply.ts";
-import { inPages, allOf } from "./support/part-pages.ts";
-import { type Task, runTask } from "../session/task.ts";
+import { allOf, inPages, PartPages } from "./support/part-pages.ts";
+import { runTask, type Task } from "../session/task.ts";
+import type { DataType } from "../../../core/model/crdt/data-type.ts";
+import { SUMMARY } from "../../../core/commands/keys.ts";
+import { binaryToBytes } from "../../../core/base/utf8.ts";
 
 type End = "first" | "last";
 
 /** The two data types with blocking pops. */
 interface Poppable {
-  readonly ops: CollectionOps;
+  readonly dataType: DataType;
   /** The names of the first and the last end. */
   readonly ends: readonly [string, string];
   readonly format: (part: Part) => readonly RespReply[];
@@ -44,7 +52,7 @@ interface Pop {
 }
 
 const LIST: Poppable = {
-  ops: new CollectionOps("list"),
+  dataType: "list",
   ends: ["LEFT", "RIGHT"],
   format: ([, value]) => [value],
   concurrencyNote:
@@ -52,9 +60,9 @@ const LIST: Poppable = {
     "network partition.",
 };
 const SORTED_SET: Poppable = {
-  ops: new CollectionOps("sorted-set"),
+  dataType: "sorted-set",
   ends: ["MIN", "MAX"],
-  format: ([name, value]) => [nameReply(name), new DoubleReply(scoreOf(value))],
+  format: ([name, value]) => [binaryToBytes(name), new DoubleReply(scoreOf(value))],
   concurrencyNote: "Like ZPOPMIN. If its node dies before the reply, the member may be lost.",
 };
 
@@ -75,8 +83,8 @@ function summaryOf(name: string): string {
 
 function parseTimeoutMs(arg: Uint8Array): number {
   const seconds = parseDouble(arg, "ERR timeout is not a float or out of range");
-  if (seconds < 0) throw new RedisError("ERR timeout is negative");
-  if (seconds * 1000 >= 2 ** 63) throw new RedisError("ERR timeout is out of range");
+  if (seconds < 0) throw new CommandFailure("ERR timeout is negative");
+  if (seconds * 1000 >= 2 ** 63) throw new CommandFailure("ERR timeout is out of range");
   return Math.ceil(seconds * 1000);
 }
 
@@ -163,6 +171,7 @@ function* claimFrom(
   yield* claim.claim(pop.end, pop.count ?? 1);
   if (claim.parts.length === 0) return claim.isContended ? TRY_LATER : undefined;
   const reply = yield* popReply(session, type, key, pop, claim.parts);
+  claim.notify(pop.end);
   session.afterReply = async (isDelivered) => runTask(claim.settle(isDelivered));
   return reply;
 }
@@ -186,13 +195,11 @@ function* removeFrom(
   }
   session.afterReply = async (isDelivered) => {
     if (isDelivered) return;
+    const pages = new PartPages(session, key, type.dataType);
     for (let at = 0; at < parts.length; at += PAGE_PARTS_MAX) {
-      const steps = parts
-        .slice(at, at + PAGE_PARTS_MAX)
-        .map(([name, value]) => type.ops.put(name, value, "if-absent"));
-      const putBack = type.ops.mutate(session, key, steps, () => null);
+      const putBack = pages.store({ mode: "put-new", parts: parts.slice(at, at + PAGE_PARTS_MAX) });
       // The client that could receive an error is gone.
-      await session.keyspace.resolve(putBack).catch(() => {});
+      await Promise.resolve(runTask(putBack)).catch(() => {});
     }
   };
   return yield* popReply(session, type, key, pop, parts);
@@ -200,17 +207,16 @@ function* removeFrom(
 
 /** This is also true for a list whose elements are all claimed. */
 function* isList({ keyspace, bucket }: DataSession, key: Uint8Array): Task<boolean> {
-  const done = yield* keyspace.send(summaryRequest(redisKey(bucket, key)));
-  return new KeySnapshot(done).summary.dataType === "list";
+  return (yield* keyspace.send(redisKey(bucket, key), SUMMARY, undefined)).dataType === "list";
 }
 
 function popParts(
   session: DataSession,
-  { ops }: Poppable,
+  { dataType }: Poppable,
   key: Uint8Array,
   { end, count = 1 }: Pop,
 ): Task<readonly Part[]> {
-  return allOf(ops.pages(session, key).pop(end, count));
+  return allOf(new PartPages(session, key, dataType).pop(end, count));
 }
 
 function* popReply(
@@ -257,7 +263,7 @@ function* attemptMove(session: RedisSession, args: CommandArgs): Task<Attempted>
     const moved = yield* move(session, args, () => (hasPushed = true));
     // A transaction returns its error as a reply. This throws if the source has the wrong type.
     if (moved instanceof ErrorReply) {
-      yield* LIST.ops.pages(session, args[1]!).select({ kind: "summary" });
+      yield* new PartPages(session, args[1]!, "list").named();
     }
     return moved ?? ((yield* isList(session, args[1]!)) ? TRY_LATER : undefined);
   } catch (error) {

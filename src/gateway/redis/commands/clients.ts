@@ -3,12 +3,18 @@ import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import type { AdminParams, ClientsResult } from "../../../net/admin-methods.ts";
 import { NO_KEYS } from "../session/command-spec.ts";
-import type { RedisCommand } from "./command.ts";
+import type { GatewayCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { ErrorReply, NullArray, OK, type RespReply, VerbatimReply } from "../resp/reply.ts";
+import { CommandFailure, SYNTAX_ERROR } from "../../../core/commands/command-failure.ts";
+import {
+  ErrorReply,
+  NullArray,
+  OK,
+  type RespReply,
+  VerbatimReply,
+} from "../../../core/commands/reply.ts";
 import { type RedisSession, type RespServerState } from "../session/session.ts";
-import { parseInteger, parseOption, textOf } from "../resp/arguments.ts";
+import { parseInteger, parseOption, textOf } from "../../../core/commands/arguments.ts";
 import { clientName } from "./connection.ts";
 import { audited } from "./support/audited-command.ts";
 
@@ -16,7 +22,7 @@ const NODE_TIMEOUT_MS = 1_000;
 /** A page of `CLIENT LIST` must fit in an admin response. */
 const PAGE_CHARACTERS = 64 * 1024;
 
-export const CLIENT_COMMANDS: readonly RedisCommand[] = [
+export const CLIENT_COMMANDS: readonly GatewayCommand[] = [
   {
     name: "client|setname",
     arity: 3,
@@ -82,7 +88,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     run: audited("client-kill", async (session, args) => {
       const { count } = await runOnAllNodes(session, args);
       if (args.length > 3) return count;
-      if (count === 0) throw new RedisError("ERR No such client");
+      if (count === 0) throw new CommandFailure("ERR No such client");
       return OK;
     }),
   },
@@ -106,7 +112,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
       if (how === "ON") session.suppression = "none";
       else if (how === "OFF") session.suppression = "all";
       else if (how === "SKIP") session.suppression = "this";
-      else throw new RedisError(SYNTAX_ERROR);
+      else throw new CommandFailure(SYNTAX_ERROR);
       return OK;
     },
   },
@@ -118,7 +124,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
     summary: "Accepts only OFF, because no connection is exempt from the memory limits.",
     run: (_session, args) => {
       if (!parseSwitch(args[2], "ON", "OFF")) return OK;
-      throw new RedisError(
+      throw new CommandFailure(
         "ERR CLIENT NO-EVICT ON is not supported: the memory limits apply to all connections",
       );
     },
@@ -138,7 +144,7 @@ export const CLIENT_COMMANDS: readonly RedisCommand[] = [
 
 function parseSwitch(arg: Uint8Array | undefined, on: string, off: string): boolean {
   const option = parseOption(arg);
-  if (option !== on && option !== off) throw new RedisError(SYNTAX_ERROR);
+  if (option !== on && option !== off) throw new CommandFailure(SYNTAX_ERROR);
   return option === on;
 }
 
@@ -147,7 +153,7 @@ function setInfo(session: RedisSession, args: CommandArgs): RespReply {
   const value = clientName(args[3]!);
   if (field === "LIB-NAME") session.libraryName = value;
   else if (field === "LIB-VER") session.libraryVersion = value;
-  else throw new RedisError(`ERR Unrecognized option '${textOf(args[2]!)}'`);
+  else throw new CommandFailure(`ERR Unrecognized option '${textOf(args[2]!)}'`);
   return OK;
 }
 
@@ -195,7 +201,7 @@ export function runForPeer(
   try {
     if (args.length >= 2) return runOnListener(server, args.map(binaryToBytes), caller, after);
   } catch (error) {
-    if (!(error instanceof RedisError)) throw error;
+    if (!(error instanceof CommandFailure)) throw error;
   }
   return { count: 0, lines: [], next: 0 };
 }
@@ -208,7 +214,7 @@ function runOnListener(
 ): ClientsResult {
   const name = parseOption(args[1]);
   if (name !== "LIST") {
-    if (args.length < 3) throw new RedisError(SYNTAX_ERROR);
+    if (args.length < 3) throw new CommandFailure(SYNTAX_ERROR);
     const count = name === "KILL" ? kill(server, args, caller) : unblock(server, args);
     return { count, lines: [], next: 0 };
   }
@@ -233,16 +239,16 @@ function listed(server: RespServerState, args: CommandArgs): readonly RedisSessi
     const isSubscriber = parseSwitch(args[3], "PUBSUB", "NORMAL");
     return sessions.filter((session) => session.isSubscriber === isSubscriber);
   }
-  if (option !== "ID" || args.length === 3) throw new RedisError(SYNTAX_ERROR);
+  if (option !== "ID" || args.length === 3) throw new CommandFailure(SYNTAX_ERROR);
   const ids = new Set(args.slice(3).map((arg) => parseInteger(arg, "ERR Invalid client ID")));
   return sessions.filter(({ id }) => ids.has(id));
 }
 
 function unblock(server: RespServerState, args: CommandArgs): number {
-  if (args.length > 4) throw new RedisError(SYNTAX_ERROR);
+  if (args.length > 4) throw new CommandFailure(SYNTAX_ERROR);
   const reason = args.length === 4 ? parseOption(args[3]) : "TIMEOUT";
   if (reason !== "TIMEOUT" && reason !== "ERROR") {
-    throw new RedisError("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+    throw new CommandFailure("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
   }
   const other = server.sessions.get(parseInteger(args[2]));
   const error = new ErrorReply("UNBLOCKED client unblocked via CLIENT UNBLOCK");
@@ -268,7 +274,7 @@ function kill(server: RespServerState, args: CommandArgs, caller: number): numbe
 
 /** Parses the filters of `CLIENT KILL`. Returns a predicate and whether to skip the caller. */
 function killFilter(args: CommandArgs): readonly [(other: RedisSession) => boolean, boolean] {
-  if (args.length % 2 !== 0) throw new RedisError(SYNTAX_ERROR);
+  if (args.length % 2 !== 0) throw new CommandFailure(SYNTAX_ERROR);
   const filters: ((other: RedisSession) => boolean)[] = [];
   let skipsSelf = true;
   for (let at = 2; at < args.length; at += 2) {
@@ -280,7 +286,7 @@ function killFilter(args: CommandArgs): readonly [(other: RedisSession) => boole
     } else if (option === "ADDR") filters.push((other) => other.remote === value);
     else if (option === "USER") filters.push((other) => other.user === value);
     else if (option === "SKIPME") skipsSelf = parseSwitch(args[at + 1], "YES", "NO");
-    else throw new RedisError(SYNTAX_ERROR);
+    else throw new CommandFailure(SYNTAX_ERROR);
   }
   return [(other) => filters.every((filter) => filter(other)), skipsSelf];
 }

@@ -10,17 +10,17 @@ import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { SLOT_COUNT, slotOf } from "../../../core/model/ring/slot.ts";
 import { formatAddress } from "../../../net/tcp/address.ts";
 import { NO_KEYS } from "../session/command-spec.ts";
-import type { RedisCommand, CommandRunner } from "./command.ts";
+import type { GatewayCommand, CommandRunner } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import { OK, type RespReply, VerbatimReply } from "../resp/reply.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { OK, type RespReply, VerbatimReply } from "../../../core/commands/reply.ts";
 import type { RedisSession } from "../session/session.ts";
 import type { SlotMap, SlotOwner } from "../session/slot-map.ts";
 
 const ID_BYTES = 20;
 const NO_CLUSTER = "ERR This instance has cluster support disabled";
 
-export const CLUSTER_COMMANDS: readonly RedisCommand[] = [
+export const CLUSTER_COMMANDS: readonly GatewayCommand[] = [
   cluster(
     "slots",
     2,
@@ -36,7 +36,7 @@ export const CLUSTER_COMMANDS: readonly RedisCommand[] = [
   cluster("keyslot", 3, "Returns the hash slot of a key.", (_session, args) =>
     slotOf(redisKey(BUCKET_DEFAULT, args[2]!)),
   ),
-  ...["readonly", "readwrite", "asking"].map((name): RedisCommand => ({
+  ...["readonly", "readwrite", "asking"].map((name): GatewayCommand => ({
     name,
     arity: 1,
     flags: ["fast"],
@@ -46,7 +46,7 @@ export const CLUSTER_COMMANDS: readonly RedisCommand[] = [
   })),
 ];
 
-function cluster(name: string, arity: number, summary: string, run: CommandRunner): RedisCommand {
+function cluster(name: string, arity: number, summary: string, run: CommandRunner): GatewayCommand {
   return {
     name: `cluster|${name}`,
     arity,
@@ -61,7 +61,7 @@ function cluster(name: string, arity: number, summary: string, run: CommandRunne
 }
 
 function mapOf({ server }: RedisSession): SlotMap {
-  if (server.slots === undefined) throw new RedisError(NO_CLUSTER);
+  if (server.slots === undefined) throw new CommandFailure(NO_CLUSTER);
   return server.slots;
 }
 

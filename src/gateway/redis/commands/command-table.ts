@@ -1,12 +1,12 @@
 /** Looks up commands and subcommands by name, and checks the number of arguments. */
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
 import { binaryToBytes } from "../../../core/base/utf8.ts";
-import { keylessCommand, type RedisCommand } from "./command.ts";
+import { keylessCommand, type GatewayCommand } from "./command.ts";
 import { hasMovableKeys } from "../session/command-spec.ts";
 import type { CommandLookup } from "../session/session.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { ErrorReply, StatusReply } from "../resp/reply.ts";
-import { textOf } from "../resp/arguments.ts";
+import { ErrorReply, StatusReply } from "../../../core/commands/reply.ts";
+import { textOf } from "../../../core/commands/arguments.ts";
 import { unsupportedError } from "./unsupported-commands.ts";
 
 const NAME_LENGTH_MAX = 64;
@@ -20,21 +20,19 @@ const KEYLESS_ARGS_MAX = 1_024;
 
 export interface CommandGroup {
   readonly name: string;
-  readonly commands: readonly RedisCommand[];
+  readonly commands: readonly GatewayCommand[];
 }
 
 export class CommandTable implements CommandLookup {
   readonly groups: readonly CommandGroup[];
   /** Commands by lowercase and uppercase name, so the common spellings need no case conversion. */
-  readonly #byName: Map<string, RedisCommand> = new Map();
+  readonly #byName: Map<string, GatewayCommand> = new Map();
   /** The same by `shortName`, so that most lookups create no string. */
-  readonly #byShortName: Map<number, RedisCommand> = new Map();
+  readonly #byShortName: Map<number, GatewayCommand> = new Map();
   /** Commands that have subcommands, each mapped to the command that runs if none is given. */
-  readonly #containers: Map<string, RedisCommand | undefined> = new Map();
-  readonly #internal: ReadonlyMap<string, RedisCommand>;
+  readonly #containers: Map<string, GatewayCommand | undefined> = new Map();
 
-  constructor(groups: readonly CommandGroup[], internal: readonly RedisCommand[]) {
-    this.#internal = new Map(internal.map((command) => [command.name, command]));
+  constructor(groups: readonly CommandGroup[]) {
     this.groups = groups;
     const commands = groups.flatMap((group) => group.commands);
     for (const { name } of commands) {
@@ -54,7 +52,7 @@ export class CommandTable implements CommandLookup {
   }
 
   /** Looks up a command by its full name, such as `client|id`, ignoring case. */
-  named(name: string): RedisCommand | undefined {
+  named(name: string): GatewayCommand | undefined {
     const lowercase = name.toLowerCase();
     return this.#byName.get(lowercase) ?? this.#containers.get(lowercase);
   }
@@ -62,7 +60,7 @@ export class CommandTable implements CommandLookup {
   /**
    * Returns the command that `args` invokes, or an error if it is unknown or the arity is wrong.
    */
-  find(args: CommandArgs): RedisCommand | ErrorReply {
+  find(args: CommandArgs): GatewayCommand | ErrorReply {
     const command = this.#byShortName.get(shortName(args[0]!)) ?? this.#findByName(args);
     if (command instanceof ErrorReply) return command;
     const { arity, keys, flags } = command;
@@ -78,22 +76,14 @@ export class CommandTable implements CommandLookup {
     return new ErrorReply(`ERR wrong number of arguments for '${command.name}' command`);
   }
 
-  /** Like `find`, and includes the internal commands. */
-  findInProgram(args: CommandArgs): RedisCommand | ErrorReply {
-    const found = this.find(args);
-    return found instanceof ErrorReply
-      ? (this.#internal.get(commandName(args[0]!)) ?? found)
-      : found;
-  }
-
-  #findByName(args: CommandArgs): RedisCommand | ErrorReply {
+  #findByName(args: CommandArgs): GatewayCommand | ErrorReply {
     const name = commandName(args[0]!);
     const command = this.#byName.get(name) ?? this.#findSlow(name.toLowerCase(), args);
     return command ?? unsupportedError(name.toLowerCase()) ?? unknownCommand(args);
   }
 
   /** The slow path, for mixed-case names and subcommands. */
-  #findSlow(name: string, args: CommandArgs): RedisCommand | ErrorReply | undefined {
+  #findSlow(name: string, args: CommandArgs): GatewayCommand | ErrorReply | undefined {
     if (!this.#containers.has(name)) return this.#byName.get(name);
     if (args.length > 1) {
       const full = `${name}|${commandName(args[1]!).toLowerCase()}`;
@@ -106,7 +96,7 @@ export class CommandTable implements CommandLookup {
   }
 }
 
-function helpCommand(container: string, commands: readonly RedisCommand[]): RedisCommand {
+function helpCommand(container: string, commands: readonly GatewayCommand[]): GatewayCommand {
   return keylessCommand(`${container}|help`, 2, "Lists the subcommands.", () => {
     const lines = commands
       .filter(({ name }) => name.startsWith(`${container}|`))

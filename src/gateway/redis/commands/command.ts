@@ -1,36 +1,32 @@
 /** The type of a command, and helpers that define read, write and keyless commands. */
 import { NO_KEYS, ONE_KEY, type RunnableCommand } from "../session/command-spec.ts";
-import type { DataSession, TransactionSession } from "../session/data-session.ts";
+import type { DataSession } from "../session/data-session.ts";
 import type { RedisSession } from "../session/session.ts";
-import { binaryToBytes } from "../../../core/base/utf8.ts";
-import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import { ErrorReply, type RespReply } from "../resp/reply.ts";
-import { redisKey, redisNameOf } from "../session/redis-key.ts";
-import { runTask, type Task, waitFor } from "../session/task.ts";
+import type { RespReply } from "../../../core/commands/reply.ts";
+import { redisKey } from "../session/redis-key.ts";
+import { runTask, type Task } from "../session/task.ts";
+import type { RedisCommand } from "../../../core/commands/command.ts";
 
-export interface RedisCommand extends RunnableCommand<RedisSession> {
+export interface GatewayCommand extends RunnableCommand<RedisSession> {
   /** Replaces `run` on a connection outside `MULTI`, where a command may block or take its time. */
   readonly runBlocking?: RunnableCommand<RedisSession>["run"];
 }
-export type CommandRunner = RedisCommand["run"];
+export type CommandRunner = GatewayCommand["run"];
 
 /** A command that needs no connection, so that scripts can call it. */
 export type DataCommand = RunnableCommand<DataSession>;
 export type DataRunner = DataCommand["run"];
 
-export type BlockingCommand = DataCommand & Pick<RedisCommand, "runBlocking">;
+export type BlockingCommand = DataCommand & Pick<GatewayCommand, "runBlocking">;
 
 /** Later commands of the connection wait for a blocked one. */
 export const BLOCKS = { flags: ["write", "blocking"], isData: true, isExclusive: true } as const;
 
 export type CommandOverrides = Partial<
-  Pick<RedisCommand, "keys" | "concurrencyNote" | "isExclusive" | "isScript" | "argsMax">
+  Pick<GatewayCommand, "keys" | "concurrencyNote" | "isExclusive" | "isScript" | "argsMax">
 >;
-
-/** An isolated command cannot yield, so this bounds one that reads a row for each argument. */
-export const STEP_PER_ARGUMENT: CommandOverrides = { argsMax: 2_048 };
 
 /** Defines a read-only command. Its first argument is the key, unless `overrides.keys` is set. */
 export function readCommand(
@@ -63,49 +59,35 @@ export function writeCommand(
   return { name, arity, flags: ["write"], keys: ONE_KEY, summary, isData: true, ...overrides, run };
 }
 
-export type IsolatedRunner = (transaction: TransactionSession, args: CommandArgs) => RespReply;
-
-/** Defines a command that always runs in a transaction. */
-export function isolatedCommand(
-  access: "readonly" | "write",
-  name: string,
-  arity: number,
-  summary: string,
-  run: IsolatedRunner,
-  overrides: CommandOverrides = {},
-): DataCommand {
-  const isolate: DataRunner = (session, args) => session.isolate(args, (each) => run(each, args));
-  const command = writeCommand(name, arity, summary, isolate, overrides);
-  return { ...command, flags: [access], needsIsolation: true };
-}
-
-export interface InternalCommand extends DataCommand {
-  /** Runs the command on a key in a transaction, or in the current one. Throws its error. */
-  call(session: DataSession, key: Key, args: CommandArgs): Task<RespReply>;
-}
-
 /**
- * Defines one isolated write of a command that cannot run in a transaction as a whole. Clients and
- * scripts cannot call it. It must be listed in `groups.ts`.
+ * Makes the table entry of a command of the core. One that can make a large value from a short
+ * input runs in a transaction, because transactions take turns when memory is scarce.
  */
-export function internalCommand(
-  suffix: string,
-  run: (transaction: TransactionSession, key: Key, args: CommandArgs) => RespReply,
-): InternalCommand {
-  const name = `internal|${suffix}`;
+export function servedCommand(command: RedisCommand): DataCommand {
+  const { name, arity, argsMax, summary, concurrencyNote, keyAt, operandsAt } = command;
+  const needsIsolation = command.padsTo !== undefined;
   return {
-    ...isolatedCommand("write", name, -2, "", (transaction, [, key, ...args]) => {
-      return run(transaction, redisKey(transaction.bucket, key!), args);
-    }),
-    *call(session, key, args) {
-      const sent = [binaryToBytes(name), binaryToBytes(redisNameOf(key)), ...args];
-      const reply = yield* waitFor(
-        session.isolate(sent, (each) => run(each, key, args), bucketOf(key)),
-      );
-      if (reply instanceof ErrorReply) throw new RedisError(reply.text);
-      return reply;
+    name,
+    arity,
+    flags: [command.effect === "read" ? "readonly" : "write"],
+    keys: keyAt === 1 ? ONE_KEY : { first: keyAt, last: keyAt, step: 1 },
+    summary,
+    isData: true,
+    ...(argsMax !== undefined && { argsMax }),
+    ...(concurrencyNote !== undefined && { concurrencyNote }),
+    ...(needsIsolation && { needsIsolation }),
+    run(session, args) {
+      const key = redisKey(session.bucket, args[keyAt]!);
+      const operands = args.slice(operandsAt);
+      return needsIsolation
+        ? session.isolate(args, (transaction) => transaction.step(key, command, operands))
+        : session.keyspace.answer(key, command, operands, sameReply);
     },
   };
+}
+
+export function sameReply(reply: RespReply): RespReply {
+  return reply;
 }
 
 /** Makes a command of several keys hold their locks on a connection. */
@@ -129,7 +111,7 @@ export function sessionCommand(
   summary: string,
   run: CommandRunner,
   overrides: CommandOverrides = {},
-): RedisCommand {
+): GatewayCommand {
   return { name, arity, flags: [access], keys: ONE_KEY, summary, ...overrides, run };
 }
 
@@ -139,7 +121,7 @@ export function keylessCommand(
   arity: number,
   summary: string,
   run: CommandRunner,
-  overrides: CommandOverrides & Partial<Pick<RedisCommand, "flags">> = {},
-): RedisCommand {
+  overrides: CommandOverrides & Partial<Pick<GatewayCommand, "flags">> = {},
+): GatewayCommand {
   return { name, arity, flags: [], keys: NO_KEYS, summary, ...overrides, run };
 }

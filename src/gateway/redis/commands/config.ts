@@ -6,11 +6,11 @@
  */
 import type { BucketSettingsChange, LimitPolicy } from "../../../core/model/ring/catalogue.ts";
 import { TOP_ENTRIES_MAX } from "../../../core/node/top-report.ts";
-import { textOf } from "../resp/arguments.ts";
+import { textOf } from "../../../core/commands/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import { OK, type RespReply } from "../resp/reply.ts";
-import { Glob } from "../session/glob.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { OK, type RespReply } from "../../../core/commands/reply.ts";
+import { Glob } from "../../../core/commands/glob.ts";
 import type { RedisSession } from "../session/session.ts";
 
 /** The Gramme equivalent of each Redis setting that has one. */
@@ -101,7 +101,7 @@ export function configGet(session: RedisSession, args: CommandArgs): RespReply {
 
 export async function configSet(session: RedisSession, args: CommandArgs): Promise<RespReply> {
   if (args.length % 2 !== 0) {
-    throw new RedisError("ERR wrong number of arguments for 'config|set' command");
+    throw new CommandFailure("ERR wrong number of arguments for 'config|set' command");
   }
   const settings = effectiveSettings(session);
   let change: BucketSettingsChange | undefined;
@@ -130,7 +130,7 @@ export async function configSet(session: RedisSession, args: CommandArgs): Promi
     }
     // The value is not repeated, because it may be a password.
     const alternative = ALTERNATIVES.get(name) ?? "see gramme config for the settings of a node";
-    throw new RedisError(`ERR CONFIG SET cannot change '${name}' in Gramme: ${alternative}`);
+    throw new CommandFailure(`ERR CONFIG SET cannot change '${name}' in Gramme: ${alternative}`);
   }
   const { catalogue } = session.server;
   // The mode does not change, so there is no need to look for keys that it would hide.
@@ -144,7 +144,7 @@ function parseThreshold(name: string, value: string): string {
   if (/^-?\d{1,19}$/.test(value)) return value;
   if (MEMORY_SIZE.test(value)) return String(parseMaxmemory(value) ?? 0);
   const problem = "argument couldn't be parsed into an integer";
-  throw new RedisError(
+  throw new CommandFailure(
     `ERR CONFIG SET failed (possibly related to argument '${name}') - ${problem}`,
   );
 }
@@ -152,10 +152,12 @@ function parseThreshold(name: string, value: string): string {
 function parseEventFlags(text: string): string {
   const failure = "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') -";
   if (/[^Ag$lshzxeKEtmdn]/.test(text)) {
-    throw new RedisError(`${failure} Invalid event class character. Use 'Ag$lshzxeKEtmdn'.`);
+    throw new CommandFailure(`${failure} Invalid event class character. Use 'Ag$lshzxeKEtmdn'.`);
   }
   if (/[mn]/.test(text)) {
-    throw new RedisError(`${failure} Gramme has no key miss or new key events; remove 'm' and 'n'`);
+    throw new CommandFailure(
+      `${failure} Gramme has no key miss or new key events; remove 'm' and 'n'`,
+    );
   }
   const flags = text.includes("A") ? ALL_CLASSES + text : text;
   return `${ALL_CLASSES}KE`.replace(/./g, (flag) => (flags.includes(flag) ? flag : ""));
@@ -167,11 +169,11 @@ function parseMaxmemory(value: string): number | null {
   const power = prefix === undefined ? 0 : 1 + "kmg".indexOf(prefix);
   const bytes = Number(digits) * (binary === "b" ? 1024 : 1000) ** power;
   if (Number.isSafeInteger(bytes)) return bytes === 0 ? null : bytes;
-  throw new RedisError("ERR 'maxmemory' must be a size such as 1048576, 512mb or 2gb");
+  throw new CommandFailure("ERR 'maxmemory' must be a size such as 1048576, 512mb or 2gb");
 }
 
 function parsePolicy(value: string): LimitPolicy {
   const policy = POLICIES.get(value);
   if (policy !== undefined) return policy;
-  throw new RedisError("ERR 'maxmemory-policy' must be noeviction or allkeys-lru in Gramme");
+  throw new CommandFailure("ERR 'maxmemory-policy' must be noeviction or allkeys-lru in Gramme");
 }

@@ -1,12 +1,12 @@
 /** The connection commands: authentication, protocol negotiation and database selection. */
 import { NO_KEYS } from "../session/command-spec.ts";
 import { parseDatabase } from "../session/databases.ts";
-import type { RedisCommand } from "./command.ts";
+import type { GatewayCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { OK, type RespReply, StatusReply } from "../resp/reply.ts";
+import { CommandFailure, SYNTAX_ERROR } from "../../../core/commands/command-failure.ts";
+import { OK, type RespReply, StatusReply } from "../../../core/commands/reply.ts";
 import { DEFAULT_USER, type RedisSession } from "../session/session.ts";
-import { parseInteger, parseOption, textOf } from "../resp/arguments.ts";
+import { parseInteger, parseOption, textOf } from "../../../core/commands/arguments.ts";
 import { REDIS_VERSION } from "../resp/redis-version.ts";
 
 const PONG = new StatusReply("PONG");
@@ -18,7 +18,7 @@ const WRONG_PASSWORD = "WRONGPASS invalid username-password pair or user is disa
 const NO_PROTOCOL = "NOPROTO unsupported protocol version";
 const NAME = /^[!-~]*$/;
 
-export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
+export const CONNECTION_COMMANDS: readonly GatewayCommand[] = [
   {
     name: "auth",
     arity: -2,
@@ -27,9 +27,9 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
     summary: "Authenticates the connection, with a token as the password.",
     isExclusive: true,
     run: (session, args) => {
-      if (args.length > 3) throw new RedisError(SYNTAX_ERROR);
+      if (args.length > 3) throw new CommandFailure(SYNTAX_ERROR);
       const isNamed = args.length === 3;
-      if (!isNamed && session.server.tokens === undefined) throw new RedisError(NO_PASSWORD);
+      if (!isNamed && session.server.tokens === undefined) throw new CommandFailure(NO_PASSWORD);
       const user = isNamed ? textOf(args[1]!) : DEFAULT_USER;
       logIn(session, user, textOf(args.at(-1)!));
       return OK;
@@ -52,7 +52,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
     summary: "Returns PONG, or the given message.",
     run: (session, args) => {
       if (args.length > 2) {
-        throw new RedisError("ERR wrong number of arguments for 'ping' command");
+        throw new CommandFailure("ERR wrong number of arguments for 'ping' command");
       }
       return session.isSubscribeMode ? ["pong", args[1] ?? ""] : (args[1] ?? PONG);
     },
@@ -100,7 +100,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommand[] = [
       const database = parseDatabase(args[1]);
       if (database !== 0 && session.server.slots !== undefined) {
         // Redis's text. The listener emulates Redis Cluster, which has only database 0.
-        throw new RedisError("ERR SELECT is not allowed in cluster mode");
+        throw new CommandFailure("ERR SELECT is not allowed in cluster mode");
       }
       session.select(database);
       return OK;
@@ -113,7 +113,7 @@ export function clientName(arg: Uint8Array): string {
   const name = textOf(arg);
   if (NAME.test(name)) return name;
   const problem = "Client names cannot contain spaces, newlines or special characters.";
-  throw new RedisError(`ERR ${problem}`);
+  throw new CommandFailure(`ERR ${problem}`);
 }
 
 /** The token identifies the client, so the user name may be `default` or the token's name. */
@@ -124,7 +124,7 @@ function logIn(session: RedisSession, user: string, password: string): void {
   const token = tokens?.find(password);
   if (token === undefined || (user !== DEFAULT_USER && user !== token.name)) {
     tokens?.recordFailedLogin(session.client, password);
-    throw new RedisError(WRONG_PASSWORD);
+    throw new CommandFailure(WRONG_PASSWORD);
   }
   session.logIn(token);
 }
@@ -134,7 +134,7 @@ function hello(session: RedisSession, args: CommandArgs): RespReply {
     args.length === 1
       ? session.protocol
       : parseInteger(args[1], "ERR Protocol version is not an integer or out of range");
-  if (protocol !== 2 && protocol !== 3) throw new RedisError(NO_PROTOCOL);
+  if (protocol !== 2 && protocol !== 3) throw new CommandFailure(NO_PROTOCOL);
   let name: string | undefined;
   for (let at = 2; at < args.length;) {
     const option = parseOption(args[at]);
@@ -146,11 +146,11 @@ function hello(session: RedisSession, args: CommandArgs): RespReply {
       name = clientName(args[at + 1]!);
       at += 2;
     } else {
-      throw new RedisError(`ERR Syntax error in HELLO option '${textOf(args[at]!)}'`);
+      throw new CommandFailure(`ERR Syntax error in HELLO option '${textOf(args[at]!)}'`);
     }
   }
   if (session.user === undefined) {
-    throw new RedisError(
+    throw new CommandFailure(
       "NOAUTH HELLO must be called with the client already authenticated, otherwise the " +
         "HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and " +
         "select the RESP protocol version at the same time",

@@ -14,22 +14,22 @@ import { POLL_QUERY, replicaPoll } from "../../../core/protocol/replica-poll.ts"
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { bitCount } from "../../../core/base/bit-count.ts";
-import { parseCount, parseInteger, textOf } from "../resp/arguments.ts";
-import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import { parseCount, parseInteger, textOf } from "../../../core/commands/arguments.ts";
+import { CommandFailure, SYNTAX_ERROR } from "../../../core/commands/command-failure.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { OK, type RespReply } from "../resp/reply.ts";
+import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import { StoreCall } from "../session/command-spec.ts";
 import { sendRequest } from "../session/keyspace.ts";
 import type { RecentWrite } from "../session/receipts.ts";
 import { modeIn, parseSessionOption } from "../session/session-options.ts";
 import type { RedisSession } from "../session/session.ts";
-import { type RedisCommand, keylessCommand, sessionCommand } from "./command.ts";
+import { type GatewayCommand, keylessCommand, sessionCommand } from "./command.ts";
 
 const EXCLUSIVE = { isExclusive: true } as const;
 const SEEN = { concurrencyNote: "Values that the context does not cover remain as siblings." };
 const POLL_MS_MAX = 500;
 
-export const CONSISTENCY_COMMANDS: readonly RedisCommand[] = [
+export const CONSISTENCY_COMMANDS: readonly GatewayCommand[] = [
   keylessCommand(
     "wait",
     3,
@@ -111,7 +111,7 @@ function sessionOptions(session: RedisSession, args: CommandArgs): RespReply {
     const current = { ...chosen, mode: modeIn(session, session.bucket) };
     return new Map(Object.entries(current).map(([name, value]) => [name, String(value)]));
   }
-  if (args.length % 2 === 0) throw new RedisError(SYNTAX_ERROR);
+  if (args.length % 2 === 0) throw new CommandFailure(SYNTAX_ERROR);
   for (let at = 1; at < args.length; at += 2) {
     chosen = { ...chosen, ...parseSessionOption(args[at]!, args[at + 1]!) };
   }
@@ -124,7 +124,9 @@ function selectBucket(session: RedisSession, args: CommandArgs): RespReply {
   toFullKey(bucket, "any");
   if (bucket !== (session.boundBucket ?? bucket)) {
     session.recordRefusal("is bound to another bucket");
-    throw new RedisError(`NOPERM token ${session.user} is bound to bucket ${session.boundBucket}`);
+    throw new CommandFailure(
+      `NOPERM token ${session.user} is bound to bucket ${session.boundBucket}`,
+    );
   }
   session.bucket = bucket;
   session.database = undefined;
@@ -153,12 +155,19 @@ function put(session: RedisSession, args: CommandArgs): StoreCall {
     value: args[2]!,
     ...parseKeyAndContext(session, args),
   });
-  return new StoreCall(request, contextOf);
+  return new StoreCall(request, (done) => {
+    session.notify("$", "set", request.key);
+    return contextOf(done);
+  });
 }
 
 function remove(session: RedisSession, args: CommandArgs): StoreCall {
   const request = clientRequest({ operation: "delete", ...parseKeyAndContext(session, args) });
-  return new StoreCall(request, (done) => (done.kind === "deleted" && done.existed ? 1 : 0));
+  return new StoreCall(request, (done) => {
+    if (done.kind !== "deleted" || !done.existed) return 0;
+    session.notify("g", "del", request.key);
+    return 1;
+  });
 }
 
 function parseKeyAndContext(
@@ -205,7 +214,7 @@ async function pollReplicas(
  * every acknowledged write, which the other replicas may have only in their logs.
  */
 async function leaderOf(scope: CallScope, key: Key, timeoutMs: number): Promise<number> {
-  const read = { operation: "query", key, value: POLL_QUERY, mode: "linearizable" } as const;
+  const read = { operation: "query", key, body: POLL_QUERY, mode: "linearizable" } as const;
   const done = await sendRequest(scope, clientRequest({ ...read, timeoutMs }), { retries: 0 });
   const layout = scope.backend.layout!()!;
   const at = layout.owners(layout.partitioner.of(key)).indexOf(done.receipt.coordinator);

@@ -1,6 +1,6 @@
 /** The geospatial commands. An index is a sorted set (see `support/geohash.ts`). */
 import { BTree } from "../../../core/base/b-tree.ts";
-import { bytesToBinary, utf8Encode } from "../../../core/base/utf8.ts";
+import { binaryToBytes, bytesToBinary, utf8Encode } from "../../../core/base/utf8.ts";
 import { encodeScore, scoreKey, scoreOf } from "../../../core/model/crdt/score.ts";
 import {
   optionValue,
@@ -9,16 +9,25 @@ import {
   parseInteger,
   parseOption,
   textOf,
-} from "../resp/arguments.ts";
+} from "../../../core/commands/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { EncodedList, NullArray, type RespReply, DoubleReply } from "../resp/reply.ts";
-import { floatText } from "../resp/reply-writer.ts";
+import { CommandFailure, SYNTAX_ERROR } from "../../../core/commands/command-failure.ts";
+import {
+  DoubleReply,
+  EncodedList,
+  floatText,
+  NullArray,
+  type RespReply,
+} from "../../../core/commands/reply.ts";
 import { type CommandResult, ONE_KEY, TWO_KEYS } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";
-import { type DataCommand, type DataRunner, readCommand, writeCommand } from "./command.ts";
-import { setScores } from "./sorted-sets.ts";
-import { CollectionOps, nameReply } from "./support/collection-ops.ts";
+import {
+  type DataCommand,
+  type DataRunner,
+  readCommand,
+  sameReply,
+  writeCommand,
+} from "./command.ts";
 import {
   decodePosition,
   encodePosition,
@@ -29,12 +38,14 @@ import {
   rangesAround,
 } from "./support/geohash.ts";
 import { pagedReply } from "./support/paged-reply.ts";
-import { inPages, mapPages, type PartPages, loaded } from "./support/part-pages.ts";
-import type { Scored } from "./support/set-algebra.ts";
+import { inPages, loaded, mapPages, PartPages } from "./support/part-pages.ts";
 import { STORE_OVERRIDES } from "./support/concurrency-notes.ts";
 import type { Task } from "../session/task.ts";
+import { READ_PARTS } from "../../../core/commands/parts.ts";
+import { ZADD } from "../../../core/commands/sorted-sets.ts";
+import { redisKey } from "../session/redis-key.ts";
+import { storeResult } from "./support/replacement-parts.ts";
 
-const members = new CollectionOps("sorted-set");
 const UNIT_METERS: Readonly<Record<string, number>> = { M: 1, KM: 1000, FT: 0.3048, MI: 1609.34 };
 const DETAILS = ["WITHDIST", "WITHHASH", "WITHCOORD"];
 const FLAGS = [...DETAILS, "ANY", "ASC", "DESC"];
@@ -77,7 +88,7 @@ export const GEO_COMMANDS: readonly DataCommand[] = [
     return locate(session, args, (all) => all.map((each) => (each ? geohashOf(each) : null)));
   }),
   readCommand("geodist", -4, "Returns the distance between two members.", (session, args) => {
-    if (args.length > 5) throw new RedisError(SYNTAX_ERROR);
+    if (args.length > 5) throw new CommandFailure(SYNTAX_ERROR);
     const unit = args[4] ? parseUnit(args[4]) : 1;
     return locate(session, args.slice(0, 4), ([from, to]) => {
       return from && to ? (metersBetween(from, to) / unit).toFixed(4) : null;
@@ -123,7 +134,7 @@ function parsePosition([longitude, latitude]: CommandArgs): Position {
   const position = [parseDouble(longitude!), parseDouble(latitude!)] as const;
   if (Math.abs(position[0]) <= 180 && Math.abs(position[1]) <= LATITUDE_MAX) return position;
   const shown = position.map((each) => (Number.isFinite(each) ? each.toFixed(6) : floatText(each)));
-  throw new RedisError(`ERR invalid longitude,latitude pair ${shown.join()}`);
+  throw new CommandFailure(`ERR invalid longitude,latitude pair ${shown.join()}`);
 }
 
 function parseUnit(arg: Uint8Array | undefined): number {
@@ -148,15 +159,13 @@ function add(session: DataSession, args: CommandArgs): CommandResult {
   let at = 2;
   while (["NX", "XX", "CH"].includes(parseOption(args[at]))) options.add(parseOption(args[at++]));
   const isPaired = at < args.length && (args.length - at) % 3 === 0;
-  if (!isPaired || (options.has("NX") && options.has("XX"))) throw new RedisError(SYNTAX_ERROR);
-  const scores: Scored[] = [];
+  if (!isPaired || (options.has("NX") && options.has("XX"))) throw new CommandFailure(SYNTAX_ERROR);
+  const operands = args.slice(2, at);
   for (; at < args.length; at += 3) {
-    scores.push([
-      bytesToBinary(args[at + 2]!),
-      encodePosition(parsePosition(args.slice(at, at + 2))),
-    ]);
+    const score = encodePosition(parsePosition(args.slice(at, at + 2)));
+    operands.push(encodeScore(score), args[at + 2]!);
   }
-  return setScores(session, args[1]!, scores, options);
+  return session.keyspace.answer(redisKey(session.bucket, args[1]!), ZADD, operands, sameReply);
 }
 
 /** Reads the positions of the members from `args[2]` on. */
@@ -166,15 +175,17 @@ function locate(
   read: (positions: readonly (Position | undefined)[]) => RespReply,
 ): CommandResult {
   const names = args.slice(2).map((arg) => bytesToBinary(arg));
-  return members.query(
-    session,
-    args,
-    (parts) => {
-      return read(
-        names.map((name) => parts.get(name) && decodePosition(scoreOf(parts.get(name)!))),
+  const key = redisKey(session.bucket, args[1]!);
+  return session.keyspace.answer(
+    key,
+    READ_PARTS,
+    { dataType: "sorted-set", names },
+    ({ parts }) => {
+      const positions = new Map(
+        parts.map(([name, value]) => [name, decodePosition(scoreOf(value))]),
       );
+      return read(names.map((name) => positions.get(name)));
     },
-    names.length > 0 ? names : [""],
   );
 }
 
@@ -186,6 +197,8 @@ interface Search {
   unit: number;
   count: number;
   destination: Uint8Array | undefined;
+  /** The keyspace event of the destination. */
+  readonly event: string;
 }
 
 interface Match {
@@ -201,8 +214,8 @@ function search(
   isStoring = false,
 ): DataRunner {
   return function* (session, args) {
-    const pages = members.pages(session, args[isStoring ? 2 : 1]!);
-    const exists = (yield* pages.select({ kind: "summary" })).dataType !== undefined;
+    const pages = new PartPages(session, args[isStoring ? 2 : 1]!, "sorted-set");
+    const exists = (yield* pages.named()).summary.dataType !== undefined;
     const destination = isStoring ? args[1] : undefined;
     const query: Search = {
       options: new Set(),
@@ -211,6 +224,7 @@ function search(
       unit: 1,
       count: Infinity,
       destination,
+      event: isStoring ? "geosearchstore" : "georadiusstore",
     };
     const allowed = [...FLAGS, "COUNT", ...extras, ...(isStoring ? ["STOREDIST"] : [])];
     for (let [at, index] = [isStoring ? 3 : 2, 0]; at < args.length; index++) {
@@ -236,7 +250,7 @@ function* applyOption(
   const { options } = query;
   const rivals = RIVALS.find((pair) => pair.some((each) => each === option));
   if (rivals?.some((each) => each !== option && options.has(each))) {
-    throw new RedisError(SYNTAX_ERROR);
+    throw new CommandFailure(SYNTAX_ERROR);
   }
   if (option === "ASC") options.delete("DESC");
   if (option === "STORE") options.delete("STOREDIST");
@@ -245,17 +259,17 @@ function* applyOption(
   else if (option === "FROMLONLAT") query.center = parsePosition(values);
   else if (option === "COUNT") {
     query.count = parseInteger(values[0]);
-    if (query.count < 1) throw new RedisError("ERR COUNT must be > 0");
+    if (query.count < 1) throw new CommandFailure("ERR COUNT must be > 0");
   } else if (option === "FROMMEMBER" && pages !== undefined) {
     const name = bytesToBinary(values[0]!);
-    const score = (yield* pages.select({ kind: "rank", name })).parts("sorted-set").get(name);
-    if (score === undefined) throw new RedisError("ERR could not decode requested zset member");
+    const score = (yield* pages.named([name])).parts[0]?.[1];
+    if (score === undefined) throw new CommandFailure("ERR could not decode requested zset member");
     query.center = decodePosition(scoreOf(score));
   } else if (option.startsWith("BY")) {
     const names = option === "BYBOX" ? ["width", "height"] : ["radius"];
     const sizes = names.map((name, at) => parseDouble(values[at]!, `ERR need numeric ${name}`));
     if (sizes.some((size) => size < 0)) {
-      throw new RedisError(`ERR ${names.toReversed().join(" or ")} cannot be negative`);
+      throw new CommandFailure(`ERR ${names.toReversed().join(" or ")} cannot be negative`);
     }
     query.unit = parseUnit(values.at(-1));
     query.reach = sizes.map((size) => (size * query.unit) / sizes.length);
@@ -266,17 +280,17 @@ function* applyOption(
 function checkOptions({ options, destination }: Search, name: string | undefined): void {
   if (destination !== undefined && DETAILS.some((each) => options.has(each))) {
     const subject = name === undefined ? "STORE option in GEORADIUS" : "GEOSEARCHSTORE";
-    throw new RedisError(
+    throw new CommandFailure(
       `ERR ${subject} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`,
     );
   }
   const missing = RIVALS.findIndex((pair) => !pair.some((each) => options.has(each)));
   if (name !== undefined && missing >= 0) {
     const choices = RIVALS[missing]!.join(missing === 0 ? " or " : " and ");
-    throw new RedisError(`ERR exactly one of ${choices} can be specified for ${name}`);
+    throw new CommandFailure(`ERR exactly one of ${choices} can be specified for ${name}`);
   }
   if (options.has("ANY") && !options.has("COUNT")) {
-    throw new RedisError("ERR the ANY argument requires COUNT argument");
+    throw new CommandFailure("ERR the ANY argument requires COUNT argument");
   }
 }
 
@@ -315,14 +329,14 @@ function* findMatches(
 
 function replyOf(
   session: DataSession,
-  { options, destination }: Search,
+  { options, destination, event }: Search,
   matches: readonly Match[],
 ): Task<RespReply> {
   if (destination !== undefined) {
     const parts = mapPages(inPages(matches), ({ name, score, distance }) => {
       return [name, encodeScore(options.has("STOREDIST") ? distance : score)] as const;
     });
-    return members.replace(session, destination, parts);
+    return storeResult(session, destination, "sorted-set", parts, event);
   }
   return pagedReply(session, "array", inPages(matches), ({ name, score, distance }) => {
     const all = [
@@ -331,6 +345,6 @@ function replyOf(
       positionReply(session, decodePosition(score)),
     ];
     const details = all.filter((_, at) => options.has(DETAILS[at]!));
-    return [details.length === 0 ? nameReply(name) : [nameReply(name), ...details]];
+    return [details.length === 0 ? binaryToBytes(name) : [binaryToBytes(name), ...details]];
   });
 }

@@ -1,9 +1,9 @@
 /** `INFO`, with the sections and fields that client libraries and `redis_exporter` read. */
 import { VERSION } from "../../../server/version.ts";
-import { textOf } from "../resp/arguments.ts";
+import { textOf } from "../../../core/commands/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { REDIS_VERSION } from "../resp/redis-version.ts";
-import { VerbatimReply } from "../resp/reply.ts";
+import { VerbatimReply } from "../../../core/commands/reply.ts";
 import type { RedisSession, RespServerState } from "../session/session.ts";
 import { maxmemoryOf } from "./config.ts";
 import { countKeyspaces, nearestReplica } from "../../../client/api/key-counts.ts";

@@ -3,22 +3,22 @@ import { redisNameOf } from "../session/redis-key.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { clientRequest } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { bytesToBinary } from "../../../core/base/utf8.ts";
+import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
 import type { KeyPage, KeyPageQuery, LastKeys } from "../../../client/scan/key-pages.ts";
 import { NO_KEYS } from "../session/command-spec.ts";
-import { type RedisCommand, sessionCommand } from "./command.ts";
+import { type GatewayCommand, sessionCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { Glob } from "../session/glob.ts";
-import { parseCursor, nameReply, parseScanOptions } from "./support/collection-ops.ts";
-import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { OK, type RespReply } from "../resp/reply.ts";
-import { summaryRequest, KeySnapshot } from "../session/key-snapshot.ts";
+import { Glob } from "../../../core/commands/glob.ts";
+import { parseCursor, parseScanOptions } from "../../../core/commands/scans.ts";
+import { CommandFailure, SYNTAX_ERROR } from "../../../core/commands/command-failure.ts";
+import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import type { RedisSession } from "../session/session.ts";
 import { modeIn } from "../session/session-options.ts";
-import { parseOption } from "../resp/arguments.ts";
+import { parseOption } from "../../../core/commands/arguments.ts";
 import { isLocalLevel } from "../../../core/model/ring/level.ts";
-import { TYPES } from "./keys.ts";
+import { SUMMARY, TYPES } from "../../../core/commands/keys.ts";
 import { audited } from "./support/audited-command.ts";
+import { runTask } from "../session/task.ts";
 
 /** The page size for commands that visit every key. */
 const PAGE = 1_000;
@@ -36,7 +36,7 @@ const DELETED = {
   concurrencyNote: "Deletes the keys that it finds. Concurrent writes may survive.",
 };
 
-export const SCANNING_COMMANDS: readonly RedisCommand[] = [
+export const SCANNING_COMMANDS: readonly GatewayCommand[] = [
   sessionCommand(
     "readonly",
     "scan",
@@ -100,7 +100,7 @@ async function scan(session: RedisSession, args: CommandArgs): Promise<RespReply
 
 async function ofType(session: RedisSession, all: readonly Key[], type: string): Promise<Key[]> {
   const matchesType = await mapConcurrent(all, async (key) => {
-    const { dataType } = new KeySnapshot(await session.keyspace.request(summaryRequest(key)));
+    const { dataType } = await runTask(session.keyspace.send(key, SUMMARY, undefined));
     return dataType !== undefined && TYPES[dataType] === type;
   });
   return all.filter((_, index) => matchesType[index]);
@@ -141,7 +141,7 @@ async function flushAll(session: RedisSession, args: CommandArgs): Promise<RespR
 /** Accepts `ASYNC` and `SYNC`. In both cases the flush is complete when the reply is sent. */
 function assertFlushMode(args: CommandArgs): void {
   const isKnown = args.length === 1 || ["ASYNC", "SYNC"].includes(parseOption(args[1]));
-  if (!isKnown || args.length > 2) throw new RedisError(SYNTAX_ERROR);
+  if (!isKnown || args.length > 2) throw new CommandFailure(SYNTAX_ERROR);
 }
 
 async function deleteAll(session: RedisSession, part: Listing): Promise<void> {
@@ -203,5 +203,5 @@ async function listing(
 }
 
 function keyReply(key: Key): Uint8Array {
-  return nameReply(redisNameOf(key));
+  return binaryToBytes(redisNameOf(key));
 }

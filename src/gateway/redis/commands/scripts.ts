@@ -2,15 +2,15 @@
 import { binaryToBytes } from "../../../core/base/utf8.ts";
 import { loadLuaEngine } from "../lua/lua-engine.ts";
 import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
-import { parseInteger, parseOption } from "../resp/arguments.ts";
+import { parseInteger, parseOption } from "../../../core/commands/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import { ErrorReply, OK, type RespReply } from "../resp/reply.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { ErrorReply, OK, type RespReply } from "../../../core/commands/reply.ts";
 import { type Invocation, NO_KEYS } from "../session/command-spec.ts";
 import { runIsolated, keysOf } from "../session/isolation.ts";
 import { digestOf } from "../session/script-cache.ts";
 import type { RedisSession } from "../session/session.ts";
-import { keylessCommand, type RedisCommand, sessionCommand } from "./command.ts";
+import { keylessCommand, type GatewayCommand, sessionCommand } from "./command.ts";
 import type { ProgramBatch } from "../session/program.ts";
 import { audited } from "./support/audited-command.ts";
 
@@ -21,7 +21,7 @@ const RUN = {
 } as const;
 const EXCLUSIVE = { isExclusive: true } as const;
 
-export const SCRIPT_COMMANDS: readonly RedisCommand[] = [
+export const SCRIPT_COMMANDS: readonly GatewayCommand[] = [
   sessionCommand("write", "eval", -3, "Runs a Lua script.", evaluate, RUN),
   sessionCommand("write", "evalsha", -3, "Runs a script by its SHA-1 digest.", evaluate, RUN),
   sessionCommand("readonly", "eval_ro", -3, "Like EVAL, without writes.", evaluate, RUN),
@@ -66,17 +66,19 @@ export function byDigest(
   const name = parseOption(args[0]);
   const count = parseInteger(args[2]);
   if (count > args.length - 3) {
-    throw new RedisError("ERR Number of keys can't be greater than number of args");
+    throw new CommandFailure("ERR Number of keys can't be greater than number of args");
   }
-  if (count < 0) throw new RedisError("ERR Number of keys can't be negative");
+  if (count < 0) throw new CommandFailure("ERR Number of keys can't be negative");
   const isDigest = name.startsWith("EVALSHA");
   const sha = isDigest ? parseOption(args[1]).toLowerCase() : server.scripts.add(args[1]!);
   const source = server.scripts.get(sha);
-  if (source === undefined) throw new RedisError("NOSCRIPT No matching script. Please use EVAL.");
+  if (source === undefined) {
+    throw new CommandFailure("NOSCRIPT No matching script. Please use EVAL.");
+  }
   const sent = args.with(1, binaryToBytes(sha));
   if (!isDigest) sent[0] = binaryToBytes(name.replace("EVAL", "EVALSHA"));
   return {
-    command: server.commands.find(sent) as RedisCommand,
+    command: server.commands.find(sent) as GatewayCommand,
     args: sent,
     sources: [[sha, source]],
   };
@@ -102,7 +104,7 @@ async function load({ server }: RedisSession, [, , source]: CommandArgs): Promis
 
 function flush({ server }: RedisSession, args: CommandArgs): RespReply {
   if (args.length > 3 || (args.length === 3 && !/^A?SYNC$/.test(parseOption(args[2])))) {
-    throw new RedisError("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
+    throw new CommandFailure("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
   }
   server.scripts.clear();
   return OK;

@@ -1,16 +1,16 @@
 /** The server introspection commands: `INFO`, `TIME`, `CONFIG` and `COMMAND`. */
 import { commandKeys, hasMovableKeys, NO_KEYS } from "../session/command-spec.ts";
-import { keylessCommand, type RedisCommand } from "./command.ts";
+import { keylessCommand, type GatewayCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import { ErrorReply, OK, type RespReply, StatusReply } from "../resp/reply.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { ErrorReply, OK, type RespReply, StatusReply } from "../../../core/commands/reply.ts";
 import type { RedisSession } from "../session/session.ts";
-import { textOf } from "../resp/arguments.ts";
+import { textOf } from "../../../core/commands/arguments.ts";
 import { configGet, configSet } from "./config.ts";
 import { info } from "./info.ts";
 import type { DataSession } from "../session/data-session.ts";
 
-export const SERVER_COMMANDS: readonly RedisCommand[] = [
+export const SERVER_COMMANDS: readonly GatewayCommand[] = [
   {
     name: "info",
     arity: -1,
@@ -120,28 +120,28 @@ export const SERVER_COMMANDS: readonly RedisCommand[] = [
       const command = server.commands.find(requested);
       if (command instanceof ErrorReply) {
         const hasWrongCount = command.text.startsWith("ERR wrong number of arguments");
-        if (!hasWrongCount) throw new RedisError("ERR Invalid command specified");
-        throw new RedisError("ERR Invalid number of arguments specified for command");
+        if (!hasWrongCount) throw new CommandFailure("ERR Invalid command specified");
+        throw new CommandFailure("ERR Invalid number of arguments specified for command");
       }
       const keys = commandKeys({ command, args: requested });
-      if (keys.length === 0) throw new RedisError("ERR The command has no key arguments");
+      if (keys.length === 0) throw new CommandFailure("ERR The command has no key arguments");
       return keys;
     },
   },
 ];
 
-function allCommands({ commands }: RedisSession["server"]): readonly RedisCommand[] {
+function allCommands({ commands }: RedisSession["server"]): readonly GatewayCommand[] {
   return commands.groups.flatMap((group) => group.commands);
 }
 
 function named(
   { commands }: RedisSession["server"],
   args: CommandArgs,
-): readonly (RedisCommand | null)[] {
+): readonly (GatewayCommand | null)[] {
   return args.slice(2).map((arg) => commands.named(textOf(arg)) ?? null);
 }
 
-function describeCommand({ name, arity, flags, keys }: RedisCommand): RespReply {
+function describeCommand({ name, arity, flags, keys }: GatewayCommand): RespReply {
   const args = flags.map((flag) => new StatusReply(flag));
   const { first, last, step } = keys;
   if (hasMovableKeys(keys)) args.push(new StatusReply("movablekeys"));

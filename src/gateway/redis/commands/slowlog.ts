@@ -15,17 +15,17 @@ import {
   TOP_ENTRIES_MAX,
   type TopReport,
 } from "../../../core/node/top-report.ts";
-import { parseCount } from "../resp/arguments.ts";
+import { parseCount } from "../../../core/commands/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import { OK, type RespReply } from "../resp/reply.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import type { RedisSession, RespServerState } from "../session/session.ts";
-import { keylessCommand, type RedisCommand } from "./command.ts";
+import { keylessCommand, type GatewayCommand } from "./command.ts";
 
 const NODE_TIMEOUT_MS = 1_000;
 const ADMIN = { flags: ["admin"], isExclusive: true } as const;
 
-export const SLOWLOG_COMMANDS: readonly RedisCommand[] = [
+export const SLOWLOG_COMMANDS: readonly GatewayCommand[] = [
   keylessCommand(
     "slowlog|get",
     -2,
@@ -45,7 +45,7 @@ export const SLOWLOG_COMMANDS: readonly RedisCommand[] = [
 
 async function get({ server }: RedisSession, args: CommandArgs): Promise<RespReply> {
   if (args.length > 3) {
-    throw new RedisError(
+    throw new CommandFailure(
       "ERR unknown subcommand or wrong number of arguments for 'GET'. Try SLOWLOG HELP.",
     );
   }
@@ -77,7 +77,7 @@ async function reset({ server, client }: RedisSession): Promise<RespReply> {
   );
   const silent = replies.filter(({ report }) => report === undefined).map(({ node }) => node.id);
   if (silent.length === 0) return OK;
-  throw new RedisError(`ERR ${silent.join(", ")} did not respond; the other nodes were reset`);
+  throw new CommandFailure(`ERR ${silent.join(", ")} did not respond; the other nodes were reset`);
 }
 
 async function collect(server: RespServerState, limit: number): Promise<TopReport> {

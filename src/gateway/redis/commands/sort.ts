@@ -12,20 +12,22 @@ import {
   parseInteger,
   parseLenientDouble,
   parseOption,
-} from "../resp/arguments.ts";
+} from "../../../core/commands/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError, WRONG_TYPE } from "../resp/redis-error.ts";
-import type { RespReply } from "../resp/reply.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { WRONG_TYPE } from "../resp/redis-error.ts";
+import type { RespReply } from "../../../core/commands/reply.ts";
 import { ONE_KEY } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";
-import { KeySnapshot, queryRequest, summaryRequest } from "../session/key-snapshot.ts";
 import { redisKey } from "../session/redis-key.ts";
 import { type DataCommand, readCommand, writeCommand } from "./command.ts";
-import { CollectionOps } from "./support/collection-ops.ts";
 import { pagedReply } from "./support/paged-reply.ts";
-import { inPages, mapPages, type Pages, PartPages, loaded } from "./support/part-pages.ts";
+import { inPages, loaded, mapPages, type Pages, PartPages } from "./support/part-pages.ts";
 import { STORE_OVERRIDES } from "./support/concurrency-notes.ts";
 import { mapTasks, type Task } from "../session/task.ts";
+import { READ_PARTS } from "../../../core/commands/parts.ts";
+import { SUMMARY } from "../../../core/commands/keys.ts";
+import { storeResult } from "./support/replacement-parts.ts";
 
 const NOT_A_SCORE = "ERR One or more scores can't be converted into double";
 const READ_OPTIONS = ["ASC", "DESC", "ALPHA", "LIMIT", "BY", "GET"];
@@ -128,7 +130,7 @@ function* sort(
       position = positionBetween(position, undefined, origin);
       return [position, size.add(value ?? EMPTY_BYTES)] as const;
     });
-    return new CollectionOps("list").replace(session, store, parts);
+    return storeResult(session, store, "list", parts, "sortstore");
   });
 }
 
@@ -142,11 +144,11 @@ function* sortedElements(
 ): Task<readonly string[]> {
   const { keyspace, bucket } = session;
   const key = redisKey(bucket, arg);
-  const { dataType = "list" } = new KeySnapshot(yield* keyspace.send(summaryRequest(key)));
-  if (!["list", "set", "sorted-set"].includes(dataType)) throw new RedisError(WRONG_TYPE.text);
+  const { dataType = "list" } = yield* keyspace.send(key, SUMMARY, undefined);
+  if (!["list", "set", "sorted-set"].includes(dataType)) throw new CommandFailure(WRONG_TYPE.text);
   // A tree sorts a page at a time, so other clients are served in between.
   const sorted = new BTree<string>();
-  for (const next of new PartPages(keyspace, key, dataType).range({
+  for (const next of new PartPages(session, key, dataType).range({
     by: "rank",
     start: 0,
     stop: -1,
@@ -170,7 +172,7 @@ function orderOf(weight: Uint8Array | null, element: string, isAlpha: boolean): 
   const ended = (text: string): string => `${text.replaceAll("\0", "\0\u0001")}\0\0`;
   if (isAlpha) return weight === null ? "0" : `1${ended(bytesToBinary(weight))}`;
   const score = parseLenientDouble(weight ?? EMPTY_BYTES, NOT_A_SCORE);
-  if (isOutOfRange(weight ?? EMPTY_BYTES, score)) throw new RedisError(NOT_A_SCORE);
+  if (isOutOfRange(weight ?? EMPTY_BYTES, score)) throw new CommandFailure(NOT_A_SCORE);
   return scoreKey(score, ended(element));
 }
 
@@ -186,8 +188,8 @@ function* lookUp(
   const dataType = field === undefined ? "text" : "hash";
   const key = redisKey(bucket, binaryToBytes(prefix + element + suffix!));
   try {
-    const done = yield* keyspace.send(queryRequest(key, dataType, [field ?? ""]));
-    return new KeySnapshot(done).parts(dataType).get(field ?? "") ?? null;
+    const { parts } = yield* keyspace.send(key, READ_PARTS, { dataType, names: [field ?? ""] });
+    return parts[0]?.[1] ?? null;
   } catch (error) {
     if (GrammeError.is(error, "WRONG_TYPE")) return null;
     throw error;

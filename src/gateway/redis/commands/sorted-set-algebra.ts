@@ -5,10 +5,9 @@
 import { BTree } from "../../../core/base/b-tree.ts";
 import { encodeScore, scoreKey } from "../../../core/model/crdt/score.ts";
 import { COUNTED_KEYS, countedKeys, ONE_KEY } from "../session/command-spec.ts";
-import { type DataCommand, readCommand, type DataRunner, writeCommand } from "./command.ts";
+import { type DataCommand, type DataRunner, readCommand, writeCommand } from "./command.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { CollectionOps } from "./support/collection-ops.ts";
-import { inPages, mapPages, type Pages, loaded } from "./support/part-pages.ts";
+import { inPages, loaded, mapPages, type Pages } from "./support/part-pages.ts";
 import {
   type Combination,
   combine,
@@ -17,9 +16,9 @@ import {
   type Scored,
   type SetOperation,
 } from "./support/set-algebra.ts";
-import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
+import { CommandFailure, SYNTAX_ERROR } from "../../../core/commands/command-failure.ts";
 import { STORE_OVERRIDES } from "./support/concurrency-notes.ts";
-import type { RespReply } from "../resp/reply.ts";
+import type { RespReply } from "../../../core/commands/reply.ts";
 import type { DataSession } from "../session/data-session.ts";
 import {
   optionValue,
@@ -28,11 +27,11 @@ import {
   parseInteger,
   parseLimit,
   parseOption,
-} from "../resp/arguments.ts";
+} from "../../../core/commands/arguments.ts";
 import { membersReply } from "./sorted-sets.ts";
 import type { Task } from "../session/task.ts";
+import { storeResult } from "./support/replacement-parts.ts";
 
-const members = new CollectionOps("sorted-set");
 const READ = { ...STORE_OVERRIDES, keys: COUNTED_KEYS };
 const WRITTEN = { ...STORE_OVERRIDES, keys: { ...ONE_KEY, countAt: 2 } };
 /** As in Redis, a sum that is NaN, such as infinity minus infinity, becomes 0. */
@@ -118,7 +117,7 @@ function store(operation: SetOperation): DataRunner {
   return function* (session, args) {
     const result = combine(session, yield* parseCombination(session, operation, args, 2, []));
     const parts = mapPages(result, ([name, score]) => [name, encodeScore(score)] as const);
-    return yield* members.replace(session, args[1]!, parts);
+    return yield* storeResult(session, args[1]!, "sorted-set", parts, `z${operation}store`);
   };
 }
 
@@ -137,7 +136,7 @@ function* parseCombination(
 ): Task<Combination & { readonly hasScores: boolean; readonly limit: number }> {
   if (parseInteger(args[countAt]) < 1) {
     const name = parseOption(args[0]).toLowerCase();
-    throw new RedisError(`ERR at least 1 input key is needed for '${name}' command`);
+    throw new CommandFailure(`ERR at least 1 input key is needed for '${name}' command`);
   }
   const keys = countedKeys(args, countAt, SYNTAX_ERROR);
   const scoring = { weights: [] as readonly number[], aggregate: AGGREGATES.SUM };

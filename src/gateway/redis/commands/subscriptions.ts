@@ -2,15 +2,15 @@
 import { binaryToBytes } from "../../../core/base/utf8.ts";
 import {
   type ChannelKind,
+  channelName,
   CHANNELS,
   countReceivers,
   messageItem,
-  channelName,
 } from "../session/pubsub.ts";
-import { type RedisCommand, keylessCommand, type CommandRunner } from "./command.ts";
-import { Glob } from "../session/glob.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import { PushReply, type RespReply } from "../resp/reply.ts";
+import { type CommandRunner, type GatewayCommand, keylessCommand } from "./command.ts";
+import { Glob } from "../../../core/commands/glob.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { PushReply, type RespReply } from "../../../core/commands/reply.ts";
 import type { RedisSession } from "../session/session.ts";
 
 /**
@@ -27,7 +27,7 @@ const PUBLISHES = {
     "Delivered at most once, on all nodes. Messages published through one node stay in order.",
 } as const;
 
-export const SUBSCRIPTION_COMMANDS: readonly RedisCommand[] = [
+export const SUBSCRIPTION_COMMANDS: readonly GatewayCommand[] = [
   keylessCommand(
     "publish",
     3,
@@ -109,7 +109,7 @@ function subscribe(kind: ChannelKind): CommandRunner {
   return async (session, args) => {
     const { channels } = session.server;
     if (session.transaction !== undefined) {
-      throw new RedisError("ERR subscribing is not allowed inside MULTI; subscribe after EXEC");
+      throw new CommandFailure("ERR subscribing is not allowed inside MULTI; subscribe after EXEC");
     }
     const before = kind === "p" ? channels.patternCount : session.subscriptions[kind].size;
     const [count, max] = [before + args.length - 1, SUBSCRIPTIONS_MAX[kind]];
@@ -118,7 +118,7 @@ function subscribe(kind: ChannelKind): CommandRunner {
         kind === "p"
           ? "patterns, which is shared by all clients of this listener; PUNSUBSCRIBE from some"
           : "channels per connection; unsubscribe from some, or use another connection";
-      throw new RedisError(
+      throw new CommandFailure(
         `ERR too many subscriptions: ${count} exceeds the limit of ${max} ${scope}`,
       );
     }

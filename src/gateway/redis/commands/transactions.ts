@@ -4,8 +4,9 @@
  */
 import type { Permission } from "../../../net/auth/grant.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError, toErrorReply } from "../resp/redis-error.ts";
-import { NullArray, OK, type RespReply, StatusReply } from "../resp/reply.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { toErrorReply } from "../resp/redis-error.ts";
+import { NullArray, OK, type RespReply, StatusReply } from "../../../core/commands/reply.ts";
 import { ALL_KEYS, type Invocation, NO_KEYS } from "../session/command-spec.ts";
 import { parseDatabase } from "../session/databases.ts";
 import { runIsolated, keysOf } from "../session/isolation.ts";
@@ -16,19 +17,19 @@ import type { Program, ProgramBatch } from "../session/program.ts";
 import type { RedisSession } from "../session/session.ts";
 import { MultiBlock } from "../session/transaction.ts";
 import { watchVersions } from "../session/watch-version.ts";
-import type { RedisCommand } from "./command.ts";
+import type { GatewayCommand } from "./command.ts";
 import { byDigest } from "./scripts.ts";
 import { type Key, bucketOf } from "../../../core/model/ring/key.ts";
 import { type Task } from "../session/task.ts";
 
-type Queued = Invocation<RedisCommand>;
+type Queued = Invocation<GatewayCommand>;
 
 const WATCHED_MAX = 4_096;
 const QUEUED = new StatusReply("QUEUED");
 /** These commands would change the meaning of the rest of their block. */
 const CHANGES_REQUESTS = new Set(["gramme.bucket", "gramme.options"]);
 
-export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
+export const TRANSACTION_COMMANDS: readonly GatewayCommand[] = [
   {
     name: "multi",
     arity: 1,
@@ -37,7 +38,7 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
     summary: "Starts queuing commands for EXEC.",
     run: (session) => {
       if (session.transaction !== undefined) {
-        throw new RedisError("ERR MULTI calls can not be nested");
+        throw new CommandFailure("ERR MULTI calls can not be nested");
       }
       session.transaction = new MultiBlock();
       return OK;
@@ -60,7 +61,7 @@ export const TRANSACTION_COMMANDS: readonly RedisCommand[] = [
     keys: NO_KEYS,
     summary: "Discards the queued commands.",
     run: (session) => {
-      if (session.transaction === undefined) throw new RedisError("ERR DISCARD without MULTI");
+      if (session.transaction === undefined) throw new CommandFailure("ERR DISCARD without MULTI");
       session.transaction = undefined;
       session.watched.clear();
       return OK;
@@ -120,7 +121,7 @@ function assertIsolable(invocation: Queued): void {
   const { name, flags } = invocation.command;
   const usesKeys = flags.includes("readonly") || flags.includes("write");
   if (isStored(invocation) || !(usesKeys || CHANGES_REQUESTS.has(name))) return;
-  throw new RedisError(
+  throw new CommandFailure(
     `ERR Command not allowed inside a transaction: '${name}' cannot run in isolation, so send it ` +
       "outside of MULTI",
   );
@@ -133,7 +134,7 @@ function assertIsolable(invocation: Queued): void {
 function assertAllowed(session: RedisSession, invocation: Queued, isInBucket: boolean): void {
   const { command, args } = invocation;
   const refuse = (permission: Permission): never => {
-    throw new RedisError(noPermission(permission));
+    throw new CommandFailure(noPermission(permission));
   };
   if (command.flags.includes("admin")) session.assertAllowed("admin", "");
   if (command.name.endsWith("publish")) {
@@ -150,18 +151,18 @@ function assertAllowed(session: RedisSession, invocation: Queued, isInBucket: bo
 
 async function execute(session: RedisSession): Promise<RespReply> {
   const { transaction } = session;
-  if (transaction === undefined) throw new RedisError("ERR EXEC without MULTI");
+  if (transaction === undefined) throw new CommandFailure("ERR EXEC without MULTI");
   session.transaction = undefined;
   const watched = [...session.watched];
   session.watched.clear();
   if (transaction.isAborted) {
-    throw new RedisError("EXECABORT Transaction discarded because of previous errors.");
+    throw new CommandFailure("EXECABORT Transaction discarded because of previous errors.");
   }
   try {
     return (await runBlock(session, transaction.queued, watched)) ?? new NullArray();
   } catch (error) {
-    if (!(error instanceof RedisError) || !error.message.startsWith("NOPERM")) throw error;
-    throw new RedisError(`EXECABORT Transaction discarded because of: ${error.message}`);
+    if (!(error instanceof CommandFailure) || !error.message.startsWith("NOPERM")) throw error;
+    throw new CommandFailure(`EXECABORT Transaction discarded because of: ${error.message}`);
   }
 }
 
@@ -201,7 +202,7 @@ async function runBlock(
     }
   }
   const [only] = buckets;
-  if (buckets.size > 1) throw new RedisError(CROSS_DATABASE);
+  if (buckets.size > 1) throw new CommandFailure(CROSS_DATABASE);
   const isReadOnly = queued.every(({ command }) => !command.flags.includes("write"));
   const stored =
     only === undefined
@@ -222,11 +223,11 @@ async function replyOf(session: RedisSession, invocation: Queued): Promise<RespR
 
 function* watch(session: RedisSession, args: CommandArgs): Task<RespReply> {
   if (session.transaction !== undefined) {
-    throw new RedisError("ERR WATCH inside MULTI is not allowed");
+    throw new CommandFailure("ERR WATCH inside MULTI is not allowed");
   }
   const keys = [...new Set(args.slice(1).map((arg) => redisKey(session.bucket, arg)))];
   if (session.watched.size + keys.length > WATCHED_MAX) {
-    throw new RedisError(
+    throw new CommandFailure(
       `ERR a connection can watch at most ${WATCHED_MAX} keys; run UNWATCH or watch fewer keys`,
     );
   }

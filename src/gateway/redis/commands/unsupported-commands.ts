@@ -2,7 +2,7 @@
  * Redis commands that Gramme rejects rather than emulates, each with the reason for its error
  * reply.
  */
-import { ErrorReply } from "../resp/reply.ts";
+import { ErrorReply } from "../../../core/commands/reply.ts";
 
 export const UNSUPPORTED_COMMANDS: readonly (readonly [names: string, reason: string])[] = [
   [

@@ -1,36 +1,20 @@
-/** Commands that rename, copy or inspect a whole key of any type. */
+/** The commands that rename, move or copy a whole key of any type. */
 import { parseDatabase } from "../session/databases.ts";
 import { redisKey } from "../session/redis-key.ts";
-import type { DataType } from "../../../core/model/crdt/data-type.ts";
-import {
-  type MutationCondition,
-  encodeMutation,
-  type MutationStep,
-} from "../../../core/model/crdt/mutation.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError, SYNTAX_ERROR } from "../resp/redis-error.ts";
-import { OK, type RespReply } from "../resp/reply.ts";
-import { optionValue, parseChoice, parseInteger } from "../resp/arguments.ts";
-import { StoreCall, TWO_KEYS } from "../session/command-spec.ts";
-import { type Keyspace } from "../session/keyspace.ts";
-import { KeySnapshot, mutationRequest, queryRequest } from "../session/key-snapshot.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { OK, type RespReply } from "../../../core/commands/reply.ts";
+import { optionValue, parseChoice } from "../../../core/commands/arguments.ts";
+import { TWO_KEYS } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";
-import {
-  type DataCommand,
-  readCommand,
-  type DataRunner,
-  writeCommand,
-  type InternalCommand,
-  internalCommand,
-  withKeysLocked,
-} from "./command.ts";
+import { type DataCommand, type DataRunner, withKeysLocked, writeCommand } from "./command.ts";
 import { ReplacementParts } from "./support/replacement-parts.ts";
-import { versionIn } from "../session/watch-version.ts";
-import { bytesEqual } from "../../../core/base/bytes.ts";
-import { clientRequest } from "../../../core/protocol/requests.ts";
 import type { Task } from "../session/task.ts";
-import { DECIDED, MOVE_OVERRIDES } from "./support/concurrency-notes.ts";
+import { DECIDED } from "../../../core/commands/concurrency-notes.ts";
+import { MOVE_OVERRIDES } from "./support/concurrency-notes.ts";
+import { CLEAR_IF_UNCHANGED } from "../../../core/commands/keys.ts";
+import { READ_WHOLE_KEY, type WholeKey } from "../../../core/commands/parts.ts";
 
 const SAME_KEYS = "ERR source and destination objects are the same";
 const RENAME_CONTENDED =
@@ -38,19 +22,10 @@ const RENAME_CONTENDED =
   "but not deleted, so check both keys before you retry";
 /** A rename copies the source again if it has changed, but starts no copy after this time. */
 const RENAME_TIMEOUT_MS = 10_000;
-/** The approximate size of the version and the timestamp of a part. */
-const PART_OVERHEAD_BYTES = 24;
-/** A collection with more parts is not cleared in a transaction, which would occupy the key. */
-const CLEARED_PARTS_MAX = 4_096;
-/** The name of the general-purpose Redis encoding for each type. */
-const ENCODINGS: Readonly<Record<DataType, string>> = {
-  text: "raw",
-  hash: "hashtable",
-  set: "hashtable",
-  "sorted-set": "skiplist",
-  list: "quicklist",
-  stream: "stream",
-};
+/** A collection with more parts may have more rows than one write can clear. */
+const CLEARED_PARTS_MAX = 32;
+
+type Condition = "always" | "if-absent";
 
 export const WHOLE_KEY_COMMANDS: readonly DataCommand[] = [
   writeCommand(
@@ -68,7 +43,7 @@ export const WHOLE_KEY_COMMANDS: readonly DataCommand[] = [
     MOVE_OVERRIDES,
   ),
   writeCommand("copy", -3, "Copies a key. Supports DB and REPLACE.", copy, {
-    ...DECIDED,
+    concurrencyNote: DECIDED,
     keys: TWO_KEYS,
   }),
   withKeysLocked(
@@ -77,54 +52,14 @@ export const WHOLE_KEY_COMMANDS: readonly DataCommand[] = [
     }),
     movedKeys,
   ),
-  keyInfoCommand(
-    "memory|usage",
-    -3,
-    "Estimates the size of the key on one replica in bytes.",
-    estimateBytes,
-  ),
-  keyInfoCommand(
-    "object|encoding",
-    3,
-    "Returns a fixed encoding name for each type.",
-    ({ dataType }) => ENCODINGS[dataType!],
-  ),
-  keyInfoCommand("object|refcount", 3, "Returns 1, because values are never shared.", () => 1),
 ];
 
-/** A query returns one page of a large collection, which serves as a sample. */
-function estimateBytes(snapshot: KeySnapshot): number {
-  const sample = [...snapshot.parts(snapshot.dataType!)];
-  let bytes = 0;
-  for (const [name, value] of sample) bytes += name.length + value.length + PART_OVERHEAD_BYTES;
-  return Math.round(bytes * Math.max(1, snapshot.summary.size / Math.max(1, sample.length)));
-}
-
-function keyInfoCommand(
-  name: string,
-  arity: number,
-  summary: string,
-  format: (snapshot: KeySnapshot) => RespReply,
-): DataCommand {
-  const run: DataRunner = ({ bucket }, args) => {
-    for (let at = 3; at < args.length; at += 2) {
-      parseChoice(args[at], ["SAMPLES"]);
-      if (parseInteger(optionValue(args, at + 1)) < 0) throw new RedisError(SYNTAX_ERROR);
-    }
-    return new StoreCall(queryRequest(redisKey(bucket, args[2]!)), (done) => {
-      const snapshot = new KeySnapshot(done);
-      return snapshot.dataType === undefined ? null : format(snapshot);
-    });
-  };
-  return readCommand(name, arity, summary, run, { keys: { first: 2, last: 2, step: 1 } });
-}
-
-function rename(when: MutationCondition): DataRunner {
+function rename(when: Condition): DataRunner {
   return (session, args) => {
     const [from, to] = [redisKey(session.bucket, args[1]!), redisKey(session.bucket, args[2]!)];
     return session.tryIsolate(args, [from, to], function* () {
-      const result = yield* transfer(session, from, to, when);
-      if (result === "missing") throw new RedisError("ERR no such key");
+      const result = yield* transfer(session, from, to, when, "rename");
+      if (result === "missing") throw new CommandFailure("ERR no such key");
       return when === "always" ? OK : Number(result === "moved");
     });
   };
@@ -139,8 +74,8 @@ function movedKeys(session: DataSession, [, name, database]: CommandArgs): [Key,
 
 function* move(session: DataSession, args: CommandArgs): Task<number> {
   const [from, to] = movedKeys(session, args);
-  if (from === to) throw new RedisError(SAME_KEYS);
-  return Number((yield* transfer(session, from, to, "if-absent")) === "moved");
+  if (from === to) throw new CommandFailure(SAME_KEYS);
+  return Number((yield* transfer(session, from, to, "if-absent", "move")) === "moved");
 }
 
 /**
@@ -152,102 +87,68 @@ function* transfer(
   session: DataSession,
   from: Key,
   to: Key,
-  when: MutationCondition,
+  when: Condition,
+  event: "rename" | "move",
 ): Task<"moved" | "missing" | "exists"> {
   const { keyspace } = session;
   const endsAt = performance.now() + RENAME_TIMEOUT_MS;
   let own: ReplacementParts | undefined = undefined;
   do {
-    const destination = yield* observe(session, to);
-    const source = yield* observe(session, from);
-    const existing = destination.snapshot;
-    if (source.snapshot.dataType === undefined) return "missing";
-    if (own !== undefined && !(yield* isCopy(keyspace, to, existing, own))) break;
-    const isFree = when === "always" || existing.dataType === undefined || own !== undefined;
+    const destination = yield* keyspace.send(to, READ_WHOLE_KEY, undefined);
+    const source = yield* keyspace.send(from, READ_WHOLE_KEY, undefined);
+    if (source.summary.dataType === undefined) return "missing";
+    if (own !== undefined && !(yield* isCopy(session, to, destination, own))) break;
+    const isFree =
+      when === "always" || destination.summary.dataType === undefined || own !== undefined;
     if (from === to || !isFree) return "exists";
-    const contents = yield* ReplacementParts.read(keyspace, from, source.snapshot);
-    if (!(yield* replaceIfUnchanged(session, destination, contents.firstSteps))) continue;
+    const contents = yield* ReplacementParts.read(session, from, source);
+    if (!(yield* contents.write(session, to, { ifHistory: destination.history }))) continue;
     own = contents;
-    yield* own.writeRest(keyspace, to);
-    if (yield* replaceIfUnchanged(session, source, [{ kind: "clear" }])) return "moved";
+    if (!(yield* clearIfUnchanged(session, from, source))) continue;
+    session.notify("g", `${event}_from`, from);
+    session.notify("g", `${event}_to`, to);
+    return "moved";
   } while (performance.now() < endsAt);
-  throw new RedisError(RENAME_CONTENDED);
-}
-
-interface Observed {
-  readonly key: Key;
-  /** The version that `WATCH` would record. */
-  readonly version: Uint8Array;
-  readonly snapshot: KeySnapshot;
-}
-
-function* observe(session: DataSession, key: Key): Task<Observed> {
-  const done = yield* session.keyspace.send(queryRequest(key));
-  return { key, version: versionIn(done), snapshot: new KeySnapshot(done) };
+  throw new CommandFailure(RENAME_CONTENDED);
 }
 
 function* isCopy(
-  keyspace: Keyspace,
+  session: DataSession,
   key: Key,
-  existing: KeySnapshot,
+  existing: WholeKey,
   of: ReplacementParts,
 ): Task<boolean> {
-  if (existing.dataType === undefined) return false;
-  return yield* of.hasSameParts(yield* ReplacementParts.read(keyspace, key, existing));
+  if (existing.summary.dataType === undefined) return false;
+  return yield* of.hasSameParts(yield* ReplacementParts.read(session, key, existing));
 }
 
-/**
- * Applies steps that start with `clear`. Returns false if the key has changed. A large collection
- * is made to expire instead, which takes one row, and the write of the steps then removes its rows.
- */
-function* replaceIfUnchanged(
-  session: DataSession,
-  { key, version, snapshot }: Observed,
-  steps: readonly MutationStep[],
-): Task<boolean> {
-  const isLarge = snapshot.summary.size > CLEARED_PARTS_MAX;
-  const first = isLarge ? [{ kind: "expire-at", untilMs: 1 } as const] : steps;
-  const mutation = encodeMutation({ dataType: undefined, steps: first });
-  if ((yield* WRITE_IF_UNCHANGED.call(session, key, [version, mutation])) === 0) return false;
-  if (!isLarge) return true;
-  const request = mutationRequest(key, undefined, [
-    { kind: "require", when: "if-absent" },
-    ...steps,
-  ]);
-  const before = new KeySnapshot(yield* session.keyspace.send(request));
-  // A key that was created again in between stays. That completes a delete, but not a copy.
-  return before.dataType === undefined || steps.length === 1;
+/** A large collection first expires, so that a failure cannot leave a part of it visible. */
+function* clearIfUnchanged({ keyspace }: DataSession, key: Key, seen: WholeKey): Task<boolean> {
+  const onlyExpires = seen.summary.size > CLEARED_PARTS_MAX;
+  const hasEnded = yield* keyspace.send(key, CLEAR_IF_UNCHANGED, {
+    history: seen.history,
+    onlyExpires,
+  });
+  if (hasEnded && onlyExpires) {
+    yield* keyspace.send(key, CLEAR_IF_UNCHANGED, { history: undefined, onlyExpires: false });
+  }
+  return hasEnded;
 }
-
-/** Applies an encoded mutation if the key has the given version, and then returns 1. */
-export const WRITE_IF_UNCHANGED: InternalCommand = internalCommand(
-  "write-if-unchanged",
-  (transaction, key, [version, value]) => {
-    if (!bytesEqual(version!, versionIn(transaction.step(queryRequest(key))))) return 0;
-    transaction.step(clientRequest({ operation: "mutate", key, value: value! }));
-    return 1;
-  },
-);
 
 function* copy(session: DataSession, args: CommandArgs): Task<RespReply> {
   const { bucket, keyspace } = session;
-  let when: MutationCondition = "if-absent";
+  let when: Condition = "if-absent";
   let into = bucket;
   for (let at = 3; at < args.length; at++) {
     if (parseChoice(args[at], ["DB", "REPLACE"]) === "REPLACE") when = "always";
     else into = session.bucketOf(parseDatabase(optionValue(args, ++at)));
   }
   const [from, to] = [redisKey(bucket, args[1]!), redisKey(into, args[2]!)];
-  if (from === to) throw new RedisError(SAME_KEYS);
-  const snapshot = new KeySnapshot(yield* keyspace.send(queryRequest(from)));
-  if (snapshot.dataType === undefined) return 0;
-  const contents = yield* ReplacementParts.read(keyspace, from, snapshot);
-  const request = mutationRequest(to, undefined, [
-    { kind: "require", when },
-    ...contents.firstSteps,
-  ]);
-  const before = new KeySnapshot(yield* keyspace.send(request));
-  if (when !== "always" && before.dataType !== undefined) return 0;
-  yield* contents.writeRest(keyspace, to);
+  if (from === to) throw new CommandFailure(SAME_KEYS);
+  const source = yield* keyspace.send(from, READ_WHOLE_KEY, undefined);
+  if (source.summary.dataType === undefined) return 0;
+  const contents = yield* ReplacementParts.read(session, from, source);
+  if (!(yield* contents.write(session, to, when === "always" ? {} : { ifExists: false }))) return 0;
+  session.notify("g", "copy_to", to);
   return 1;
 }

@@ -8,7 +8,7 @@ import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
 import { utf8Encode } from "../../../core/base/utf8.ts";
-import { RedisError } from "../resp/redis-error.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
 
 /** The patches refer to the functions and globals of this build by their indexes. */
 const SHA256 = "95f3f19ddb740125883bc41d5ec670cd0828e7b58c8bdad385323cbff497b55c";
@@ -51,7 +51,7 @@ async function readOriginal(): Promise<Buffer> {
 export async function readLuaBinary(): Promise<Uint8Array> {
   const binary = await readOriginal().catch(() => undefined);
   if (binary === undefined || createHash("sha256").update(binary).digest("hex") !== SHA256) {
-    throw new RedisError(
+    throw new CommandFailure(
       "ERR the node cannot read its Lua interpreter; run npm install wasmoon@1.16.0 next to its " +
         "program, and restart it",
     );

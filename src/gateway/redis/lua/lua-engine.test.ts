@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { ErrorReply, type RespReply } from "../resp/reply.ts";
+import { ErrorReply, type RespReply } from "../../../core/commands/reply.ts";
 import { loadLuaEngine, type ScriptHost } from "./lua-engine.ts";
 
 const engine = await loadLuaEngine();

@@ -3,8 +3,8 @@
  * have separate limits. Sandboxes are reused.
  */
 import { bytesToBinary, fromBinary } from "../../../core/base/utf8.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import { ErrorReply, type RespReply } from "../resp/reply.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { ErrorReply, type RespReply } from "../../../core/commands/reply.ts";
 import { loadLuaModules, type LuaModules, ScriptLimitError } from "./lua-state.ts";
 import { type LuaScript, type ScriptHost, ScriptSandbox } from "./script-sandbox.ts";
 import { isSliceOver, nextSlice } from "./time-slice.ts";
@@ -55,7 +55,7 @@ export class LuaEngine {
     this.#modules = modules;
   }
 
-  /** Checks and caches a script. Throws a `RedisError` if it is not valid. */
+  /** Checks and caches a script. Throws a `CommandFailure` if it is not valid. */
   compile(sha: string, source: Uint8Array): void {
     if (this.#use(sha) !== undefined) return;
     const text = Buffer.from(source).toString("latin1");
@@ -67,7 +67,7 @@ export class LuaEngine {
     try {
       sandbox.compile(script, Infinity);
     } catch (error) {
-      throw error instanceof ScriptLimitError ? new RedisError(error.message) : error;
+      throw error instanceof ScriptLimitError ? new CommandFailure(error.message) : error;
     } finally {
       this.#release(sandbox);
     }
@@ -147,18 +147,18 @@ function sizeOf({ code }: CachedScript): number {
 }
 
 function parseShebang(line: string): string[] {
-  if (line === "") throw new RedisError("ERR Invalid script shebang");
+  if (line === "") throw new CommandFailure("ERR Invalid script shebang");
   const [engine, ...options] = line.trim().split(/\s+/);
   if (engine !== "#!lua") {
-    throw new RedisError(`ERR Unexpected engine in script shebang: ${engine}`);
+    throw new CommandFailure(`ERR Unexpected engine in script shebang: ${engine}`);
   }
   return options.flatMap((option) => {
     if (!option.startsWith("flags=")) {
-      throw new RedisError(`ERR Unknown lua shebang option: ${option}`);
+      throw new CommandFailure(`ERR Unknown lua shebang option: ${option}`);
     }
     const flags = option === "flags=" ? [] : option.slice("flags=".length).split(",");
     const unknown = flags.find((flag) => !FLAGS.includes(flag));
     if (unknown === undefined) return flags;
-    throw new RedisError(`ERR Unexpected flag in script shebang: ${unknown}`);
+    throw new CommandFailure(`ERR Unexpected flag in script shebang: ${unknown}`);
   });
 }

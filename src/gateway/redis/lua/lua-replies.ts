@@ -3,13 +3,14 @@ import { toBinary } from "../../../core/base/utf8.ts";
 import {
   DoubleReply,
   ErrorReply,
+  floatText,
   NullArray,
   PushReply,
   type RespReply,
   StatusReply,
   VerbatimReply,
-} from "../resp/reply.ts";
-import { floatText, type RespVersion } from "../resp/reply-writer.ts";
+} from "../../../core/commands/reply.ts";
+import type { RespVersion } from "../resp/reply-writer.ts";
 import { BOOLEAN, type LuaState, NIL, NUMBER, STRING, TABLE } from "./lua-state.ts";
 
 const DEPTH_MAX = 200;

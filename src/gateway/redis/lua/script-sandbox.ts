@@ -1,10 +1,10 @@
 /** Runs one script at a time in its own Lua state, and provides the `redis` library. */
 import { createHash } from "node:crypto";
 import { binaryToBytes, fromBinary } from "../../../core/base/utf8.ts";
-import { RedisError } from "../resp/redis-error.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { REDIS_VERSION } from "../resp/redis-version.ts";
-import { ErrorReply, type RespReply } from "../resp/reply.ts";
-import { floatText, type RespVersion } from "../resp/reply-writer.ts";
+import { ErrorReply, floatText, type RespReply } from "../../../core/commands/reply.ts";
+import type { RespVersion } from "../resp/reply-writer.ts";
 import { BIT } from "./bit.ts";
 import { CJSON } from "./cjson.ts";
 import { CMSGPACK } from "./cmsgpack.ts";
@@ -50,7 +50,7 @@ const SOURCE_OFFSET = 16;
 const LINE_OFFSET = 24;
 const RANDOM_MAX = 2 ** 31 - 1;
 
-const CANNOT_WAIT = new RedisError(
+const CANNOT_WAIT = new CommandFailure(
   "ERR a script cannot call this command in an error handler of xpcall, or in a metamethod that " +
     "a library function calls",
 );
@@ -105,7 +105,7 @@ export class ScriptSandbox {
     this.#isInside = false;
     if (!isValid) {
       const problem = fromBinary(lua.binary(-1)).replace(/(near |: )(<\w+>)/g, "$1'$2'");
-      throw new RedisError(`ERR Error compiling script (new function): ${problem}`);
+      throw new CommandFailure(`ERR Error compiling script (new function): ${problem}`);
     }
     this.#compiled.set(sha, (reference = lua.c.luaL_ref(lua.main, REGISTRY)));
     return reference;

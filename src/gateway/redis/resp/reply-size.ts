@@ -3,11 +3,15 @@
  * use would otherwise be unbounded.
  */
 import { retainable } from "../../../core/base/bytes.ts";
-import { RedisError } from "./redis-error.ts";
-import { EncodedList, PushReply, type RespReply } from "./reply.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import {
+  EncodedList,
+  PushReply,
+  replyBytes,
+  type RespReply,
+} from "../../../core/commands/reply.ts";
 
 export const REPLY_BYTES_MAX: number = 256 * 1024 * 1024;
-const ELEMENT_BYTES = 16;
 /** A larger value is normally a stored row, which needs no memory unless it is copied. */
 const COPIED_BYTES_MAX = 16 * 1024;
 
@@ -21,32 +25,18 @@ export class ReplySize {
 
   /** Counts a reply, or part of one, and returns it. Throws if the total exceeds the limit. */
   add<Piece extends RespReply>(piece: Piece): Piece {
-    const bytes = bytesOf(piece);
+    const bytes = replyBytes(piece);
     this.bytes += bytes;
     this.#onAdded?.(bytes);
     if (this.bytes <= REPLY_BYTES_MAX) return piece;
-    throw new RedisError(
+    throw new CommandFailure(
       `ERR the reply would have more than ${REPLY_BYTES_MAX / 2 ** 20} MiB; request ` +
         "fewer keys or elements at a time",
     );
   }
 }
 
-/** Returns about the encoded size of a reply. */
-export function bytesOf(reply: RespReply): number {
-  if (reply instanceof Uint8Array || typeof reply === "string") return ELEMENT_BYTES + reply.length;
-  if (reply instanceof EncodedList) return ELEMENT_BYTES + reply.bytes;
-  if (typeof reply !== "object" || reply === null) return ELEMENT_BYTES;
-  if (!(Symbol.iterator in reply)) {
-    if (reply instanceof PushReply) return bytesOf(reply.lists);
-    return ELEMENT_BYTES + ("text" in reply ? reply.text.length : 0);
-  }
-  let bytes = ELEMENT_BYTES;
-  for (const each of reply as Iterable<RespReply>) bytes += bytesOf(each);
-  return bytes;
-}
-
-/** Copies the views of larger buffers, so that the reply retains about what `bytesOf` counts. */
+/** Copies the views of larger buffers, so that the reply retains about what `replyBytes` counts. */
 export function retainableReply(reply: RespReply): RespReply {
   if (reply instanceof Uint8Array) {
     return reply.length < COPIED_BYTES_MAX ? retainable(reply) : reply;

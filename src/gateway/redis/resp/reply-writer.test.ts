@@ -2,7 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../../../core/base/bytes.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
-import { ErrorReply, DoubleReply, NullArray, OK, type RespReply, VerbatimReply } from "./reply.ts";
+import {
+  ErrorReply,
+  DoubleReply,
+  NullArray,
+  OK,
+  type RespReply,
+  VerbatimReply,
+} from "../../../core/commands/reply.ts";
 import { type RespVersion, writeReply } from "./reply-writer.ts";
 
 function written(reply: RespReply, protocol: RespVersion): string {

@@ -9,19 +9,19 @@
  *     VerbatimReply      $…                        =… txt:…
  */
 import type { ByteWriter } from "../../../core/base/bytes.ts";
-import { decimalText } from "../../../core/base/decimal.ts";
 import { toBinary } from "../../../core/base/utf8.ts";
 import {
-  ErrorReply,
   DoubleReply,
   EncodedList,
+  ErrorReply,
+  floatText,
   NullArray,
   OK,
   PushReply,
   type RespReply,
-  VerbatimReply,
   StatusReply,
-} from "./reply.ts";
+  VerbatimReply,
+} from "../../../core/commands/reply.ts";
 
 export type RespVersion = 2 | 3;
 
@@ -114,18 +114,6 @@ function writeFloat(writer: ByteWriter, value: number, protocol: RespVersion): v
   const text = floatText(value);
   if (protocol === 3) writeAscii(writer, `,${text}\r\n`);
   else writeText(writer, text);
-}
-
-/** Formats a number as Redis 7.2 does, with an exponent only if it saves several zeros. */
-export function floatText(value: number): string {
-  if (Number.isSafeInteger(value)) return String(value);
-  if (!Number.isFinite(value)) return Number.isNaN(value) ? "nan" : value > 0 ? "inf" : "-inf";
-  if (Number.isInteger(value) && Math.abs(value) <= 2 ** 62) return String(BigInt(value));
-  const scientific = value.toExponential();
-  const [significand, exponent] = scientific.split("e").map((part) => part.replaceAll(/[-.]/g, ""));
-  const places = significand!.length - 1 + (Math.abs(value) < 1 ? 1 : -1) * Number(exponent);
-  const isPlain = places > 0 ? places < 7 || Number(exponent) < 4 : places > -8;
-  return isPlain ? decimalText(value) : scientific;
 }
 
 function writeVerbatim(writer: ByteWriter, text: string, protocol: RespVersion): void {

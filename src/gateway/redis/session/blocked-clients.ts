@@ -11,7 +11,7 @@ import {
 } from "../../../core/replication/key-watch/wait-queues.ts";
 import type { Host } from "../../../server/runtime/host.ts";
 import { toErrorReply } from "../resp/redis-error.ts";
-import { ErrorReply, NullArray, PushReply, type RespReply } from "../resp/reply.ts";
+import { ErrorReply, NullArray, PushReply, type RespReply } from "../../../core/commands/reply.ts";
 import { redisKey } from "./redis-key.ts";
 import { runTask, type Task } from "./task.ts";
 

@@ -6,10 +6,10 @@
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import type { RespReply } from "../resp/reply.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import { parseCount, parseOption } from "../resp/arguments.ts";
-import { type Task } from "./task.ts";
+import type { RespReply } from "../../../core/commands/reply.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { parseCount, parseOption } from "../../../core/commands/arguments.ts";
+import { isTask, runTask, type Task } from "./task.ts";
 
 /** Command flags, with the Redis names that clients read from `COMMAND`. */
 export type CommandFlag =
@@ -99,6 +99,11 @@ export class StoreCall {
   }
 }
 
+/** Runs a handler's task, if it has returned one, until that has to wait. */
+export function startedResult(result: CommandResult | Task<RespReply>): CommandResult {
+  return isTask<RespReply>(result) ? runTask(result) : result;
+}
+
 /** Returns true if the positions of some keys depend on the arguments. */
 export function hasMovableKeys({ countAt, followsStreams, inOptions }: KeySpec): boolean {
   return (countAt ?? followsStreams ?? inOptions) !== undefined;
@@ -140,6 +145,6 @@ function keysAfterCount(args: CommandArgs, countAt: number): CommandArgs | undef
 export function countedKeys(args: CommandArgs, countAt: number, tooMany: string): CommandArgs {
   parseCount(args[countAt], "ERR numkeys should be greater than 0", 1);
   const keys = keysAfterCount(args, countAt);
-  if (keys === undefined) throw new RedisError(tooMany);
+  if (keys === undefined) throw new CommandFailure(tooMany);
   return keys;
 }

@@ -2,16 +2,15 @@
  * The context of a data command: a command that only reads and writes its keys. A connection
  * provides this context, and so does a script or a `MULTI` block on the coordinator of its keys.
  */
-import type { SuccessOutcome } from "../../../client/request/call.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import type { RespReply } from "../resp/reply.ts";
+import type { RespReply } from "../../../core/commands/reply.ts";
 import type { ReplySize } from "../resp/reply-size.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
 import type { CommandSpec, RunnableCommand } from "./command-spec.ts";
 import type { Keyspace } from "./keyspace.ts";
 import type { Task } from "./task.ts";
+import type { Command, EventClass } from "../../../core/commands/command.ts";
 
 export interface DataSession {
   readonly bucket: string;
@@ -22,6 +21,8 @@ export interface DataSession {
   readonly valueBytesMax: number;
   /** See `Host.wallMs`. */
   wallMs(): number;
+  /** Emits a keyspace event that no command of the core emits. */
+  notify(eventClass: EventClass, name: string, key: Key): void;
   /** Throws if the session cannot use this database. */
   bucketOf(database: number): string;
   /** Whether one transaction can use both keys. */
@@ -36,7 +37,6 @@ export interface DataSession {
   isolate(
     args: CommandArgs,
     run: (transaction: TransactionSession) => RespReply,
-    bucket?: string,
   ): RespReply | Promise<RespReply>;
   /**
    * Like `isolate`, for a command that may not fit in a transaction. If its keys are in several
@@ -47,8 +47,8 @@ export interface DataSession {
 
 /** A session in a transaction. No other write changes the keys that it has read. */
 export interface TransactionSession extends DataSession {
-  /** Answers the request at once. Throws if it fails. */
-  step(request: ClientRequest): SuccessOutcome;
+  /** Runs the command at once. Throws if it fails. */
+  step<Input, Reply>(key: Key, command: Command<Input, Reply>, input: NoInfer<Input>): Reply;
 }
 
 export function isDataCommand(command: CommandSpec): command is RunnableCommand<DataSession> {

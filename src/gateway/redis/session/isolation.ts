@@ -13,8 +13,8 @@ import { type ClientRequest, clientRequest } from "../../../core/protocol/reques
 import type { Grant } from "../../../net/auth/grant.ts";
 import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import type { RespReply } from "../resp/reply.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import type { RespReply } from "../../../core/commands/reply.ts";
 import { commandKeys, type Invocation } from "./command-spec.ts";
 import type { DataSession } from "./data-session.ts";
 import { type GatewayHost } from "./keyspace.ts";
@@ -79,7 +79,7 @@ export async function runIsolated(
   const { keys, commands, sources = [], watched = [], stepsMax = 0 } = isolated;
   const { bucket = session.bucket } = isolated;
   const database = session.databases.indexOf(bucket);
-  if (!canIsolate(session, keys)) throw new RedisError(CROSS_SLOT);
+  if (!canIsolate(session, keys)) throw new CommandFailure(CROSS_SLOT);
   const batch: ProgramBatch = {
     key: keys[0] ?? (`${bucket}/` as Key),
     programs: [{ bucket, database, protocol, grants, watched, stepsMax, commands }],
@@ -134,8 +134,8 @@ async function runWithoutKeys(
 ): Promise<ProgramResult> {
   let key: Key | undefined = undefined;
   try {
-    return await runHere(session, batch, (request) => {
-      key = request.key;
+    return await runHere(session, batch, (used) => {
+      key = used;
       return failed("CONFLICT", "the script uses a key");
     });
   } catch (error) {
@@ -148,16 +148,16 @@ async function runWithoutKeys(
 async function runHere(
   session: IsolatingSession,
   batch: ProgramBatch,
-  step: ProgramStore["step"],
+  call: ProgramStore["call"],
 ): Promise<ProgramResult> {
   const { server, valueBytesMax } = session;
   const { subscribers } = server.host;
   const { catalogue } = server.host.layout();
   const free = (): undefined => undefined;
   const wallMs = (): number => session.wallMs();
-  const store = { step, wallMs, hold: free, whenRoom: free, valueBytesMax, subscribers, catalogue };
+  const store = { call, wallMs, hold: free, whenRoom: free, valueBytesMax, subscribers, catalogue };
   const ended = await runPrograms(server.commands, batch, store);
   if ("kind" in ended) throw toGrammeError(ended, requestOf(session, batch));
   if (ended.status === "done") return ended.results[0]!;
-  throw new RedisError(ended.status === "aborted" ? ended.error : "ERR too many scripts");
+  throw new CommandFailure(ended.status === "aborted" ? ended.error : "ERR too many scripts");
 }

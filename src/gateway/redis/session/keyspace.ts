@@ -1,32 +1,48 @@
 /**
  * Connects Redis commands to the store.
  *
- * Most commands are a single request and allocate no promise. A command that computes its write
+ * Most commands are a single request and allocate no promise. A command with several steps
  * runs in a transaction (`isolation.ts`). One that cannot, such as a `RENAME` across slots, locks
  * its keys within this server, and the plain writes of other connections wait for the lock.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   Call,
+  type CallScope,
   type ResultHandler,
   type SuccessOutcome,
-  type CallScope,
 } from "../../../client/request/call.ts";
 import type { AnyOptions } from "../../../client/request/call-options.ts";
 import type { KeyQueue } from "../../../client/api/key-queue.ts";
 import type { RequestClient } from "../../../core/protocol/request-client.ts";
-import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
+import {
+  type ClientRequest,
+  clientRequest,
+  commandRequest,
+  isReadOnly,
+} from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import type { Failed } from "../../../core/protocol/outcomes.ts";
+import { type Failed, replyOf } from "../../../core/protocol/outcomes.ts";
 import type { Host } from "../../../server/runtime/host.ts";
 import { type CommandResult, StoreCall } from "./command-spec.ts";
-import type { RespReply } from "../resp/reply.ts";
+import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import type { ListenerStats } from "./listener-stats.ts";
 import type { Receipts } from "./receipts.ts";
-import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
+import { DEFAULT_SESSION_OPTIONS, type SessionOptions } from "./session-options.ts";
 import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
 import { type Task, waitFor } from "./task.ts";
 import { toGrammeError } from "../../../client/request/gramme-error.ts";
+import { CLEAR } from "../../../core/commands/keys.ts";
+import {
+  callOf,
+  type Command,
+  type CommandCall,
+  type EventClass,
+} from "../../../core/commands/command.ts";
+import { GET, plainPutOf } from "../../../core/commands/strings.ts";
+import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
+import { TTL_MS_MAX } from "../../../core/model/ring/catalogue.ts";
+import { keyEventItem } from "../../../server/admin/pubsub-buffer.ts";
 
 /** A command that waits this long for a key lock fails, so the queue of a hot key stays bounded. */
 const LOCK_TIMEOUT_MS = 10_000;
@@ -51,22 +67,30 @@ interface KeyspaceSession {
     readonly host: GatewayHost;
     readonly scope: CallScope;
     readonly stats: ListenerStats;
+    readonly channels: { publish(item: PubSubMessage): void };
   };
   readonly client: RequestClient;
   /** Returns a failure if the session's token does not allow the request now. */
   checkRequest(request: ClientRequest): Failed | undefined;
   readonly options: SessionOptions;
   readonly receipts: Receipts;
-  readonly events: { onOutcome(done: SuccessOutcome, request: ClientRequest): void };
+  notify(eventClass: EventClass, name: string, key: Key): void;
 }
 
 /** The store, as commands see it. */
 export interface Keyspace {
+  /** Answers a Redis command with one command of the core, which needs no task or promise. */
+  answer<Input, Reply>(
+    key: Key,
+    command: Command<Input, Reply>,
+    input: NoInfer<Input>,
+    format: (reply: Reply) => RespReply,
+  ): RespReply | StoreCall;
   /**
    * A node may answer at once, and a command may send thousands of requests. The task therefore
    * lets other work run when its time slice is over.
    */
-  send(request: ClientRequest): Task<SuccessOutcome>;
+  send<Input, Reply>(key: Key, command: Command<Input, Reply>, input: NoInfer<Input>): Task<Reply>;
   /** Lets other work run between two steps of a long command. */
   pause(): Task<void>;
 }
@@ -91,10 +115,50 @@ export class SessionKeyspace implements Keyspace {
     started.catch((error: unknown) => caller.reject(error));
   }
 
-  *send(request: ClientRequest): Task<SuccessOutcome> {
-    const outcome = yield* waitFor(this.request(request));
+  answer<Input, Reply>(
+    key: Key,
+    command: Command<Input, Reply>,
+    input: NoInfer<Input>,
+    format: (reply: Reply) => RespReply,
+  ): StoreCall {
+    const call = callOf(command, input);
+    return new StoreCall(requestOf(key, call), (done) =>
+      format(this.#finish(key, call, done) as Reply),
+    );
+  }
+
+  *send<Input, Reply>(
+    key: Key,
+    command: Command<Input, Reply>,
+    input: NoInfer<Input>,
+  ): Task<Reply> {
+    const call = callOf(command, input);
+    const reply = this.#finish(key, call, yield* waitFor(this.request(requestOf(key, call))));
     if (isSliceOver()) yield nextSlice();
-    return outcome;
+    return reply as Reply;
+  }
+
+  /** Publishes the events of a call and returns its reply, whichever request has carried it. */
+  #finish(key: Key, call: CommandCall, done: SuccessOutcome): unknown {
+    const session = this.#session;
+    switch (done.kind) {
+      case "found":
+        return done.siblings[0]!.value;
+      case "not-found":
+        return null;
+      case "stored":
+        session.notify("$", "set", key);
+        if (plainPutOf(call)!.ttlMs > 0) session.notify("g", "expire", key);
+        return OK;
+      case "deleted":
+        if (done.existed) session.notify("g", "del", key);
+        return done.existed;
+      default:
+        for (const event of done.kind === "reply" ? done.events : []) {
+          session.server.channels.publish(keyEventItem(key, event));
+        }
+        return replyOf(call, done);
+    }
   }
 
   /** A promise-based `start`. */
@@ -103,7 +167,6 @@ export class SessionKeyspace implements Keyspace {
       const read = (done: SuccessOutcome, original: ClientRequest): SuccessOutcome => {
         this.#session.receipts.add(done, original);
         this.#session.server.stats.onOutcome(done, original);
-        this.#session.events.onOutcome(done, original);
         return done;
       };
       this.start(request, { read, resolve, reject });
@@ -161,6 +224,16 @@ export class SessionKeyspace implements Keyspace {
     if (rejection !== undefined) return caller.reject(toGrammeError(rejection, request));
     new Call(scope, request, NO_OPTIONS, caller, this.#session.client).start();
   }
+}
+
+/** A plain `GET`, `SET` or `DEL` is a get, put or delete, which needs no view. */
+function requestOf(key: Key, call: CommandCall): ClientRequest {
+  if (call.command === GET) return clientRequest({ operation: "get", key, ignoresContext: true });
+  if (call.command === CLEAR) return clientRequest({ operation: "delete", key });
+  const put = plainPutOf(call);
+  if (put === undefined || put.ttlMs > TTL_MS_MAX) return commandRequest(key, call);
+  const { value, ttlMs } = put;
+  return clientRequest({ operation: "put", key, value, ttlMs, ignoresContext: true });
 }
 
 /** A request follows a change of its bucket's mode, unless the connection has chosen a mode. */

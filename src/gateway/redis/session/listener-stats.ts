@@ -2,7 +2,7 @@
 import type { Socket } from "node:net";
 import type { SuccessOutcome } from "../../../client/request/call.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
-import { ErrorReply, type RespReply } from "../resp/reply.ts";
+import { ErrorReply, type RespReply } from "../../../core/commands/reply.ts";
 import type { CommandSpec } from "./command-spec.ts";
 
 /** A script can return errors with any code. Redis has the same limit. */
@@ -54,7 +54,7 @@ export class ListenerStats {
 
   onOutcome(done: SuccessOutcome, { operation }: ClientRequest): void {
     if (!isReadOnly(operation)) return;
-    const isMiss = done.kind === "parts" ? !done.summary.dataType : done.kind === "not-found";
+    const isMiss = done.kind === "reply" ? !done.existed : done.kind === "not-found";
     if (isMiss) this.misses++;
     else this.hits++;
   }

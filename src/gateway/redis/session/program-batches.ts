@@ -15,7 +15,7 @@ import { GrammeError } from "../../../client/request/gramme-error.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
-import { RedisError } from "../resp/redis-error.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { scopeFor, sendRequest } from "./keyspace.ts";
 import {
   decodeResults,
@@ -127,7 +127,7 @@ export class ProgramBatches {
           continue;
         }
         this.#release(waiter);
-        waiter.reject(new RedisError("ERR the connection is closed"));
+        waiter.reject(new CommandFailure("ERR the connection is closed"));
       }
     }
   }
@@ -185,8 +185,8 @@ export class ProgramBatches {
     const outcome = await sendRequest(scope, { ...request, value });
     const ended = decodeResults(outcome.kind === "result" ? outcome.result : value);
     if (ended.status === "done") return { results: ended.results, outcome };
-    if (ended.status === "aborted") throw new RedisError(ended.error);
-    if (sources.length > 0) throw new RedisError("ERR the transaction has too many scripts");
+    if (ended.status === "aborted") throw new CommandFailure(ended.error);
+    if (sources.length > 0) throw new CommandFailure("ERR the transaction has too many scripts");
     return this.#send(batch, [...new Map(batch.flatMap((waiter) => waiter.sources))]);
   }
 }

@@ -1,37 +1,43 @@
 /**
- * Runs programs against the view of one transaction. Every request is answered at once, so a
+ * Runs programs against the view of one transaction. Every step is answered at once, so a
  * command needs no promise, unless it is so long that it lets other work run.
  *
  * As in Redis, a command that fails does not undo earlier ones. A program that exceeds a limit or
  * leaves its slot or bucket, and a block with a refused command, are aborted and write nothing.
  */
-import type { SuccessOutcome } from "../../../client/request/call.ts";
-import { toGrammeError, GrammeError } from "../../../client/request/gramme-error.ts";
+import { GrammeError, toGrammeError } from "../../../client/request/gramme-error.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
-import { type Key, bucketOf } from "../../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
-import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
 import { abortsProgram } from "../../../core/protocol/transaction.ts";
 import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
-import { allows, type Permission, requiredPermissions } from "../../../net/auth/grant.ts";
+import { accessOf, allows, type Permission, requiredPermissions } from "../../../net/auth/grant.ts";
 import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
 import { loadLuaEngine, type LuaEngine, ScriptLimitError } from "../lua/lua-engine.ts";
 import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import { RedisError, toErrorReply } from "../resp/redis-error.ts";
-import { ErrorReply, type RespReply, StatusReply } from "../resp/reply.ts";
-import { bytesOf, ReplySize } from "../resp/reply-size.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { toErrorReply } from "../resp/redis-error.ts";
+import {
+  ErrorReply,
+  replyBytes,
+  type RespReply,
+  StatusReply,
+} from "../../../core/commands/reply.ts";
+import { ReplySize } from "../resp/reply-size.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
-import { commandKeys, type CommandSpec, StoreCall, type Invocation } from "./command-spec.ts";
-import { type DataSession, isDataCommand, type TransactionSession } from "./data-session.ts";
-import { KeyspaceEvents } from "./keyspace-events.ts";
+import { commandKeys, type CommandSpec, type Invocation, startedResult } from "./command-spec.ts";
+import { isDataCommand, type TransactionSession } from "./data-session.ts";
 import type { Keyspace } from "./keyspace.ts";
-import type { ProgramBatchResult, Program, ProgramBatch, ProgramResult } from "./program.ts";
+import type { Program, ProgramBatch, ProgramBatchResult, ProgramResult } from "./program.ts";
 import { channelName, CHANNELS, countReceivers, messageItem } from "./pubsub.ts";
 import { redisKey } from "./redis-key.ts";
 import { isUnchanged, watchVersions } from "./watch-version.ts";
 import { runTask, type Task } from "./task.ts";
+import { callOf, type Command, type EventClass } from "../../../core/commands/command.ts";
+import { commandRequest } from "../../../core/protocol/requests.ts";
+import { keyEventItem } from "../../../server/admin/pubsub-buffer.ts";
 
 /** A program occupies its keys for at most this long. */
 const PROGRAM_MS_MAX = 2_000;
@@ -54,12 +60,11 @@ const TOO_MANY_STEPS = "ERR the command takes too many steps for a transaction";
 
 export interface CommandFinder {
   find(args: CommandArgs): CommandSpec | ErrorReply;
-  findInProgram(args: CommandArgs): CommandSpec | ErrorReply;
 }
 
 /** Whether a program wrote nothing because it does not fit in a transaction. */
 export function exceedsTransaction(error: unknown): boolean {
-  if (error instanceof RedisError) {
+  if (error instanceof CommandFailure) {
     return [TOO_MANY_STEPS, TOO_SLOW, CROSS_DATABASE].includes(error.message);
   }
   return GrammeError.is(error, "VALUE_TOO_LARGE");
@@ -78,7 +83,7 @@ export function noPermission(permission: Permission): string {
 }
 
 /** Ends a run. Its reason is a failure of the store, or the text of an error reply. */
-class Aborted extends RedisError {
+class Aborted extends CommandFailure {
   readonly reason: Failed | string;
 
   constructor(reason: Failed | string) {
@@ -93,7 +98,9 @@ export async function runPrograms(
   store: ProgramStore,
 ): Promise<ProgramBatchResult | Failed> {
   const slot = store.catalogue.isSharded(bucketOf(key)) ? slotOf(key) : undefined;
-  const calls = programs.map((program) => program.commands.map((args) => callOf(commands, args)));
+  const calls = programs.map((program) =>
+    program.commands.map((args) => invocationOf(commands, args)),
+  );
   const hasScripts = calls.some((some) => some.some(({ sha }) => sha !== undefined));
   const lua = hasScripts ? await loadLuaEngine() : undefined;
   try {
@@ -117,7 +124,7 @@ export async function runPrograms(
     return { status: "done", results };
   } catch (error) {
     if (error instanceof Aborted && typeof error.reason !== "string") return error.reason;
-    if (!(error instanceof ScriptLimitError || error instanceof RedisError)) throw error;
+    if (!(error instanceof ScriptLimitError || error instanceof CommandFailure)) throw error;
     return { status: "aborted", error: error.message };
   }
 }
@@ -127,9 +134,9 @@ interface Call extends Invocation {
   readonly sha: string | undefined;
 }
 
-function callOf(commands: CommandFinder, args: CommandArgs): Call {
-  const command = commands.findInProgram(args);
-  if (command instanceof ErrorReply) throw new RedisError(command.text);
+function invocationOf(commands: CommandFinder, args: CommandArgs): Call {
+  const command = commands.find(args);
+  if (command instanceof ErrorReply) throw new CommandFailure(command.text);
   return { command, args, sha: command.isScript && bytesToBinary(args[1]!) };
 }
 
@@ -149,10 +156,6 @@ class ProgramSession implements TransactionSession, Keyspace {
   readonly #messages: PubSubMessage[] = [];
   #publishedBytes = 0;
   #steps = 0;
-  readonly #events: KeyspaceEvents = new KeyspaceEvents(
-    () => this.#store.catalogue,
-    (item) => this.#messages.push(item),
-  );
   readonly #writtenKeys: Set<Key> = new Set();
   /** Set at the first step or reply, so that the first wait for a sandbox does not count. */
   #deadlineAt: number | undefined = undefined;
@@ -226,10 +229,27 @@ class ProgramSession implements TransactionSession, Keyspace {
     return build(new ReplySize());
   }
 
-  *send(request: ClientRequest): Task<SuccessOutcome> {
-    const outcome = this.step(request);
+  notify(eventClass: EventClass, name: string, key: Key): void {
+    if (this.#store.catalogue.notifies(eventClass)) this.#messages.push(keyEventItem(key, name));
+  }
+
+  answer<Input, Reply>(
+    key: Key,
+    command: Command<Input, Reply>,
+    input: NoInfer<Input>,
+    format: (reply: Reply) => RespReply,
+  ): RespReply {
+    return format(this.step(key, command, input));
+  }
+
+  *send<Input, Reply>(
+    key: Key,
+    command: Command<Input, Reply>,
+    input: NoInfer<Input>,
+  ): Task<Reply> {
+    const reply = this.step(key, command, input);
     if (isSliceOver()) yield nextSlice();
-    return outcome;
+    return reply;
   }
 
   /** Pauses are rare, because a write by another client can make the program run again. */
@@ -237,23 +257,23 @@ class ProgramSession implements TransactionSession, Keyspace {
     if (isSliceOver()) yield nextSlice();
   }
 
-  step(request: ClientRequest): SuccessOutcome {
-    const { key, operation } = request;
+  step<Input, Reply>(key: Key, command: Command<Input, Reply>, input: NoInfer<Input>): Reply {
+    const call = callOf(command, input);
     if (this.#aborted !== undefined) throw this.#aborted;
     const { grants, stepsMax } = this.#program;
     if (++this.#steps > stepsMax && stepsMax > 0) this.#abort(TOO_MANY_STEPS);
     if (grants !== undefined) {
-      for (const permission of requiredPermissions(operation)) this.#assertAllowed(permission, key);
+      for (const each of requiredPermissions(accessOf(call))) this.#assertAllowed(each, key);
     }
     // A script that has not declared a key gets its slot from the first one that it uses.
-    const outcome = this.#store.step(request);
+    const outcome = this.#store.call(key, call);
     if (outcome.kind === "failed" && abortsProgram(outcome)) this.#abort(outcome);
     if (this.#slot !== undefined && slotOf(key) !== this.#slot) this.#abort(CROSS_SLOT);
     this.#checkTime();
-    if (outcome.kind === "failed") throw toGrammeError(outcome, request);
-    if (!isReadOnly(operation)) this.#writtenKeys.add(key);
-    this.#events.onOutcome(outcome, request);
-    return outcome;
+    if (outcome.kind === "failed") throw toGrammeError(outcome, commandRequest(key, call));
+    if (command.effect !== "read") this.#writtenKeys.add(key);
+    for (const event of outcome.events) this.#messages.push(keyEventItem(key, event));
+    return outcome.reply as Reply;
   }
 
   #checkTime(): void {
@@ -276,16 +296,14 @@ class ProgramSession implements TransactionSession, Keyspace {
     // Only a script that runs on its own can go on after a refused command.
     const isAlone = this.isInScript && this.#program.commands.length === 1;
     throw isAlone
-      ? new RedisError(noPermission(permission))
+      ? new CommandFailure(noPermission(permission))
       : this.#abort(noPermission(permission));
   }
 
-  #call(invocation: Invocation): RespReply | Promise<RespReply> {
-    const { command } = invocation;
+  #call({ command, args }: Invocation): RespReply | Promise<RespReply> {
     if (!isDataCommand(command)) return NOT_ALLOWED;
     try {
-      const result = this.#events.run<DataSession>(this, invocation, command.run);
-      if (result instanceof StoreCall) return result.read(this.step(result.request));
+      const result = startedResult(command.run(this, args));
       if (!(result instanceof Promise)) return this.#unlessAborted(result);
       return result.then(
         (reply) => this.#unlessAborted(reply),
@@ -352,7 +370,7 @@ class ProgramSession implements TransactionSession, Keyspace {
     } catch (error) {
       return this.#unlessAborted(toErrorReply(error));
     }
-    this.#publishedBytes += bytesOf(args[1]!) + args[2]!.length;
+    this.#publishedBytes += replyBytes(args[1]!) + args[2]!.length;
     if (this.#publishedBytes > this.valueBytesMax) this.#abort(TOO_MANY_MESSAGES);
     this.#messages.push(messageItem(kind, channel, args[2]!));
     return countReceivers(this.#store.subscribers, kind, channel);

@@ -8,15 +8,7 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
 import { type Grant, PERMISSIONS } from "../../../net/auth/grant.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import {
-  DoubleReply,
-  EncodedList,
-  ErrorReply,
-  NullArray,
-  type RespReply,
-  StatusReply,
-  VerbatimReply,
-} from "../resp/reply.ts";
+import { REPLY, type RespReply } from "../../../core/commands/reply.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
 
 export interface Program {
@@ -113,7 +105,7 @@ export function encodeResults(batch: ProgramBatchResult): Uint8Array {
   if (batch.status === "aborted") writer.binary(toBinary(batch.error));
   if (batch.status !== "done") return writer.finish();
   writeList(writer, batch.results, ({ replies, messages, writtenKeys }) => {
-    writeValue(writer, replies);
+    REPLY.write(writer, replies);
     // The size of a result is limited, so the events of one key share its name.
     const topics = new Map<string, number>();
     writeList(writer, messages, ({ topic, body }) => {
@@ -134,7 +126,7 @@ export function decodeResults(bytes: Uint8Array): ProgramBatchResult {
   if (status === "needs-sources") return { status };
   if (status === "aborted") return { status, error: fromBinary(reader.binary()) };
   const results = readList(reader, () => ({
-    replies: readValue(reader) as ProgramResult["replies"],
+    replies: REPLY.read(reader) as ProgramResult["replies"],
     messages: readMessages(reader),
     writtenKeys: readList(reader, () => reader.binary() as Key),
   }));
@@ -147,88 +139,6 @@ function readMessages(reader: ByteReader): PubSubMessage[] {
     const [at, body] = [reader.varint(), new Uint8Array(reader.blob())];
     return { topic: (topics[at] ??= reader.binary()), body };
   });
-}
-
-/** The replies that hold a text. Their index is their tag, and `TAGS` follow. */
-const TEXT_REPLIES = [StatusReply, ErrorReply, VerbatimReply] as const;
-const TAGS = {
-  bytes: 3,
-  string: 4,
-  number: 5,
-  bigint: 6,
-  null: 7,
-  nullArray: 8,
-  double: 9,
-  encoded: 10,
-  map: 11,
-  set: 12,
-  array: 13,
-} as const;
-
-function writeValue(writer: ByteWriter, reply: RespReply): void {
-  const writeText = (tag: number, text: string): void => {
-    writer.u8(tag);
-    writer.binary(toBinary(text));
-  };
-  const writeAll = (tag: number, values: Iterable<RespReply>): void => {
-    writer.u8(tag);
-    writeList(writer, [...values], (value) => writeValue(writer, value));
-  };
-  if (reply instanceof Uint8Array) {
-    writer.u8(TAGS.bytes);
-    writer.blob(reply);
-  } else if (typeof reply === "number" || reply instanceof DoubleReply) {
-    writer.u8(typeof reply === "number" ? TAGS.number : TAGS.double);
-    writer.f64(typeof reply === "number" ? reply : reply.value);
-  } else if (reply instanceof EncodedList) {
-    writeText(TAGS.encoded, reply.kind);
-    writer.varint(reply.length);
-    writeList(writer, reply.pages, (page) => writer.blob(page));
-  } else if (reply === null) writer.u8(TAGS.null);
-  else if (typeof reply === "string") writeText(TAGS.string, reply);
-  else if (typeof reply === "bigint") writeText(TAGS.bigint, `${reply}`);
-  else if (reply instanceof Map) writeAll(TAGS.map, reply);
-  else if (reply instanceof Set) writeAll(TAGS.set, reply);
-  else if (Array.isArray(reply)) writeAll(TAGS.array, reply);
-  else {
-    const tag = TEXT_REPLIES.findIndex((type) => reply instanceof type);
-    if (tag < 0) writer.u8(TAGS.nullArray);
-    else writeText(tag, (reply as StatusReply).text);
-  }
-}
-
-function readValue(reader: ByteReader): RespReply {
-  const readText = (): string => fromBinary(reader.binary());
-  const readAll = (): RespReply[] => readList(reader, () => readValue(reader));
-  const tag = reader.u8();
-  switch (tag) {
-    case TAGS.bytes:
-      return reader.blob();
-    case TAGS.string:
-      return readText();
-    case TAGS.number:
-      return reader.f64();
-    case TAGS.bigint:
-      return BigInt(readText());
-    case TAGS.null:
-      return null;
-    case TAGS.nullArray:
-      return new NullArray();
-    case TAGS.double:
-      return new DoubleReply(reader.f64());
-    case TAGS.encoded: {
-      const [kind, length] = [readText() as EncodedList["kind"], reader.varint()];
-      return new EncodedList(kind, length, readBlobs(reader));
-    }
-    case TAGS.map:
-      return new Map(readAll() as [RespReply, RespReply][]);
-    case TAGS.set:
-      return new Set(readAll());
-    case TAGS.array:
-      return readAll();
-    default:
-      return new TEXT_REPLIES[tag]!(readText());
-  }
 }
 
 function writeCommands(writer: ByteWriter, commands: readonly CommandArgs[]): void {

@@ -10,13 +10,13 @@ import type { RowBackend } from "../../../client/scan/row-backend.ts";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
 import { bucketOf, type Key, kindOf } from "../../../core/model/ring/key.ts";
 import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
-import { type PubSubBuffer, KEY_EVENT_TOPICS } from "../../../server/admin/pubsub-buffer.ts";
+import { KEY_EVENT_TOPICS, type PubSubBuffer } from "../../../server/admin/pubsub-buffer.ts";
 import type { Host } from "../../../server/runtime/host.ts";
 import type { SubscriberCounts } from "../../../server/runtime/subscriber-counts.ts";
-import { Glob } from "./glob.ts";
+import { Glob } from "../../../core/commands/glob.ts";
 import { PubSubPoller } from "./pubsub-poller.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import { PushReply } from "../resp/reply.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { PushReply } from "../../../core/commands/reply.ts";
 import { redisNameOf } from "./redis-key.ts";
 import type { SubscriberReports } from "./subscriber-reports.ts";
 
@@ -52,7 +52,7 @@ const GLOBS = new WeakMap<object, Glob>();
 
 export function channelName(arg: Uint8Array): string {
   if (arg.length <= NAME_BYTES_MAX) return bytesToBinary(arg);
-  throw new RedisError(
+  throw new CommandFailure(
     `ERR the channel name or pattern has ${arg.length} bytes; the limit is ${NAME_BYTES_MAX}`,
   );
 }

@@ -6,8 +6,8 @@ import type { CallScope } from "../../../client/request/call.ts";
 import { defaultMode } from "../../../client/request/declared-settings.ts";
 import type { BucketMode, ClientRequest, Level } from "../../../core/protocol/requests.ts";
 import { isTraceparent } from "../../../core/base/trace-context.ts";
-import { RedisError } from "../resp/redis-error.ts";
-import { parseChoice, parseCount, parseOption } from "../resp/arguments.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { parseChoice, parseCount, parseOption } from "../../../core/commands/arguments.ts";
 import { NAMED_LEVELS } from "../../../core/model/ring/level.ts";
 
 export interface SessionOptions extends Pick<
@@ -49,7 +49,7 @@ export function parseSessionOption(option: Uint8Array, arg: Uint8Array): Partial
   const name = parseOption(option).toLowerCase();
   const value = parseOption(arg).toLowerCase();
   const reject = (expected: string): never => {
-    throw new RedisError(`ERR invalid value for option '${name}': expected ${expected}`);
+    throw new CommandFailure(`ERR invalid value for option '${name}': expected ${expected}`);
   };
   switch (name) {
     case "mode":
@@ -67,7 +67,7 @@ export function parseSessionOption(option: Uint8Array, arg: Uint8Array): Partial
       if (arg.length > 0 && !isTraceparent(value)) reject("a W3C traceparent or an empty string");
       return { traceparent: value };
     default:
-      throw new RedisError(`ERR unknown option '${name}': expected one of ${OPTION_NAMES}`);
+      throw new CommandFailure(`ERR unknown option '${name}': expected one of ${OPTION_NAMES}`);
   }
 }
 

@@ -15,30 +15,30 @@ import type { ScanCursors } from "./scan-cursors.ts";
 import {
   type CommandResult,
   type Invocation,
-  type RunnableCommand,
   ONE_KEY,
+  type RunnableCommand,
+  startedResult,
 } from "./command-spec.ts";
 import { NO_SUCH_DATABASE } from "./databases.ts";
-import { type IsolatingSession, runIsolated, canIsolate, keysOf } from "./isolation.ts";
-import { KeyspaceEvents, EVENT_RULES } from "./keyspace-events.ts";
+import { canIsolate, type IsolatingSession, keysOf, runIsolated } from "./isolation.ts";
 import type { ListenerStats } from "./listener-stats.ts";
 import type { ScriptCache } from "./script-cache.ts";
 import type { ProgramBatches } from "./program-batches.ts";
 import type { BlockedClients, BlockingSession } from "./blocked-clients.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
-import type { ErrorReply, RespReply } from "../resp/reply.ts";
+import type { ErrorReply, RespReply } from "../../../core/commands/reply.ts";
 import { type GatewayHost, SessionKeyspace } from "./keyspace.ts";
-import { RedisError } from "../resp/redis-error.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
 import type { SlotMap } from "./slot-map.ts";
 import type { MultiBlock } from "./transaction.ts";
 import type { ChannelKind, PubSub } from "./pubsub.ts";
 import { Receipts } from "./receipts.ts";
-import { type SessionOptions, DEFAULT_SESSION_OPTIONS } from "./session-options.ts";
+import { DEFAULT_SESSION_OPTIONS, type SessionOptions } from "./session-options.ts";
 import type { ResolvedSettings } from "../../../server/config/node-settings.ts";
 import { TokenAccess } from "../../../net/auth/token-access.ts";
-import { type CatalogueClient, type AdminBackend } from "../../../client/api/catalogue-client.ts";
+import type { AdminBackend, CatalogueClient } from "../../../client/api/catalogue-client.ts";
 import type { MemoryStatus } from "../../../core/node/status.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
@@ -46,6 +46,8 @@ import { ReplySize } from "../resp/reply-size.ts";
 import type { BucketUsageReport } from "../../../core/replication/size-limit/admin.ts";
 import { type CommandFinder, exceedsTransaction } from "./program-session.ts";
 import { runTask, type Task, waitFor } from "./task.ts";
+import type { EventClass } from "../../../core/commands/command.ts";
+import { keyEventItem } from "../../../server/admin/pubsub-buffer.ts";
 
 export const DEFAULT_USER = "default";
 /** A step reads or writes up to one page. A command with more steps would occupy its keys. */
@@ -144,10 +146,6 @@ export class RedisSession implements IsolatingSession {
   /** The time of the last `MOVED` redirect. */
   redirectedAt: number = Number.NEGATIVE_INFINITY;
   readonly receipts: Receipts = new Receipts();
-  readonly events: KeyspaceEvents = new KeyspaceEvents(
-    () => this.server.host.layout().catalogue,
-    (item) => this.server.channels.publish(item),
-  );
   /** The subscribed channels and patterns. */
   readonly subscriptions: Record<ChannelKind, Set<string>> = {
     "": new Set(),
@@ -196,7 +194,7 @@ export class RedisSession implements IsolatingSession {
 
   bucketOf(database: number): string {
     const bucket = this.databases[database];
-    if (bucket === undefined) throw new RedisError(NO_SUCH_DATABASE);
+    if (bucket === undefined) throw new CommandFailure(NO_SUCH_DATABASE);
     return bucket;
   }
 
@@ -221,28 +219,27 @@ export class RedisSession implements IsolatingSession {
     const mayIsolate =
       command.keys !== ONE_KEY && command.isData && !command.flags.includes("blocking");
     const keys = mayIsolate && !this.isSharded ? keysOf(this.bucket, invocation) : NO_KEYS;
-    if (keys.length < 2) return this.events.run(this, invocation, run);
+    if (keys.length < 2) return startedResult(run(this, args));
     const stepsMax = MULTI_KEY_STEPS_MAX + 2 * keys.length;
     const isReadOnly = command.flags.includes("readonly");
     return runIsolated(this, { keys, commands: [args], stepsMax, isReadOnly }).then(
       (replies) => replies![0]!,
       (error: unknown) => {
         if (!exceedsTransaction(error)) throw error;
-        return this.keyspace.resolve(this.events.run(this, invocation, run));
+        return this.keyspace.resolve(startedResult(run(this, args)));
       },
     );
   }
 
-  async isolate(
-    args: CommandArgs,
-    _run?: unknown,
-    bucket: string = this.bucket,
-  ): Promise<RespReply> {
-    const command = this.server.commands.findInProgram(args) as SessionCommand;
-    const keys = keysOf(bucket, { command, args });
-    const replies = await runIsolated(this, { keys, commands: [args], bucket });
-    if (!EVENT_RULES.has(command.name)) this.events.onWritten(keys[0]!);
-    return replies![0]!;
+  notify(eventClass: EventClass, name: string, key: Key): void {
+    const { host, channels } = this.server;
+    if (host.layout().catalogue.notifies(eventClass)) channels.publish(keyEventItem(key, name));
+  }
+
+  async isolate(args: CommandArgs): Promise<RespReply> {
+    const command = this.server.commands.find(args) as SessionCommand;
+    const keys = keysOf(this.bucket, { command, args });
+    return (await runIsolated(this, { keys, commands: [args] }))![0]!;
   }
 
   *tryIsolate(
@@ -267,7 +264,7 @@ export class RedisSession implements IsolatingSession {
   logIn(token: Token): void {
     const { bucket } = token;
     if (bucket !== undefined && this.server.layout().catalogue.get(bucket)?.mode === undefined) {
-      throw new RedisError(
+      throw new CommandFailure(
         `ERR token ${token.name} is bound to bucket ${bucket}, which needs a mode to hold a ` +
           `Redis database; run gramme bucket set ${bucket} --mode linearizable`,
       );
@@ -301,17 +298,17 @@ export class RedisSession implements IsolatingSession {
     const access = this.#access;
     if (access === undefined) return;
     const invalid = access.checkToken();
-    if (invalid !== undefined) throw new RedisError(`NOPERM ${invalid.detail}`);
+    if (invalid !== undefined) throw new CommandFailure(`NOPERM ${invalid.detail}`);
     if (access.checkPermission(permission, prefix) !== undefined) {
       const grant = formatGrant({ permission, prefix: prefix.slice(0, prefix.indexOf("/") + 1) });
-      throw new RedisError(
+      throw new CommandFailure(
         `NOPERM token ${this.user!} has no ${permission} grant that covers this command; use ` +
           `a token created with, for example, --allow "${grant}"`,
       );
     }
     const rateLimited = access.checkRate();
     if (rateLimited !== undefined) {
-      throw new RedisError(`${rateLimited.code} ${rateLimited.detail}`);
+      throw new CommandFailure(`${rateLimited.code} ${rateLimited.detail}`);
     }
   }
 
@@ -335,7 +332,7 @@ export class RedisSession implements IsolatingSession {
     const size = new ReplySize((bytes) => {
       if (isDone) return;
       held += bytes;
-      if (!this.holdBytes(bytes)) throw new RedisError("ERR the connection is closed");
+      if (!this.holdBytes(bytes)) throw new CommandFailure("ERR the connection is closed");
     });
     try {
       return yield* build(size);

@@ -1,6 +1,6 @@
 /** The commands that a connection has queued between `MULTI` and `EXEC`. */
 import type { Invocation, RunnableCommand } from "./command-spec.ts";
-import { RedisError } from "../resp/redis-error.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
 
 const ARG_OVERHEAD_BYTES = 64;
 const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
@@ -25,7 +25,7 @@ export class MultiBlock<S> {
     let bytes = this.#bytes;
     for (const arg of invocation.args) bytes += arg.length + ARG_OVERHEAD_BYTES;
     if (bytes > QUEUED_BYTES_MAX) {
-      throw new RedisError(
+      throw new CommandFailure(
         `ERR the transaction exceeds the limit of ${QUEUED_BYTES_MAX / 2 ** 20} MiB of ` +
           "queued commands; run DISCARD and split it into smaller transactions",
       );

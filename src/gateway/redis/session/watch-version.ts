@@ -1,13 +1,11 @@
 /** The versions of keys that `WATCH` records and `EXEC` compares. */
-import { answerOf } from "../../../client/api/collections/collection-handle.ts";
 import { bytesEqual } from "../../../core/base/bytes.ts";
 import { EMPTY_RECORD } from "../../../core/model/causality/record.ts";
 import { historyOf } from "../../../core/model/crdt/key-version.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { DataSession } from "./data-session.ts";
-import { queryRequest } from "./key-snapshot.ts";
 import { mapTasks, type Task } from "./task.ts";
-import type { SuccessOutcome } from "../../../client/request/call.ts";
+import { READ_HISTORY } from "../../../core/commands/keys.ts";
 
 const [ABSENT, PRESENT] = [0, 1];
 const NO_ROW = Uint8Array.of(ABSENT, ...historyOf(EMPTY_RECORD, 0));
@@ -17,17 +15,12 @@ export function watchVersions(
   keys: readonly Key[],
 ): Task<readonly Uint8Array[]> {
   return mapTasks(keys, function* (key) {
-    const { summary, history } = answerOf(yield* keyspace.send(queryRequest(key)));
-    return Uint8Array.of(summary.dataType === undefined ? ABSENT : PRESENT, ...history);
+    const { exists, history } = yield* keyspace.send(key, READ_HISTORY, undefined);
+    return Uint8Array.of(exists ? PRESENT : ABSENT, ...history);
   });
 }
 
 /** A deleted key loses its history when its tombstone is collected, which is not a change. */
 export function isUnchanged(watched: Uint8Array, current: Uint8Array): boolean {
   return bytesEqual(watched, current) || (watched[0] === ABSENT && bytesEqual(current, NO_ROW));
-}
-
-/** `done` is the outcome of a query of the whole key. */
-export function versionIn(done: SuccessOutcome): Uint8Array {
-  return Uint8Array.from(answerOf(done).history);
 }

@@ -2,7 +2,7 @@
 import { runAudited } from "../../../../client/api/audited-operation.ts";
 import type { OperationReport } from "../../../../net/admin-methods.ts";
 import type { CommandArgs } from "../../resp/command-reader.ts";
-import type { RespReply } from "../../resp/reply.ts";
+import type { RespReply } from "../../../../core/commands/reply.ts";
 import type { RedisSession } from "../../session/session.ts";
 
 export function audited(

@@ -1,14 +1,7 @@
-/** The descriptions of concurrent writes that commands of several data types share. */
+/** The descriptions of concurrent writes that pops and commands with several keys share. */
 import { ALL_KEYS, TWO_KEYS } from "../../session/command-spec.ts";
 import type { CommandOverrides } from "../command.ts";
 
-const COORDINATOR_NOTE =
-  "Decided by the key's coordinator. A network partition can produce two coordinators.";
-export const DECIDED: CommandOverrides = { concurrencyNote: COORDINATOR_NOTE };
-export const WHOLE_VALUE: CommandOverrides = {
-  concurrencyNote:
-    "Decided by the key's coordinator. After a network partition, the newer whole value wins.",
-};
 export const POP_OVERRIDES: CommandOverrides = {
   concurrencyNote:
     "Decided by the key's coordinator. During a network partition, two clients may get " +

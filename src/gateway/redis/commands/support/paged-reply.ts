@@ -1,10 +1,11 @@
 /** Builds a long reply page by page, so that no turn of the event loop has to encode all of it. */
 import { ByteWriter } from "../../../../core/base/bytes.ts";
 import { writeReply } from "../../resp/reply-writer.ts";
-import { EncodedList, type RespReply } from "../../resp/reply.ts";
+import { EncodedList, type RespReply } from "../../../../core/commands/reply.ts";
 import type { DataSession } from "../../session/data-session.ts";
-import { type Pages, loaded } from "./part-pages.ts";
+import { loaded, type Pages } from "./part-pages.ts";
 import type { Task } from "../../session/task.ts";
+import { binaryToBytes } from "../../../../core/base/utf8.ts";
 
 /** `format` returns the elements for one item. Those of a map alternate between key and value. */
 export function pagedReply<Item>(
@@ -47,4 +48,8 @@ export function pairElements(
   pair: readonly RespReply[],
 ): readonly RespReply[] {
   return session.protocol === 3 ? [pair] : pair;
+}
+
+export function nameElements([name]: readonly [name: string, ...unknown[]]): readonly RespReply[] {
+  return [binaryToBytes(name)];
 }

@@ -12,10 +12,11 @@ async function pop(...responses: (string | GrammeError)[]): Promise<string> {
     const response = responses.shift()!;
     if (typeof response !== "string") throw response;
     const parts = Array.from(response, (name) => [name, new Uint8Array(0)]);
-    return { kind: "parts", parts, summary: { dataType: "set", size: 99, count: 0 } };
+    return { parts, summary: { dataType: "set", size: 99 } };
   };
+  const keyspace = { send: () => waitFor(send()), pause: () => waitFor(undefined) };
   const pages = new PartPages(
-    { send: () => waitFor(send()), pause: () => waitFor(undefined) } as unknown as Keyspace,
+    { bucket: "b", keyspace: keyspace as unknown as Keyspace, notify: () => {} },
     keyOf("b", "k"),
     "set",
   );

@@ -8,21 +8,41 @@ import { randomInt } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { GrammeError } from "../../../../client/request/gramme-error.ts";
 import { BTree } from "../../../../core/base/b-tree.ts";
-import type { Part } from "../../../../core/model/crdt/answer.ts";
-import { type DataType, partPath } from "../../../../core/model/crdt/data-type.ts";
-import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
-import { PAGE_PARTS_MAX } from "../../../../core/model/crdt/run-query.ts";
-import type { PartRange, Selection } from "../../../../core/model/crdt/selection.ts";
+import type { Part } from "../../../../core/model/crdt/key-view.ts";
+import type { DataType } from "../../../../core/model/crdt/data-type.ts";
+import { PAGE_PARTS_MAX } from "../../../../core/model/crdt/part-pages.ts";
+import type { PartRange } from "../../../../core/model/crdt/part-range.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
-import { RedisError } from "../../resp/redis-error.ts";
+import { CommandFailure } from "../../../../core/commands/command-failure.ts";
 import { REPLY_BYTES_MAX } from "../../resp/reply-size.ts";
-import { KeySnapshot, mutationRequest, selectionRequest } from "../../session/key-snapshot.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
 import { restOfRange } from "../../../../client/api/collections/range-pages.ts";
 import type { Task } from "../../session/task.ts";
+import type { DataSession } from "../../session/data-session.ts";
+import type { FoundParts } from "../../../../core/commands/fields.ts";
+import {
+  type FoundRange,
+  type FoundRows,
+  type PartsWrite,
+  PEEK,
+  type Picked,
+  POP,
+  READ_PARTS,
+  READ_RANGE,
+  READ_ROWS,
+  REMOVE_PARTS,
+  STORE_PARTS,
+  type StoredParts,
+} from "../../../../core/commands/parts.ts";
+import type { RespReply } from "../../../../core/commands/reply.ts";
+import type { StoreCall } from "../../session/command-spec.ts";
+import { redisKey } from "../../session/redis-key.ts";
 
 /** Between its pages, it yields the promises for which its reader must wait, as a `Task` does. */
 export type Pages<Item = Part> = Generator<readonly Item[] | Promise<void>, void, void>;
+
+type PagingSession = Pick<DataSession, "bucket" | "keyspace" | "notify">;
+type PopFrom = "first" | "last" | "random";
 
 /** A pop stops at this size, which leaves room in the reply for its last page. */
 const POPPED_BYTES_MAX = REPLY_BYTES_MAX * 0.75;
@@ -33,14 +53,42 @@ const REPEATS_MAX = 1_000_000;
 const SAMPLED_SHARE_MAX = 0.25;
 
 export class PartPages {
+  readonly key: Key;
+  readonly #session: PagingSession;
   readonly #keyspace: Keyspace;
-  readonly #key: Key;
   readonly #dataType: DataType;
 
-  constructor(keyspace: Keyspace, key: Key, dataType: DataType) {
-    this.#keyspace = keyspace;
-    this.#key = key;
+  constructor(session: PagingSession, key: Key | Uint8Array, dataType: DataType) {
+    this.key = typeof key === "string" ? key : redisKey(session.bucket, key);
+    this.#session = session;
+    this.#keyspace = session.keyspace;
     this.#dataType = dataType;
+  }
+
+  /** Reads the named parts. Without names, it only checks the type and reads the summary. */
+  named(names: readonly string[] = []): Task<FoundParts> {
+    return this.#keyspace.send(this.key, READ_PARTS, { dataType: this.#dataType, names });
+  }
+
+  store(write: Omit<PartsWrite, "dataType">): Task<StoredParts> {
+    return this.#keyspace.send(this.key, STORE_PARTS, { dataType: this.#dataType, ...write });
+  }
+
+  /** It emits no keyspace event. */
+  remove(parts: readonly Part[], ifValue?: Uint8Array): Task<FoundParts> {
+    const names = parts.map(([name]) => name);
+    return this.#keyspace.send(this.key, REMOVE_PARTS, {
+      dataType: this.#dataType,
+      names,
+      ifValue,
+    });
+  }
+
+  /** Answers a command that pops one part. */
+  popOne(from: PopFrom, format: (part: Part | undefined) => RespReply): RespReply | StoreCall {
+    return this.#keyspace.answer(this.key, POP, this.#picked(from, 1), ({ parts }) =>
+      format(parts[0]),
+    );
   }
 
   /** Yields each part once, in the order of the rows, which is the cheapest order to read. */
@@ -48,11 +96,14 @@ export class PartPages {
     // A part can be in two rows, or be removed from one and added to another between two pages.
     const seen = new BTree<undefined>();
     for (let cursor = 0; ; yield* this.#keyspace.pause()) {
-      const page = yield* this.select({ kind: "page", cursor, count: PAGE_PARTS_MAX });
-      const parts = [...page.parts(this.#dataType)];
-      const isOnlyPage = cursor === 0 && page.summary.cursor === 0;
+      const page: FoundRows = yield* this.#keyspace.send(this.key, READ_ROWS, {
+        dataType: this.#dataType,
+        cursor,
+      });
+      const { parts } = page;
+      const isOnlyPage = cursor === 0 && page.cursor === 0;
       yield isOnlyPage ? parts : parts.filter(([name]) => seen.set(name, undefined));
-      cursor = page.summary.cursor;
+      cursor = page.cursor;
       if (cursor === 0) return;
     }
   }
@@ -67,10 +118,12 @@ export class PartPages {
     convert: (parts: readonly Part[], size: number) => readonly Item[],
   ): Pages<Item> {
     for (let range: PartRange | undefined = first; ; yield* this.#keyspace.pause()) {
-      const page: KeySnapshot = yield* this.select({ kind: "range", range });
-      const parts = page.ordered;
-      yield convert(parts, page.summary.size);
-      range = restOfRange(range, parts, page.summary);
+      const page: FoundRange = yield* this.#keyspace.send(this.key, READ_RANGE, {
+        dataType: this.#dataType,
+        range,
+      });
+      yield convert(page.parts, page.summary.size);
+      range = restOfRange(range, page);
       if (range === undefined) return;
     }
   }
@@ -81,7 +134,7 @@ export class PartPages {
    */
   random(count: number): Pages {
     // Redis's text. A negative count allows repeats, so only this limit bounds the reply's length.
-    if (count < -REPEATS_MAX) throw new RedisError("ERR value is out of range");
+    if (count < -REPEATS_MAX) throw new CommandFailure("ERR value is out of range");
     return count < 0 ? this.#withRepeats(-count) : this.#distinct(count);
   }
 
@@ -92,25 +145,21 @@ export class PartPages {
    * An error reply would lose the parts of earlier pages. Later pages are therefore read before
    * they are removed, so that they can be returned even if the outcome of the removal is unknown.
    */
-  *pop(from: "first" | "last" | "random", count: number): Pages {
-    const reverse = from === "last";
+  *pop(from: PopFrom, count: number): Pages {
     const popped = new BTree<undefined>();
     let bytes = 0;
     let size = 0;
     for (let left = count; ; yield* this.#keyspace.pause()) {
-      const range: PartRange = { by: "rank", start: 0, stop: -1, reverse, limit: left };
-      const select: Selection = from === "random" ? sampleOf(left) : { kind: "range", range };
+      const picked = this.#picked(from, left);
       const isFirst = left === count;
       let selected: readonly Part[] = [];
-      let before: KeySnapshot;
+      let before: FoundParts;
       try {
-        if (!isFirst) selected = (yield* this.select(select)).ordered;
+        if (!isFirst) selected = (yield* this.#keyspace.send(this.key, PEEK, picked)).parts;
         if (!isFirst && selected.length === 0) return;
-        before = yield* this.#mutate(
-          isFirst
-            ? [{ kind: "pop", select }]
-            : selected.map(([name]) => ({ kind: "remove", path: partPath(this.#dataType, name) })),
-        );
+        before = yield* isFirst
+          ? this.#keyspace.send(this.key, POP, picked)
+          : this.remove(selected);
       } catch (error) {
         if (isFirst || !GrammeError.is(error)) throw error;
         // A stale replica may have selected parts of earlier pages.
@@ -118,10 +167,11 @@ export class PartPages {
         return;
       }
       if (before.summary.size === 0) return;
-      const parts = before.ordered;
+      const { parts } = before;
       // Nobody else has taken the selected parts, so a stale replica has returned them.
       if (parts.length === 0 && before.summary.size === size) return;
       size = before.summary.size;
+      if (!isFirst && parts.length >= size) this.#session.notify("g", "del", this.key);
       yield parts;
       left -= parts.length;
       if (left === 0 || parts.length >= before.summary.size) return;
@@ -133,14 +183,8 @@ export class PartPages {
     }
   }
 
-  *select(selection: Selection): Task<KeySnapshot> {
-    const request = selectionRequest(this.#key, this.#dataType, selection);
-    return new KeySnapshot(yield* this.#keyspace.send(request));
-  }
-
-  *#mutate(steps: readonly MutationStep[]): Task<KeySnapshot> {
-    const request = mutationRequest(this.#key, this.#dataType, steps);
-    return new KeySnapshot(yield* this.#keyspace.send(request));
+  #picked(from: PopFrom, count: number): Picked {
+    return { dataType: this.#dataType, from: from === "random" ? randomInt(2 ** 31) : from, count };
   }
 
   *#distinct(count: number): Pages {
@@ -187,18 +231,13 @@ export class PartPages {
 
   /** Returns up to `count` distinct parts in random order, and the size of the collection. */
   *#sample(count: number): Task<{ pool: readonly Part[]; size: number }> {
-    const sample = yield* this.select(sampleOf(count));
-    const pool = [...sample.parts(this.#dataType)];
-    for (let at = pool.length - 1; at > 0; at--) {
-      const other = randomInt(at + 1);
-      [pool[at], pool[other]] = [pool[other]!, pool[at]!];
-    }
-    return { pool, size: sample.summary.size };
+    const { parts, summary } = yield* this.#keyspace.send(
+      this.key,
+      PEEK,
+      this.#picked("random", count),
+    );
+    return { pool: parts, size: summary.size };
   }
-}
-
-function sampleOf(count: number): Selection {
-  return { kind: "sample", count, seed: randomInt(2 ** 31) };
 }
 
 /** Yields items that are already in memory, and lets the event loop run between pages. */

@@ -5,18 +5,19 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { BTree } from "../../../../core/base/b-tree.ts";
 import { bytesEqual } from "../../../../core/base/bytes.ts";
-import type { Part } from "../../../../core/model/crdt/answer.ts";
-import { type DataType, partPath } from "../../../../core/model/crdt/data-type.ts";
-import type { MutationStep } from "../../../../core/model/crdt/mutation.ts";
+import type { Part } from "../../../../core/model/crdt/key-view.ts";
+import type { DataType } from "../../../../core/model/crdt/data-type.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
-import { type KeySnapshot, mutationRequest } from "../../session/key-snapshot.ts";
-import type { Keyspace } from "../../session/keyspace.ts";
-import { expireAtStep } from "./expiry.ts";
-import { inPages, type Pages, PartPages, loaded } from "./part-pages.ts";
+import { inPages, loaded, type Pages, PartPages } from "./part-pages.ts";
 import type { Task } from "../../session/task.ts";
+import { CLEAR } from "../../../../core/commands/keys.ts";
+import type { DataSession } from "../../session/data-session.ts";
+import type { FoundRows, PartsWrite } from "../../../../core/commands/parts.ts";
+import { redisKey } from "../../session/redis-key.ts";
 
 const WRITE_PARTS_MAX = 256;
 const WRITE_BYTES_MAX = 1024 * 1024;
+const EVENT_CLASSES = { text: "$", set: "s", "sorted-set": "z", list: "l" } as const;
 
 export class ReplacementParts {
   readonly #dataType: DataType;
@@ -47,7 +48,7 @@ export class ReplacementParts {
           writes.push([]);
           bytes = 0;
         }
-        writes.at(-1)!.push(part);
+        writes.at(-1)!.push([part[0], part[1]]);
         bytes += partBytes;
       }
       contents.size += page.length;
@@ -59,25 +60,37 @@ export class ReplacementParts {
    * Completes the result of a whole-key query of an existing key. The contents include list
    * elements that LMOVE has claimed, because the node that was moving them may have died.
    */
-  static read(keyspace: Keyspace, key: Key, snapshot: KeySnapshot): Task<ReplacementParts> {
-    const dataType = snapshot.dataType!;
-    const parts = snapshot.parts(dataType);
-    // The size of a list does not count its claimed elements.
-    const isComplete = dataType !== "list" && parts.size >= snapshot.summary.size;
-    const pages = isComplete ? inPages(parts) : new PartPages(keyspace, key, dataType).all();
-    return ReplacementParts.of(dataType, pages, snapshot.expiresAtMs);
+  static read(
+    session: DataSession,
+    key: Key,
+    { summary, parts, cursor }: FoundRows,
+  ): Task<ReplacementParts> {
+    const dataType = summary.dataType!;
+    const pages = cursor === 0 ? inPages(parts) : new PartPages(session, key, dataType).all();
+    return ReplacementParts.of(dataType, pages, summary.expiresAtMs);
   }
 
-  /** The steps that replace a key. Once they are applied, call `writeRest`. */
-  get firstSteps(): readonly MutationStep[] {
-    return [{ kind: "clear" }, ...this.#stepsOf(this.#writes[0]!)];
-  }
-
-  *writeRest(keyspace: Keyspace, key: Key): Task<void> {
+  /** Replaces the key. Returns false, and writes nothing, if it does not meet the condition. */
+  *write(
+    session: DataSession,
+    key: Key,
+    condition: Pick<PartsWrite, "ifExists" | "ifHistory"> = {},
+  ): Task<boolean> {
+    const pages = new PartPages(session, key, this.#dataType);
+    // Every write sets the expiry, because the key may expire between two of them.
+    const expiresAtMs = this.#expiresAtMs === Infinity ? undefined : this.#expiresAtMs;
+    const first = yield* pages.store({
+      mode: "replace",
+      parts: this.#writes[0]!,
+      expiresAtMs,
+      ...condition,
+    });
+    if (!first.isStored) return false;
     for (const parts of this.#writes.slice(1)) {
-      yield* keyspace.pause();
-      yield* keyspace.send(mutationRequest(key, this.#dataType, this.#stepsOf(parts)));
+      yield* session.keyspace.pause();
+      yield* pages.store({ mode: "put", parts, expiresAtMs });
     }
+    return true;
   }
 
   *hasSameParts(other: ReplacementParts): Task<boolean> {
@@ -95,12 +108,22 @@ export class ReplacementParts {
     }
     return true;
   }
+}
 
-  /** Every write sets the expiry, because the key may expire between two of them. */
-  #stepsOf(parts: readonly Part[]): readonly MutationStep[] {
-    const steps = parts.map(([name, value]): MutationStep => {
-      return { kind: "put", path: partPath(this.#dataType, name), value, when: "always" };
-    });
-    return this.#expiresAtMs === Infinity ? steps : [...steps, expireAtStep(this.#expiresAtMs)];
+/** Replaces a key of any type with the parts, or deletes it if there are none. Counts them. */
+export function* storeResult(
+  session: DataSession,
+  arg: Uint8Array,
+  dataType: "text" | "set" | "sorted-set" | "list",
+  parts: Pages,
+  event: string,
+): Task<number> {
+  const key = redisKey(session.bucket, arg);
+  const contents = yield* ReplacementParts.of(dataType, parts);
+  if (contents.size === 0) yield* session.keyspace.send(key, CLEAR, undefined);
+  else {
+    yield* contents.write(session, key);
+    session.notify(EVENT_CLASSES[dataType], event, key);
   }
+  return contents.size;
 }

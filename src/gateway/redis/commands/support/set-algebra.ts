@@ -10,12 +10,12 @@ import type { DataType } from "../../../../core/model/crdt/data-type.ts";
 import { scoreOf } from "../../../../core/model/crdt/score.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import type { CommandArgs } from "../../resp/command-reader.ts";
-import { RedisError, WRONG_TYPE } from "../../resp/redis-error.ts";
-import { KeySnapshot, queryRequest, summaryRequest } from "../../session/key-snapshot.ts";
-import type { Keyspace } from "../../session/keyspace.ts";
+import { CommandFailure } from "../../../../core/commands/command-failure.ts";
+import { WRONG_TYPE } from "../../resp/redis-error.ts";
 import type { DataSession } from "../../session/data-session.ts";
-import { inPages, mapPages, type Pages, PartPages, loaded } from "./part-pages.ts";
+import { inPages, loaded, mapPages, type Pages, PartPages } from "./part-pages.ts";
 import { mapTasks, type Task } from "../../session/task.ts";
+import { SUMMARY } from "../../../../core/commands/keys.ts";
 
 export type SetOperation = "union" | "inter" | "diff";
 export type Scored = readonly [name: string, score: number];
@@ -39,20 +39,19 @@ interface Operand {
 
 /** Yields each member of the result once, in no particular order. */
 export function* combine(session: DataSession, combination: Combination): Pages<Scored> {
-  const { keyspace } = session;
   const { operation, scoring } = combination;
   const aggregate = scoring?.aggregate ?? Math.max;
   const operands = [...(yield* operandsOf(session, combination))];
   // Redis aggregates in this order too, which matters for rounding and for infinite scores.
   if (operation !== "diff") operands.sort((one, other) => one.size - other.size);
-  if (operation === "union") return yield* union(keyspace, operands, aggregate);
-  for (const next of membersOf(keyspace, operands[0]!)) {
+  if (operation === "union") return yield* union(session, operands, aggregate);
+  for (const next of membersOf(session, operands[0]!)) {
     let page = yield* loaded(next);
     for (const operand of operands.slice(1)) {
       if (page.length === 0) break;
       const names = page.map(([name]) => name);
-      const done = yield* keyspace.send(queryRequest(operand.key, operand.dataType, names));
-      const found = new KeySnapshot(done).parts(operand.dataType);
+      const { parts } = yield* new PartPages(session, operand.key, operand.dataType).named(names);
+      const found = new Map(parts.map(([name, value]) => [name, value]));
       page = page.flatMap(([name, score]): Scored[] => {
         const value = found.get(name);
         if (operation === "diff") return value === undefined ? [[name, score]] : [];
@@ -77,23 +76,22 @@ export function operandsOf(
 ): Task<readonly Operand[]> {
   return mapTasks([...keys.entries()], function* ([index, arg]) {
     const key = redisKey(bucket, arg);
-    const { summary } = new KeySnapshot(yield* keyspace.send(summaryRequest(key)));
-    const { dataType = "set", size } = summary;
+    const { dataType = "set", size } = yield* keyspace.send(key, SUMMARY, undefined);
     const isAccepted = dataType === "set" || (dataType === "sorted-set" && scoring !== undefined);
-    if (!isAccepted) throw new RedisError(WRONG_TYPE.text);
+    if (!isAccepted) throw new CommandFailure(WRONG_TYPE.text);
     return { key, dataType, size, weight: scoring?.weights[index] ?? 1 };
   });
 }
 
 function* union(
-  keyspace: Keyspace,
+  session: DataSession,
   operands: readonly Operand[],
   aggregate: (one: number, other: number) => number,
 ): Pages<Scored> {
   // Unlike a Map, a tree never pauses to grow.
   const scores = new BTree<number>();
   for (const operand of operands) {
-    for (const next of membersOf(keyspace, operand)) {
+    for (const next of membersOf(session, operand)) {
       const page = yield* loaded(next);
       for (const [name, score] of page) {
         const before = scores.get(name);
@@ -104,8 +102,8 @@ function* union(
   yield* inPages(scores.range());
 }
 
-function membersOf(keyspace: Keyspace, operand: Operand): Pages<Scored> {
-  const pages = new PartPages(keyspace, operand.key, operand.dataType).all();
+function membersOf(session: DataSession, operand: Operand): Pages<Scored> {
+  const pages = new PartPages(session, operand.key, operand.dataType).all();
   return mapPages(pages, ([name, value]) => [name, weighted(operand, value)]);
 }
 

@@ -1,0 +1,186 @@
+/**
+ * Reads and changes the parts of a stream. The first byte of a name selects its section.
+ *
+ *     e entry                         the fields and values of an entry
+ *     g group                         the position of a consumer group
+ *     m                               last ID, greatest deleted ID, entries added, last trimmed ID
+ *     s ‹group› c consumer            the times at which the consumer was last seen and active
+ *     s ‹group› o ‹consumer› entry    nothing; lists the pending entries of one consumer
+ *     s ‹group› p entry consumer      delivery time, delivery count
+ *     s ‹group› u entry               nothing; the entry has not been delivered to the group
+ *
+ * `‹name›` is a name after its length, and `entry` is an ID and a random suffix. If two
+ * coordinators assign the same ID, the suffix keeps both entries. See
+ * docs/internals/decisions/0061-streams.md.
+ */
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { binaryToBytes, bytesToBinary } from "../../base/utf8.ts";
+import { partName, partPath } from "../../model/crdt/data-type.ts";
+import { type KeyView, type Part, valuesOf } from "../../model/crdt/key-view.ts";
+import { spanOf } from "../../model/crdt/part-pages.ts";
+import {
+  decodeId,
+  ENTRIES,
+  fieldsOf,
+  formatId,
+  ID_BYTES,
+  type NameRange,
+  section,
+} from "../../model/crdt/stream-entries.ts";
+import { removeRanges } from "../changes.ts";
+import { CommandFailure } from "../command-failure.ts";
+import type { CommandContext } from "../command.ts";
+import type { RespReply } from "../reply.ts";
+import { greater } from "./stream-id.ts";
+
+export const SUFFIX_BYTES = 6;
+/** The length of an ID with its suffix. */
+export const ENTRY_NAME_BYTES: number = ID_BYTES + SUFFIX_BYTES;
+export const GROUPS = "g";
+/** The limit on the arguments of a command that searches the stream for each of them. */
+export const STREAM_ARGS_MAX = 2_048;
+const METADATA = "m";
+/** A command cannot yield, so it fails once it has read or changed this many parts. */
+const USED_PARTS_MAX = 262_144;
+const WORD = /^-?\d{1,39}$/;
+const WORDS_BYTES_MAX = 256;
+
+export interface StreamHead {
+  readonly exists: boolean;
+  /** The number of entries. */
+  readonly length: number;
+  readonly lastEntry: Part | undefined;
+  lastId: bigint;
+  maxDeletedId: bigint;
+  entriesAdded: bigint;
+  trimmedId: bigint;
+}
+
+/** Reads do not see the changes until `save`, so a command can still fail before that. */
+export class StreamEditor {
+  readonly head: StreamHead;
+  readonly wallMs: number;
+  readonly #view: KeyView;
+  readonly #context: CommandContext;
+  /** A removed part has no value. */
+  readonly #changes: (readonly [path: string, value: Uint8Array | undefined])[] = [];
+  #usedParts = 0;
+  #nameBytes = 0;
+
+  /** Of concurrent versions of the metadata, the greatest values count. */
+  constructor(view: KeyView, context: CommandContext) {
+    context.expect("stream");
+    this.#view = view;
+    this.#context = context;
+    this.wallMs = Math.floor(view.wallMs);
+    const length = this.count(section(ENTRIES));
+    const lastEntry = length === 0 ? undefined : this.entryAt(length - 1);
+    const versions = this.versions(METADATA);
+    const greatest = (at: number, least: bigint): bigint => {
+      return versions.reduce((most, words) => greater(most, words[at] ?? 0n), least);
+    };
+    this.head = {
+      exists: view.dataType !== undefined,
+      length,
+      lastEntry,
+      lastId: greatest(0, decodeId(lastEntry?.[0] ?? "")),
+      maxDeletedId: greatest(1, 0n),
+      entriesAdded: greatest(2, BigInt(length)),
+      trimmedId: greatest(3, 0n),
+    };
+  }
+
+  count(range: NameRange): number {
+    return spanOf(this.#view, range)?.count ?? 0;
+  }
+
+  /** Yields the parts of a section, without its prefix in their names. */
+  *parts(prefix: string, range: NameRange = section(prefix)): Generator<Part> {
+    const span = spanOf(this.#view, range);
+    for (const path of span?.order.paths(span.from, span.to, range.reverse) ?? []) {
+      this.#use(0);
+      yield [partName(path).slice(prefix.length), this.#view.get(path)!];
+    }
+  }
+
+  entryAt(offset: number): Part | undefined {
+    const [entry] = this.parts(ENTRIES, { offset, limit: 1, ...section(ENTRIES) });
+    return entry;
+  }
+
+  get(name: string): Uint8Array | undefined {
+    return this.#view.get(partPath("stream", name));
+  }
+
+  /** Returns the numbers of each concurrent version of a part, newest first. */
+  versions(name: string): readonly (readonly bigint[])[] {
+    return valuesOf(this.#view.part(partPath("stream", name))).map(wordsOf);
+  }
+
+  groupNames(): readonly string[] {
+    return Array.from(this.parts(GROUPS), ([name]) => name);
+  }
+
+  put(name: string, value: Uint8Array = EMPTY_BYTES): void {
+    this.#use(name.length);
+    this.#changes.push([partPath("stream", name), value]);
+  }
+
+  putWords(name: string, ...words: readonly (bigint | number)[]): void {
+    this.put(name, binaryToBytes(words.join(" ")));
+  }
+
+  putState({ lastId, maxDeletedId, entriesAdded, trimmedId }: StreamHead): void {
+    this.putWords(METADATA, lastId, maxDeletedId, entriesAdded, trimmedId);
+  }
+
+  remove(name: string): void {
+    this.#use(name.length);
+    this.#changes.push([partPath("stream", name), undefined]);
+  }
+
+  /** Also removes the ranges. If that takes several writes, the last one has the changes. */
+  save(ranges: readonly NameRange[] = []): void {
+    removeRanges(this.#view, this.#context, ranges, (view) => {
+      for (const [path, value] of this.#changes.splice(0)) {
+        if (value === undefined) view.remove(path);
+        else view.put(path, value);
+      }
+    });
+  }
+
+  #use(nameBytes: number): void {
+    this.#nameBytes += nameBytes;
+    if (++this.#usedParts <= USED_PARTS_MAX && this.#nameBytes <= this.#context.valueBytesMax) {
+      return;
+    }
+    throw new CommandFailure(
+      `the command uses more than ${USED_PARTS_MAX} parts of the stream, or changes parts whose ` +
+        "names exceed request.valueBytesMax; handle fewer entries at a time",
+      "VALUE_TOO_LARGE",
+    );
+  }
+}
+
+export function delimited(name: string): string {
+  return `${name.length}:${name}:`;
+}
+
+/** Returns the prefix of a section of a group, or without `letter` that of all its sections. */
+export function groupPrefix(group: string, letter: "c" | "o" | "p" | "u" | "" = ""): string {
+  return `s${delimited(group)}${letter}`;
+}
+
+/** A client can store anything in a part, so a word that is not an integer counts as 0. */
+export function wordsOf(value: Uint8Array): readonly bigint[] {
+  const words = bytesToBinary(value, 0, Math.min(value.length, WORDS_BYTES_MAX)).split(" ");
+  return words.map((word) => (WORD.test(word) ? BigInt(word) : 0n));
+}
+
+export function idReply(name: string): string {
+  return formatId(decodeId(name));
+}
+
+export function entryReply([name, value]: Part): RespReply {
+  return [idReply(name), fieldsOf(value)];
+}
