@@ -133,7 +133,7 @@ export function redisCommand<Reply extends RespReply>(
     keyAt,
     operandsAt,
     input: OPERANDS,
-    reply: REPLY as CommandField<Reply>,
+    reply: REPLY as CommandField<unknown> as CommandField<Reply>,
     inputSize: (operands) => ({
       parts: Math.ceil(operands.length / width),
       bytes: totalLength(operands),
