@@ -72,6 +72,9 @@ function countDuring({ sim, client }: Cluster, nodes: readonly string[], run: ()
   };
   for (const node of nodes) next(node);
   run();
+  // A dropped message can stall all calls beyond the end of `run`. New calls must follow them.
+  const expected = replies.length + nodes.length;
+  assert.ok(sim.runUntil(() => replies.length > expected, { within: 3_000 }));
   isRunning = false;
   sim.runFor(3_000);
   assert.ok(replies.length > 10);
