@@ -17,6 +17,7 @@ import { ProposalRound } from "#src/core/replication/coordinator/proposal-round.
 import { Proposals } from "#src/core/replication/coordinator/proposals.ts";
 import { Votes } from "#src/core/replication/coordinator/votes.ts";
 import { WriteOperation } from "#src/core/replication/coordinator/write.ts";
+import { scriptIsolation } from "#src/sim/checks/scripts.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { SimulatedCommand } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
@@ -584,6 +585,42 @@ test("exactly once: plans find a timed-out proposal while a slow disk keeps it u
   assert.deepEqual(counts(), [2, 2]);
   const undo = patchMethod(Proposals.prototype, "onUnsettled", () => () => {});
   assert.ok(withBug(undo, counts).includes(1));
+});
+
+/** Adds 1 in a proposal that only one replica gets, and adds 2 before that call is settled. */
+function incrementWhileUnsettled(holderFault: "cut off" | "silent") {
+  const timeoutMs = holderFault === "cut off" ? 300 : undefined;
+  const connections = { connectMs: 1, disconnectMs: 1, timeoutMs };
+  const { sim, mode } = started("overwrite", { connections });
+  const [client, key] = [new CommandClient(sim, mode, true), "{a}counter"];
+  const [node, holder, other] = sim.replicas(client.keyOf(key));
+  const checker = scriptIsolation(sim);
+  sim.observe(checker.observer!);
+  const add = (amount: number): void => {
+    const steps = [{ ...STEP, amount }];
+    client.send({ kind: "mutate", key, type: "text", steps }, node!, {}, () => {});
+  };
+  const deliver = dropMessages(sim, ({ kind }, to) => {
+    return kind === "write-ack" || (kind === "write" && to === other);
+  });
+  add(1);
+  sim.runFor(50);
+  sim.network.partition([holder!]);
+  sim.runFor(1_000);
+  deliver();
+  add(2);
+  sim.runFor(400);
+  sim.network.heal();
+  sim.runFor(5_000);
+  assert.deepEqual(client.run({ kind: "get", key }, node!)!.reply!.values, ["3"]);
+  return { violations: checker.finish(sim).length, skipped: checker.skipped };
+}
+
+test("exactly once: a plan may miss an unsettled write only if its replica is lost", () => {
+  assert.deepEqual(incrementWhileUnsettled("cut off"), { violations: 0, skipped: 1 });
+  assert.deepEqual(incrementWhileUnsettled("silent"), { violations: 0, skipped: 0 });
+  const undo = patchMethod(Proposals.prototype, "unsettledAt", () => () => -Infinity);
+  assert.equal(withBug(undo, () => incrementWhileUnsettled("silent")).violations, 1);
 });
 
 test("exactly once: a write with a local read level succeeds as the last replica of its region", () => {
