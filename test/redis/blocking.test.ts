@@ -201,7 +201,11 @@ test("blocking: no element is lost when a node is killed", async () => {
     const own = jobs.filter((job) => job.startsWith(key));
     assert.equal(await first.lpush(key, ...own), own.length);
   }
-  for (let at = 0; at < 9; at++) work(cluster.connect(at % 3)).catch(() => {});
-  await until("all jobs", () => pending.size === 0, 40_000);
+  const errors = new Set<string>();
+  for (let at = 0; at < 9; at++) {
+    work(cluster.connect(at % 3)).catch((error: unknown) => errors.add(String(error)));
+  }
+  const progress = () => `${pending.size} jobs are left. Workers ended with: ${[...errors].join()}`;
+  await eventually("all jobs", async () => assert.ok(pending.size === 0, progress()), 40_000, 50);
   await killed;
 });

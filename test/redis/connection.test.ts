@@ -102,6 +102,10 @@ test("redis connection: requires authentication and enforces grants when tokens 
       done,
       /^\+OK\r\n\$1\r\nx\r\n\*1\r\n\$6\r\ncart:1\r\n-NOPERM .*\r\n-NOPERM .*\r\n$/,
     );
+    const reads = await client.send("GETEX user:1", "BITFIELD user:1 GET u8 0");
+    assert.equal(reads, "$-1\r\n*1\r\n:0\r\n");
+    const bits = await client.send("BITFIELD cart:2 SET u8 0 7", "BITFIELD cart:2 GET u8 0");
+    assert.equal(bits, "*1\r\n:0\r\n*1\r\n:7\r\n");
     using other = new RawRedisClient(node.port);
     assert.match(
       await other.readUntilClose("HELLO 3", `*11`),

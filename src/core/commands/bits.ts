@@ -4,7 +4,7 @@ import { bytesEqual, EMPTY_BYTES } from "../base/bytes.ts";
 import { bytesToBinary } from "../base/utf8.ts";
 import { blob } from "../codec/schema.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
-import { optionValue, parseChoice, parseInteger, parseLong } from "./arguments.ts";
+import { optionValue, parseChoice, parseInteger, parseLong, parseOption } from "./arguments.ts";
 import { growValue, rewrite, storedText } from "./changes.ts";
 import { CommandFailure, SYNTAX_ERROR } from "./command-failure.ts";
 import {
@@ -21,7 +21,7 @@ import { DENSE_BYTES, HyperLogLog } from "./hyper-log-log.ts";
 import type { RespReply } from "./reply.ts";
 
 const READS = { effect: "read", readsText: true } as const;
-const COMPUTES = { effect: "write", concurrencyNote: WHOLE_VALUE } as const;
+const COMPUTES = { effect: "write", isCostly: true, concurrencyNote: WHOLE_VALUE } as const;
 const ONES = Uint8Array.from({ length: 256 }, (_, byte) => bitCount(byte));
 
 /** Merges a sketch into the key, which is the write of `PFMERGE`. */
@@ -38,6 +38,15 @@ export const MERGE_SKETCH: Command<Uint8Array, undefined> = {
     return undefined;
   },
 };
+
+const BITFIELD_RO = redisCommand(
+  { ...READS, name: "bitfield_ro", arity: -2, summary: "Reads integer bit fields." },
+  (view, args, context) => {
+    const steps = parseFieldSteps(args);
+    if (!steps.some(isWrite)) return runFieldSteps(view, steps, context);
+    throw new CommandFailure("ERR BITFIELD_RO only supports the GET subcommand");
+  },
+);
 
 export const BIT_COMMANDS: readonly RedisCommand[] = [
   redisCommand(
@@ -81,18 +90,12 @@ export const BIT_COMMANDS: readonly RedisCommand[] = [
       name: "bitfield",
       arity: -2,
       padsTo: padding((args) => writtenLength(parseFieldSteps(args))),
+      asRead: (args) => (args.some(namesWrite) ? undefined : BITFIELD_RO),
       summary: "Reads, sets and increments integer bit fields.",
     },
     (view, args, context) => runFieldSteps(view, parseFieldSteps(args), context),
   ),
-  redisCommand(
-    { ...READS, name: "bitfield_ro", arity: -2, summary: "Reads integer bit fields." },
-    (view, args, context) => {
-      const steps = parseFieldSteps(args);
-      if (!steps.some(isWrite)) return runFieldSteps(view, steps, context);
-      throw new CommandFailure("ERR BITFIELD_RO only supports the GET subcommand");
-    },
-  ),
+  BITFIELD_RO,
   redisCommand(
     {
       ...COMPUTES,
@@ -177,6 +180,10 @@ interface FieldStep {
 
 function isWrite({ subcommand }: FieldStep): boolean {
   return subcommand !== "GET";
+}
+
+function namesWrite(arg: Uint8Array): boolean {
+  return ["SET", "INCRBY"].includes(parseOption(arg));
 }
 
 function writtenLength(steps: readonly FieldStep[]): number {

@@ -16,6 +16,9 @@ import { REPLY, replyBytes, type RespReply } from "./reply.ts";
 /** The most parts that one command may name or push. */
 export const NAMED_PARTS_MAX = 65_536;
 
+/** No value can be this long. The bound keeps the sums of padded lengths exact and encodable. */
+const PADDED_BYTES_MAX = 2 ** 29;
+
 /** The classes of Redis' `notify-keyspace-events`. */
 export type EventClass = "g" | "$" | "l" | "s" | "h" | "z" | "t";
 
@@ -50,6 +53,8 @@ export interface CommandTraits<Input> {
   readonly readsText?: true;
   /** The outcome gets the key's context, with which a write replaces all of the key. */
   readonly readsWholeKey?: true;
+  /** It may work long and write nothing. An atomic batch cannot yield, and so refuses it. */
+  readonly isCostly?: true;
   /** Returns the length to which a short input may grow the value, for quotas and memory. */
   padsTo?(input: Input): number;
   /** Whether it shows no more of the key than a put or a delete, and so needs no read grant. */
@@ -105,6 +110,8 @@ interface RedisTraits extends CommandTraits<Operands> {
   readonly takesPairs?: true;
   /** The errors quote the key or the subcommand, so the operands are all of the arguments. */
   readonly takesAllArgs?: true;
+  /** Returns a read that means the same for these operands, and needs no write grant or space. */
+  asRead?(operands: Operands): RedisCommand | undefined;
   readonly summary: string;
   /** Describes the result when other clients write the same key concurrently, through any node. */
   readonly concurrencyNote?: string;
@@ -153,11 +160,12 @@ export function totalLength(items: readonly (string | Uint8Array)[]): number {
   return bytes;
 }
 
-/** Makes a `padsTo` trait from a parser. Operands that it rejects pad nothing. */
+/** Makes a `padsTo` trait from a parser. Operands that must fail pad nothing. */
 export function padding(lengthOf: (operands: Operands) => number): (operands: Operands) => number {
   return (operands) => {
     try {
-      return Math.max(0, lengthOf(operands));
+      const length = lengthOf(operands);
+      return length > 0 && length < PADDED_BYTES_MAX ? length : 0;
     } catch (error) {
       if (error instanceof CommandFailure) return 0;
       throw error;

@@ -115,6 +115,7 @@ export const STRING_COMMANDS: readonly RedisCommand[] = [
       name: "getex",
       arity: -2,
       effect: "remove",
+      asRead: (options) => (options.length === 0 ? GET : undefined),
       summary: "Returns the value and optionally changes its expiry.",
     },
     (view, options, context) => {

@@ -6,6 +6,7 @@ import { utf8Encode } from "../base/utf8.ts";
 import { EMPTY_RECORD } from "../model/causality/record.ts";
 import { DATA_TYPES, isPartPath, partPath } from "../model/crdt/data-type.ts";
 import { runOf, viewOfRow } from "../model/crdt/single-row.test.ts";
+import type { CommandCall } from "./command.ts";
 import { REPLY, type RespReply } from "./reply.ts";
 import { ALL_COMMANDS, commandNamed } from "./table.ts";
 
@@ -57,4 +58,23 @@ test("replies: the decoder rejects one that is nested too deeply", () => {
     REPLY.read(reader);
     assert.equal(reader.finished, depth === 400);
   }
+});
+
+function callOfLine(line: string, from = 2): CommandCall {
+  const words = line.split(" ");
+  const input = words.slice(from).map((word) => utf8Encode(word));
+  return { command: commandNamed(words[0]!)!, input };
+}
+
+test("commands: an offset beyond any value does not count toward a quota", () => {
+  const { command, input } = callOfLine(`setrange k ${Number.MAX_SAFE_INTEGER} x`);
+  assert.equal(command.padsTo!(input), 0);
+});
+
+test("commands: XCLAIM cannot fill the memory by repeating an entry with many fields", () => {
+  const view = viewOfRow(EMPTY_RECORD, 1_000);
+  const run = (call: CommandCall) => runOf(call, "origin", 2).proceed(view)?.code;
+  assert.equal(run(callOfLine(`xadd k 1${" f".repeat(2_000)}`)), undefined);
+  assert.equal(run(callOfLine("xgroup|create create k g 0", 0)), undefined);
+  assert.equal(run(callOfLine(`xclaim k g c 0${" 1".repeat(600)} FORCE`, 0)), "VALUE_TOO_LARGE");
 });

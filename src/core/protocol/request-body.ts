@@ -63,6 +63,8 @@ function checkBatch({ checks, items, preview }: AtomicBatch): string | undefined
       return `ttlMs must be a positive integer, got ${item.ttlMs}`;
     }
     if (item.operation !== "mutate") continue;
+    const { name, isCostly } = item.body.command;
+    if (isCostly) return `an atomic batch cannot have the command ${name}; send it on its own`;
     parts += inputSizeOf(item.body).parts;
     const problem = parts > NAMED_PARTS_MAX ? TOO_LARGE : checkEffect("mutate", item.body);
     if (problem !== undefined) return problem;

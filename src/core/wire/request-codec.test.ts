@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { callOf, NAMED_PARTS_MAX } from "../commands/command.ts";
 import { HDEL, HGET } from "../commands/hashes.ts";
+import { commandNamed } from "../commands/table.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { type AtomicBatch, commandItem } from "../protocol/atomic-batch.ts";
 import { checkBody } from "../protocol/request-body.ts";
@@ -59,4 +60,11 @@ test("request body: the items of a batch share the limit on members, also withou
   const request = batchOf({ items: [most, commandItem(key, WRITE)] });
   assert.match(checkBody(request)!, /^a request may name at most/);
   assert.match(checkBody(decode(encode(request)))!, /cannot be decoded/);
+});
+
+test("request body: a batch refuses the commands that can work long without writing", () => {
+  for (const name of ["setbit", "bitfield", "xautoclaim"]) {
+    const items = [commandItem(key, callOf(commandNamed(name)!, []))];
+    assert.match(checkBody(batchOf({ items }))!, /send it on its own/);
+  }
 });

@@ -86,6 +86,7 @@ export const ENTRY_COMMANDS: readonly RedisCommand[] = [
   redisCommand(
     {
       name: "xdel",
+      isCostly: true,
       arity: -3,
       effect: "remove",
       summary: "Removes entries by ID.",

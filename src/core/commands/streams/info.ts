@@ -9,7 +9,7 @@ import type { RespReply } from "../reply.ts";
 import { ConsumerGroup, UNKNOWN } from "./consumer-group.ts";
 import { BLOCK_ENTRIES } from "./entries.ts";
 import { noSuchGroup, subcommandSyntaxError } from "./groups.ts";
-import { entryReply, idReply, StreamEditor } from "./stream-editor.ts";
+import { idReply, StreamEditor } from "./stream-editor.ts";
 
 const FULL_COUNT_DEFAULT = 10;
 
@@ -84,14 +84,16 @@ function describeStream(view: KeyView, args: Operands, context: CommandContext):
     return mapOf({
       ...common,
       groups: stream.groupNames().length,
-      "first-entry": first ? entryReply(first) : null,
-      "last-entry": head.lastEntry ? entryReply(head.lastEntry) : null,
+      "first-entry": first ? stream.reply(first) : null,
+      "last-entry": head.lastEntry ? stream.reply(head.lastEntry) : null,
     });
   }
   const limit = count < 0 ? FULL_COUNT_DEFAULT : count || Infinity;
   return mapOf({
     ...common,
-    entries: Array.from(stream.parts(ENTRIES, { limit, ...section(ENTRIES) }), entryReply),
+    entries: Array.from(stream.parts(ENTRIES, { limit, ...section(ENTRIES) }), (entry) =>
+      stream.reply(entry),
+    ),
     groups: mapsOf(ConsumerGroup.all(stream), (group) => fullGroup(group, limit)),
   });
 }

@@ -24,7 +24,7 @@ import { DECIDED } from "../concurrency-notes.ts";
 import { PART_NAME } from "../fields.ts";
 import { NullArray, REPLY, replyBytes, type RespReply } from "../reply.ts";
 import { ConsumerGroup, groupBy, noGroup, type Pending } from "./consumer-group.ts";
-import { entryReply, idReply, STREAM_ARGS_MAX, StreamEditor } from "./stream-editor.ts";
+import { idReply, STREAM_ARGS_MAX, StreamEditor } from "./stream-editor.ts";
 import { greater, idKey, parseDistinctIds, parseId, parseInterval } from "./stream-id.ts";
 
 /** One command delivers at most this many entries of a stream. */
@@ -46,6 +46,7 @@ interface GroupRead {
 /** The part of `XREADGROUP` for one stream. It returns the entries, or null without the group. */
 export const READ_GROUP: Command<GroupRead, RespReply> = {
   name: "internal|xreadgroup",
+  isCostly: true,
   effect: "write",
   input: struct({ group: blob, consumer: PART_NAME, id: blob, count: varint, isNoAck: bool }),
   reply: REPLY,
@@ -60,7 +61,9 @@ export const READ_GROUP: Command<GroupRead, RespReply> = {
     const bytesMax = readBytesMax(context);
     const entries =
       after === undefined
-        ? group.deliver(isNoAck ? undefined : consumer, count, bytesMax).map(entryReply)
+        ? group
+            .deliver(isNoAck ? undefined : consumer, count, bytesMax)
+            .map((entry) => group.stream.reply(entry))
         : readHistory(group, consumer, after, count, bytesMax);
     group.touch(consumer, entries.length > 0 && after === undefined && !isNoAck);
     group.stream.save();
@@ -95,6 +98,7 @@ export const PENDING_COMMANDS: readonly RedisCommand[] = [
   redisCommand(
     {
       name: "xclaim",
+      isCostly: true,
       arity: -6,
       effect: "write",
       summary: "Transfers pending entries to a consumer.",
@@ -107,6 +111,7 @@ export const PENDING_COMMANDS: readonly RedisCommand[] = [
   redisCommand(
     {
       name: "xautoclaim",
+      isCostly: true,
       arity: -6,
       effect: "write",
       summary: "Scans for idle pending entries and claims them.",
@@ -157,7 +162,9 @@ function readHistory(
     const value = group.stream.get(ENTRIES + pending.entry);
     if (bytes > 0 && bytes + (value?.length ?? 0) > bytesMax) return entries;
     entries.push(
-      value ? entryReply([pending.entry, value]) : [idReply(pending.entry), new NullArray()],
+      value
+        ? group.stream.reply([pending.entry, value])
+        : [idReply(pending.entry), new NullArray()],
     );
     if (value === undefined) continue;
     bytes += value.length;
@@ -279,7 +286,7 @@ class Claim {
       deliveredMs: this.deliveredMs,
       deliveries,
     });
-    this.claimed.push(this.isIdOnly ? idReply(entry) : entryReply([entry, value]));
+    this.claimed.push(this.isIdOnly ? idReply(entry) : group.stream.reply([entry, value]));
   }
 
   save(group: ConsumerGroup): void {

@@ -42,6 +42,8 @@ export const STREAM_ARGS_MAX = 2_048;
 const METADATA = "m";
 /** A command cannot yield, so it fails once it has read or changed this many parts. */
 const USED_PARTS_MAX = 262_144;
+/** A field of a reply takes about 100 bytes of memory, even if it is empty. */
+const REPLY_FIELDS_MAX = 1_048_576;
 const WORD = /^-?\d{1,39}$/;
 const WORDS_BYTES_MAX = 256;
 
@@ -66,6 +68,7 @@ export class StreamEditor {
   readonly #changes: (readonly [path: string, value: Uint8Array | undefined])[] = [];
   #usedParts = 0;
   #nameBytes = 0;
+  #fieldsLeft = REPLY_FIELDS_MAX;
 
   /** Of concurrent versions of the metadata, the greatest values count. */
   constructor(view: KeyView, context: CommandContext) {
@@ -115,6 +118,17 @@ export class StreamEditor {
   /** Returns the numbers of each concurrent version of a part, newest first. */
   versions(name: string): readonly (readonly bigint[])[] {
     return valuesOf(this.#view.part(partPath("stream", name))).map(wordsOf);
+  }
+
+  /** Like `entryReply`, with a limit for all entries of the command. */
+  reply([name, value]: Part): RespReply {
+    const fields = fieldsOf(value, this.#fieldsLeft + 1);
+    this.#fieldsLeft -= fields.length;
+    if (this.#fieldsLeft >= 0) return [idReply(name), fields];
+    throw new CommandFailure(
+      `the reply has more than ${REPLY_FIELDS_MAX} fields and values; ask for fewer entries`,
+      "VALUE_TOO_LARGE",
+    );
   }
 
   groupNames(): readonly string[] {

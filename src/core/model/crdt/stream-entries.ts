@@ -75,9 +75,11 @@ export function encodeFields(fields: readonly Uint8Array[]): Uint8Array {
   return writer.finish();
 }
 
-export function fieldsOf(value: Uint8Array): readonly Uint8Array[] {
+export function fieldsOf(value: Uint8Array, countMax: number = Infinity): readonly Uint8Array[] {
   const reader = new ByteReader(value);
   const fields: Uint8Array[] = [];
-  while (reader.remaining > 0 && !reader.failed) fields.push(reader.blob());
+  while (reader.remaining > 0 && !reader.failed && fields.length < countMax) {
+    fields.push(reader.blob());
+  }
   return fields;
 }

@@ -75,13 +75,15 @@ export function servedCommand(command: RedisCommand): DataCommand {
     isData: true,
     ...(argsMax !== undefined && { argsMax }),
     ...(concurrencyNote !== undefined && { concurrencyNote }),
-    ...(needsIsolation && { needsIsolation }),
+    // A read bypasses the queue of transactions, so it would overtake earlier commands there.
+    ...(needsIsolation && command.asRead === undefined && { needsIsolation }),
     run(session, args) {
       const key = redisKey(session.bucket, args[keyAt]!);
       const operands = args.slice(operandsAt);
-      return needsIsolation
+      const read = command.asRead?.(operands);
+      return needsIsolation && read === undefined
         ? session.isolate(args, (transaction) => transaction.step(key, command, operands))
-        : session.keyspace.answer(key, command, operands, sameReply);
+        : session.keyspace.answer(key, read ?? command, operands, sameReply);
     },
   };
 }
