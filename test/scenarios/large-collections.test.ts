@@ -7,6 +7,7 @@ import { kindOf } from "#src/core/model/ring/key.ts";
 import { rowsOf } from "#src/core/protocol/messages.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { Step } from "#src/sim/cluster/commands.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { Network } from "#src/sim/cluster/network.ts";
@@ -227,3 +228,23 @@ test("large collections: an eviction spares a collection that is written meanwhi
   sim.runFor(1_000);
   assert.equal(sizeOf(sim), 0);
 });
+
+for (const end of ["clear", "delete", "expiry"] as const) {
+  test(`large collections: a linearizable ${end} may exceed the size of a log entry`, () => {
+    const sim = start(0, { config: { recordBytesMax: 16 * 1024 } });
+    const client = new CommandClient(sim, "linearizable");
+    const key = "k".repeat(1_000);
+    const run = (steps: readonly Step[]): void => {
+      const entry = client.run({ kind: "mutate", key, type: "hash", steps }, sim.nodes[0]!)!;
+      assert.equal(entry.status, "ok", `${steps[0]!.kind} has failed`);
+    };
+    for (let at = 0; at < 160; at += 16) run(puts(at, at + 16));
+    if (end === "expiry") {
+      run([{ kind: "expire-after", ms: 100 }]);
+      sim.runFor(200);
+    } else if (end === "clear") run([{ kind: "clear" }]);
+    else assert.equal(client.run({ kind: "delete", key }, sim.nodes[0]!)!.status, "ok");
+    run(puts(0, 1));
+    expectRowCount(sim, 3);
+  });
+}

@@ -30,7 +30,7 @@ import type { AtomicItem } from "../../protocol/atomic-batch.ts";
 import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
 import { type ClientRequest, isOrderedMode } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
-import { type DraftKey, removalRowsOf, Draft, COMMIT_ROWS_MAX } from "./draft.ts";
+import { type DraftKey, removalRowsOf, Draft, entryRowsOf } from "./draft.ts";
 import type { LocalCollection, CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, emptyReceipt, contextFor } from "./operation.ts";
 import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts";
@@ -129,7 +129,8 @@ export class CommandPlan implements Plan {
   #apply({ env, admitted }: PlannedWrite, opened: DraftKey): readonly RowSteps[] | Failed {
     const { view } = opened;
     // In a linearizable bucket, no request may see a part of the removal.
-    const rowsMax = admitted.request.mode === "linearizable" ? COMMIT_ROWS_MAX : removalRowsOf(env);
+    const rowsMax =
+      admitted.request.mode === "linearizable" ? entryRowsOf(env, opened.key) : removalRowsOf(env);
     // From a client, a marker check only reads.
     const isMarkerCheck = this.#call.command === CHECK_MARKER && admitted.onOutcome !== undefined;
     const isExpired = view.stored.isExpired(view.wallMs);

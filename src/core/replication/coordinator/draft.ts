@@ -25,6 +25,8 @@ import type { PreparedRow } from "./prepare.ts";
 /** Every replica merges the rows of a commit in one step. */
 export const COMMIT_ROWS_MAX = 40_960;
 const REMOVAL_ROWS_DEFAULT = 160;
+/** A high estimate of the size of a delta that removes the parts of one chunk. */
+const REMOVAL_DELTA_BYTES = 256;
 /** The parts that leave a header take at most this share of the size limit of their commit. */
 const MOVED_BYTES_RATIO = 1 / 2_048;
 /** The steps of a removal, which also renews the marker and may drop the TTL. */
@@ -180,6 +182,18 @@ export class Draft {
 /** Returns the most rows that one write of a large removal changes. */
 export function removalRowsOf({ collections }: CoordinatorEnv): number {
   return collections.rowLimits.removalRows ?? REMOVAL_ROWS_DEFAULT;
+}
+
+/** A message of a commit log must have room for two entries. */
+export function entryBytesMax({ config }: CoordinatorEnv): number {
+  return config.recordBytesMax >> 1;
+}
+
+/** Like `removalRowsOf`, for one entry of a commit log. Each of its rows repeats the key. */
+export function entryRowsOf(env: CoordinatorEnv, key: Key): number {
+  const fitting = Math.floor(entryBytesMax(env) / (key.length + REMOVAL_DELTA_BYTES));
+  // The header takes one more row.
+  return Math.min(COMMIT_ROWS_MAX, Math.max(1, fitting - 1));
 }
 
 export function commitTooLarge({ config }: CoordinatorEnv): Failed {

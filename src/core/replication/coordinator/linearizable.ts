@@ -36,7 +36,7 @@ import type { ClientRequest } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { encodeResult } from "../journal/written-row.ts";
-import { Draft, COMMIT_ROWS_MAX } from "./draft.ts";
+import { Draft, entryBytesMax, entryRowsOf } from "./draft.ts";
 import { loadRow, mixedModes } from "./local-rows.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
@@ -265,6 +265,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   /** A key that is written is read too, so that its delta covers all earlier ones. */
   #readsOf(now: Instant): Reads {
     const reads = this.plan.reads(now, this);
+    // A removal in several commits has locked its key, so a read of it would never end.
+    if (this.#hasCommitted) return reads;
     const written = this.plan.writes(this);
     if (written.length + this.#expiredInRanges.length === 0) return reads;
     const isOneKey = written.length === 1 && reads.keys.length + this.#expiredInRanges.length === 0;
@@ -303,7 +305,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       const opened = draft.open(now, key);
       if (opened === undefined) continue;
       if ("kind" in opened) return opened;
-      if (removal.length + opened.view.stored.chunkCount > COMMIT_ROWS_MAX) continue;
+      if (removal.length + opened.view.stored.chunkCount > entryRowsOf(this.env, key)) continue;
       opened.view.clear();
       const changes = draft.changes(opened, routeChanges(opened.view));
       if ("kind" in changes) return changes;
@@ -494,11 +496,6 @@ function withReadQuorum(admitted: AdmittedRequest, mask: number, needed: number)
 
 function isExpired(record: CausalRecord, wallMs: number): boolean {
   return !record.isTombstone && isDead(record, wallMs);
-}
-
-/** A message must have room for two entries. */
-function entryBytesMax({ config }: CoordinatorEnv): number {
-  return config.recordBytesMax >> 1;
 }
 
 function checkSize(env: CoordinatorEnv, bytes: number): Failed | undefined {
