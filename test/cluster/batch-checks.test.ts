@@ -126,7 +126,9 @@ test("batch checks: a range of several pages is checked up to its last key, with
   };
   const checks = [rangeIs(...fill(0), ...fill(1_000), ...fill(2_000))];
   assert.equal(kindOrCode(cluster.do("a", batch({ checks }))), "result");
-  const fourTimes = [...checks, ...checks, ...checks, ...checks];
+  const twice = [...checks, ...checks];
+  assert.equal(kindOrCode(cluster.do("a", batch({ checks: twice }))), "result");
+  const fourTimes = [...twice, ...twice].map((check) => ({ ...check }));
   assert.equal(kindOrCode(cluster.do("a", batch({ checks: fourTimes }))), "VALUE_TOO_LARGE");
   cluster.putWithoutA("new", keyAt(3_000));
   assert.equal(kindOrCode(cluster.do("a", batch({ checks }))), "CONFLICT");

@@ -170,7 +170,7 @@ export class PreparedKeys {
       this.#needsQuorum = needsQuorum || this.#term !== undefined;
       const isAgreed = this.#isAgreed(now);
       this.#unread = keys.filter((key) => !this.#isRead(now, key, isAgreed));
-      for (const range of ranges ?? []) this.#addUnread(now, this.#range(range));
+      for (const range of ranges ? new Set(ranges) : []) this.#addUnread(now, this.#range(range));
       for (const entry of entries ?? []) {
         if (!this.#entry(entry).isRead) this.#unread.push(this.#entry(entry));
       }
