@@ -9,18 +9,38 @@ import { fromBinary, utf8Decode } from "../core/base/utf8.ts";
 import type { ClientRequest } from "../core/protocol/requests.ts";
 import type { CallOutcome } from "../core/retry/call-outcome.ts";
 import type { Exchange } from "./simulated-backend.ts";
-import { valuesOf } from "../core/model/crdt/key-view.ts";
-import type { Command, CommandCall, Operands } from "../core/commands/command.ts";
+import { valuesOf } from "../core/model/crdt/part.ts";
+import type { CommandCall, Operands, CommandSignature } from "../core/commands/command.ts";
 import type { FoundParts, KeySummary } from "../core/commands/fields.ts";
-import { HSET, HGET, HDEL } from "../core/commands/hashes.ts";
-import { REPLACE, CLEAR, SET_TTL, SUMMARY } from "../core/commands/keys.ts";
-import { LPUSH, RPUSH, LINDEX, LTRIM } from "../core/commands/lists.ts";
-import { ADD } from "../core/commands/numbers.ts";
-import { POP, REMOVE_RANGE, READ_PARTS, READ_RANGE, READ_RANK } from "../core/commands/parts.ts";
-import { SADD, SREM, SISMEMBER } from "../core/commands/sets.ts";
-import { ZADD, ZREM, ZSCORE } from "../core/commands/sorted-sets.ts";
-import { XADD, TRIM_STREAM } from "../core/commands/streams/entries.ts";
-import { GET, GETDEL } from "../core/commands/strings.ts";
+import {
+  SUMMARY_SIGNATURE,
+  REPLACE_SIGNATURE,
+  CLEAR_SIGNATURE,
+  SET_TTL_SIGNATURE,
+  READ_PARTS_SIGNATURE,
+  READ_RANGE_SIGNATURE,
+  READ_RANK_SIGNATURE,
+  POP_SIGNATURE,
+  REMOVE_RANGE_SIGNATURE,
+  ADD_SIGNATURE,
+  TRIM_STREAM_SIGNATURE,
+  GET_SIGNATURE,
+  GETDEL_SIGNATURE,
+  HSET_SIGNATURE,
+  HGET_SIGNATURE,
+  HDEL_SIGNATURE,
+  SADD_SIGNATURE,
+  SREM_SIGNATURE,
+  SISMEMBER_SIGNATURE,
+  ZADD_SIGNATURE,
+  ZREM_SIGNATURE,
+  ZSCORE_SIGNATURE,
+  LPUSH_SIGNATURE,
+  RPUSH_SIGNATURE,
+  LINDEX_SIGNATURE,
+  LTRIM_SIGNATURE,
+  XADD_SIGNATURE,
+} from "../core/commands/signatures.ts";
 
 /** One numbered entry of a history. The entry of an operation is completed when it ends. */
 export interface HistoryItem {
@@ -35,65 +55,65 @@ const VALUE_CHARS_MAX = 120;
 
 /** Describes the commands with which the client writes. */
 const WRITES = new Map([
-  writeText(REPLACE, ({ value }, key) => `writes ${key}: ${formatValue(value)}`),
-  writeText(CLEAR, (_, key) => `deletes ${key}`),
-  writeText(GETDEL, (_, key) => `deletes ${key}`),
-  writeText(SET_TTL, (_, key) => `sets the expiry of ${key}`),
-  writeText(ADD, ({ dataType, name, amount, ttlMs }, key) => {
+  writeText(REPLACE_SIGNATURE, ({ value }, key) => `writes ${key}: ${formatValue(value)}`),
+  writeText(CLEAR_SIGNATURE, (_, key) => `deletes ${key}`),
+  writeText(GETDEL_SIGNATURE, (_, key) => `deletes ${key}`),
+  writeText(SET_TTL_SIGNATURE, (_, key) => `sets the expiry of ${key}`),
+  writeText(ADD_SIGNATURE, ({ dataType, name, amount, ttlMs }, key) => {
     const expiry = ttlMs === undefined ? "" : ` and sets the expiry of ${key} if it has none`;
     return `adds ${amount} to ${dataType === "text" ? "" : `"${nameOf(name)}" in `}${key}${expiry}`;
   }),
-  writeText(HSET, ([field, value], key) => {
+  writeText(HSET_SIGNATURE, ([field, value], key) => {
     return `sets ${formatNames([field!])} in ${key} to ${formatValue(value!)}`;
   }),
-  writeText(SADD, (members, key) => `adds ${formatNames(members)} to ${key}`),
-  writeText(ZADD, ([, member], key) => `adds ${formatNames([member!])} to ${key}`),
-  ...[HDEL, SREM, ZREM].map((command) =>
+  writeText(SADD_SIGNATURE, (members, key) => `adds ${formatNames(members)} to ${key}`),
+  writeText(ZADD_SIGNATURE, ([, member], key) => `adds ${formatNames([member!])} to ${key}`),
+  ...[HDEL_SIGNATURE, SREM_SIGNATURE, ZREM_SIGNATURE].map((command) =>
     writeText(command, (names, key) => `removes ${formatNames(names)} from ${key}`),
   ),
-  ...[LPUSH, RPUSH].map((command) =>
+  ...[LPUSH_SIGNATURE, RPUSH_SIGNATURE].map((command) =>
     writeText(
       command,
       (values, key) => `pushes ${values.map(formatValue).join(" and ")} to ${key}`,
     ),
   ),
-  writeText(POP, (_, key) => `pops from ${key}`),
-  writeText(REMOVE_RANGE, (_, key) => `removes a range from ${key}`),
-  writeText(XADD, (_, key) => `appends an entry to ${key}`),
-  writeText(LTRIM, (_, key) => `trims ${key}`),
-  writeText(TRIM_STREAM, (_, key) => `trims ${key}`),
+  writeText(POP_SIGNATURE, (_, key) => `pops from ${key}`),
+  writeText(REMOVE_RANGE_SIGNATURE, (_, key) => `removes a range from ${key}`),
+  writeText(XADD_SIGNATURE, (_, key) => `appends an entry to ${key}`),
+  writeText(LTRIM_SIGNATURE, (_, key) => `trims ${key}`),
+  writeText(TRIM_STREAM_SIGNATURE, (_, key) => `trims ${key}`),
 ]);
 
 /** Describes the replies of the commands with which the client reads. */
 const REPLIES = new Map([
-  replyText(SUMMARY, describeSummary),
-  replyText(GET, (value) => formatSiblings(value ? [value] : [])),
+  replyText(SUMMARY_SIGNATURE, describeSummary),
+  replyText(GET_SIGNATURE, (value) => formatSiblings(value ? [value] : [])),
   replyText(
-    HGET,
+    HGET_SIGNATURE,
     (value, field) => `: {${value ? `${formatNames(field)}: ${formatValue(value)}` : ""}}`,
   ),
-  replyText(SISMEMBER, (count, member) => `: {${count > 0 ? formatNames(member) : ""}}`),
-  replyText(ZSCORE, (score, member) => `: {${score ? formatNames(member) : ""}}`),
-  replyText(LINDEX, (value) => `: {${value ? formatValue(value) : ""}}`),
-  replyText(READ_RANGE, describeParts),
-  replyText(READ_RANK, describeParts),
-  replyText(READ_PARTS, (found, { dataType, names }) => {
+  replyText(SISMEMBER_SIGNATURE, (count, member) => `: {${count > 0 ? formatNames(member) : ""}}`),
+  replyText(ZSCORE_SIGNATURE, (score, member) => `: {${score ? formatNames(member) : ""}}`),
+  replyText(LINDEX_SIGNATURE, (value) => `: {${value ? formatValue(value) : ""}}`),
+  replyText(READ_RANGE_SIGNATURE, describeParts),
+  replyText(READ_RANK_SIGNATURE, describeParts),
+  replyText(READ_PARTS_SIGNATURE, (found, { dataType, names }) => {
     if (names.length === 0) return describeSummary(found.summary);
     return dataType === "text" ? formatSiblings(valuesOf(found.parts[0])) : describeParts(found);
   }),
 ]);
 
 function writeText<Input>(
-  command: Command<Input>,
+  command: CommandSignature<Input>,
   text: (input: NoInfer<Input>, key: string) => string,
-): [Command, (input: never, key: string) => string] {
+): [CommandSignature, (input: never, key: string) => string] {
   return [command, text];
 }
 
 function replyText<Input, Reply>(
-  command: Command<Input, Reply>,
+  command: CommandSignature<Input, Reply>,
   text: NoInfer<(reply: Reply, input: Input) => string>,
-): [Command, (reply: never, input: never) => string] {
+): [CommandSignature, (reply: never, input: never) => string] {
   return [command, text];
 }
 

@@ -10,7 +10,8 @@ import {
   type ClientRequest,
   type ClientRequestInit,
 } from "#src/core/protocol/requests.ts";
-import { writeRequest, readRequest } from "#src/core/wire/request-codec.ts";
+import { writeRequest } from "#src/core/wire/request-codec.ts";
+import { readRequest } from "#src/core/wire/request-decoder.ts";
 import { bytesOf, kindOrCode, SmallCluster } from "../support/small-cluster.ts";
 
 const keyAt = (part: number): Key => tupleKeyOf("orders", ["ada", part]);

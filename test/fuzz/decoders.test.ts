@@ -46,9 +46,10 @@ import {
 import { TRIM_STREAM } from "#src/core/commands/streams/entries.ts";
 import { commandNamed } from "#src/core/commands/table.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
-import { isUndecodable } from "#src/core/protocol/request-body.ts";
+import { isUndecodable } from "#src/core/protocol/undecodable-body.ts";
 import { commandRequest, clientRequest } from "#src/core/protocol/requests.ts";
-import { writeRequest, writeBody, readRequest } from "#src/core/wire/request-codec.ts";
+import { writeRequest, writeBody } from "#src/core/wire/request-codec.ts";
+import { readRequest } from "#src/core/wire/request-decoder.ts";
 
 /** Returns true if the input was well formed. */
 type Decoding = (input: Uint8Array) => boolean;

@@ -12,7 +12,7 @@ import type { CollectionType } from "../../client/api/collections/collection-rea
 import { LONE_SURROGATE } from "../../client/request/codec.ts";
 import { tupleFromJson } from "../../client/request/tuple-json.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
-import type { Part } from "../../core/model/crdt/key-view.ts";
+import type { Part } from "../../core/model/crdt/part.ts";
 import { isJson, unquote } from "../../gateway/http/json-text.ts";
 import { keyFields, textOrBase64 } from "../../gateway/http/response.ts";
 import { memberParts } from "./members.ts";

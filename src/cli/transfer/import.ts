@@ -17,7 +17,7 @@ import { parseDecimal } from "../../core/base/decimal.ts";
 import { NAMED_PARTS_MAX } from "../../core/commands/command.ts";
 import { IMPORT_COUNTER } from "../../core/commands/numbers.ts";
 import { IMPORT_PARTS } from "../../core/commands/parts.ts";
-import type { Part } from "../../core/model/crdt/key-view.ts";
+import type { Part } from "../../core/model/crdt/part.ts";
 import { type RequestFlags, requestFlags } from "../kv/request-flags.ts";
 import { bucketOf } from "../kv/scan.ts";
 import { limitYoungGeneration } from "../node/young-generation.ts";

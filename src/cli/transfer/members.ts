@@ -13,7 +13,7 @@ import type { CollectionType } from "../../client/api/collections/collection-rea
 import { LONE_SURROGATE } from "../../client/request/codec.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { binaryToBytes, bytesToBinary, utf8Encode } from "../../core/base/utf8.ts";
-import type { Part } from "../../core/model/crdt/key-view.ts";
+import type { Part } from "../../core/model/crdt/part.ts";
 import type { DataType } from "../../core/model/crdt/data-type.ts";
 import { scoreOf } from "../../core/model/crdt/score.ts";
 import {

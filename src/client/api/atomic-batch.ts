@@ -14,7 +14,6 @@ import {
 } from "../../core/protocol/atomic-batch.ts";
 import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
 import { callOf, type CommandCall } from "../../core/commands/command.ts";
-import { ADD } from "../../core/commands/numbers.ts";
 import { type BatchOptions, checkNames, invalidOption } from "../request/call-options.ts";
 import type { SuccessOutcome } from "../request/call.ts";
 import { type Codec, encodeWith } from "../request/codec.ts";
@@ -26,6 +25,7 @@ import { toFullKey, type UserKey } from "../request/user-key.ts";
 import { type BatchItem, type BatchSuccess, checkItems } from "./batch.ts";
 import { type BucketRef, sendRequest } from "./key-request.ts";
 import { rangeBoundsOf, type RangeOptions } from "./range.ts";
+import { ADD_SIGNATURE } from "../../core/commands/signatures.ts";
 
 /** One write in a {@link Bucket.atomicBatch}. `add` adds to a counter. */
 export type AtomicBatchItem<V, K extends UserKey = UserKey> =
@@ -151,7 +151,7 @@ function additionOf(item: { readonly amount: number }, index: number): CommandCa
   checkNames(`batch item ${index}`, item, ADD_FIELDS);
   const { amount } = item;
   if (!Number.isFinite(amount)) throw invalidOption("amount", "a finite number", amount);
-  return callOf(ADD, { dataType: "text", name: "", amount });
+  return callOf(ADD_SIGNATURE, { dataType: "text", name: "", amount });
 }
 
 function toBatchCheck(bucket: string, check: AtomicBatchCheck, name: string): AtomicCheck {

@@ -4,16 +4,15 @@ import { retryBudget } from "../../core/retry/retries.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import type { BucketOptions } from "./bucket.ts";
-import { Bucket } from "./bucket.ts";
+import { type BucketOptions, Bucket } from "./bucket.ts";
 import { text } from "../request/codec.ts";
 import { Context } from "../request/context.ts";
 import { DELETE } from "./update.ts";
 import { KeyQueue } from "./key-queue.ts";
 import { CONCURRENCY_MAX } from "../request/map-concurrent.ts";
 import { resolver } from "../request/resolver.ts";
-import type { Script } from "../request/scripted-backend.test.ts";
 import {
+  type Script,
   deleted,
   foundTexts,
   NOT_FOUND,
@@ -24,7 +23,7 @@ import {
   UNKNOWN,
 } from "../request/scripted-backend.test.ts";
 import { type CommandCall, callOf } from "../../core/commands/command.ts";
-import { REPLACE, CLEAR } from "../../core/commands/keys.ts";
+import { REPLACE_SIGNATURE, CLEAR_SIGNATURE } from "../../core/commands/signatures.ts";
 
 const JOINED = resolver<string>("joined", (siblings) => siblings.toSorted().join("+"));
 
@@ -218,7 +217,10 @@ test("update: keeps the expiry unless ttlMs is set", async () => {
   const { bucket, backend } = createBucket(holding(["a"]));
   for (const ttlMs of [undefined, 1, Infinity]) {
     assert.equal(await bucket.update("k", (current) => `${current}!`, { ttlMs }), "a!");
-    assert.deepEqual(lastCall(backend), callOf(REPLACE, { ttlMs, value: utf8Encode("a!") }));
+    assert.deepEqual(
+      lastCall(backend),
+      callOf(REPLACE_SIGNATURE, { ttlMs, value: utf8Encode("a!") }),
+    );
   }
 });
 
@@ -242,7 +244,7 @@ test("update: an overwrite bucket continues from the newest sibling, unless merg
 test("update: DELETE deletes the values read, and sends no write for a missing key", async () => {
   const { bucket, backend } = createBucket(holding(["a"]));
   assert.equal(await bucket.update("k", () => DELETE), undefined);
-  assert.deepEqual(lastCall(backend), callOf(CLEAR, undefined));
+  assert.deepEqual(lastCall(backend), callOf(CLEAR_SIGNATURE, undefined));
 
   const empty = createBucket(holding([]));
   assert.equal(await empty.bucket.update("k", () => undefined), undefined);

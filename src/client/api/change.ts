@@ -2,7 +2,7 @@
 import { binaryToBytes, fromBinary, toBinary } from "../../core/base/utf8.ts";
 import type { PartsChange, KeyChange } from "../../core/feed/key-changes.ts";
 import { TYPE_NAMES } from "../../core/model/crdt/data-type.ts";
-import type { Part } from "../../core/model/crdt/key-view.ts";
+import type { Part } from "../../core/model/crdt/part.ts";
 import { ENTRIES } from "../../core/model/crdt/stream-entries.ts";
 import { decodeFields, entryIdOf, readableEntries } from "./collections/entry-fields.ts";
 import { scoreOf } from "../../core/model/crdt/score.ts";

@@ -1,8 +1,8 @@
 /** Implements `has`, `ttl` and `touch`, for plain values and collections. */
 import { callOf } from "../../core/commands/command.ts";
-import { SET_TTL, SUMMARY } from "../../core/commands/keys.ts";
 import { type GetOptions, type ReadWriteOptions, checkTtl } from "../request/call-options.ts";
 import { type KeyRef, sendCommand } from "./key-request.ts";
+import { SUMMARY_SIGNATURE, SET_TTL_SIGNATURE } from "../../core/commands/signatures.ts";
 
 export async function hasKey(ref: KeyRef, options: GetOptions): Promise<boolean> {
   return (await readExpiry(ref, options)) !== undefined;
@@ -25,10 +25,10 @@ export async function touchKey(
   options: ReadWriteOptions,
 ): Promise<boolean> {
   if (ttlMs !== Infinity) checkTtl(ttlMs);
-  return sendCommand(ref, callOf(SET_TTL, { dataType: undefined, ttlMs }), options);
+  return sendCommand(ref, callOf(SET_TTL_SIGNATURE, { dataType: undefined, ttlMs }), options);
 }
 
 async function readExpiry(ref: KeyRef, options: GetOptions): Promise<number | undefined> {
-  const summary = await sendCommand(ref, callOf(SUMMARY, undefined), options);
+  const summary = await sendCommand(ref, callOf(SUMMARY_SIGNATURE, undefined), options);
   return summary.dataType === undefined ? undefined : summary.expiresAtMs;
 }

@@ -8,7 +8,7 @@
  *     a range        one check for each page
  */
 import { assert } from "../../core/base/assert.ts";
-import { valuesOf } from "../../core/model/crdt/key-view.ts";
+import { valuesOf } from "../../core/model/crdt/part.ts";
 import {
   ABSENT_VERSION,
   addVersions,
@@ -29,8 +29,6 @@ import type { IndexSelection } from "../../core/protocol/index-page.ts";
 import type { RangeQuery, RangeResult, RangeResultEntry } from "../../core/protocol/range.ts";
 import { type BucketMode, readsNewest } from "../../core/protocol/requests.ts";
 import { callOf, type CommandCall } from "../../core/commands/command.ts";
-import { REPLACE, CLEAR } from "../../core/commands/keys.ts";
-import { READ_PARTS } from "../../core/commands/parts.ts";
 import type { DataType } from "../../core/model/crdt/data-type.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
@@ -41,6 +39,11 @@ import { sendAtomicBatch } from "./atomic-batch.ts";
 import type { IndexPageRequest, MatchPage } from "./indexes/index-contract.ts";
 import { type BucketRef, sendRequest } from "./key-request.ts";
 import { readRangePage } from "./range.ts";
+import {
+  REPLACE_SIGNATURE,
+  CLEAR_SIGNATURE,
+  READ_PARTS_SIGNATURE,
+} from "../../core/commands/signatures.ts";
 
 /** A stored value, as a get or a conflict has returned it. */
 export interface KeyRead {
@@ -60,7 +63,7 @@ interface KeyWrites {
   readonly dataType?: DataType;
 }
 
-const TEXT_QUERY = callOf(READ_PARTS, { dataType: "text", names: [""] });
+const TEXT_QUERY = callOf(READ_PARTS_SIGNATURE, { dataType: "text", names: [""] });
 
 export class TransactionAttempt {
   /** It has the mode of the buckets that the attempt uses. */
@@ -210,12 +213,12 @@ export class TransactionAttempt {
     // The callback may reuse its bytes before the commit.
     const value = encoded.slice();
     const earlier = ttlMs === undefined ? this.#itemsOf(key) : [];
-    const items = [...earlier, commandItem(key, callOf(REPLACE, { value, ttlMs }))];
+    const items = [...earlier, commandItem(key, callOf(REPLACE_SIGNATURE, { value, ttlMs }))];
     this.#write(key, { items, values: [value] });
   }
 
   delete(key: Key): void {
-    this.#write(key, { items: [commandItem(key, callOf(CLEAR, undefined))], values: [] });
+    this.#write(key, { items: [commandItem(key, callOf(CLEAR_SIGNATURE, undefined))], values: [] });
   }
 
   mutate(key: Key, call: CommandCall, dataType: DataType): void {

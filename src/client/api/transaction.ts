@@ -31,12 +31,12 @@ import {
 } from "./collections/transaction-collections.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import { callOf } from "../../core/commands/command.ts";
-import { SUMMARY } from "../../core/commands/keys.ts";
 import type { KeyPrefix, RangeKey, RangePrefix } from "./type-parameters.ts";
 import { withValue } from "./listed-entry.ts";
 import { GONE } from "./scan.ts";
 import { type RangeOptions, KeyRange } from "./range.ts";
 import type { TransactionAttempt } from "./transaction-attempt.ts";
+import { SUMMARY_SIGNATURE } from "../../core/commands/signatures.ts";
 
 /** Options for {@link Transaction.put}. By default, the value has the bucket's TTL or none. */
 export interface TransactionPutOptions {
@@ -125,7 +125,11 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
 
   /** Returns whether the key holds a value or a collection. */
   async has(key: K): Promise<boolean> {
-    const summary = await this.#attempt.query(this.#key(key), callOf(SUMMARY, undefined), {});
+    const summary = await this.#attempt.query(
+      this.#key(key),
+      callOf(SUMMARY_SIGNATURE, undefined),
+      {},
+    );
     return summary.dataType !== undefined;
   }
 

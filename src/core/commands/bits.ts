@@ -2,35 +2,30 @@
 import { bitCount } from "../base/bit-count.ts";
 import { bytesEqual, EMPTY_BYTES } from "../base/bytes.ts";
 import { bytesToBinary } from "../base/utf8.ts";
-import { blob } from "../codec/schema.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
 import { optionValue, parseChoice, parseInteger, parseLong, parseOption } from "./arguments.ts";
 import { growValue, rewrite, storedText } from "./changes.ts";
 import { CommandFailure, SYNTAX_ERROR } from "./command-failure.ts";
 import {
-  type Command,
   type CommandContext,
   type Operands,
   padding,
   type RedisCommand,
   redisCommand,
+  type Implementation,
 } from "./command.ts";
 import { WHOLE_VALUE } from "./concurrency-notes.ts";
-import { NOTHING } from "./fields.ts";
 import { DENSE_BYTES, HyperLogLog } from "./hyper-log-log.ts";
 import type { RespReply } from "./reply.ts";
+import { MERGE_SKETCH_SIGNATURE } from "./signatures.ts";
 
 const READS = { effect: "read", readsText: true } as const;
 const COMPUTES = { effect: "write", isCostly: true, concurrencyNote: WHOLE_VALUE } as const;
 const ONES = Uint8Array.from({ length: 256 }, (_, byte) => bitCount(byte));
 
 /** Merges a sketch into the key, which is the write of `PFMERGE`. */
-export const MERGE_SKETCH: Command<Uint8Array, undefined> = {
-  name: "internal|pfmerge",
-  effect: "write",
-  input: blob,
-  reply: NOTHING,
-  inputSize: ({ length }) => ({ parts: 1, bytes: length }),
+export const MERGE_SKETCH: Implementation<typeof MERGE_SKETCH_SIGNATURE> = {
+  ...MERGE_SKETCH_SIGNATURE,
   padsTo: () => DENSE_BYTES,
   run(view, sketch, context) {
     rewrite(view, new HyperLogLog([storedText(view, context), sketch]).bytes);

@@ -7,6 +7,7 @@ import type { KeyView } from "../model/crdt/key-view.ts";
 import { takeWithinRows } from "./changes.ts";
 import { CommandFailure } from "./command-failure.ts";
 import type { CommandCall, CommandContext, EventClass } from "./command.ts";
+import { commandOf } from "./table.ts";
 
 export interface CommandSettings extends Pick<
   CommandContext,
@@ -56,7 +57,7 @@ export class CommandRun implements CommandContext {
     this.existed ||= dataType !== undefined;
     this.isDone = true;
     try {
-      if (rest === undefined) this.reply = this.call.command.run(view, this.call.input, this);
+      if (rest === undefined) this.reply = commandOf(this.call).run(view, this.call.input, this);
       else {
         // A repair may have changed the type since the previous write.
         this.expect(this.#expected);

@@ -45,10 +45,16 @@ export interface InputSize {
   readonly bytes: number;
 }
 
-/** What a node must know about a command before it runs it. No input may make these throw. */
-export interface CommandTraits<Input> {
+/** The traits that a caller needs too. */
+interface SignatureTraits<Input> {
   /** A full node or bucket refuses a `write`, but not a `remove`, which adds no data. */
   readonly effect: "read" | "write" | "remove";
+  /** Returns the value that may replace the key, or null if the command deletes the key. */
+  replacement?(input: Input): Uint8Array | null;
+}
+
+/** What a node must know about a command before it runs it. No input may make these throw. */
+export interface CommandTraits<Input> extends SignatureTraits<Input> {
   /** Set for a read that fails on a collection, and so never needs the index of a large one. */
   readonly readsText?: true;
   /** The outcome gets the key's context, with which a write replaces all of the key. */
@@ -61,8 +67,6 @@ export interface CommandTraits<Input> {
   isBlind?(input: Input): boolean;
   /** Whether the command adds data whatever the key holds, and so can do without a read quorum. */
   onlyAdds?(input: Input): boolean;
-  /** Returns the value that may replace the key, or null if the command deletes the key. */
-  replacement?(input: Input): Uint8Array | null;
 }
 
 /** A `WireField` with methods, so that one table can hold commands of different types. */
@@ -71,7 +75,8 @@ interface CommandField<T> {
   read(reader: ByteReader): T;
 }
 
-export interface Command<Input = unknown, Reply = unknown> extends CommandTraits<Input> {
+/** What a caller needs to send a command. A node gets the rest from `commandOf`. */
+export interface CommandSignature<Input = unknown, Reply = unknown> extends SignatureTraits<Input> {
   /** The lowercase name, which identifies the command on the wire. */
   readonly name: string;
   /** The codecs check only the form, because a caller in the same process bypasses them. */
@@ -80,17 +85,27 @@ export interface Command<Input = unknown, Reply = unknown> extends CommandTraits
   /** These two may be omitted if the size is small and bounded. */
   inputSize?(input: Input): InputSize;
   replyBytes?(reply: Reply): number;
+}
+
+export type ReplySignature = Pick<CommandSignature, "name" | "reply" | "replyBytes">;
+
+export interface Command<Input = unknown, Reply = unknown>
+  extends CommandSignature<Input, Reply>, CommandTraits<Input> {
   run(view: KeyView, input: Input, context: CommandContext): Reply;
 }
 
+/** The command that has a given signature. */
+export type Implementation<Signature> =
+  Signature extends CommandSignature<infer Input, infer Reply> ? Command<Input, Reply> : never;
+
 /** A command with its input. It is the body of a `query` or `mutate` request. */
 export interface CommandCall<Reply = unknown> {
-  readonly command: Command<unknown, Reply>;
+  readonly command: CommandSignature<unknown, Reply>;
   readonly input: unknown;
 }
 
 export function callOf<Input, Reply>(
-  command: Command<Input, Reply>,
+  command: CommandSignature<Input, Reply>,
   input: NoInfer<Input>,
 ): CommandCall<Reply> {
   return { command, input };
@@ -127,18 +142,17 @@ export interface RedisCommand<Reply extends RespReply = RespReply>
 
 const OPERANDS = list(inRange(varint, 0, 2 * NAMED_PARTS_MAX), blob);
 
-export function redisCommand<Reply extends RespReply>(
-  traits: RedisTraits,
-  run: (view: KeyView, operands: Operands, context: CommandContext) => Reply,
-): RedisCommand<Reply> {
-  const keyAt = traits.name.includes("|") ? 2 : 1;
-  const operandsAt = traits.takesAllArgs ? 0 : keyAt + 1;
-  const { name, arity, argsMax = Infinity } = traits;
-  const width = traits.takesPairs ? 2 : 1;
+export type RedisSignature<Reply = RespReply> = CommandSignature<Operands, Reply>;
+
+/** `width` is the number of operands that name one part. */
+export function redisSignature<Reply extends RespReply>(
+  name: string,
+  effect: CommandSignature["effect"],
+  width = 1,
+): RedisSignature<Reply> {
   return {
-    ...traits,
-    keyAt,
-    operandsAt,
+    name,
+    effect,
     input: OPERANDS,
     reply: REPLY as CommandField<unknown> as CommandField<Reply>,
     inputSize: (operands) => ({
@@ -146,6 +160,21 @@ export function redisCommand<Reply extends RespReply>(
       bytes: totalLength(operands),
     }),
     replyBytes,
+  };
+}
+
+export function redisCommand<Reply extends RespReply>(
+  traits: RedisTraits,
+  run: (view: KeyView, operands: Operands, context: CommandContext) => Reply,
+): RedisCommand<Reply> {
+  const keyAt = traits.name.includes("|") ? 2 : 1;
+  const operandsAt = traits.takesAllArgs ? 0 : keyAt + 1;
+  const { name, arity, argsMax = Infinity } = traits;
+  return {
+    ...traits,
+    keyAt,
+    operandsAt,
+    ...redisSignature<Reply>(name, traits.effect, traits.takesPairs ? 2 : 1),
     run(view, operands, context) {
       const count = operandsAt + operands.length;
       if (arity > 0 ? count !== arity : count < -arity || count > argsMax) throw arityError(name);

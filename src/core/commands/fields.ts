@@ -14,8 +14,8 @@ import {
   type WireFields,
 } from "../codec/schema.ts";
 import { DATA_TYPES, type DataType, partPath } from "../model/crdt/data-type.ts";
-import type { KeyView, Part } from "../model/crdt/key-view.ts";
-import { partsBytes } from "../model/crdt/part-pages.ts";
+import type { KeyView } from "../model/crdt/key-view.ts";
+import { type Part, partsBytes } from "../model/crdt/part.ts";
 import { hasValidBounds, type PartRange, readRange, writeRange } from "../model/crdt/part-range.ts";
 import { CommandFailure } from "./command-failure.ts";
 import { type InputSize, NAMED_PARTS_MAX, totalLength } from "./command.ts";

@@ -1,27 +1,35 @@
 /** The commands that apply to a key of any type: deletion, existence, type and expiry. */
 import { bytesEqual } from "../base/bytes.ts";
-import { blob, bool, optional, struct } from "../codec/schema.ts";
 import { encodeRecord } from "../model/causality/record-codec.ts";
 import type { DataType } from "../model/crdt/data-type.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
-import { PAGE_PARTS_MAX, partsBytes, rowPage } from "../model/crdt/part-pages.ts";
+import { PAGE_PARTS_MAX, rowPage } from "../model/crdt/part-pages.ts";
+import { partsBytes } from "../model/crdt/part.ts";
 import { liveRecord } from "../model/crdt/stored-parts.ts";
 import { optionValue, parseChoice, parseInteger, parseOption, textOf } from "./arguments.ts";
 import { replaceValue } from "./changes.ts";
 import { CommandFailure, SYNTAX_ERROR } from "./command-failure.ts";
-import { type Command, type Operands, type RedisCommand, redisCommand } from "./command.ts";
-import { type ExpiryOption, parseExpiry, persist, setExpiry } from "./expiry.ts";
 import {
-  checkTime,
-  DATA_TYPE,
-  DOUBLE,
-  HISTORY,
-  KEY_SUMMARY,
-  type KeySummary,
-  NOTHING,
-  summaryOf,
-} from "./fields.ts";
+  type Command,
+  type Operands,
+  type RedisCommand,
+  redisCommand,
+  type Implementation,
+} from "./command.ts";
+import { type ExpiryOption, parseExpiry, persist, setExpiry } from "./expiry.ts";
+import { checkTime, summaryOf } from "./fields.ts";
 import { StatusReply } from "./reply.ts";
+import {
+  SUMMARY_SIGNATURE,
+  POLL_SIGNATURE,
+  READ_HISTORY_SIGNATURE,
+  READ_RECORD_SIGNATURE,
+  REPLACE_SIGNATURE,
+  CLEAR_SIGNATURE,
+  CLEAR_IF_UNCHANGED_SIGNATURE,
+  CHECK_MARKER_SIGNATURE,
+  SET_TTL_SIGNATURE,
+} from "./signatures.ts";
 
 /** The Redis name of each data type. */
 export const TYPES: Readonly<Record<DataType, string>> = {
@@ -50,51 +58,30 @@ const PART_OVERHEAD_BYTES = 24;
 
 const LONGEST = "The later of two concurrently set expiry times wins.";
 
-export const SUMMARY: Command<undefined, KeySummary> = {
-  name: "internal|summary",
-  effect: "read",
-  input: NOTHING,
-  reply: KEY_SUMMARY,
+export const SUMMARY: Implementation<typeof SUMMARY_SIGNATURE> = {
+  ...SUMMARY_SIGNATURE,
   run: summaryOf,
 };
 
 /** It has its own name, because it may ignore the bucket's mode. See `protocol/replica-poll.ts`. */
-export const POLL: Command<undefined, KeySummary> = { ...SUMMARY, name: "internal|poll" };
+export const POLL: Implementation<typeof POLL_SIGNATURE> = { ...POLL_SIGNATURE, run: summaryOf };
 
 /** Returns what `WATCH` compares. See `key-version.ts`. */
-export const READ_HISTORY: Command<
-  undefined,
-  { readonly exists: boolean; readonly history: Uint8Array }
-> = {
-  name: "internal|history",
-  effect: "read",
-  input: NOTHING,
-  reply: struct({ exists: bool, history: HISTORY }),
+export const READ_HISTORY: Implementation<typeof READ_HISTORY_SIGNATURE> = {
+  ...READ_HISTORY_SIGNATURE,
   run: ({ dataType, history }) => ({ exists: dataType !== undefined, history }),
 };
 
 /** Returns the encoded live record of the key's own row, for tools that need versions. */
-export const READ_RECORD: Command<undefined, Uint8Array> = {
-  name: "internal|record",
-  effect: "read",
+export const READ_RECORD: Implementation<typeof READ_RECORD_SIGNATURE> = {
+  ...READ_RECORD_SIGNATURE,
   readsWholeKey: true,
-  input: NOTHING,
-  reply: blob,
-  replyBytes: ({ length }) => length,
   run: ({ stored, wallMs }) => encodeRecord(liveRecord(stored.header, wallMs)),
 };
 
 /** A put on a view. A `ttlMs` of Infinity removes the expiry, and undefined keeps it. */
-export const REPLACE: Command<
-  { readonly value: Uint8Array; readonly ttlMs: number | undefined },
-  undefined
-> = {
-  name: "internal|replace",
-  effect: "write",
-  input: struct({ value: blob, ttlMs: optional(DOUBLE) }),
-  reply: NOTHING,
-  inputSize: ({ value }) => ({ parts: 1, bytes: value.length }),
-  replacement: ({ value }) => value,
+export const REPLACE: Implementation<typeof REPLACE_SIGNATURE> = {
+  ...REPLACE_SIGNATURE,
   run(view, { value, ttlMs }, context) {
     checkTime(ttlMs);
     replaceValue(view, context, value, ttlMs === undefined ? undefined : view.wallMs + ttlMs);
@@ -103,13 +90,9 @@ export const REPLACE: Command<
 };
 
 /** A delete on a view. It returns whether the key existed. */
-export const CLEAR: Command<undefined, boolean> = {
-  name: "internal|clear",
-  effect: "remove",
-  input: NOTHING,
-  reply: bool,
+export const CLEAR: Implementation<typeof CLEAR_SIGNATURE> = {
+  ...CLEAR_SIGNATURE,
   isBlind: () => true,
-  replacement: () => null,
   run(view, _, context) {
     const existed = view.dataType !== undefined;
     view.clear();
@@ -122,14 +105,8 @@ export const CLEAR: Command<undefined, boolean> = {
  * Deletes a key that still has this history, or without one the rows of a key that has ended, and
  * returns whether it has. `onlyExpires` ends a collection of any size in one write.
  */
-export const CLEAR_IF_UNCHANGED: Command<
-  { readonly history: Uint8Array | undefined; readonly onlyExpires: boolean },
-  boolean
-> = {
-  name: "internal|clear-if-unchanged",
-  effect: "remove",
-  input: struct({ history: optional(HISTORY), onlyExpires: bool }),
-  reply: bool,
+export const CLEAR_IF_UNCHANGED: Implementation<typeof CLEAR_IF_UNCHANGED_SIGNATURE> = {
+  ...CLEAR_IF_UNCHANGED_SIGNATURE,
   run(view, { history, onlyExpires }) {
     if (history ? !bytesEqual(history, view.history) : view.dataType !== undefined) return false;
     if (onlyExpires) view.expireAt(1);
@@ -139,23 +116,14 @@ export const CLEAR_IF_UNCHANGED: Command<
 };
 
 /** Changes nothing. If a node sends it to itself, its plan corrects the collection's marker. */
-export const CHECK_MARKER: Command<undefined, undefined> = {
-  name: "internal|check-marker",
-  effect: "remove",
-  input: NOTHING,
-  reply: NOTHING,
+export const CHECK_MARKER: Implementation<typeof CHECK_MARKER_SIGNATURE> = {
+  ...CHECK_MARKER_SIGNATURE,
   run: () => undefined,
 };
 
 /** Checks the type and sets the TTL, which Infinity removes. Returns whether the key exists. */
-export const SET_TTL: Command<
-  { readonly dataType: DataType | undefined; readonly ttlMs: number },
-  boolean
-> = {
-  name: "internal|set-ttl",
-  effect: "remove",
-  input: struct({ dataType: optional(DATA_TYPE), ttlMs: DOUBLE }),
-  reply: bool,
+export const SET_TTL: Implementation<typeof SET_TTL_SIGNATURE> = {
+  ...SET_TTL_SIGNATURE,
   run(view, { dataType, ttlMs }, context) {
     checkTime(ttlMs);
     context.expect(dataType);

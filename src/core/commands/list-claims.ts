@@ -4,23 +4,16 @@
  *     claim ─▶ hand the elements over ─▶ release
  *       └────▶ a node dies ─▶ the claim expires, and the elements reappear in their places
  */
-import { bool, oneOf, struct, varint } from "../codec/schema.ts";
 import { partPath } from "../model/crdt/data-type.ts";
-import type { KeyView, Part } from "../model/crdt/key-view.ts";
+import type { KeyView } from "../model/crdt/key-view.ts";
+import type { Part } from "../model/crdt/part.ts";
 import { claimed, isClaim, unclaimed } from "../model/crdt/list-positions.ts";
-import type { Command } from "./command.ts";
-import {
-  FOUND_PARTS,
-  foundBytes,
-  type FoundParts,
-  type KeySummary,
-  namesSize,
-  NOTHING,
-  PART_NAMES,
-} from "./fields.ts";
+import type { KeySummary } from "./fields.ts";
 import { PEEK } from "./parts.ts";
 import { EXPIRY_MS_MAX } from "../model/causality/register.ts";
 import { CommandFailure } from "./command-failure.ts";
+import type { Implementation } from "./command.ts";
+import { CLAIM_SIGNATURE, RELEASE_SIGNATURE } from "./signatures.ts";
 
 export const CLAIM_MS = 10_000;
 
@@ -28,15 +21,8 @@ export const CLAIM_MS = 10_000;
  * Hides up to one page of elements, and returns them under the names of their claims. The deadline
  * is part of such a name, and follows the clock of the coordinator.
  */
-export const CLAIM: Command<
-  { readonly from: "first" | "last"; readonly count: number; readonly claimMs: number },
-  FoundParts
-> = {
-  name: "internal|claim",
-  effect: "remove",
-  input: struct({ from: oneOf(["first", "last"]), count: varint, claimMs: varint }),
-  reply: struct(FOUND_PARTS),
-  replyBytes: foundBytes,
+export const CLAIM: Implementation<typeof CLAIM_SIGNATURE> = {
+  ...CLAIM_SIGNATURE,
   run(view, { from, count, claimMs }, context) {
     if (claimMs > EXPIRY_MS_MAX) throw new CommandFailure("a claim must be shorter than 2^48 ms");
     const { summary, parts } = PEEK.run(view, { dataType: "list", from, count }, context);
@@ -50,15 +36,8 @@ export const CLAIM: Command<
 };
 
 /** Ends claims, and removes their elements or puts them back. It is safe to repeat. */
-export const RELEASE: Command<
-  { readonly names: readonly string[]; readonly isDelivered: boolean },
-  undefined
-> = {
-  name: "internal|release",
-  effect: "remove",
-  input: struct({ names: PART_NAMES, isDelivered: bool }),
-  reply: NOTHING,
-  inputSize: namesSize,
+export const RELEASE: Implementation<typeof RELEASE_SIGNATURE> = {
+  ...RELEASE_SIGNATURE,
   run(view, { names, isDelivered }, context) {
     context.expect("list");
     for (const name of names.filter(isClaim)) {

@@ -1,15 +1,19 @@
 /** The increments and decrements. They use CRDT counters, so concurrent increments add up. */
 import { type Decimal, parseDecimal } from "../base/decimal.ts";
 import { bytesToBinary, utf8Encode } from "../base/utf8.ts";
-import { optional, struct, blob } from "../codec/schema.ts";
-import type { DataType } from "../model/crdt/data-type.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
 import { LONG_MAX, parseDouble, parseLong } from "./arguments.ts";
 import { addTo, pathOf, storedText } from "./changes.ts";
 import { CommandFailure, NOT_A_FLOAT, NOT_FINITE } from "./command-failure.ts";
-import { type Command, type CommandContext, type RedisCommand, redisCommand } from "./command.ts";
+import {
+  type CommandContext,
+  type RedisCommand,
+  redisCommand,
+  type Implementation,
+} from "./command.ts";
 import { ADDED } from "./concurrency-notes.ts";
-import { checkedPath, checkTime, DATA_TYPE, DOUBLE, PART_NAME, NOTHING } from "./fields.ts";
+import { checkedPath, checkTime } from "./fields.ts";
+import { ADD_SIGNATURE, IMPORT_COUNTER_SIGNATURE } from "./signatures.ts";
 
 const ADDS = { effect: "write", onlyAdds: () => true, concurrencyNote: ADDED } as const;
 const SAFE_DIGITS_MAX = 15;
@@ -18,20 +22,8 @@ const SAFE_DIGITS_MAX = 15;
  * The addition of the TypeScript client, which rounds to a double. It returns the sum. `name` is
  * empty for a counter, and `ttlMs` applies to a key that has no expiry.
  */
-export const ADD: Command<
-  {
-    readonly dataType: DataType;
-    readonly name: string;
-    readonly amount: number;
-    readonly ttlMs?: number | undefined;
-  },
-  number
-> = {
-  name: "internal|add",
-  effect: "write",
-  input: struct({ dataType: DATA_TYPE, name: PART_NAME, amount: DOUBLE, ttlMs: optional(DOUBLE) }),
-  reply: DOUBLE,
-  inputSize: ({ name }) => ({ parts: 1, bytes: name.length }),
+export const ADD: Implementation<typeof ADD_SIGNATURE> = {
+  ...ADD_SIGNATURE,
   onlyAdds: ({ ttlMs }) => ttlMs === undefined,
   run(view, { dataType, name, amount, ttlMs }, context) {
     if (!Number.isFinite(amount)) {
@@ -47,15 +39,8 @@ export const ADD: Command<
 };
 
 /** Replaces a key of any type with a counter, and keeps every digit of the total. */
-export const IMPORT_COUNTER: Command<
-  { readonly total: Uint8Array; readonly ttlMs: number | undefined },
-  undefined
-> = {
-  name: "internal|import-counter",
-  effect: "write",
-  input: struct({ total: blob, ttlMs: optional(DOUBLE) }),
-  reply: NOTHING,
-  inputSize: ({ total }) => ({ parts: 1, bytes: total.length }),
+export const IMPORT_COUNTER: Implementation<typeof IMPORT_COUNTER_SIGNATURE> = {
+  ...IMPORT_COUNTER_SIGNATURE,
   run(view, { total, ttlMs }) {
     const amount = parseDecimal(total);
     if (amount === undefined) throw new CommandFailure(NOT_A_FLOAT);

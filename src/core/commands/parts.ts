@@ -3,13 +3,12 @@
  * on a whole collection consist of these. An undefined `dataType` accepts any type.
  */
 import { bytesEqual } from "../base/bytes.ts";
-import { blob, bool, oneOf, optional, struct, varint } from "../codec/schema.ts";
 import { type DataType, partPath } from "../model/crdt/data-type.ts";
-import type { KeyView, Part } from "../model/crdt/key-view.ts";
+import type { KeyView } from "../model/crdt/key-view.ts";
+import type { Part } from "../model/crdt/part.ts";
 import {
   PAGE_PARTS_MAX,
   partsAt,
-  partsBytes,
   rangePage,
   rankOf,
   rowPage,
@@ -17,75 +16,31 @@ import {
 } from "../model/crdt/part-pages.ts";
 import type { PartRange } from "../model/crdt/part-range.ts";
 import { removeRanges } from "./changes.ts";
-import { type Command, type CommandContext, type InputSize, totalLength } from "./command.ts";
-import {
-  checkedPath,
-  checkRange,
-  checkTime,
-  DATA_TYPE,
-  DOUBLE,
-  FOUND_PARTS,
-  foundBytes,
-  type FoundParts,
-  GIVEN_PARTS,
-  HISTORY,
-  KEY_SUMMARY,
-  type KeySummary,
-  namesSize,
-  NOTHING,
-  PART_NAME,
-  PART_NAMES,
-  PART_RANGE,
-  summaryOf,
-} from "./fields.ts";
+import type { Command, CommandContext, Implementation } from "./command.ts";
+import { checkedPath, checkRange, checkTime, type FoundParts, summaryOf } from "./fields.ts";
 import { pushElements } from "./lists.ts";
-
-interface Typed {
-  readonly dataType: DataType;
-}
-
-interface MaybeTyped {
-  readonly dataType: DataType | undefined;
-}
-
-export interface FoundRange extends FoundParts {
-  /** The number of parts within the bounds, whatever the offset and the limit. */
-  readonly count: number;
-}
-
-export interface FoundRows extends FoundParts {
-  /** The cursor of the next page, or 0 after the last one. */
-  readonly cursor: number;
-}
-
-export interface WholeKey extends FoundRows {
-  /** See `key-version.ts`. */
-  readonly history: Uint8Array;
-}
-
-const READS_PARTS = { effect: "read", replyBytes: foundBytes } as const;
-const REMOVES_PARTS = {
-  effect: "remove",
-  reply: struct<FoundParts>(FOUND_PARTS),
-  replyBytes: foundBytes,
-} as const;
+import {
+  READ_PARTS_SIGNATURE,
+  READ_RANGE_SIGNATURE,
+  READ_RANK_SIGNATURE,
+  READ_ROWS_SIGNATURE,
+  READ_WHOLE_KEY_SIGNATURE,
+  PEEK_SIGNATURE,
+  POP_SIGNATURE,
+  REMOVE_PARTS_SIGNATURE,
+  REMOVE_RANGE_SIGNATURE,
+  STORE_PARTS_SIGNATURE,
+  IMPORT_PARTS_SIGNATURE,
+} from "./signatures.ts";
 
 /** Returns each of the named parts that exists, once. */
-export const READ_PARTS: Command<Typed & { readonly names: readonly string[] }, FoundParts> = {
-  ...READS_PARTS,
-  name: "internal|parts",
-  input: struct({ dataType: DATA_TYPE, names: PART_NAMES }),
-  reply: struct(FOUND_PARTS),
-  inputSize: namesSize,
+export const READ_PARTS: Implementation<typeof READ_PARTS_SIGNATURE> = {
+  ...READ_PARTS_SIGNATURE,
   run: (view, { dataType, names }, context) => findParts(view, context, dataType, names),
 };
 
-export const READ_RANGE: Command<MaybeTyped & { readonly range: PartRange }, FoundRange> = {
-  ...READS_PARTS,
-  name: "internal|range",
-  input: struct({ dataType: optional(DATA_TYPE), range: PART_RANGE }),
-  reply: struct({ ...FOUND_PARTS, count: varint }),
-  inputSize: rangeSize,
+export const READ_RANGE: Implementation<typeof READ_RANGE_SIGNATURE> = {
+  ...READ_RANGE_SIGNATURE,
   run(view, { dataType, range }, context) {
     checkRange(range);
     context.expect(dataType);
@@ -95,15 +50,8 @@ export const READ_RANGE: Command<MaybeTyped & { readonly range: PartRange }, Fou
 };
 
 /** Returns one part of a collection and its ascending rank, if it exists. */
-export const READ_RANK: Command<
-  MaybeTyped & { readonly name: string },
-  FoundParts & { readonly rank: number | undefined }
-> = {
-  ...READS_PARTS,
-  name: "internal|rank",
-  input: struct({ dataType: optional(DATA_TYPE), name: PART_NAME }),
-  reply: struct({ ...FOUND_PARTS, rank: optional(varint) }),
-  inputSize: ({ name }) => ({ parts: 1, bytes: name.length }),
+export const READ_RANK: Implementation<typeof READ_RANK_SIGNATURE> = {
+  ...READ_RANK_SIGNATURE,
   run(view, { dataType, name }, context) {
     context.expect(dataType);
     const path = partPath(view.dataType ?? "text", name);
@@ -113,11 +61,8 @@ export const READ_RANK: Command<
 };
 
 /** See `rowPage`. It includes the claimed elements of a list. */
-export const READ_ROWS: Command<MaybeTyped & { readonly cursor: number }, FoundRows> = {
-  ...READS_PARTS,
-  name: "internal|rows",
-  input: struct({ dataType: optional(DATA_TYPE), cursor: varint }),
-  reply: struct({ ...FOUND_PARTS, cursor: varint }),
+export const READ_ROWS: Implementation<typeof READ_ROWS_SIGNATURE> = {
+  ...READ_ROWS_SIGNATURE,
   run(view, { dataType, cursor }, context) {
     context.expect(dataType);
     return { summary: summaryOf(view), ...rowPage(view, cursor, PAGE_PARTS_MAX) };
@@ -125,12 +70,9 @@ export const READ_ROWS: Command<MaybeTyped & { readonly cursor: number }, FoundR
 };
 
 /** Returns the key's history, and the parts of its first rows by name. */
-export const READ_WHOLE_KEY: Command<undefined, WholeKey> = {
-  ...READS_PARTS,
-  name: "internal|key",
+export const READ_WHOLE_KEY: Implementation<typeof READ_WHOLE_KEY_SIGNATURE> = {
+  ...READ_WHOLE_KEY_SIGNATURE,
   readsWholeKey: true,
-  input: NOTHING,
-  reply: struct({ ...FOUND_PARTS, cursor: varint, history: HISTORY }),
   run(view) {
     const { parts, cursor } = rowPage(view, 0, PAGE_PARTS_MAX);
     parts.sort(([one], [other]) => (one < other ? -1 : 1));
@@ -138,33 +80,9 @@ export const READ_WHOLE_KEY: Command<undefined, WholeKey> = {
   },
 };
 
-export interface Picked extends Typed {
-  /** An end of the collection, or the seed of a random choice. */
-  readonly from: "first" | "last" | number;
-  readonly count: number;
-}
-
-const ENDS = ["first", "last"] as const;
-const PICKED = struct<Picked>({
-  dataType: DATA_TYPE,
-  from: {
-    write(writer, from) {
-      writer.varint(typeof from === "number" ? ENDS.length + from : ENDS.indexOf(from));
-    },
-    read(reader) {
-      const code = reader.varint();
-      return ENDS[code] ?? code - ENDS.length;
-    },
-  },
-  count: varint,
-});
-
 /** Returns up to `count` distinct parts, which are those that `POP` would remove. */
-export const PEEK: Command<Picked, FoundParts> = {
-  ...READS_PARTS,
-  name: "internal|peek",
-  input: PICKED,
-  reply: struct(FOUND_PARTS),
+export const PEEK: Implementation<typeof PEEK_SIGNATURE> = {
+  ...PEEK_SIGNATURE,
   run(view, { dataType, from, count }, context) {
     context.expect(dataType);
     const summary = summaryOf(view);
@@ -180,10 +98,8 @@ export const PEEK: Command<Picked, FoundParts> = {
   },
 };
 
-export const POP: Command<Picked, FoundParts> = {
-  ...REMOVES_PARTS,
-  name: "internal|pop",
-  input: PICKED,
+export const POP: Implementation<typeof POP_SIGNATURE> = {
+  ...POP_SIGNATURE,
   run(view, picked, context) {
     const { dataType, from } = picked;
     const found = PEEK.run(view, picked, context);
@@ -197,17 +113,8 @@ export const POP: Command<Picked, FoundParts> = {
 };
 
 /** Removes and returns the named parts, or with `ifValue` those of them that have that value. */
-export const REMOVE_PARTS: Command<
-  Typed & { readonly names: readonly string[]; readonly ifValue?: Uint8Array | undefined },
-  FoundParts
-> = {
-  ...REMOVES_PARTS,
-  name: "internal|remove",
-  input: struct({ dataType: DATA_TYPE, names: PART_NAMES, ifValue: optional(blob) }),
-  inputSize: ({ names, ifValue }) => ({
-    parts: names.length,
-    bytes: Math.max(totalLength(names), ifValue?.length ?? 0),
-  }),
+export const REMOVE_PARTS: Implementation<typeof REMOVE_PARTS_SIGNATURE> = {
+  ...REMOVE_PARTS_SIGNATURE,
   run(view, { dataType, names, ifValue }, context) {
     const { summary, parts: all } = findParts(view, context, dataType, names);
     const parts = ifValue ? all.filter(([, value]) => bytesEqual(value, ifValue)) : all;
@@ -217,12 +124,8 @@ export const REMOVE_PARTS: Command<
 };
 
 /** Returns the number of parts removed. */
-export const REMOVE_RANGE: Command<Typed & { readonly range: PartRange }, number> = {
-  name: "internal|remove-range",
-  effect: "remove",
-  input: struct({ dataType: DATA_TYPE, range: PART_RANGE }),
-  reply: varint,
-  inputSize: rangeSize,
+export const REMOVE_RANGE: Implementation<typeof REMOVE_RANGE_SIGNATURE> = {
+  ...REMOVE_RANGE_SIGNATURE,
   run(view, { dataType, range }, context) {
     checkRange(range);
     context.expect(dataType);
@@ -230,36 +133,8 @@ export const REMOVE_RANGE: Command<Typed & { readonly range: PartRange }, number
   },
 };
 
-export interface PartsWrite extends Typed {
-  readonly parts: readonly Part[];
-  /** `replace` first deletes the key, whatever its type. `put-new` keeps the parts that exist. */
-  readonly mode: "replace" | "put" | "put-new";
-  readonly expiresAtMs?: number | undefined;
-  /** The key stays unchanged unless it meets these conditions. */
-  readonly ifExists?: boolean | undefined;
-  readonly ifHistory?: Uint8Array | undefined;
-}
-
-export interface StoredParts {
-  readonly isStored: boolean;
-  readonly before: KeySummary;
-  /** The size of the key afterwards. */
-  readonly size: number;
-}
-
-export const STORE_PARTS: Command<PartsWrite, StoredParts> = {
-  name: "internal|store",
-  effect: "write",
-  input: struct({
-    dataType: DATA_TYPE,
-    parts: GIVEN_PARTS,
-    mode: oneOf(["replace", "put", "put-new"]),
-    expiresAtMs: optional(DOUBLE),
-    ifExists: optional(bool),
-    ifHistory: optional(HISTORY),
-  }),
-  reply: struct({ isStored: bool, before: KEY_SUMMARY, size: varint }),
-  inputSize: givenSize,
+export const STORE_PARTS: Implementation<typeof STORE_PARTS_SIGNATURE> = {
+  ...STORE_PARTS_SIGNATURE,
   run(view, { dataType, parts, mode, expiresAtMs, ifExists, ifHistory }, context) {
     const paths = pathsOf(dataType, parts);
     checkTime(expiresAtMs);
@@ -285,24 +160,8 @@ export const STORE_PARTS: Command<PartsWrite, StoredParts> = {
  * Stores the members of an imported collection from `offset` on, and is safe to repeat. Offset 0
  * replaces the key. The elements of a list get new positions, so their names do not count.
  */
-export const IMPORT_PARTS: Command<
-  Typed & {
-    readonly parts: readonly Part[];
-    readonly offset: number;
-    readonly ttlMs: number | undefined;
-  },
-  undefined
-> = {
-  name: "internal|import",
-  effect: "write",
-  input: struct({
-    dataType: DATA_TYPE,
-    parts: GIVEN_PARTS,
-    offset: varint,
-    ttlMs: optional(DOUBLE),
-  }),
-  reply: NOTHING,
-  inputSize: givenSize,
+export const IMPORT_PARTS: Implementation<typeof IMPORT_PARTS_SIGNATURE> = {
+  ...IMPORT_PARTS_SIGNATURE,
   run(view, { dataType, parts, offset, ttlMs }, context) {
     const paths = pathsOf(dataType, parts);
     const values = parts.map(([, value]) => value);
@@ -348,13 +207,4 @@ function findParts(
 
 function pathsOf(dataType: DataType, parts: readonly Part[]): readonly string[] {
   return parts.map(([name]) => checkedPath(dataType, name));
-}
-
-function givenSize({ parts }: { readonly parts: readonly Part[] }): InputSize {
-  return { parts: parts.length, bytes: partsBytes(parts) };
-}
-
-function rangeSize({ range }: { readonly range: PartRange }): InputSize {
-  const bounds = range.by === "rank" ? [] : [range.min?.name ?? "", range.max?.name ?? ""];
-  return { parts: 0, bytes: totalLength(bounds) };
 }

@@ -8,7 +8,8 @@ import { DATA_TYPES, isPartPath, partPath } from "../model/crdt/data-type.ts";
 import { runOf, viewOfRow } from "../model/crdt/single-row.test.ts";
 import type { CommandCall } from "./command.ts";
 import { REPLY, type RespReply } from "./reply.ts";
-import { ALL_COMMANDS, commandNamed } from "./table.ts";
+import { ALL_COMMANDS, commandNamed, commandOf } from "./table.ts";
+import * as signatures from "./signatures.ts";
 
 const WORDS = ["", ..."0 1 -1 g * > - + # ! inf NX PX MAXLEN".split(" ")].map((word) =>
   utf8Encode(word),
@@ -48,6 +49,23 @@ test("commands: no input crashes one, and one that fails or reads changes nothin
   }
 });
 
+test("commands: each signature agrees with the command of its name", () => {
+  for (const signature of Object.values(signatures)) {
+    if (typeof signature === "function") continue;
+    const call: CommandCall = { command: signature, input: WORDS };
+    const command = commandOf(call);
+    for (const field of ["effect", "input", "reply", "replyBytes"] as const) {
+      assert.equal(signature[field], command[field], `${field} of ${command.name}`);
+    }
+    assert.equal(call.command.replacement?.(WORDS), command.replacement?.(WORDS), command.name);
+    if (command.name.startsWith("internal|")) continue;
+    assert.deepEqual(call.command.inputSize!(WORDS), command.inputSize!(WORDS), command.name);
+  }
+  for (const { name, reply } of ALL_COMMANDS) {
+    assert.equal(signatures.replySignatureNamed(name)?.reply, reply, name);
+  }
+});
+
 test("replies: the decoder rejects one that is nested too deeply", () => {
   for (const depth of [400, 600]) {
     let reply: RespReply = 1;
@@ -67,8 +85,8 @@ function callOfLine(line: string, from = 2): CommandCall {
 }
 
 test("commands: an offset beyond any value does not count toward a quota", () => {
-  const { command, input } = callOfLine(`setrange k ${Number.MAX_SAFE_INTEGER} x`);
-  assert.equal(command.padsTo!(input), 0);
+  const call = callOfLine(`setrange k ${Number.MAX_SAFE_INTEGER} x`);
+  assert.equal(commandOf(call).padsTo!(call.input), 0);
 });
 
 test("commands: XCLAIM cannot fill the memory by repeating an entry with many fields", () => {

@@ -1,6 +1,6 @@
 /** All commands that a coordinator runs. */
 import { BIT_COMMANDS, MERGE_SKETCH } from "./bits.ts";
-import type { Command, RedisCommand } from "./command.ts";
+import type { Command, RedisCommand, CommandCall } from "./command.ts";
 import { HASH_COMMANDS } from "./hashes.ts";
 import { INTERNAL_KEY_COMMANDS, KEY_COMMANDS } from "./keys.ts";
 import { CLAIM, RELEASE } from "./list-claims.ts";
@@ -52,4 +52,9 @@ const BY_NAME = new Map(ALL_COMMANDS.map((command) => [command.name, command]));
 
 export function commandNamed(name: string): Command | undefined {
   return BY_NAME.get(name);
+}
+
+/** Returns the command of a call. A client in the node's process passes only its signature. */
+export function commandOf({ command }: CommandCall): Command {
+  return "run" in command ? (command as Command) : BY_NAME.get(command.name)!;
 }

@@ -13,7 +13,7 @@ import type { Instant } from "../base/instant.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { NodeConfig } from "../protocol/config.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
-import { heldBytes } from "../protocol/request-size.ts";
+import { heldBytes } from "../protocol/request-memory.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import { timeoutMsOf } from "../replication/coordinator/request-timeout.ts";
 import { afterWaiting, type HeldRequest, requestOf } from "./held-input.ts";

@@ -23,9 +23,7 @@
 import { assert, unreachable } from "../base/assert.ts";
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
-import { binary, bool, list, name, u8 } from "../codec/schema.ts";
-import type { Command } from "../commands/command.ts";
-import { commandNamed } from "../commands/table.ts";
+import { binary, bool, list, name, u8, type WireField } from "../codec/schema.ts";
 import {
   type DeletedOutcome,
   type Failed,
@@ -43,6 +41,7 @@ import { REPLICAS_MAX } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { readBytes, readName, readText, writeText } from "../codec/field-codec.ts";
 import { readOptionalVersion, writeOptionalVersion } from "../model/crdt/key-version.ts";
+import { replySignatureNamed } from "../commands/signatures.ts";
 
 /** The limit on a failure's human-readable detail. Longer text is truncated. */
 export const DETAIL_BYTES_MAX = 1024;
@@ -62,7 +61,7 @@ const MASK_END: number = 1 << REPLICAS_MAX;
 /** A sibling has at least a timestamp and a value length. */
 const SIBLING_BYTES_MIN = 2;
 const EVENTS = list(u8, name);
-const COMMAND_NAME = binary(64);
+export const COMMAND_NAME: WireField<string> = binary(64);
 
 export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
   switch (outcome.kind) {
@@ -179,15 +178,10 @@ function readReply(reader: ByteReader): ReplyOutcome | undefined {
   const context = readBytes(reader);
   const existed = bool.read(reader);
   const events = EVENTS.read(reader);
-  const command = readCommand(reader);
+  const command = replySignatureNamed(COMMAND_NAME.read(reader));
   if (command === undefined) return undefined;
   const reply = command.reply.read(reader);
   return { kind: "reply", command, reply, events, existed, context, receipt };
-}
-
-/** Reads the name of a command. Returns undefined if it is unknown. */
-export function readCommand(reader: ByteReader): Command | undefined {
-  return commandNamed(COMMAND_NAME.read(reader));
 }
 
 function readResult(reader: ByteReader): ResultOutcome {

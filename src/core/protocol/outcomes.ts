@@ -11,7 +11,7 @@
  *     failed     an error code; only OUTCOME_UNKNOWN means that the request may have taken effect
  */
 import { assert } from "../base/assert.ts";
-import type { Command, CommandCall } from "../commands/command.ts";
+import type { CommandCall, ReplySignature } from "../commands/command.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
@@ -78,7 +78,7 @@ export interface DeletedOutcome {
 
 export interface ReplyOutcome {
   readonly kind: "reply";
-  readonly command: Command;
+  readonly command: ReplySignature;
   /** `replyOf` returns it with its type. */
   readonly reply: unknown;
   /** The names of the command's keyspace events, as far as their classes are enabled. */

@@ -2,28 +2,13 @@
  * The rules for the body of a request. They are checked on admission, because a caller in the
  * node's process bypasses the codec.
  */
-import { callOf, type CommandCall, NAMED_PARTS_MAX } from "../commands/command.ts";
-import { SUMMARY } from "../commands/keys.ts";
+import { type CommandCall, NAMED_PARTS_MAX } from "../commands/command.ts";
 import { ATOMIC_ITEMS_MAX, type AtomicBatch } from "./atomic-batch.ts";
 import { isValidRangeQuery, RANGE_ROWS_MAX } from "./range.ts";
 import { inputSizeOf } from "./request-size.ts";
-import {
-  type ClientRequest,
-  type ClientRequestBody,
-  type OperationKind,
-  operationOf,
-} from "./requests.ts";
-
-/**
- * These stand for a body that cannot be decoded, whose bytes are then the request's `value`. Only
- * that request fails, and the others of its connection go on.
- */
-export const UNDECODABLE_BODIES: Readonly<Partial<Record<OperationKind, ClientRequestBody>>> = {
-  query: callOf(SUMMARY, undefined),
-  mutate: callOf(SUMMARY, undefined),
-  range: { from: "", to: "", reverse: false, limit: 0 },
-  batch: { checks: [], items: [] },
-};
+import { type ClientRequest, operationOf } from "./requests.ts";
+import { isUndecodable } from "./undecodable-body.ts";
+import { commandOf } from "../commands/table.ts";
 
 const LIMITS =
   `a request may name at most ${NAMED_PARTS_MAX} members, and an atomic batch may have ` +
@@ -32,10 +17,6 @@ const TOO_LARGE = `${LIMITS}; split it`;
 const UNDECODABLE =
   `the request cannot be decoded; its numbers must be in range, ${LIMITS}; split or correct it, ` +
   "and check that the client and the node run compatible versions";
-
-export function isUndecodable({ operation, body }: ClientRequest): boolean {
-  return body !== undefined && body === UNDECODABLE_BODIES[operation];
-}
 
 /** Returns an error message if the body is invalid. A command checks its own input. */
 export function checkBody(request: ClientRequest): string | undefined {
@@ -63,7 +44,7 @@ function checkBatch({ checks, items, preview }: AtomicBatch): string | undefined
       return `ttlMs must be a positive integer, got ${item.ttlMs}`;
     }
     if (item.operation !== "mutate") continue;
-    const { name, isCostly } = item.body.command;
+    const { name, isCostly } = commandOf(item.body);
     if (isCostly) return `an atomic batch cannot have the command ${name}; send it on its own`;
     parts += inputSizeOf(item.body).parts;
     const problem = parts > NAMED_PARTS_MAX ? TOO_LARGE : checkEffect("mutate", item.body);

@@ -6,12 +6,10 @@ import type { ClientRequest } from "./requests.ts";
 
 /** The allowance for the encoding of a command or batch. It must fit in `FRAME_OVERHEAD_BYTES`. */
 const ENCODING_OVERHEAD_BYTES = 256 * 1024;
-/** The approximate cost of one part besides its name and value. */
-const PART_BYTES = { encoded: 4, decoded: 64 };
+/** The approximate size of one encoded part besides its name and value. */
+const PART_BYTES = 4;
 /** The approximate size of the fixed fields of a check or an item. */
 const ENTRY_BYTES = 8;
-/** A command that would pad further probably fails, which must not evict its connection. */
-const PADDING_BYTES_MAX = 8 * 1024 * 1024;
 const NO_INPUT: InputSize = { parts: 0, bytes: 0 };
 
 export function inputSizeOf({ command, input }: CommandCall): InputSize {
@@ -20,25 +18,10 @@ export function inputSizeOf({ command, input }: CommandCall): InputSize {
 
 /** Returns the approximate size of the encoded value or body. */
 export function payloadBytes(request: ClientRequest): number {
-  return request.value.length + (request.body ? bodyBytes(request, PART_BYTES.encoded) : 0);
+  return request.value.length + (request.body ? bodyBytes(request, PART_BYTES) : 0);
 }
 
-/** Like `payloadBytes`, for memory budgets. A decoded body has an object for each part. */
-export function heldBytes(request: ClientRequest): number {
-  if (request.body === undefined) return request.value.length;
-  const padding = Math.min(paddedBytes(request), PADDING_BYTES_MAX);
-  return request.value.length + bodyBytes(request, PART_BYTES.decoded) + padding;
-}
-
-/** Returns the length of the values that commands such as `SETRANGE` create from a small input. */
-export function paddedBytes(write: ClientRequest | AtomicItem): number {
-  if (write.operation === "batch") {
-    return write.body.items.reduce((sum, item) => sum + paddedBytes(item), 0);
-  }
-  return write.operation === "mutate" ? (write.body.command.padsTo?.(write.body.input) ?? 0) : 0;
-}
-
-export function callBytes(call: CommandCall, partBytes: number = PART_BYTES.encoded): number {
+export function callBytes(call: CommandCall, partBytes: number = PART_BYTES): number {
   const { parts, bytes } = inputSizeOf(call);
   return bytes + parts * partBytes;
 }
@@ -66,7 +49,7 @@ function carriedBytes(request: ClientRequest | AtomicItem): number {
   return request.value.length;
 }
 
-function bodyBytes({ operation, body }: ClientRequest, partBytes: number): number {
+export function bodyBytes({ operation, body }: ClientRequest, partBytes: number): number {
   if (operation === "query" || operation === "mutate") return callBytes(body, partBytes);
   if (operation === "batch") return batchBytes(body, partBytes);
   return operation === "range" ? boundsBytes(body) : 0;

@@ -8,7 +8,7 @@ import { keyOf } from "../model/ring/key.ts";
 import { commandRequest } from "../protocol/requests.ts";
 import { excessValueBytes, payloadBytes } from "../protocol/request-size.ts";
 import { ConflictRetries } from "./conflict-retries.ts";
-import { valuesOf } from "../model/crdt/key-view.ts";
+import { valuesOf } from "../model/crdt/part.ts";
 import {
   applyMutation,
   type Change,

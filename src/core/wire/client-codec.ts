@@ -10,7 +10,7 @@ import type { ForwardRequest, ForwardResponse } from "../protocol/messages.ts";
 import { readLayout, writeLayout } from "../protocol/layout-codec.ts";
 import { readOutcome, writeOutcome } from "../protocol/outcome-codec.ts";
 import type { RequestTiming } from "../protocol/request-timing.ts";
-import { readRequest, writeRequest } from "./request-codec.ts";
+import { writeRequest } from "./request-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
 
 /** Returns undefined if the frame is malformed or of another kind. */
@@ -39,19 +39,6 @@ export function encodeClientRequest(writer: ByteWriter, message: ForwardRequest)
   }
   writeRequest(writer, message.request);
   endFrame(writer, frame);
-}
-
-export function decodeClientRequest(
-  reader: ByteReader,
-  hasDigest: boolean,
-): ForwardRequest | undefined {
-  const digest = hasDigest
-    ? { epoch: reader.varint(), high: reader.u32(), low: reader.u32() }
-    : undefined;
-  const request = readRequest(reader);
-  return request !== undefined && reader.finished
-    ? { kind: "forward-request", request, digest }
-    : undefined;
 }
 
 export function encodeClientResponse(writer: ByteWriter, message: ForwardResponse): void {

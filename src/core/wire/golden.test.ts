@@ -20,7 +20,6 @@ import { Catalogue } from "../model/ring/catalogue.ts";
 import { Layout } from "../model/ring/layout.ts";
 import { nodeId } from "../model/ring/node-id.ts";
 import type { Message } from "../node/messages.ts";
-import * as messages from "../protocol/messages.ts";
 import { type CoreReceipt, failed } from "../protocol/outcomes.ts";
 import { callOf } from "../commands/command.ts";
 import { HGET, HSET } from "../commands/hashes.ts";
@@ -60,6 +59,8 @@ import { type ConnectionRejection, decodeRejection, encodeRejection } from "./re
 import { decodeFormatVersion, encodeFormatVersion } from "./format-version.ts";
 import { decodeRouting, encodeRouting } from "./routing-codec.ts";
 import { type LogMessage, NO_ENTRY } from "../consensus/commit-log/messages.ts";
+import { CLEAR_SIGNATURE } from "../commands/signatures.ts";
+import * as messages from "../protocol/messages.ts";
 
 const fixtures: ReadonlyMap<string, string> = new Map(
   [...readFixtures("v1.hex")].map(([name, bytes]) => [name, bytes.toString("hex")]),
@@ -311,7 +312,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     "answer-reply",
     messages.forwardResponse(7, {
       kind: "reply",
-      command: CLEAR,
+      command: CLEAR_SIGNATURE,
       reply: true,
       events: ["del"],
       existed: true,

@@ -81,8 +81,8 @@ import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 import { readAntiEntropy, writeAntiEntropy } from "./anti-entropy-codec.ts";
 import { readAckBatch, readRequestBatch, writeAckBatch, writeRequestBatch } from "./batch-codec.ts";
+import { decodeClientRequest } from "./request-decoder.ts";
 import {
-  decodeClientRequest,
   decodeResponse,
   encodeClientRequest,
   encodeClientResponse,

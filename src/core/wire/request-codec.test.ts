@@ -8,7 +8,8 @@ import { keyOf } from "../model/ring/key.ts";
 import { type AtomicBatch, commandItem } from "../protocol/atomic-batch.ts";
 import { checkBody } from "../protocol/request-body.ts";
 import { type ClientRequest, clientRequest, commandRequest } from "../protocol/requests.ts";
-import { readRequest, writeRequest } from "./request-codec.ts";
+import { readRequest } from "./request-decoder.ts";
+import { writeRequest } from "./request-codec.ts";
 
 const key = keyOf("b", "k");
 const FIELD = Uint8Array.of(1);

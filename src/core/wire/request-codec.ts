@@ -28,10 +28,10 @@
  * specific error.
  */
 import { assert } from "../base/assert.ts";
-import { ByteReader, type ByteWriter, copyTransient, EMPTY_BYTES } from "../base/bytes.ts";
+import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { toBinary, utf8Decode } from "../base/utf8.ts";
-import { bool, inRange, list, oneOf, struct, varint } from "../codec/schema.ts";
-import { type CommandCall, NAMED_PARTS_MAX } from "../commands/command.ts";
+import { bool, inRange, list, oneOf, struct, varint, type WireField } from "../codec/schema.ts";
+import type { CommandCall } from "../commands/command.ts";
 import { readVersion, writeVersion } from "../model/crdt/key-version.ts";
 import type { IndexSpan } from "../model/ring/index-entry.ts";
 import {
@@ -41,25 +41,15 @@ import {
   type AtomicItem,
   type TurnRequest,
 } from "../protocol/atomic-batch.ts";
-import { readCommand } from "../protocol/outcome-codec.ts";
-import { decodeRangeQuery, encodeRangeQuery, readBounds, writeBounds } from "../protocol/range.ts";
-import { isUndecodable, UNDECODABLE_BODIES } from "../protocol/request-body.ts";
-import { inputSizeOf } from "../protocol/request-size.ts";
-import type {
-  BucketMode,
-  ClientRequest,
-  ClientRequestBody,
-  Level,
-  OperationKind,
-} from "../protocol/requests.ts";
-import { readCallId, writeCallId } from "../protocol/call-id.ts";
-import { readBytes, readRest } from "../codec/field-codec.ts";
-import { readKey, readKeyOrPrefix, writeKey } from "../codec/key-codec.ts";
-import { isTraceparent } from "../base/trace-context.ts";
+import { encodeRangeQuery, readBounds, writeBounds } from "../protocol/range.ts";
+import { isUndecodable } from "../protocol/undecodable-body.ts";
+import type { BucketMode, ClientRequest, Level, OperationKind } from "../protocol/requests.ts";
+import { writeCallId } from "../protocol/call-id.ts";
+import { readKeyOrPrefix, writeKey } from "../codec/key-codec.ts";
 import { NAMED_LEVELS } from "../model/ring/level.ts";
 
 /** In these three lists the index is the wire code. Append only. */
-const OPERATIONS = [
+export const OPERATIONS: readonly OperationKind[] = [
   "get",
   "put",
   "delete",
@@ -68,29 +58,41 @@ const OPERATIONS = [
   "range",
   "batch",
   "transaction",
-] as const satisfies readonly OperationKind[];
-const MODES = [
+];
+export const MODES: readonly BucketMode[] = [
   "overwrite",
   "siblings",
   "lww",
   "merge",
   "linearizable",
-] as const satisfies readonly BucketMode[];
-const LEVEL_NAMES = ["default", ...NAMED_LEVELS] as const;
+];
+export const LEVEL_NAMES: readonly Level[] = ["default", ...NAMED_LEVELS];
 
-const FORWARDED = 1;
-const SESSION = 2;
-const EXPIRES = 4;
-const TRACED = 8;
-const IGNORES_CONTEXT = 16;
-const DECLINED = 32;
-const HAS_CALL = 64;
+export const FORWARDED = 1;
+export const SESSION = 2;
+export const EXPIRES = 4;
+export const TRACED = 8;
+export const IGNORES_CONTEXT = 16;
+export const DECLINED = 32;
+export const HAS_CALL = 64;
 
 const CHECK = { key: 0, range: 1, index: 2 } as const;
-const ENTRY_COUNT = inRange(varint, 0, ATOMIC_ITEMS_MAX);
-const CHECKS = list(ENTRY_COUNT, { write: writeCheck, read: readCheck });
-const ITEM_OPERATION = oneOf(["put", "delete", "mutate"]);
-const TURN = struct<TurnRequest>({ id: varint, isRerun: bool, waitedMs: varint, turnMs: varint });
+export const ENTRY_COUNT: WireField<number> = inRange(varint, 0, ATOMIC_ITEMS_MAX);
+export const CHECKS: WireField<readonly AtomicCheck[]> = list(ENTRY_COUNT, {
+  write: writeCheck,
+  read: readCheck,
+});
+export const ITEM_OPERATION: WireField<AtomicItem["operation"]> = oneOf([
+  "put",
+  "delete",
+  "mutate",
+]);
+export const TURN: WireField<TurnRequest> = struct<TurnRequest>({
+  id: varint,
+  isRerun: bool,
+  waitedMs: varint,
+  turnMs: varint,
+});
 
 export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   writer.u64(request.id);
@@ -113,58 +115,6 @@ export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   else writeBody(writer, request);
 }
 
-/** Reads to the end of the frame. Returns undefined if the bytes are malformed. */
-export function readRequest(reader: ByteReader): ClientRequest | undefined {
-  const id = reader.u64();
-  const operation = OPERATIONS[reader.u8()];
-  const mode = MODES[reader.u8()];
-  const flags = reader.u8();
-  const r = readLevel(reader);
-  const w = readLevel(reader);
-  const pr = readLevel(reader);
-  const pw = readLevel(reader);
-  const timeoutMs = reader.varint();
-  const expires = (flags & EXPIRES) !== 0;
-  const ttlMs = expires ? reader.varint() : 0;
-  const isTraced = (flags & TRACED) !== 0;
-  const traceparent = isTraced ? reader.binary() : "";
-  const declined = (flags & DECLINED) === 0 ? 0 : reader.varint();
-  const call = (flags & HAS_CALL) === 0 ? undefined : readCallId(reader);
-  const key = readKeyOrPrefix(reader, operation === "range" || operation === "batch");
-  const context = readBytes(reader);
-  const rest = readRest(reader);
-  if (reader.failed || operation === undefined || mode === undefined) return undefined;
-  if (flags >= 2 * HAS_CALL || ((flags & DECLINED) !== 0 && declined === 0)) return undefined;
-  if ((expires && ttlMs === 0) || (isTraced && !isTraceparent(traceparent))) return undefined;
-  const forwarded = (flags & FORWARDED) !== 0;
-  const isPlain = operation === "get" || operation === "put";
-  const undecodable = isPlain ? undefined : UNDECODABLE_BODIES[operation];
-  // A forwarded request must own its bytes, and they are easier to copy before they are decoded.
-  const body = undecodable && decodeBody(operation, forwarded ? copyTransient(rest) : rest);
-  return {
-    id,
-    operation,
-    key,
-    value: body === undefined ? rest : EMPTY_BYTES,
-    body: body ?? undecodable,
-    context,
-    mode,
-    r,
-    w,
-    pr,
-    pw,
-    session: (flags & SESSION) !== 0,
-    timeoutMs,
-    wallMs: 0,
-    ttlMs,
-    forwarded,
-    declined,
-    traceparent,
-    ignoresContext: (flags & IGNORES_CONTEXT) !== 0,
-    call,
-  } as ClientRequest;
-}
-
 function flagsOf(request: ClientRequest): number {
   const { forwarded, session, ignoresContext, ttlMs, traceparent } = request;
   const fields = (ttlMs === 0 ? 0 : EXPIRES) | (traceparent === "" ? 0 : TRACED);
@@ -183,34 +133,15 @@ function writeLevel(writer: ByteWriter, level: Level): void {
   }
 }
 
-function readLevel(reader: ByteReader): Level {
-  const code = reader.varint();
-  return code < LEVEL_NAMES.length ? LEVEL_NAMES[code]! : code - LEVEL_NAMES.length;
-}
-
 export function writeBody(writer: ByteWriter, { operation, body }: ClientRequest): void {
   if (operation === "query" || operation === "mutate") writeCall(writer, body);
   else if (operation === "range") writer.raw(encodeRangeQuery(body));
   else if (operation === "batch") writeBatch(writer, body);
 }
 
-/** Returns undefined if the bytes are malformed. The values are views. */
-function decodeBody(operation: OperationKind, bytes: Uint8Array): ClientRequestBody {
-  if (operation === "range") return decodeRangeQuery(bytes);
-  const reader = new ByteReader(bytes);
-  const body = operation === "batch" ? readBatch(reader) : readCall(reader);
-  return reader.finished ? body : undefined;
-}
-
 function writeCall(writer: ByteWriter, { command, input }: CommandCall): void {
   writer.binary(command.name);
   command.input.write(writer, input);
-}
-
-function readCall(reader: ByteReader): CommandCall | undefined {
-  const command = readCommand(reader);
-  const call = command && { command, input: command.input.read(reader) };
-  return reader.failed ? undefined : call;
 }
 
 function writeBatch(writer: ByteWriter, { checks, items, preview, turn }: AtomicBatch): void {
@@ -232,31 +163,6 @@ function writeBatch(writer: ByteWriter, { checks, items, preview, turn }: Atomic
     writer.u8(1);
     TURN.write(writer, turn);
   }
-}
-
-function readBatch(reader: ByteReader): AtomicBatch | undefined {
-  const checks = CHECKS.read(reader);
-  const items: AtomicItem[] = [];
-  let parts = 0;
-  for (let count = ENTRY_COUNT.read(reader); count > 0; count--) {
-    const item = readItem(reader);
-    if (item?.operation === "mutate") parts += inputSizeOf(item.body).parts;
-    // A frame can hold millions of parts, which would take far more memory than the frame.
-    if (item === undefined || reader.failed || parts > NAMED_PARTS_MAX) return undefined;
-    items.push(item);
-  }
-  if (reader.remaining === 0) return { checks, items };
-  if (bool.read(reader)) return { checks, items, turn: TURN.read(reader) };
-  const [key, query] = [readKey(reader), readCall(reader)];
-  return query && { checks, items, preview: { key, query } };
-}
-
-function readItem(reader: ByteReader): AtomicItem | undefined {
-  const operation = ITEM_OPERATION.read(reader);
-  const [key, context, ttlMs] = [readKey(reader), readBytes(reader), reader.varint()];
-  if (operation !== "mutate") return { operation, key, context, ttlMs, value: readBytes(reader) };
-  const body = readCall(reader);
-  return body && { operation, key, context, ttlMs, value: EMPTY_BYTES, body };
 }
 
 function writeCheck(writer: ByteWriter, { key, bounds, index, version }: AtomicCheck): void {

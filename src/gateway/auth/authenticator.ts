@@ -19,7 +19,7 @@ import {
   assertReadable,
   assertWithinRate,
 } from "./authorized-backend.ts";
-import { TokenAccess } from "../../net/auth/token-access.ts";
+import type { TokenAccess } from "../../net/auth/token-access.ts";
 import type { TokenFile } from "../../net/auth/token-file.ts";
 import type { Token } from "../../net/auth/token.ts";
 
@@ -82,7 +82,7 @@ export class Authenticator {
     if (this.file === undefined) return undefined;
     const token = this.#logIn(authorization, client);
     if (token === undefined) throw new UnauthenticatedError();
-    return new TokenAccess(this.file, token, { client });
+    return this.file.accessFor(token, { client });
   }
 
   isUnauthenticated(authorization: string | undefined): boolean {

@@ -5,7 +5,7 @@ import { binaryToBytes } from "../../core/base/utf8.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";
 import { type CausalRecord, KEY_TTL } from "../../core/model/causality/record.ts";
 import { registerTime, registerValue, siblingsOf } from "../../core/model/causality/register.ts";
-import type { Part } from "../../core/model/crdt/key-view.ts";
+import type { Part } from "../../core/model/crdt/part.ts";
 import {
   type DataType,
   dataTypeOf,

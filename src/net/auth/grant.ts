@@ -20,9 +20,8 @@ import {
   tupleKeyOf,
   tupleOf,
 } from "../../core/model/ring/tuple.ts";
-import { type OperationKind, operationOf } from "../../core/protocol/requests.ts";
+import type { OperationKind } from "../../core/protocol/requests.ts";
 import { partFromJson, partToJson } from "./tuple-part.ts";
-import type { CommandCall } from "../../core/commands/command.ts";
 
 export const PERMISSIONS = ["read", "write", "monitor", "admin"] as const;
 export type Permission = (typeof PERMISSIONS)[number];
@@ -82,11 +81,6 @@ export function formatGrant({ permission, prefix }: Grant): string {
 /** Returns the permissions that an operation requires. The token must have all of them. */
 export function requiredPermissions(operation: OperationKind): readonly Permission[] {
   return REQUIRED_PERMISSIONS[operation];
-}
-
-/** Returns the operation whose permissions a command requires. */
-export function accessOf(call: CommandCall): OperationKind {
-  return call.command.isBlind?.(call.input) === true ? "put" : operationOf(call);
 }
 
 /** Returns whether a grant covers `prefix`, which is a full key or a key prefix. */

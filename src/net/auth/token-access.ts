@@ -6,32 +6,38 @@
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
-import { clientFields } from "./access-events.ts";
 import {
-  accessOf,
-  allows,
-  formatGrant,
-  type Grant,
-  type Permission,
-  requiredPermissions,
-} from "./grant.ts";
-import type { TokenFile } from "./token-file.ts";
+  type ClientRequest,
+  type OperationKind,
+  operationOf,
+} from "../../core/protocol/requests.ts";
+import { type AccessEvent, clientFields } from "./access-events.ts";
+import { allows, formatGrant, type Grant, type Permission, requiredPermissions } from "./grant.ts";
+import type { RateLimiter } from "./rate-limiter.ts";
 import type { Token } from "./token.ts";
+import type { CommandCall } from "../../core/commands/command.ts";
+import { commandOf } from "../../core/commands/table.ts";
+
+/** What the checks need of the token file. */
+interface TokenSource {
+  readonly rateLimiter: RateLimiter;
+  revalidate(token: Token): Token | undefined;
+  emit(event: AccessEvent): void;
+}
 
 /** The connection or call that has presented a token. */
-interface AccessOwner {
+export interface AccessOwner {
   /** Its `command` names what a refusal was for. */
   readonly client: RequestClient;
 }
 
 /** The access of a client that presented a valid token. A check returns undefined to allow. */
 export class TokenAccess {
-  readonly #file: TokenFile;
+  readonly #file: TokenSource;
   readonly #presented: Token;
   readonly #owner: AccessOwner;
 
-  constructor(file: TokenFile, presented: Token, owner: AccessOwner) {
+  constructor(file: TokenSource, presented: Token, owner: AccessOwner) {
     this.#owner = owner;
     this.#file = file;
     this.#presented = presented;
@@ -149,4 +155,9 @@ function accessesOf(request: ClientRequest): readonly Pick<ClientRequest, "opera
   });
   const reads = [...checks, ...(batch.preview ? [batch.preview] : [])];
   return [...batch.items, ...reads.map(({ key }) => ({ operation: "get", key }) as const)];
+}
+
+/** Returns the operation whose permissions a command requires. */
+export function accessOf(call: CommandCall): OperationKind {
+  return commandOf(call).isBlind?.(call.input) === true ? "put" : operationOf(call);
 }

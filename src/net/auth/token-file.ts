@@ -22,6 +22,7 @@ import type { AccessEvent } from "./access-events.ts";
 import { type Grant, formatGrant, parseGrant } from "./grant.ts";
 import { matchesToken, isTokenName, type Token, tokenName } from "./token.ts";
 import { RateLimiter } from "./rate-limiter.ts";
+import { type AccessOwner, TokenAccess } from "./token-access.ts";
 
 export class TokenFileError extends Error {
   override readonly name = "TokenFileError";
@@ -57,6 +58,11 @@ export class TokenFile {
     const token = this.#file.get(RELOAD_INTERVAL_MS).get(tokenName(secret) ?? "");
     if (token === undefined || !matchesToken(token, secret)) return undefined;
     return (token.expiresMs ?? Infinity) > Date.now() ? token : undefined;
+  }
+
+  /** The handshake calls this instead of the constructor, so clients do not load the checks. */
+  accessFor(token: Token, owner: AccessOwner): TokenAccess {
+    return new TokenAccess(this, token, owner);
   }
 
   /** Returns the token with its current grants, or undefined if it has expired or was revoked. */

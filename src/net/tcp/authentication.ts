@@ -21,7 +21,6 @@ import {
 import { beginFrame, endFrame, FRAME_KIND } from "../../core/wire/frame.ts";
 import { encodeHandshake, type HandshakeMessage } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
-import { TokenAccess } from "../auth/token-access.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { nodeCrypto } from "../auth/node-crypto.ts";
 
@@ -158,7 +157,7 @@ export class Authentication {
           secret === "" ? "a token is required" : "the token is unknown, expired or revoked";
         return { code: UNAUTHENTICATED, message };
       }
-      frames.access = new TokenAccess(tokens, token, { client });
+      frames.access = tokens.accessFor(token, { client });
     }
     encodeAuth(frames.writer, { kind: "token-accepted" });
     return "done";

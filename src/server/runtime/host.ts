@@ -97,7 +97,8 @@ import type { DiskSpace } from "../../core/node/status.ts";
 import { HealthMonitor } from "./health-monitor.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
 import { addsData } from "../../core/protocol/adds-data.ts";
-import { heldBytes, payloadBytes } from "../../core/protocol/request-size.ts";
+import { heldBytes } from "../../core/protocol/request-memory.ts";
+import { payloadBytes } from "../../core/protocol/request-size.ts";
 import { writtenItemsOf } from "../../core/protocol/atomic-batch.ts";
 import type { ClockReading } from "../../core/base/wall-time.ts";
 

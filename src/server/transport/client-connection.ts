@@ -15,7 +15,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { forwardResponse } from "../../core/protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
-import { heldBytes } from "../../core/protocol/request-size.ts";
+import { heldBytes } from "../../core/protocol/request-memory.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import {
   type ClientRequest,

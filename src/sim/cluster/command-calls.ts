@@ -23,7 +23,7 @@ import {
 } from "../../core/commands/parts.ts";
 import type { DoubleReply } from "../../core/commands/reply.ts";
 import { commandNamed } from "../../core/commands/table.ts";
-import type { Part } from "../../core/model/crdt/key-view.ts";
+import type { Part } from "../../core/model/crdt/part.ts";
 import { isClaim } from "../../core/model/crdt/list-positions.ts";
 import { ENTRIES, fieldsOf } from "../../core/model/crdt/stream-entries.ts";
 import type { Condition, Mutation, NamedValue, Query, Reply, Step, ValueType } from "./commands.ts";

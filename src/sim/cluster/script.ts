@@ -16,7 +16,8 @@ import {
   type ProgramEnd,
   type ProgramReply,
 } from "../../core/protocol/transaction.ts";
-import { readRequest, writeRequest } from "../../core/wire/request-codec.ts";
+import { readRequest } from "../../core/wire/request-decoder.ts";
+import { writeRequest } from "../../core/wire/request-codec.ts";
 
 /** Yields each call, and continues with its outcome. */
 export type ScriptRun = Generator<

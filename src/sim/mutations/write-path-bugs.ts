@@ -11,6 +11,7 @@ import { NO_FAULTS } from "../runner/nemesis.ts";
 import { type RunOptions, withModel } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod } from "./patch.ts";
+import { commandOf } from "../../core/commands/table.ts";
 
 export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
@@ -27,7 +28,7 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
             const row = write.keys.row(key);
             const hasNoTtl = row !== DAMAGED && keyExpiryOf(row.record) === Infinity;
             const { operation, body } = write.admitted.request;
-            const onlyAdds = operation === "mutate" && body.command.onlyAdds?.(body.input);
+            const onlyAdds = operation === "mutate" && commandOf(body).onlyAdds?.(body.input);
             return onlyAdds === true && isSmall && hasNoTtl ? NO_READS : reads;
           };
         }),

@@ -3,7 +3,7 @@ import { assert } from "../../../core/base/assert.ts";
 import { toBinary, binaryToBytes } from "../../../core/base/utf8.ts";
 import { decodeRecord } from "../../../core/model/causality/record-codec.ts";
 import type { CausalRecord } from "../../../core/model/causality/record.ts";
-import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
 import type { PartRange } from "../../../core/model/crdt/part-range.ts";
 import {
@@ -26,16 +26,17 @@ import {
 } from "./page-options.ts";
 import { rangeAfter, restOfRange } from "./range-pages.ts";
 import { ENTRIES, section } from "../../../core/model/crdt/stream-entries.ts";
-import { callOf, type Command, type CommandCall } from "../../../core/commands/command.ts";
+import { callOf, type CommandCall, type CommandSignature } from "../../../core/commands/command.ts";
 import type { FoundParts } from "../../../core/commands/fields.ts";
-import { SET_TTL, READ_RECORD } from "../../../core/commands/keys.ts";
-import { ADD } from "../../../core/commands/numbers.ts";
 import {
   type FoundRange,
-  READ_PARTS,
-  READ_RANGE,
-  REMOVE_PARTS,
-} from "../../../core/commands/parts.ts";
+  READ_RECORD_SIGNATURE,
+  SET_TTL_SIGNATURE,
+  READ_PARTS_SIGNATURE,
+  READ_RANGE_SIGNATURE,
+  REMOVE_PARTS_SIGNATURE,
+  ADD_SIGNATURE,
+} from "../../../core/commands/signatures.ts";
 import { replyOf } from "../../../core/protocol/outcomes.ts";
 import { readableEntries } from "./entry-fields.ts";
 import { type KeyRef, sendCommand } from "../key-request.ts";
@@ -54,7 +55,7 @@ export class CollectionHandle {
   }
 
   query<Input, Reply>(
-    command: Command<Input, Reply>,
+    command: CommandSignature<Input, Reply>,
     input: NoInfer<Input>,
     options: GetOptions | undefined,
   ): Promise<Reply> {
@@ -63,7 +64,7 @@ export class CollectionHandle {
 
   /** In a transaction, the command runs with the commit, and the reply is undefined. */
   mutate<Input, Reply>(
-    command: Command<Input, Reply>,
+    command: CommandSignature<Input, Reply>,
     input: NoInfer<Input>,
     options: ChangeOptions | undefined,
   ): Promise<Reply> {
@@ -72,7 +73,11 @@ export class CollectionHandle {
 
   /** Stands for a write without members, which Redis commands reject. Returns the size. */
   async writeNothing(options: ChangeOptions | undefined): Promise<number> {
-    const found = await this.mutate(REMOVE_PARTS, { dataType: this.#shape!, names: [] }, options);
+    const found = await this.mutate(
+      REMOVE_PARTS_SIGNATURE,
+      { dataType: this.#shape!, names: [] },
+      options,
+    );
     return found?.summary.size;
   }
 
@@ -85,7 +90,7 @@ export class CollectionHandle {
   ): Promise<number> {
     if (typeof amount !== "number") throw invalidOption("amount", "a number", amount);
     const input = { dataType: this.#shape!, name: binaryName(member), amount, ttlMs };
-    return this.mutate(ADD, input, options);
+    return this.mutate(ADD_SIGNATURE, input, options);
   }
 
   /** Returns the values of the named parts that exist. The names are binary strings. */
@@ -93,12 +98,20 @@ export class CollectionHandle {
     names: readonly string[],
     options: GetOptions,
   ): Promise<ReadonlyMap<string, Uint8Array>> {
-    const { parts } = await this.query(READ_PARTS, { dataType: this.#shape!, names }, options);
+    const { parts } = await this.query(
+      READ_PARTS_SIGNATURE,
+      { dataType: this.#shape!, names },
+      options,
+    );
     return new Map(parts.map(([name, value]) => [name, value]));
   }
 
   async size(options: GetOptions | undefined): Promise<number> {
-    const found = await this.query(READ_PARTS, { dataType: this.#shape!, names: [] }, options);
+    const found = await this.query(
+      READ_PARTS_SIGNATURE,
+      { dataType: this.#shape!, names: [] },
+      options,
+    );
     return found.summary.size;
   }
 
@@ -169,12 +182,12 @@ export class CollectionHandle {
   async expire(ttlMs: number | undefined, options: ChangeOptions | undefined): Promise<void> {
     const input = { dataType: this.#shape, ttlMs: ttlMs ?? Infinity };
     if (input.ttlMs !== Infinity) checkTtl(input.ttlMs);
-    await this.mutate(SET_TTL, input, options);
+    await this.mutate(SET_TTL_SIGNATURE, input, options);
   }
 
   #firstPage(range: PartRange, options: GetOptions | undefined): Promise<FoundRange> {
     const dataType = this.#shape ?? (range.by === "score" ? "sorted-set" : undefined);
-    return this.query(READ_RANGE, { dataType, range }, options);
+    return this.query(READ_RANGE_SIGNATURE, { dataType, range }, options);
   }
 }
 
@@ -195,7 +208,7 @@ export function requestHandle(ref: KeyRef, shape: DataType | undefined): Collect
 }
 
 /** The query for the record of a key's own row. Pass its outcome to `storedRecordOf`. */
-export const RECORD_QUERY: CommandCall<Uint8Array> = callOf(READ_RECORD, undefined);
+export const RECORD_QUERY: CommandCall<Uint8Array> = callOf(READ_RECORD_SIGNATURE, undefined);
 
 export function storedRecordOf(done: SuccessOutcome): CausalRecord {
   const record = decodeRecord(replyOf(RECORD_QUERY, done));

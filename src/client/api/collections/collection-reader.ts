@@ -1,6 +1,6 @@
 /** The client API for reading a collection whose type is not known, as tools and gateways do. */
 import { binaryToBytes, bytesToBinary, toBinary } from "../../../core/base/utf8.ts";
-import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import { type DataType, TYPE_NAMES } from "../../../core/model/crdt/data-type.ts";
 import { scoreOf } from "../../../core/model/crdt/score.ts";
 import { type GetOptions, invalidOption } from "../../request/call-options.ts";
@@ -8,7 +8,7 @@ import { GrammeError } from "../../request/gramme-error.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
 import type { CollectionPage, PageOptions, ScoreRange } from "./page-options.ts";
 import { ENTRIES, idRange, matchId } from "../../../core/model/crdt/stream-entries.ts";
-import { READ_RANK } from "../../../core/commands/parts.ts";
+import { READ_RANK_SIGNATURE } from "../../../core/commands/signatures.ts";
 
 export type CollectionType = "map" | "set" | "sorted-set" | "list" | "stream";
 
@@ -50,7 +50,11 @@ export class CollectionReader {
     }
     const binary = typeof name === "string" ? toBinary(name) : bytesToBinary(name);
     const input = { dataType: undefined, name: binary };
-    const { parts, summary, rank } = await this.#collection.query(READ_RANK, input, options);
+    const { parts, summary, rank } = await this.#collection.query(
+      READ_RANK_SIGNATURE,
+      input,
+      options,
+    );
     const { dataType, size } = summary;
     if (dataType === "stream") return this.#findEntry(binary, options);
     return {

@@ -4,13 +4,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import type { StoredOutcome } from "../../../core/protocol/outcomes.ts";
 import { callOf } from "../../../core/commands/command.ts";
-import { SET_TTL } from "../../../core/commands/keys.ts";
-import { READ_RANGE } from "../../../core/commands/parts.ts";
 import { open } from "../../../index.ts";
 import { bytes } from "../../request/codec.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { ScriptedBackend, STORED } from "../../request/scripted-backend.test.ts";
 import { Store } from "../store.ts";
+import { SET_TTL_SIGNATURE, READ_RANGE_SIGNATURE } from "../../../core/commands/signatures.ts";
 
 test("counter: counts every increment, and a plain get returns the total", async () => {
   await using db = await open({ memory: true });
@@ -198,10 +197,13 @@ test("collections: a large one is one key for scans, watches, default TTLs and d
 test("collections: expiry follows the node's clock, not the client's", async () => {
   const receipt = { ...(STORED as StoredOutcome).receipt };
   const summary = { dataType: "set", size: 1, expiresAtMs: 1 };
-  const found = { command: READ_RANGE, reply: { parts: [["a", EMPTY_BYTES]], summary, count: 1 } };
+  const found = {
+    command: READ_RANGE_SIGNATURE,
+    reply: { parts: [["a", EMPTY_BYTES]], summary, count: 1 },
+  };
   const backend = new ScriptedBackend(({ operation }) => ({
     kind: "reply",
-    ...(operation === "query" ? found : { command: SET_TTL, reply: true }),
+    ...(operation === "query" ? found : { command: SET_TTL_SIGNATURE, reply: true }),
     events: [],
     existed: true,
     context: EMPTY_BYTES,
@@ -210,7 +212,10 @@ test("collections: expiry follows the node's clock, not the client's", async () 
   const set = new Store({ backend, rows: backend, status: async () => [] }).memberSet("k");
   assert.deepEqual(await set.members(), new Set(["a"]));
   await set.expire(1_000);
-  assert.deepEqual(backend.requests[1]!.body, callOf(SET_TTL, { dataType: "set", ttlMs: 1_000 }));
+  assert.deepEqual(
+    backend.requests[1]!.body,
+    callOf(SET_TTL_SIGNATURE, { dataType: "set", ttlMs: 1_000 }),
+  );
 });
 
 test("collections: a write without members checks the type and changes nothing", async () => {

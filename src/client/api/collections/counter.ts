@@ -1,8 +1,8 @@
 /** The client API of replicated counters. */
 import { parseNumber } from "../../../core/model/causality/counter.ts";
-import { GET, GETDEL } from "../../../core/commands/strings.ts";
 import { type ChangeOptions, checkOptions, type GetOptions } from "../../request/call-options.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
+import { GET_SIGNATURE, GETDEL_SIGNATURE } from "../../../core/commands/signatures.ts";
 
 /** Options for {@link Counter.add}. */
 export interface CounterAddOptions extends ChangeOptions {
@@ -46,13 +46,13 @@ export class Counter {
 
   /** Returns the current total, or 0 if the key does not exist. */
   async value(options?: GetOptions): Promise<number> {
-    const digits = await this.#collection.query(GET, [], options);
+    const digits = await this.#collection.query(GET_SIGNATURE, [], options);
     return digits === null ? 0 : (parseNumber(digits) ?? Number.NaN);
   }
 
   /** Resets the counter to 0. Concurrent increments are preserved. */
   async reset(options?: ChangeOptions): Promise<void> {
-    await this.#collection.mutate(GETDEL, [], options);
+    await this.#collection.mutate(GETDEL_SIGNATURE, [], options);
   }
 
   /** Expires the counter after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */

@@ -1,6 +1,6 @@
 /** Decodes the entries of a stream for applications and for tools. */
 import { bytesToBinary, fromBinary, utf8Encode } from "../../../core/base/utf8.ts";
-import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import { decodeId, ENTRIES, fieldsOf, formatId } from "../../../core/model/crdt/stream-entries.ts";
 import { type Codec, decodeWith } from "../../request/codec.ts";
 

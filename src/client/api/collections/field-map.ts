@@ -1,11 +1,15 @@
 /** The client API of replicated maps, which correspond to Redis hashes. */
 import { fromBinary } from "../../../core/base/utf8.ts";
-import type { Part } from "../../../core/model/crdt/key-view.ts";
-import { HSET, HGET, HDEL } from "../../../core/commands/hashes.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import { type Codec, decodeWith, encodeWith } from "../../request/codec.ts";
 import { type CollectionHandle, operandOf } from "./collection-handle.ts";
 import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
+import {
+  HSET_SIGNATURE,
+  HGET_SIGNATURE,
+  HDEL_SIGNATURE,
+} from "../../../core/commands/signatures.ts";
 
 /**
  * A map from string fields to values. Each field is written independently, so concurrent writes to
@@ -31,12 +35,12 @@ export class FieldMap<V, Input = V> {
   /** Sets a field. Of concurrent writes to one field, the newest by the nodes' clocks wins. */
   async set(field: string, value: Input, options?: ChangeOptions): Promise<void> {
     const encoded = encodeWith(this.#codec, value, field).slice();
-    await this.#collection.mutate(HSET, [operandOf(field), encoded], options);
+    await this.#collection.mutate(HSET_SIGNATURE, [operandOf(field), encoded], options);
   }
 
   /** Returns the value of a field, or undefined if it does not exist. */
   async get(field: string, options?: GetOptions): Promise<V | undefined> {
-    const value = await this.#collection.query(HGET, [operandOf(field)], options);
+    const value = await this.#collection.query(HGET_SIGNATURE, [operandOf(field)], options);
     return value === null ? undefined : decodeWith(this.#codec, value, field);
   }
 
@@ -47,7 +51,7 @@ export class FieldMap<V, Input = V> {
 
   /** Deletes a field and returns whether it existed. */
   async delete(field: string, options?: ChangeOptions): Promise<boolean> {
-    return (await this.#collection.mutate(HDEL, [operandOf(field)], options)) > 0;
+    return (await this.#collection.mutate(HDEL_SIGNATURE, [operandOf(field)], options)) > 0;
   }
 
   /** Returns all fields and their values. */

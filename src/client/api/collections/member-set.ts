@@ -1,11 +1,15 @@
 /** The client API of replicated sets. */
 import { fromBinary } from "../../../core/base/utf8.ts";
-import type { Part } from "../../../core/model/crdt/key-view.ts";
-import type { RedisCommand } from "../../../core/commands/command.ts";
-import { SADD, SREM, SISMEMBER } from "../../../core/commands/sets.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import { type CollectionHandle, operandOf } from "./collection-handle.ts";
 import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
+import type { RedisSignature } from "../../../core/commands/command.ts";
+import {
+  SADD_SIGNATURE,
+  SREM_SIGNATURE,
+  SISMEMBER_SIGNATURE,
+} from "../../../core/commands/signatures.ts";
 
 /**
  * A set of strings. If a member is added and deleted concurrently, the add wins. Get one from
@@ -26,17 +30,17 @@ export class MemberSet {
 
   /** Adds one or more members and returns how many were new. */
   add(members: string | readonly string[], options?: ChangeOptions): Promise<number> {
-    return this.#change(SADD, members, options);
+    return this.#change(SADD_SIGNATURE, members, options);
   }
 
   /** Deletes one or more members and returns how many existed. */
   delete(members: string | readonly string[], options?: ChangeOptions): Promise<number> {
-    return this.#change(SREM, members, options);
+    return this.#change(SREM_SIGNATURE, members, options);
   }
 
   /** Returns whether the set contains the member. */
   async has(member: string, options?: GetOptions): Promise<boolean> {
-    return (await this.#collection.query(SISMEMBER, [operandOf(member)], options)) > 0;
+    return (await this.#collection.query(SISMEMBER_SIGNATURE, [operandOf(member)], options)) > 0;
   }
 
   /** Returns all members. The result is empty if the key does not exist. */
@@ -65,7 +69,7 @@ export class MemberSet {
   }
 
   async #change(
-    command: RedisCommand<number>,
+    command: RedisSignature<number>,
     members: string | readonly string[],
     options: ChangeOptions | undefined,
   ): Promise<number> {

@@ -2,11 +2,11 @@
  * Continues a range after one page. The next page starts after the last part and not at a rank, so
  * concurrent writes do not shift the parts that they leave unchanged.
  */
-import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
 import { scoreOf } from "../../../core/model/crdt/score.ts";
 import type { PartRange } from "../../../core/model/crdt/part-range.ts";
-import type { FoundRange } from "../../../core/commands/parts.ts";
+import type { FoundRange } from "../../../core/commands/signatures.ts";
 
 /** Returns what a response has left out of a range, or undefined if it was complete. */
 export function restOfRange(

@@ -1,10 +1,8 @@
 /** The client API of replicated sorted sets. */
 import { fromBinary } from "../../../core/base/utf8.ts";
 import { encodeNumber } from "../../../core/model/causality/counter.ts";
-import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import { scoreOf } from "../../../core/model/crdt/score.ts";
-import { REMOVE_RANGE, READ_RANK } from "../../../core/commands/parts.ts";
-import { ZADD, ZREM, ZSCORE } from "../../../core/commands/sorted-sets.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { type CollectionHandle, binaryName, operandOf } from "./collection-handle.ts";
@@ -17,6 +15,13 @@ import {
   SCORE_OPTIONS,
   type ScoreRange,
 } from "./page-options.ts";
+import {
+  READ_RANK_SIGNATURE,
+  REMOVE_RANGE_SIGNATURE,
+  ZADD_SIGNATURE,
+  ZREM_SIGNATURE,
+  ZSCORE_SIGNATURE,
+} from "../../../core/commands/signatures.ts";
 
 type Entry = [member: string, score: number];
 
@@ -42,7 +47,11 @@ export class SortedSet {
     if (!Number.isFinite(score)) {
       throw new GrammeError("INVALID_ARGUMENT", `a score must be a finite number, got ${score}`);
     }
-    await this.#collection.mutate(ZADD, [encodeNumber(score), operandOf(member)], options);
+    await this.#collection.mutate(
+      ZADD_SIGNATURE,
+      [encodeNumber(score), operandOf(member)],
+      options,
+    );
   }
 
   /** Adds to a member's score and returns the new score, like {@link Counter.add}. */
@@ -52,18 +61,22 @@ export class SortedSet {
 
   /** Returns a member's score, or undefined if it is not a member. */
   async score(member: string, options?: GetOptions): Promise<number | undefined> {
-    return (await this.#collection.query(ZSCORE, [operandOf(member)], options))?.value;
+    return (await this.#collection.query(ZSCORE_SIGNATURE, [operandOf(member)], options))?.value;
   }
 
   /** Deletes a member and returns whether it existed. */
   async delete(member: string, options?: ChangeOptions): Promise<boolean> {
-    return (await this.#collection.mutate(ZREM, [operandOf(member)], options)) > 0;
+    return (await this.#collection.mutate(ZREM_SIGNATURE, [operandOf(member)], options)) > 0;
   }
 
   /** Deletes the members that `entries` would return for a selection, and returns their number. */
   async deleteRange(order: OrderOptions & ScoreRange, options?: ChangeOptions): Promise<number> {
     const range = rangeOf(order, [...ORDER_OPTIONS, ...SCORE_OPTIONS]);
-    return this.#collection.mutate(REMOVE_RANGE, { dataType: "sorted-set", range }, options);
+    return this.#collection.mutate(
+      REMOVE_RANGE_SIGNATURE,
+      { dataType: "sorted-set", range },
+      options,
+    );
   }
 
   /**
@@ -77,7 +90,7 @@ export class SortedSet {
   ): Promise<number | undefined> {
     const { reverse } = rangeOf(order, ["reverse"]);
     const input = { dataType: "sorted-set", name: binaryName(member) } as const;
-    const { rank, summary } = await this.#collection.query(READ_RANK, input, options);
+    const { rank, summary } = await this.#collection.query(READ_RANK_SIGNATURE, input, options);
     return rank !== undefined && reverse === true ? summary.size - 1 - rank : rank;
   }
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Encode } from "../../../core/base/utf8.ts";
 import { encodeFields, encodeId, SEQUENCES } from "../../../core/model/crdt/stream-entries.ts";
-import type { FoundRange } from "../../../core/commands/parts.ts";
+import type { FoundRange } from "../../../core/commands/signatures.ts";
 import { open, text } from "../../../index.ts";
 import { CollectionHandle } from "./collection-handle.ts";
 import { Stream, type StreamSelection } from "./stream.ts";

@@ -1,5 +1,5 @@
 /** The client API of streams, which the Redis stream commands share. */
-import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import {
   decodeId,
   ENTRIES,
@@ -8,7 +8,6 @@ import {
   matchId,
   section,
 } from "../../../core/model/crdt/stream-entries.ts";
-import { XADD, TRIM_STREAM } from "../../../core/commands/streams/entries.ts";
 import {
   type ChangeOptions,
   checkNames,
@@ -20,6 +19,7 @@ import { type Codec, encodeWith } from "../../request/codec.ts";
 import { type CollectionHandle, operandOf } from "./collection-handle.ts";
 import { decodeFields, entryIdOf } from "./entry-fields.ts";
 import { rangeOf } from "./page-options.ts";
+import { TRIM_STREAM_SIGNATURE, XADD_SIGNATURE } from "../../../core/commands/signatures.ts";
 
 /** An entry of a {@link Stream}. */
 export interface StreamEntry<V> {
@@ -88,7 +88,11 @@ export class Stream<V, Input = V> {
     });
     if (items.length === 0) throw invalidOption("fields", "an object with properties", fields);
     const head = maxSize === undefined ? ["*"] : ["MAXLEN", `${checkedSize(maxSize, 1)}`, "*"];
-    return (await this.#collection.mutate(XADD, [...head.map(operandOf), ...items], rest))!;
+    return (await this.#collection.mutate(
+      XADD_SIGNATURE,
+      [...head.map(operandOf), ...items],
+      rest,
+    ))!;
   }
 
   /** Removes the oldest entries, and returns their number. */
@@ -99,7 +103,7 @@ export class Stream<V, Input = V> {
       throw invalidOption("the argument of trim", "an object with maxSize or start", keep);
     }
     const [maxLength, minId] = [checkedSize(maxSize, 0), idOf("start", start)];
-    return this.#collection.mutate(TRIM_STREAM, { maxLength, minId }, options);
+    return this.#collection.mutate(TRIM_STREAM_SIGNATURE, { maxLength, minId }, options);
   }
 
   /** Returns the number of entries, which is 0 if the key does not exist. */

@@ -1,12 +1,17 @@
 /** The client API of replicated lists. */
-import type { Part } from "../../../core/model/crdt/key-view.ts";
-import type { RedisCommand } from "../../../core/commands/command.ts";
-import { LPUSH, RPUSH, LINDEX, LTRIM } from "../../../core/commands/lists.ts";
-import { POP } from "../../../core/commands/parts.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import { type ChangeOptions, type GetOptions, invalidOption } from "../../request/call-options.ts";
 import { type Codec, decodeWith, encodeWith } from "../../request/codec.ts";
 import { type CollectionHandle, operandOf } from "./collection-handle.ts";
 import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
+import type { RedisSignature } from "../../../core/commands/command.ts";
+import {
+  POP_SIGNATURE,
+  LPUSH_SIGNATURE,
+  RPUSH_SIGNATURE,
+  LINDEX_SIGNATURE,
+  LTRIM_SIGNATURE,
+} from "../../../core/commands/signatures.ts";
 
 /** Names the value in the errors of a codec. */
 const ELEMENT = "list element";
@@ -32,18 +37,18 @@ export class ValueList<V, Input = V> {
 
   /** Appends a value and returns the new size. */
   push(value: Input, options?: ChangeOptions): Promise<number> {
-    return this.#push(RPUSH, [value], options);
+    return this.#push(RPUSH_SIGNATURE, [value], options);
   }
 
   /** Appends several values in one write and returns the new size. */
   async pushAll(values: readonly Input[], options?: ChangeOptions): Promise<number> {
     if (!Array.isArray(values)) throw invalidOption("values", "an array", values);
-    return this.#push(RPUSH, values, options);
+    return this.#push(RPUSH_SIGNATURE, values, options);
   }
 
   /** Prepends a value and returns the new size. */
   unshift(value: Input, options?: ChangeOptions): Promise<number> {
-    return this.#push(LPUSH, [value], options);
+    return this.#push(LPUSH_SIGNATURE, [value], options);
   }
 
   /**
@@ -62,7 +67,7 @@ export class ValueList<V, Input = V> {
   /** Returns the value at an index. A negative index counts from the end. */
   async at(index: number, options?: GetOptions): Promise<V | undefined> {
     checkIndex("index", index);
-    const value = await this.#collection.query(LINDEX, [operandOf(`${index}`)], options);
+    const value = await this.#collection.query(LINDEX_SIGNATURE, [operandOf(`${index}`)], options);
     return value === null ? undefined : decodeWith(this.#codec, value, ELEMENT);
   }
 
@@ -75,7 +80,7 @@ export class ValueList<V, Input = V> {
     if (end !== undefined) checkIndex("end", end);
     // The last index of LTRIM is inclusive, so -1 would keep the rest of the list.
     const kept = end === 0 ? [1, 0] : [start, (end ?? 0) - 1];
-    await this.#collection.mutate(LTRIM, kept.map(String).map(operandOf), options);
+    await this.#collection.mutate(LTRIM_SIGNATURE, kept.map(String).map(operandOf), options);
   }
 
   /** Returns the number of values, which is 0 if the key does not exist. */
@@ -104,7 +109,7 @@ export class ValueList<V, Input = V> {
   }
 
   async #push(
-    command: RedisCommand<number>,
+    command: RedisSignature<number>,
     values: readonly Input[],
     options: ChangeOptions | undefined,
   ): Promise<number> {
@@ -114,7 +119,11 @@ export class ValueList<V, Input = V> {
   }
 
   async #take(from: "first" | "last", options: ChangeOptions | undefined): Promise<V | undefined> {
-    const found = await this.#collection.mutate(POP, { dataType: "list", from, count: 1 }, options);
+    const found = await this.#collection.mutate(
+      POP_SIGNATURE,
+      { dataType: "list", from, count: 1 },
+      options,
+    );
     const part = found?.parts[0];
     return part && this.#decode(part);
   }

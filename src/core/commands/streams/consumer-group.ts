@@ -6,7 +6,7 @@
  * marked entries behind the position before those after it.
  */
 import { bytesToBinary } from "../../base/utf8.ts";
-import type { Part } from "../../model/crdt/key-view.ts";
+import type { Part } from "../../model/crdt/part.ts";
 import { decodeId, ENTRIES, ID_MAX, idRange, section } from "../../model/crdt/stream-entries.ts";
 import { textOf } from "../arguments.ts";
 import { CommandFailure } from "../command-failure.ts";

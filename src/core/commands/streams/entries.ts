@@ -1,7 +1,6 @@
 /** The commands that add, count and remove the entries of a stream. */
 import { hash32OfString } from "../../base/hash.ts";
 import { bytesToBinary } from "../../base/utf8.ts";
-import { struct, varint, type WireField } from "../../codec/schema.ts";
 import type { KeyView } from "../../model/crdt/key-view.ts";
 import {
   decodeId,
@@ -9,7 +8,6 @@ import {
   encodeId,
   ENTRIES,
   formatId,
-  ID_BYTES,
   ID_MAX,
   idRange,
   type NameRange,
@@ -19,18 +17,18 @@ import {
 import { parseChoice, parseInteger, parseLong, parseOption } from "../arguments.ts";
 import { arityError, CommandFailure, SYNTAX_ERROR } from "../command-failure.ts";
 import {
-  type Command,
   type CommandContext,
   type Operands,
   type RedisCommand,
   redisCommand,
+  type Implementation,
 } from "../command.ts";
 import { DECIDED } from "../concurrency-notes.ts";
-import { NOTHING } from "../fields.ts";
 import { OK, type RespReply } from "../reply.ts";
 import { ConsumerGroup } from "./consumer-group.ts";
 import { groupPrefix, STREAM_ARGS_MAX, StreamEditor, SUFFIX_BYTES } from "./stream-editor.ts";
 import { greater, parseDistinctIds, parseId } from "./stream-id.ts";
+import { READ_LAST_ID_SIGNATURE, TRIM_STREAM_SIGNATURE } from "../signatures.ts";
 
 /** Trimming with `~` removes multiples of this many entries, as Redis does by default. */
 export const BLOCK_ENTRIES = 100;
@@ -38,33 +36,18 @@ const TRIM_LIMIT_DEFAULT = 100 * BLOCK_ENTRIES;
 /** The most entries that an `XADD` trims with `~`. */
 const ADD_TRIM_LIMIT = 10 * BLOCK_ENTRIES;
 const FIRST_SEQUENCES = 1e12;
-const STREAM_ID: WireField<bigint> = {
-  write: (writer, id) => writer.binary(encodeId(id)),
-  read(reader) {
-    const id = reader.binary();
-    if (id.length !== ID_BYTES) reader.fail();
-    return decodeId(id);
-  },
-};
 
 /** Returns the ID that `$` stands for. */
-export const READ_LAST_ID: Command<undefined, bigint> = {
-  name: "internal|last-id",
-  effect: "read",
-  input: NOTHING,
-  reply: STREAM_ID,
+export const READ_LAST_ID: Implementation<typeof READ_LAST_ID_SIGNATURE> = {
+  ...READ_LAST_ID_SIGNATURE,
   run: (view, _, context) => new StreamEditor(view, context).head.lastId,
 };
 
 /** Like `XTRIM`, with both of its strategies at once. */
-export const TRIM_STREAM: Command<{ readonly maxLength: number; readonly minId: bigint }, number> =
-  {
-    name: "internal|trim-stream",
-    effect: "remove",
-    input: struct({ maxLength: varint, minId: STREAM_ID }),
-    reply: varint,
-    run: trim,
-  };
+export const TRIM_STREAM: Implementation<typeof TRIM_STREAM_SIGNATURE> = {
+  ...TRIM_STREAM_SIGNATURE,
+  run: trim,
+};
 
 export const XADD: RedisCommand<string | null> = redisCommand(
   {

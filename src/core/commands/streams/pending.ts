@@ -1,6 +1,5 @@
 /** The commands that deliver, list, acknowledge and claim the entries of a consumer group. */
 import { binaryToBytes, bytesToBinary } from "../../base/utf8.ts";
-import { blob, bool, struct, varint } from "../../codec/schema.ts";
 import type { KeyView } from "../../model/crdt/key-view.ts";
 import {
   decodeId,
@@ -13,19 +12,19 @@ import {
 import { parseChoice, parseInteger, parseLong, parseOption, textOf } from "../arguments.ts";
 import { CommandFailure, SYNTAX_ERROR } from "../command-failure.ts";
 import {
-  type Command,
   type CommandContext,
   type Operands,
   type RedisCommand,
   redisCommand,
   totalLength,
+  type Implementation,
 } from "../command.ts";
 import { DECIDED } from "../concurrency-notes.ts";
-import { PART_NAME } from "../fields.ts";
-import { NullArray, REPLY, replyBytes, type RespReply } from "../reply.ts";
+import { NullArray, type RespReply } from "../reply.ts";
 import { ConsumerGroup, groupBy, noGroup, type Pending } from "./consumer-group.ts";
 import { idReply, STREAM_ARGS_MAX, StreamEditor } from "./stream-editor.ts";
 import { greater, idKey, parseDistinctIds, parseId, parseInterval } from "./stream-id.ts";
+import { READ_GROUP_SIGNATURE } from "../signatures.ts";
 
 /** One command delivers at most this many entries of a stream. */
 const READ_ENTRIES_MAX = 1_000;
@@ -33,25 +32,10 @@ const READ_ENTRIES_MAX = 1_000;
 const ATTEMPTS_PER_CLAIM = 10;
 const BAD_COUNT = "ERR COUNT must be > 0";
 
-interface GroupRead {
-  readonly group: Uint8Array;
-  readonly consumer: string;
-  /** `>`, or the ID after which the consumer's history starts. */
-  readonly id: Uint8Array;
-  /** 0 sets no limit. */
-  readonly count: number;
-  readonly isNoAck: boolean;
-}
-
 /** The part of `XREADGROUP` for one stream. It returns the entries, or null without the group. */
-export const READ_GROUP: Command<GroupRead, RespReply> = {
-  name: "internal|xreadgroup",
+export const READ_GROUP: Implementation<typeof READ_GROUP_SIGNATURE> = {
+  ...READ_GROUP_SIGNATURE,
   isCostly: true,
-  effect: "write",
-  input: struct({ group: blob, consumer: PART_NAME, id: blob, count: varint, isNoAck: bool }),
-  reply: REPLY,
-  inputSize: ({ group, consumer, id }) => ({ parts: 1, bytes: totalLength([group, consumer, id]) }),
-  replyBytes,
   run(view, read, context) {
     const { consumer, isNoAck } = read;
     const group = ConsumerGroup.find(new StreamEditor(view, context), read.group);

@@ -16,7 +16,8 @@
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { binaryToBytes, bytesToBinary } from "../../base/utf8.ts";
 import { partName, partPath } from "../../model/crdt/data-type.ts";
-import { type KeyView, type Part, valuesOf } from "../../model/crdt/key-view.ts";
+import type { KeyView } from "../../model/crdt/key-view.ts";
+import { type Part, valuesOf } from "../../model/crdt/part.ts";
 import { spanOf } from "../../model/crdt/part-pages.ts";
 import {
   decodeId,

@@ -18,6 +18,7 @@ import type { Addition } from "./increment.ts";
 import { PartOrder } from "./part-order.ts";
 import { SCORE_KEY_BYTES, scoreKey, scoreOf } from "./score.ts";
 import { effectiveExpiryOf } from "./stored-parts.ts";
+import type { Part } from "./part.ts";
 
 /** A change to a view. It names its parts and has no conditions. */
 export type ViewStep =
@@ -29,12 +30,6 @@ export type ViewStep =
   | { readonly kind: "replace"; readonly value: Uint8Array; readonly ttlMs: number }
   /** An `untilMs` of 0 removes the expiry. */
   | { readonly kind: "expire-at"; readonly untilMs: number };
-
-/**
- * A name as a binary string, and its newest value. `older` has the other concurrent values of a
- * text or of a part of a stream, newest first, because their readers merge those.
- */
-export type Part = readonly [name: string, value: Uint8Array, older?: readonly Uint8Array[]];
 
 const NO_PARTS = new BTree<undefined>();
 const CLEAR: ViewStep = { kind: "clear" };
@@ -330,11 +325,6 @@ export class KeyView {
     this.#values = this.#byName = this.#byScore = this.#claimed = undefined;
     this.#hasEnded = true;
   }
-}
-
-/** Returns all concurrent values of a part, newest first. */
-export function valuesOf(part: Part | undefined): readonly Uint8Array[] {
-  return part === undefined ? [] : [part[1], ...(part[2] ?? [])];
 }
 
 function emptyOrder(pathAt: number): PartOrder {

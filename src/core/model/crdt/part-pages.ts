@@ -1,6 +1,7 @@
 /** Reads one page of the parts of a view, in O(log n) for each part. */
 import { Random } from "../../base/random.ts";
-import type { KeyView, Part } from "./key-view.ts";
+import type { KeyView } from "./key-view.ts";
+import type { Part } from "./part.ts";
 import { HEADER_ROW, isCollectionPart } from "./collection.ts";
 import { type DataType, partPath } from "./data-type.ts";
 import { isClaimed } from "./list-positions.ts";
@@ -30,16 +31,6 @@ export function partsAt(view: KeyView, paths: readonly string[]): Part[] {
     if (part !== undefined) parts.push(part);
   }
   return parts;
-}
-
-/** Returns the size of the names and values. */
-export function partsBytes(parts: readonly Part[]): number {
-  let bytes = 0;
-  for (const [name, value, older] of parts) {
-    bytes += name.length + value.length;
-    if (older !== undefined) for (const each of older) bytes += each.length;
-  }
-  return bytes;
 }
 
 /** Returns the first page of a range, and the number of parts within its bounds. */

@@ -38,6 +38,7 @@ import { type Reads, NO_READS } from "./prepare.ts";
 import { bitCount } from "../../base/bit-count.ts";
 import { commandRunOf, replyOutcome, runOnView } from "./read-outcomes.ts";
 import { versionOfDots } from "../../model/crdt/key-version.ts";
+import { commandOf } from "../../commands/table.ts";
 
 export class CommandPlan implements Plan {
   readonly #reads: Reads;
@@ -54,10 +55,10 @@ export class CommandPlan implements Plan {
   #removed: readonly RowChange[] | undefined = undefined;
 
   constructor({ request, rowId, readNeeded, writePrimaries }: AdmittedRequest) {
-    const { command, input } = (this.#call = callOfWrite(request));
+    const call = (this.#call = callOfWrite(request));
     // A refilling replica would acknowledge the commit, although the reply may repeat a number.
     const isStrict = isOrderedMode(request.mode) && readNeeded > 1 && writePrimaries >= readNeeded;
-    const needsQuorum = isStrict || command.onlyAdds?.(input) !== true;
+    const needsQuorum = isStrict || commandOf(call).onlyAdds?.(call.input) !== true;
     this.#reads = { keys: [rowId.key], needsQuorum };
   }
 

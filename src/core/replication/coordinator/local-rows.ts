@@ -9,12 +9,13 @@ import type { ClientRequest } from "../../protocol/requests.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import type { LocalRow, RowId, CoordinatorEnv } from "./env.ts";
+import { commandOf } from "../../commands/table.ts";
 
 export type NewDot = Actor & { readonly n: number };
 
 /** Whether the request is a query that needs the index if its key turns out to have chunks. */
 export function isCollectionQuery({ operation, body }: ClientRequest): boolean {
-  return operation === "query" && body.command.readsText !== true;
+  return operation === "query" && commandOf(body).readsText !== true;
 }
 
 /** Whether the key is a large collection, according to the local rows. */

@@ -17,11 +17,11 @@ import {
   SIBLINGS_MAX,
   failed,
 } from "../../protocol/outcomes.ts";
-import type { ClientRequest } from "../../protocol/requests.ts";
+import { type ClientRequest, readsNewest } from "../../protocol/requests.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, contextFor } from "./operation.ts";
-import { readsNewest } from "../../protocol/requests.ts";
 import { type KeyVersion, valueVersionOf } from "../../model/crdt/key-version.ts";
+import { commandOf } from "../../commands/table.ts";
 
 /** Returns the result of a get. */
 export function valueOutcome(
@@ -110,7 +110,8 @@ export function queryOutcome(
   const call = request.body as CommandCall;
   const run = commandRunOf(env, admitted, request.key, call);
   // Only a read of the whole key gets the context, because a write with it replaces all.
-  const context = seen && call.command.readsWholeKey ? contextFor(env, request, seen) : EMPTY_BYTES;
+  const context =
+    seen && commandOf(call).readsWholeKey ? contextFor(env, request, seen) : EMPTY_BYTES;
   return runOnView(env, run, view) ?? replyOutcome(run, receipt, context);
 }
 

@@ -2,7 +2,8 @@
 import type { Key } from "../../model/ring/key.ts";
 import { addsData } from "../../protocol/adds-data.ts";
 import type { AtomicItem } from "../../protocol/atomic-batch.ts";
-import { callBytes, paddedBytes } from "../../protocol/request-size.ts";
+import { callBytes } from "../../protocol/request-size.ts";
+import { paddedBytes } from "../../protocol/request-memory.ts";
 import type { BucketMode, ClientRequest } from "../../protocol/requests.ts";
 import type { RecencyIndex, Size } from "./recency-index.ts";
 

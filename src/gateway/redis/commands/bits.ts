@@ -6,7 +6,7 @@ import { growValue } from "../../../core/commands/changes.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { HyperLogLog } from "../../../core/commands/hyper-log-log.ts";
 import { OK, type RespReply } from "../../../core/commands/reply.ts";
-import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { ALL_KEYS } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";

@@ -3,7 +3,7 @@
  * (see `session/blocked-clients.ts`), and a list element stays claimed until the reply is written.
  */
 import { GrammeError } from "../../../client/request/gramme-error.ts";
-import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import { PAGE_PARTS_MAX } from "../../../core/model/crdt/part-pages.ts";
 import { scoreOf } from "../../../core/model/crdt/score.ts";
 import { parseChoice, parseDouble } from "../../../core/commands/arguments.ts";

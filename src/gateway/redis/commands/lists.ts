@@ -1,6 +1,6 @@
 /** The commands that use several lists, or a list in pages. */
 import { randomUUID } from "node:crypto";
-import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import { redisKey } from "../session/redis-key.ts";
 import { bytesEqual } from "../../../core/base/bytes.ts";
 import { positionBetween } from "../../../core/model/crdt/list-positions.ts";
@@ -27,7 +27,8 @@ import { DECIDED } from "../../../core/commands/concurrency-notes.ts";
 import { POP_OVERRIDES } from "./support/concurrency-notes.ts";
 import type { FoundParts } from "../../../core/commands/fields.ts";
 import { LPUSH, PUSHED, RPUSH } from "../../../core/commands/lists.ts";
-import { PEEK, type Picked, POP } from "../../../core/commands/parts.ts";
+import { PEEK, POP } from "../../../core/commands/parts.ts";
+import type { Picked } from "../../../core/commands/signatures.ts";
 
 const SIDES = ["LEFT", "RIGHT"] as const;
 const ENDS = { LEFT: "first", RIGHT: "last" } as const;

@@ -14,7 +14,7 @@ import { mapPages, PartPages } from "./support/part-pages.ts";
 import { combine, countMembers, type SetOperation } from "./support/set-algebra.ts";
 import type { Task } from "../session/task.ts";
 import { MOVE_OVERRIDES, POP_OVERRIDES, STORE_OVERRIDES } from "./support/concurrency-notes.ts";
-import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import { SREM } from "../../../core/commands/sets.ts";
 import { storeResult } from "./support/replacement-parts.ts";
 

@@ -37,7 +37,7 @@ import {
 } from "../../../core/commands/streams/stream-editor.ts";
 import { type Task, waitFor } from "../session/task.ts";
 import { loaded, type Pages, PartPages } from "./support/part-pages.ts";
-import type { Part } from "../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../core/model/crdt/part.ts";
 import { parseHistoryId, READ_GROUP } from "../../../core/commands/streams/pending.ts";
 import { READ_LAST_ID } from "../../../core/commands/streams/entries.ts";
 import { isTransient } from "../session/blocked-clients.ts";

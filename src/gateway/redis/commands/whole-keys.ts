@@ -14,7 +14,8 @@ import type { Task } from "../session/task.ts";
 import { DECIDED } from "../../../core/commands/concurrency-notes.ts";
 import { MOVE_OVERRIDES } from "./support/concurrency-notes.ts";
 import { CLEAR_IF_UNCHANGED } from "../../../core/commands/keys.ts";
-import { READ_WHOLE_KEY, type WholeKey } from "../../../core/commands/parts.ts";
+import { READ_WHOLE_KEY } from "../../../core/commands/parts.ts";
+import type { WholeKey } from "../../../core/commands/signatures.ts";
 
 const SAME_KEYS = "ERR source and destination objects are the same";
 const RENAME_CONTENDED =

@@ -37,7 +37,7 @@ import type { ChannelKind, PubSub } from "./pubsub.ts";
 import { Receipts } from "./receipts.ts";
 import { DEFAULT_SESSION_OPTIONS, type SessionOptions } from "./session-options.ts";
 import type { ResolvedSettings } from "../../../server/config/node-settings.ts";
-import { TokenAccess } from "../../../net/auth/token-access.ts";
+import type { TokenAccess } from "../../../net/auth/token-access.ts";
 import type { AdminBackend, CatalogueClient } from "../../../client/api/catalogue-client.ts";
 import type { MemoryStatus } from "../../../core/node/status.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
@@ -270,7 +270,7 @@ export class RedisSession implements IsolatingSession {
       );
     }
     this.user = token.name;
-    this.#access = new TokenAccess(this.server.tokens!, token, this);
+    this.#access = this.server.tokens!.accessFor(token, this);
     if (bucket === this.boundBucket) return;
     this.boundBucket = bucket;
     this.select(0);

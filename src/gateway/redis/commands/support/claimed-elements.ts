@@ -1,14 +1,13 @@
 /** List elements that a command has claimed. See `core/commands/list-claims.ts`. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { GrammeError } from "../../../../client/request/gramme-error.ts";
-import type { Part } from "../../../../core/model/crdt/key-view.ts";
+import { type Part, partsBytes } from "../../../../core/model/crdt/part.ts";
 import { CLAIM, CLAIM_MS, hasOnlyClaims, RELEASE } from "../../../../core/commands/list-claims.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { isTransient } from "../../session/blocked-clients.ts";
 import type { Task } from "../../session/task.ts";
 import type { DataSession } from "../../session/data-session.ts";
 import type { FoundParts } from "../../../../core/commands/fields.ts";
-import { partsBytes } from "../../../../core/model/crdt/part-pages.ts";
 
 const RETRY_MS = 50;
 /** Leaves room in a reply for the last page. */

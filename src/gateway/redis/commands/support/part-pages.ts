@@ -8,7 +8,7 @@ import { randomInt } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { GrammeError } from "../../../../client/request/gramme-error.ts";
 import { BTree } from "../../../../core/base/b-tree.ts";
-import type { Part } from "../../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../../core/model/crdt/part.ts";
 import type { DataType } from "../../../../core/model/crdt/data-type.ts";
 import { PAGE_PARTS_MAX } from "../../../../core/model/crdt/part-pages.ts";
 import type { PartRange } from "../../../../core/model/crdt/part-range.ts";
@@ -20,19 +20,21 @@ import { restOfRange } from "../../../../client/api/collections/range-pages.ts";
 import type { Task } from "../../session/task.ts";
 import type { DataSession } from "../../session/data-session.ts";
 import type { FoundParts } from "../../../../core/commands/fields.ts";
+import type {
+  FoundRange,
+  FoundRows,
+  PartsWrite,
+  Picked,
+  StoredParts,
+} from "../../../../core/commands/signatures.ts";
 import {
-  type FoundRange,
-  type FoundRows,
-  type PartsWrite,
   PEEK,
-  type Picked,
   POP,
   READ_PARTS,
   READ_RANGE,
   READ_ROWS,
   REMOVE_PARTS,
   STORE_PARTS,
-  type StoredParts,
 } from "../../../../core/commands/parts.ts";
 import type { RespReply } from "../../../../core/commands/reply.ts";
 import type { StoreCall } from "../../session/command-spec.ts";

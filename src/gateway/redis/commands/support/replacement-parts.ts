@@ -5,14 +5,14 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { BTree } from "../../../../core/base/b-tree.ts";
 import { bytesEqual } from "../../../../core/base/bytes.ts";
-import type { Part } from "../../../../core/model/crdt/key-view.ts";
+import type { Part } from "../../../../core/model/crdt/part.ts";
 import type { DataType } from "../../../../core/model/crdt/data-type.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { inPages, loaded, type Pages, PartPages } from "./part-pages.ts";
 import type { Task } from "../../session/task.ts";
 import { CLEAR } from "../../../../core/commands/keys.ts";
 import type { DataSession } from "../../session/data-session.ts";
-import type { FoundRows, PartsWrite } from "../../../../core/commands/parts.ts";
+import type { FoundRows, PartsWrite } from "../../../../core/commands/signatures.ts";
 import { redisKey } from "../../session/redis-key.ts";
 
 const WRITE_PARTS_MAX = 256;

@@ -1,0 +1,146 @@
+/** Decodes the format of `request-codec.ts`. It needs all commands, so clients do not load it. */
+import { ByteReader, copyTransient, EMPTY_BYTES } from "../base/bytes.ts";
+import { bool } from "../codec/schema.ts";
+import { type CommandCall, NAMED_PARTS_MAX } from "../commands/command.ts";
+import type { AtomicBatch, AtomicItem } from "../protocol/atomic-batch.ts";
+import { decodeRangeQuery } from "../protocol/range.ts";
+import { UNDECODABLE_BODIES } from "../protocol/undecodable-body.ts";
+import { inputSizeOf } from "../protocol/request-size.ts";
+import type {
+  ClientRequest,
+  ClientRequestBody,
+  Level,
+  OperationKind,
+} from "../protocol/requests.ts";
+import { readCallId } from "../protocol/call-id.ts";
+import { readBytes, readRest } from "../codec/field-codec.ts";
+import { readKey, readKeyOrPrefix } from "../codec/key-codec.ts";
+import { isTraceparent } from "../base/trace-context.ts";
+import { commandNamed } from "../commands/table.ts";
+import { COMMAND_NAME } from "../protocol/outcome-codec.ts";
+import {
+  OPERATIONS,
+  MODES,
+  LEVEL_NAMES,
+  FORWARDED,
+  SESSION,
+  EXPIRES,
+  TRACED,
+  IGNORES_CONTEXT,
+  DECLINED,
+  HAS_CALL,
+  ENTRY_COUNT,
+  CHECKS,
+  ITEM_OPERATION,
+  TURN,
+} from "./request-codec.ts";
+import type { ForwardRequest } from "../protocol/messages.ts";
+
+/** Reads to the end of the frame. Returns undefined if the bytes are malformed. */
+export function readRequest(reader: ByteReader): ClientRequest | undefined {
+  const id = reader.u64();
+  const operation = OPERATIONS[reader.u8()];
+  const mode = MODES[reader.u8()];
+  const flags = reader.u8();
+  const r = readLevel(reader);
+  const w = readLevel(reader);
+  const pr = readLevel(reader);
+  const pw = readLevel(reader);
+  const timeoutMs = reader.varint();
+  const expires = (flags & EXPIRES) !== 0;
+  const ttlMs = expires ? reader.varint() : 0;
+  const isTraced = (flags & TRACED) !== 0;
+  const traceparent = isTraced ? reader.binary() : "";
+  const declined = (flags & DECLINED) === 0 ? 0 : reader.varint();
+  const call = (flags & HAS_CALL) === 0 ? undefined : readCallId(reader);
+  const key = readKeyOrPrefix(reader, operation === "range" || operation === "batch");
+  const context = readBytes(reader);
+  const rest = readRest(reader);
+  if (reader.failed || operation === undefined || mode === undefined) return undefined;
+  if (flags >= 2 * HAS_CALL || ((flags & DECLINED) !== 0 && declined === 0)) return undefined;
+  if ((expires && ttlMs === 0) || (isTraced && !isTraceparent(traceparent))) return undefined;
+  const forwarded = (flags & FORWARDED) !== 0;
+  const isPlain = operation === "get" || operation === "put";
+  const undecodable = isPlain ? undefined : UNDECODABLE_BODIES[operation];
+  // A forwarded request must own its bytes, and they are easier to copy before they are decoded.
+  const body = undecodable && decodeBody(operation, forwarded ? copyTransient(rest) : rest);
+  return {
+    id,
+    operation,
+    key,
+    value: body === undefined ? rest : EMPTY_BYTES,
+    body: body ?? undecodable,
+    context,
+    mode,
+    r,
+    w,
+    pr,
+    pw,
+    session: (flags & SESSION) !== 0,
+    timeoutMs,
+    wallMs: 0,
+    ttlMs,
+    forwarded,
+    declined,
+    traceparent,
+    ignoresContext: (flags & IGNORES_CONTEXT) !== 0,
+    call,
+  } as ClientRequest;
+}
+
+function readLevel(reader: ByteReader): Level {
+  const code = reader.varint();
+  return code < LEVEL_NAMES.length ? LEVEL_NAMES[code]! : code - LEVEL_NAMES.length;
+}
+
+/** Returns undefined if the bytes are malformed. The values are views. */
+function decodeBody(operation: OperationKind, bytes: Uint8Array): ClientRequestBody {
+  if (operation === "range") return decodeRangeQuery(bytes);
+  const reader = new ByteReader(bytes);
+  const body = operation === "batch" ? readBatch(reader) : readCall(reader);
+  return reader.finished ? body : undefined;
+}
+
+function readCall(reader: ByteReader): CommandCall | undefined {
+  const command = commandNamed(COMMAND_NAME.read(reader));
+  const call = command && { command, input: command.input.read(reader) };
+  return reader.failed ? undefined : call;
+}
+
+function readBatch(reader: ByteReader): AtomicBatch | undefined {
+  const checks = CHECKS.read(reader);
+  const items: AtomicItem[] = [];
+  let parts = 0;
+  for (let count = ENTRY_COUNT.read(reader); count > 0; count--) {
+    const item = readItem(reader);
+    if (item?.operation === "mutate") parts += inputSizeOf(item.body).parts;
+    // A frame can hold millions of parts, which would take far more memory than the frame.
+    if (item === undefined || reader.failed || parts > NAMED_PARTS_MAX) return undefined;
+    items.push(item);
+  }
+  if (reader.remaining === 0) return { checks, items };
+  if (bool.read(reader)) return { checks, items, turn: TURN.read(reader) };
+  const [key, query] = [readKey(reader), readCall(reader)];
+  return query && { checks, items, preview: { key, query } };
+}
+
+function readItem(reader: ByteReader): AtomicItem | undefined {
+  const operation = ITEM_OPERATION.read(reader);
+  const [key, context, ttlMs] = [readKey(reader), readBytes(reader), reader.varint()];
+  if (operation !== "mutate") return { operation, key, context, ttlMs, value: readBytes(reader) };
+  const body = readCall(reader);
+  return body && { operation, key, context, ttlMs, value: EMPTY_BYTES, body };
+}
+
+export function decodeClientRequest(
+  reader: ByteReader,
+  hasDigest: boolean,
+): ForwardRequest | undefined {
+  const digest = hasDigest
+    ? { epoch: reader.varint(), high: reader.u32(), low: reader.u32() }
+    : undefined;
+  const request = readRequest(reader);
+  return request !== undefined && reader.finished
+    ? { kind: "forward-request", request, digest }
+    : undefined;
+}
