@@ -3,9 +3,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { callOf } from "#src/core/commands/command.ts";
 import { CHECK_MARKER } from "#src/core/commands/keys.ts";
+import { Term } from "#src/core/consensus/commit-log/term.ts";
 import { kindOf } from "#src/core/model/ring/key.ts";
+import type { LogProposal } from "#src/core/protocol/log-term.ts";
 import { rowsOf } from "#src/core/protocol/messages.ts";
+import { failed } from "#src/core/protocol/outcomes.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
+import { CommandPlan } from "#src/core/replication/coordinator/command-plan.ts";
 import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { Step } from "#src/sim/cluster/commands.ts";
@@ -248,3 +252,38 @@ for (const end of ["clear", "delete", "expiry"] as const) {
     expectRowCount(sim, 3);
   });
 }
+
+test("large collections: a step of a linearizable delete that the log drops is not repeated", (t) => {
+  const sim = start(0, { config: { recordBytesMax: 16 * 1024 } });
+  const mode = "linearizable";
+  for (let at = 0; at < 400; at += 40) send(sim, { ...mutation(puts(at, at + 40)), mode });
+  let dropped = 0;
+  // A proposal that may not be sent is dropped. Later attempts fail before they plan anything.
+  const { mock } = t.mock.method(
+    Term.prototype,
+    "propose",
+    function (this: Term, step: LogProposal) {
+      mock.restore();
+      dropped = step.changes.length;
+      t.mock.method(CommandPlan.prototype, "run", () => failed("CONFLICT", "nothing was written"));
+      this.propose({ ...step, onSend: () => false });
+    },
+  );
+  const request = clientRequest({ operation: "delete", key: KEY, mode });
+  const operation = sim.client("c").send(request, sim.replicas(KEY)[0]!);
+  sim.runUntil(() => operation.isDone, { within: 5_000 });
+  t.mock.restoreAll();
+  assert.ok(dropped > 0);
+  send(sim, { ...mutation(puts(400, 401)), mode });
+  assert.equal(summaryIn(send(sim, { ...QUERY, mode })).size, 401);
+});
+
+test("large collections: parts leave the header only if the bucket is declared linearizable", () => {
+  const mode = "linearizable";
+  const [declared, undeclared] = [{ overwrite: { mode } } as const, {}].map((buckets) => {
+    const sim = start(0, { buckets });
+    for (const steps of [puts(0, 8), puts(8, 48)]) send(sim, { ...mutation(steps), mode });
+    return sim.contents(sim.nodes[0]!).length;
+  });
+  assert.equal(declared, undeclared! + 1);
+});

@@ -95,6 +95,9 @@ export class CommandPlan implements Plan {
     const run = this.#run;
     if (run === undefined || !run.isDone || this.#cleared !== undefined) {
       assert(changes.length > 0, "a step of a large removal has changed nothing");
+      // A commit log applies a step everywhere or nowhere, so none has to be repeated.
+      const isLogged = admitted.request.mode === "linearizable";
+      if (isLogged) return this.#partialCommit(admitted, opened, changes);
       // A delta with a dot could not be repeated safely after tombstone GC.
       opened.collection!.unconfirmed = this.#removed = changes.filter(({ isMinted }) => !isMinted);
       return this.#partialCommit(admitted, opened, changes);

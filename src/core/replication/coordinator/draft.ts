@@ -79,8 +79,12 @@ export class Draft {
 
   viewOf(key: Key, index: Collection, collection: LocalCollection | undefined): DraftKey {
     const { env, admitted } = this.#write;
-    // A change feed would report a moved part as written.
-    const canMove = admitted.request.mode === "linearizable" && !env.journals.hasFeed(key);
+    // A move would undo a concurrent removal, which only a declared mode rules out. A change feed
+    // would report a moved part as written.
+    const canMove =
+      admitted.request.mode === "linearizable" &&
+      env.layout().catalogue.of(key)?.mode === "linearizable" &&
+      !env.journals.hasFeed(key);
     const movedBytesMax = canMove ? env.config.recordBytesMax * MOVED_BYTES_RATIO : 0;
     return { key, view: new KeyView(index, this.#wallMs, movedBytesMax), collection };
   }
