@@ -12,7 +12,7 @@ import { isComparable, skip, startRedis } from "../support/redis-reference.ts";
 const RANDOM_COMMANDS = 10 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
 const SCRIPTED = `
   SET a 1 EX 100; GETEX a PERSIST; GETEX a PERSIST; COPY a b DB 2; RENAME a b; MOVE b 3; DEL a b
-  SADD s 1; SPOP s
+  SADD s 1; SPOP s; MSET a 1 b 2 a 3; DEL a; DEL b
   RPUSH l 1 2 3 4 5; BLPOP none l 0; BLMPOP 0 1 l RIGHT COUNT 2; BLMOVE l m LEFT RIGHT 0
   BRPOPLPUSH l m 0; BRPOP m 0; BRPOP m 0; BLPOP m 0.01; ZADD z 1 a 2 b; BZPOPMAX z 0; BZMPOP 0 1 z MIN
   XADD x 1 a b; XADD x MAXLEN 1 2 a b; XADD x 3 a b; XDEL x 2; XDEL x 2; XTRIM x MAXLEN 5

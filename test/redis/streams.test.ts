@@ -3,6 +3,11 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { connect as connectStore, text } from "gramme/client";
 import { Redis } from "ioredis";
+import { callOf } from "#src/core/commands/command.ts";
+import { STORE_PARTS } from "#src/core/commands/parts.ts";
+import { encodeId, ENTRIES } from "#src/core/model/crdt/stream-entries.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
 import { redisNode } from "../support/raw-redis-client.ts";
 import { eventually } from "../support/eventually.ts";
 
@@ -180,4 +185,35 @@ test("streams: the TypeScript API and the Redis commands share entries and group
   assert.deepEqual(await call("XREADGROUP GROUP g c STREAMS shared >"), [["shared", rest]]);
   await call("XADD shared 18446744073709551615-18446744073709551615 from redis");
   await assert.rejects(stream.append({ from: "api" }), /exhausted the last possible ID/);
+});
+
+test("streams: removes a consumer whose pending entries exceed one write", async () => {
+  const consumer = "c".repeat(900);
+  const request = { valueBytesMax: 64 * 1024, recordBytesMax: 256 * 1024 };
+  await using small = await redisNode({}, { request });
+  const client = new Redis(small.port);
+  // A long key leaves room for fewer rows in a write.
+  const key = "k".repeat(900);
+  try {
+    await call(`XGROUP CREATE ${key} g 0 MKSTREAM`, client);
+    for (let round = 0; round <= 20; round++) {
+      await Promise.all(Array.from({ length: 25 }, () => call(`XADD ${key} * f v`, client)));
+      await call(`XREADGROUP GROUP g ${round === 4 ? "other" : consumer} STREAMS ${key} >`, client);
+    }
+    assert.equal(await call(`XGROUP DELCONSUMER ${key} g ${consumer}`, client), 500);
+    const [count, , , owners] = (await call(`XPENDING ${key} g`, client)) as unknown[];
+    assert.deepEqual([count, owners], [25, [["other", "25"]]]);
+    assert.equal(((await call(`XINFO CONSUMERS ${key} g`, client)) as unknown[]).length, 1);
+  } finally {
+    client.disconnect();
+  }
+});
+
+test("streams: a read does not decode an entry with millions of fields", async () => {
+  const parts = [[`${ENTRIES}${encodeId(1n)}suffix`, new Uint8Array(2_000_000)]] as const;
+  const body = callOf(STORE_PARTS, { dataType: "stream", mode: "put", parts });
+  const key = keyOf(node.host.layout().catalogue.databases[0]!, "crafted");
+  const request = clientRequest({ operation: "mutate", key, body, mode: "linearizable" });
+  await new Promise((resolve) => node.host.submit(request, resolve));
+  await assert.rejects(call("XRANGE crafted - +"), /VALUE_TOO_LARGE the reply has more than/);
 });

@@ -66,3 +66,14 @@ test("redis strings: an absolute expiry time is exact, however late the write ru
     }
   }
 });
+
+test("redis strings: MSET writes only the last value of a repeated key", async (t) => {
+  await using node = await redisNode();
+  using client = new RawRedisClient(node.port);
+  assert.equal(await client.send("GRAMME.BUCKET sharded"), "+OK\r\n");
+  const { mock } = t.mock.method(node.host, "persist");
+  assert.equal(await client.send("MSET a earlier b 1 a latest"), "+OK\r\n");
+  const writes = mock.calls.flatMap((call) => call.arguments[0]);
+  const stored = writes.map(({ row }) => new TextDecoder().decode(row)).join();
+  assert.deepEqual([stored.includes("earlier"), stored.includes("latest")], [false, true]);
+});

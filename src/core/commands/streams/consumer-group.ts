@@ -236,12 +236,13 @@ export class ConsumerGroup {
     this.stream.putWords(this.#prefix("c") + name, now, isActive ? now : (before?.activeMs ?? -1));
   }
 
-  /** Returns the number of pending entries that the consumer had. */
-  removeConsumer(name: string): number {
-    const owned = [...this.stream.parts(this.#ownedBy(name))];
-    for (const [entry] of owned) this.removePending({ entry, consumer: name });
-    this.stream.remove(this.#prefix("c") + name);
-    return owned.length;
+  /** Yields the names of the parts of each pending entry of a consumer, and then its own. */
+  *namesOf(consumer: string): Iterable<readonly string[]> {
+    const prefix = this.#ownedBy(consumer);
+    for (const [entry] of this.stream.parts(prefix)) {
+      yield [this.#prefix("p") + entry + consumer, prefix + entry];
+    }
+    yield [this.#prefix("c") + consumer];
   }
 }
 

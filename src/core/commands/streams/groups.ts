@@ -151,9 +151,15 @@ function createConsumer(view: KeyView, args: Operands, context: CommandContext):
 }
 
 function removeConsumer(view: KeyView, args: Operands, context: CommandContext): RespReply {
-  const { stream, group = noSuchGroup(args) } = find(view, args, context);
-  const count = group.removeConsumer(bytesToBinary(args[4]!));
-  stream.save();
+  const { group = noSuchGroup(args) } = find(view, args, context);
+  const name = bytesToBinary(args[4]!);
+  const count = group.pendingCount(name);
+  const removeNext = (next: KeyView): void => {
+    const stream = new StreamEditor(next, context);
+    const names = new ConsumerGroup(stream, group.name).namesOf(name);
+    if (!stream.removeSome(names)) context.continueWith(removeNext);
+  };
+  removeNext(view);
   context.notify("t", "xgroup-delconsumer");
   return count;
 }

@@ -63,13 +63,13 @@ export interface StreamHead {
 export class StreamEditor {
   readonly head: StreamHead;
   readonly wallMs: number;
+  readonly reply: (entry: Part) => RespReply = entryFormatter();
   readonly #view: KeyView;
   readonly #context: CommandContext;
   /** A removed part has no value. */
   readonly #changes: (readonly [path: string, value: Uint8Array | undefined])[] = [];
   #usedParts = 0;
   #nameBytes = 0;
-  #fieldsLeft = REPLY_FIELDS_MAX;
 
   /** Of concurrent versions of the metadata, the greatest values count. */
   constructor(view: KeyView, context: CommandContext) {
@@ -121,17 +121,6 @@ export class StreamEditor {
     return valuesOf(this.#view.part(partPath("stream", name))).map(wordsOf);
   }
 
-  /** Like `entryReply`, with a limit for all entries of the command. */
-  reply([name, value]: Part): RespReply {
-    const fields = fieldsOf(value, this.#fieldsLeft + 1);
-    this.#fieldsLeft -= fields.length;
-    if (this.#fieldsLeft >= 0) return [idReply(name), fields];
-    throw new CommandFailure(
-      `the reply has more than ${REPLY_FIELDS_MAX} fields and values; ask for fewer entries`,
-      "VALUE_TOO_LARGE",
-    );
-  }
-
   groupNames(): readonly string[] {
     return Array.from(this.parts(GROUPS), ([name]) => name);
   }
@@ -152,6 +141,26 @@ export class StreamEditor {
   remove(name: string): void {
     this.#use(name.length);
     this.#changes.push([partPath("stream", name), undefined]);
+  }
+
+  /**
+   * Removes, without `save`, as many whole sets of parts as fit in one write, and at least one.
+   * Returns whether none is left.
+   */
+  removeSome(sets: Iterable<readonly string[]>): boolean {
+    const rows = new Set<number>();
+    const taken: string[] = [];
+    let isFull = false;
+    for (const names of sets) {
+      const paths = names.map((name) => partPath("stream", name));
+      for (const path of paths) for (const row of this.#view.stored.rowsOf(path)) rows.add(row);
+      const hasTooManyRows = taken.length > 0 && rows.size > this.#context.removalRows;
+      isFull = hasTooManyRows || this.#usedParts === USED_PARTS_MAX;
+      if (isFull) break;
+      taken.push(...paths);
+    }
+    for (const path of taken) this.#view.remove(path);
+    return !isFull;
   }
 
   /** Also removes the ranges. If that takes several writes, the last one has the changes. */
@@ -196,6 +205,16 @@ export function idReply(name: string): string {
   return formatId(decodeId(name));
 }
 
-export function entryReply([name, value]: Part): RespReply {
-  return [idReply(name), fieldsOf(value)];
+/** Returns a function that formats entries, with one limit for the fields of all of them. */
+export function entryFormatter(): (entry: Part) => RespReply {
+  let fieldsLeft = REPLY_FIELDS_MAX;
+  return ([name, value]) => {
+    const fields = fieldsOf(value, fieldsLeft + 1);
+    fieldsLeft -= fields.length;
+    if (fieldsLeft >= 0) return [idReply(name), fields];
+    throw new CommandFailure(
+      `the reply has more than ${REPLY_FIELDS_MAX} fields and values; ask for fewer entries`,
+      "VALUE_TOO_LARGE",
+    );
+  };
 }

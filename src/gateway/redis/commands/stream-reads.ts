@@ -31,7 +31,7 @@ import { noGroup } from "../../../core/commands/streams/consumer-group.ts";
 import { isEmptyList, pagedReply } from "./support/paged-reply.ts";
 import { parseId, parseInterval } from "../../../core/commands/streams/stream-id.ts";
 import {
-  entryReply,
+  entryFormatter,
   GROUPS,
   STREAM_ARGS_MAX,
 } from "../../../core/commands/streams/stream-editor.ts";
@@ -242,8 +242,10 @@ function readRange(reverse: boolean): DataRunner {
 }
 
 function entriesReply(session: DataSession, pages: Pages): Task<RespReply> {
+  // Only a script keeps all entries decoded. Other replies are encoded page by page.
+  const shared = session.isInScript === true ? entryFormatter() : undefined;
   return pagedReply(session, "array", pages, ([name, value]) => [
-    entryReply([name.slice(ENTRIES.length), value]),
+    (shared ?? entryFormatter())([name.slice(ENTRIES.length), value]),
   ]);
 }
 

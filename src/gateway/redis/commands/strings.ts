@@ -81,9 +81,15 @@ function setManyNew(session: DataSession, args: CommandArgs): Task<RespReply> {
   });
 }
 
-/** A key that is listed twice is written twice, so the writes then keep their order. */
-function* store({ keyspace }: DataSession, pairs: readonly Pair[]): Task<void> {
-  const write = ({ key, value }: Pair): Task<RespReply> => keyspace.send(key, SET, [value]);
-  if (new Set(pairs.map(({ key }) => key)).size === pairs.length) yield* mapTasks(pairs, write);
+/** A repeated key is written once, with its last value. As in Redis, each pair has an event. */
+function* store(session: DataSession, pairs: readonly Pair[]): Task<void> {
+  const unwritten = new Map(pairs.map(({ key, value }) => [key, value]));
+  function* write({ key }: Pair): Task<void> {
+    const value = unwritten.get(key);
+    unwritten.delete(key);
+    if (value === undefined) session.notify("$", "set", key);
+    else yield* session.keyspace.send(key, SET, [value]);
+  }
+  if (unwritten.size === pairs.length) yield* mapTasks(pairs, write);
   else for (const pair of pairs) yield* write(pair);
 }

@@ -29,7 +29,10 @@ export const WRONG_TYPE: ErrorReply = new ErrorReply(
 );
 
 export function toErrorReply(error: unknown): ErrorReply {
-  if (error instanceof CommandFailure) return new ErrorReply(error.message);
+  if (error instanceof CommandFailure) {
+    const { code, message } = error;
+    return new ErrorReply(code === "VALUE_TOO_LARGE" ? `${code} ${message}` : message);
+  }
   if (GrammeError.is(error)) {
     const { code, message } = error;
     if (code === "FORBIDDEN") return new ErrorReply(`NOPERM${message.slice(code.length + 1)}`);
