@@ -443,18 +443,20 @@ export class Node {
 
   /** Whether `endTick` has work to do. */
   get isTickOpen(): boolean {
-    return this.logs.needsFlush || this.#journals.needsFlush;
+    return this.#coordinator.groups.needsFlush || this.logs.needsFlush || this.#journals.needsFlush;
   }
 
   /**
-   * Does the work that the inputs of one tick share: it starts the next entry of each commit log,
-   * sends one frame of log messages to each peer, and stores the journal entries. The host must
-   * call this before it flushes or closes the engine.
+   * Does the work that the inputs of one tick share: it starts the command groups and the next
+   * entry of each commit log, sends one frame of log messages to each peer, and stores the journal
+   * entries. The host must call this before it flushes or closes the engine.
    */
   endTick(now: Instant): void {
     this.#now = now;
-    while (this.logs.needsFlush) {
+    const { groups } = this.#coordinator;
+    while (groups.needsFlush || this.logs.needsFlush) {
       this.#outbox.open();
+      groups.flush(now);
       this.logs.flush(now);
       this.#endInput(now);
     }

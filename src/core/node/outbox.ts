@@ -22,6 +22,7 @@ import {
   type WriteRelay,
   writeRelay,
 } from "../protocol/messages.ts";
+import { repliesBytes } from "../protocol/reply-store.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
 
@@ -158,5 +159,6 @@ export class Outbox {
 }
 
 function bytesOf({ delta, terms }: WriteMessage): number {
-  return delta.length + (terms?.reply.length ?? 0);
+  const followerBytes = terms?.followers ? repliesBytes(terms.followers) : 0;
+  return delta.length + (terms?.reply.length ?? 0) + followerBytes;
 }

@@ -123,7 +123,8 @@ export class ReplicaHandler {
     let refusal = this.checkProposal(from, message, terms, partition);
     if (refusal === undefined) {
       const rows = rowsOf(message);
-      const vote = terms.call && votes.add(now(), partition, terms.call, terms.reply, rows, true);
+      const { call, reply, followers } = terms;
+      const vote = call && votes.add(now(), partition, call, reply, rows, true, followers);
       refusal = this.#store(from, message, partition, vote, terms.isOverwrite);
       if (refusal !== undefined) vote?.retract();
     }
@@ -136,7 +137,7 @@ export class ReplicaHandler {
   checkProposal(
     from: NodeId,
     { epoch, gcEpoch, remainingMs, key }: WriteMessage,
-    { call, ballot, after, isOverwrite, hasLocalRole }: ProposalTerms,
+    { call, ballot, after, isOverwrite, hasLocalRole, followers }: ProposalTerms,
     partition: number,
   ): Refusal | undefined {
     const { hasExpired, isGcEpochExpired, hasUnmarkedChunks, votes, roles, now } = this.#deps;
@@ -149,7 +150,10 @@ export class ReplicaHandler {
     }
     for (const number of after) if (votes.answerTo(from, number) !== "accepted") return "outdated";
     if (isOverwrite && hasUnmarkedChunks(partition, key)) return "conflict";
-    return call && votes.check(now(), partition, call, ballot);
+    let refusal = call && votes.check(now(), partition, call, ballot);
+    if (followers === undefined) return refusal;
+    for (const each of followers) refusal ??= votes.check(now(), partition, each.call, ballot);
+    return refusal;
   }
 
   /** Stores or rejects the rows of a write, and responds unless an overwrite has a conflict. */

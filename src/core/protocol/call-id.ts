@@ -15,6 +15,14 @@ export interface CallId {
   readonly ageMs: number;
 }
 
+/** The encoded outcome that every other request of the call gets, once its write is chosen. */
+export interface CallReply {
+  readonly call: CallId;
+  readonly outcome: Uint8Array;
+}
+
+export const NO_REPLIES: readonly CallReply[] = [];
+
 /** `got` of a STALE_CALL whose `needed` is 0, if a default of the nodes allows no call ID. */
 export const SLOPPY_DEFAULT = 1;
 export const LOW_DEFAULT = 2;

@@ -4,7 +4,7 @@
  */
 import type { Instant } from "../base/instant.ts";
 import type { Key } from "../model/ring/key.ts";
-import type { CallId } from "./call-id.ts";
+import type { CallId, CallReply } from "./call-id.ts";
 import type { RowDelta } from "./messages.ts";
 import type { RowChange } from "./row-change.ts";
 
@@ -31,8 +31,8 @@ export interface LogProposal {
   readonly changes: readonly RowChange[];
   /** The encoded changes. */
   readonly rows: readonly LogRow[];
-  /** The encoded outcome that every other request of the call gets once this one is chosen. */
-  readonly reply: { readonly call: CallId; readonly outcome: Uint8Array } | undefined;
+  /** The reply of the request's call, and those of its followers. */
+  readonly replies: readonly CallReply[];
   readonly onlyDeletes: boolean;
   /** Whether the plan has seen pending changes. It is then dropped if an earlier proposal is. */
   readonly isDependent: boolean;

@@ -43,7 +43,7 @@
 import { copyTransient } from "../base/bytes.ts";
 import type { Key, KeyBounds } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import type { CallId } from "./call-id.ts";
+import type { CallId, CallReply } from "./call-id.ts";
 import type { Outcome } from "./outcomes.ts";
 import type { RangeQuery } from "./range.ts";
 import type { RequestTiming } from "./request-timing.ts";
@@ -115,6 +115,8 @@ export interface ProposalTerms {
   readonly call: CallId | undefined;
   readonly ballot: number;
   readonly reply: Uint8Array;
+  /** The other calls of a command group. The replica votes for all calls or for none. */
+  readonly followers?: readonly CallReply[];
   /** Without a call, this names the boot of the replica. A later one has forgotten its answer. */
   readonly generation?: number;
 }

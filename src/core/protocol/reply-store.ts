@@ -8,7 +8,7 @@
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { Instant } from "../base/instant.ts";
-import { type CallId, isSameCall, readCallId, writeCallId } from "./call-id.ts";
+import { type CallId, isSameCall, readCallId, writeCallId, type CallReply } from "./call-id.ts";
 
 export const RETENTION_MS = 60_000;
 /** The most bytes that a reply needs beside its payload. */
@@ -145,4 +145,10 @@ function skipReply(reader: ByteReader): void {
 
 function bytesOf({ writer }: Block): number {
   return BLOCK.overheadBytes + writer.bytes.length;
+}
+
+export function repliesBytes(replies: readonly CallReply[]): number {
+  let bytes = 0;
+  for (const { outcome } of replies) bytes += REPLY_HEAD_BYTES + outcome.length;
+  return bytes;
 }

@@ -103,6 +103,7 @@ const WITH_CALL: messages.ProposalTerms = {
   ballot: 300,
   reply: Uint8Array.of(1, 2),
 };
+const WITH_FOLLOWERS = { ...WITH_CALL, followers: [{ call: CALL, outcome: Uint8Array.of(3) }] };
 const SETTLE_RESPONSE = { kind: "settle-response", id: 7, epoch: 300, formerOwners: [] } as const;
 const RECEIPT: CoreReceipt = {
   coordinator: nodeId("n1"),
@@ -118,6 +119,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ["write", messages.write(ID, 300, 7, 987, KEY, BYTES)],
   ["write-overwrite", messages.write(ID, 300, 0, 987, KEY, BYTES, messages.NO_ROWS, OVERWRITE)],
   ["write-call", messages.write(7, 1, 0, 9, keyOf("b", "k"), BYTES, [], WITH_CALL)],
+  ["write-followers", messages.write(7, 1, 0, 9, keyOf("b", "k"), BYTES, [], WITH_FOLLOWERS)],
   ...messages.REFUSALS.map(
     (refusal) => [`proposal-${refusal}`, messages.proposalRefused(7, 300, refusal)] as const,
   ),

@@ -1,6 +1,6 @@
 /** The wire format of the terms of a proposal, and of the messages that refuse or settle one. */
 import { type ByteReader, type ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
-import { readCallId, writeCallId } from "../protocol/call-id.ts";
+import { readCallId, writeCallId, type CallReply } from "../protocol/call-id.ts";
 import { readBytes } from "../codec/field-codec.ts";
 import {
   type ChosenWrite,
@@ -26,17 +26,19 @@ import {
 } from "../codec/schema.ts";
 
 const [IS_PROPOSAL, IS_OVERWRITE, HAS_CALL, HAS_LOCAL_ROLE, HAS_GENERATION] = [1, 2, 4, 8, 16];
-const FLAGS_END = 32;
+const HAS_FOLLOWERS = 32;
+const FLAGS_END = 64;
 
 export function writeTerms(writer: ByteWriter, terms: ProposalTerms | undefined): void {
   if (terms === undefined) return writer.u8(0);
-  const { isOverwrite, call, number, after, generation } = terms;
+  const { isOverwrite, call, number, after, generation, followers } = terms;
   writer.u8(
     IS_PROPOSAL |
       (isOverwrite ? IS_OVERWRITE : 0) |
       (call === undefined ? 0 : HAS_CALL) |
       (terms.hasLocalRole ? HAS_LOCAL_ROLE : 0) |
-      (generation === undefined ? 0 : HAS_GENERATION),
+      (generation === undefined ? 0 : HAS_GENERATION) |
+      (followers === undefined ? 0 : HAS_FOLLOWERS),
   );
   if (generation !== undefined) writer.varint(generation);
   writer.u48(number);
@@ -46,6 +48,12 @@ export function writeTerms(writer: ByteWriter, terms: ProposalTerms | undefined)
   writeCallId(writer, call);
   writer.varint(terms.ballot);
   writer.blob(terms.reply);
+  if (followers === undefined) return;
+  writer.varint(followers.length);
+  for (const follower of followers) {
+    writeCallId(writer, follower.call);
+    writer.blob(follower.outcome);
+  }
 }
 
 export function readTerms(reader: ByteReader): ProposalTerms | undefined {
@@ -63,7 +71,14 @@ export function readTerms(reader: ByteReader): ProposalTerms | undefined {
     ballot: hasCall ? reader.varint() : 0,
     reply: hasCall ? readBytes(reader) : EMPTY_BYTES,
   };
-  return generation === undefined ? terms : { ...terms, generation };
+  const addressed = generation === undefined ? terms : { ...terms, generation };
+  if ((flags & HAS_FOLLOWERS) === 0) return addressed;
+  if (!hasCall) reader.fail();
+  const followers: CallReply[] = [];
+  for (let left = reader.varint(); left > 0 && !reader.failed; left--) {
+    followers.push({ call: readCallId(reader), outcome: readBytes(reader) });
+  }
+  return { ...addressed, followers };
 }
 
 function readNumbers(reader: ByteReader): readonly number[] {

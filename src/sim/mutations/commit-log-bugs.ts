@@ -5,6 +5,7 @@ import { LogRecovery } from "../../core/consensus/commit-log/recovery.ts";
 import { StoredReplies } from "../../core/consensus/commit-log/stored-replies.ts";
 import { Term } from "../../core/consensus/commit-log/term.ts";
 import { PendingRows } from "../../core/protocol/pending-rows.ts";
+import { CommandPlan } from "../../core/replication/coordinator/command-plan.ts";
 import { LinearizableOperation } from "../../core/replication/coordinator/linearizable.ts";
 import { withCommands, withLinearizable, withSingleFaults } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
@@ -80,6 +81,34 @@ function resendNotRecognized(): Undo {
 function repliesForgotten(): Undo {
   return patchMethod(StoredReplies.prototype, "lookUp", () => (_now, _partition, _last, call) => {
     return call.isResent ? "unknown" : "absent";
+  });
+}
+
+/** The command replaces a key of another type before it fails, and the group keeps that view. */
+function failedCommandLeaks(): Undo {
+  return patchMethod(CommandPlan.prototype, "runInGroup", (original) => {
+    return function (this: CommandPlan, env, admitted, opened) {
+      const outcome = original.call(this, env, admitted, opened);
+      if (outcome?.kind !== "failed") return outcome;
+      opened.view.clear();
+      original.call(this, env, admitted, opened);
+      return outcome;
+    };
+  });
+}
+
+/** Long ticks, in which several clients change the same keys. */
+function onBusyKeys(base: RunOptions): RunOptions {
+  const changes = {
+    simulation: { nodes: 1, replicas: 1, turnMsMax: 30 },
+    workload: { operationsMax: 10 },
+  };
+  return withCommands(withLinearizable(targetedRun(base, changes)), {
+    teams: [8],
+    shapes: ["slot"],
+    thinkMsMean: 30,
+    commandsMax: 1_500,
+    expiryRate: 0,
   });
 }
 
@@ -192,6 +221,14 @@ export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [
       "a value reads as expired before the log has deleted it",
       expiryNotAgreed,
       onExpiringValues,
+    ),
+  ],
+  [
+    "failed-command-leaks",
+    bug(
+      "a command group commits the changes of a command that has failed",
+      failedCommandLeaks,
+      onBusyKeys,
     ),
   ],
   ["resend-not-recognized", bug("a resent write runs again", resendNotRecognized)],

@@ -15,7 +15,7 @@ import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { type CallId, writeCallId } from "../../protocol/call-id.ts";
 import type { LogProposal, ReplyLookup, StoredReply } from "../../protocol/log-term.ts";
-import { REPLY_HEAD_BYTES, type ReplyStore } from "../../protocol/reply-store.ts";
+import { REPLY_HEAD_BYTES, type ReplyStore, repliesBytes } from "../../protocol/reply-store.ts";
 import type { EntrySpan, LogEntry, ReplyRequest, ReplyResponse } from "./messages.ts";
 
 const SPANS_MAX = 256;
@@ -171,15 +171,15 @@ export function encodeReplies(
   tokens: readonly number[],
 ): Uint8Array {
   let bytes = 0;
-  for (const { reply } of proposals) bytes += reply ? REPLY_HEAD_BYTES + reply.outcome.length : 0;
+  for (const { replies } of proposals) bytes += repliesBytes(replies);
   if (bytes === 0) return EMPTY_BYTES;
   const writer = new ByteWriter(allocTransient(bytes + REPLY_HEAD_BYTES));
   for (let at = 0; at < proposals.length; at++) {
-    const { reply } = proposals[at]!;
-    if (reply === undefined) continue;
-    writeCallId(writer, reply.call);
-    writer.u64(tokens[at]!);
-    writer.blob(reply.outcome);
+    for (const { call, outcome } of proposals[at]!.replies) {
+      writeCallId(writer, call);
+      writer.u64(tokens[at]!);
+      writer.blob(outcome);
+    }
   }
   return writer.view();
 }

@@ -37,7 +37,7 @@ import {
   type LogTail,
   rowBytes,
 } from "./messages.ts";
-import { REPLY_HEAD_BYTES } from "../../protocol/reply-store.ts";
+import { repliesBytes } from "../../protocol/reply-store.ts";
 import { encodeReplies } from "./stored-replies.ts";
 import { TermAgreement } from "./term-agreement.ts";
 import type { Voters } from "./voters.ts";
@@ -159,7 +159,8 @@ export class Term implements LogTerm, DeadlineTarget {
 
   isProposed(call: CallId): boolean {
     if (!call.isResent && call.timeMs > this.#resentMs) return false;
-    const isOfCall = ({ reply }: LogProposal): boolean => isSameCall(call, reply?.call);
+    const isOfCall = ({ replies }: LogProposal): boolean =>
+      replies.some((reply) => isSameCall(call, reply.call));
     return this.#queue.some(isOfCall) || this.#round?.proposals.some(isOfCall) === true;
   }
 
@@ -168,8 +169,9 @@ export class Term implements LogTerm, DeadlineTarget {
   }
 
   propose(proposal: LogProposal): void {
-    const call = proposal.reply?.call;
-    if (call?.isResent) this.#resentMs = Math.max(this.#resentMs, call.timeMs);
+    for (const { call } of proposal.replies) {
+      if (call.isResent) this.#resentMs = Math.max(this.#resentMs, call.timeMs);
+    }
     this.#env.pending.add(proposal.changes);
     this.#queue.push(proposal);
     if (this.#round === undefined) this.#defer();
@@ -494,8 +496,8 @@ export function positionAt(wallMs: number): number {
   return Math.min(Math.max(1, Math.floor(wallMs) * 1_000), POSITION_MAX);
 }
 
-function bytesOf({ rows, reply }: LogProposal): number {
-  return rowBytes(rows) + (reply ? REPLY_HEAD_BYTES + reply.outcome.length : 0);
+function bytesOf({ rows, replies }: LogProposal): number {
+  return rowBytes(rows) + repliesBytes(replies);
 }
 
 function changesOf(proposals: readonly LogProposal[]): readonly RowChange[] {
@@ -528,7 +530,7 @@ function entryOf(
       groupSizes.push(isOpen && !proposal.isDependent ? groupSizes.pop()! + size : size);
     }
     isOpen = size > 0;
-    fenceMs = Math.max(fenceMs, proposal.reply?.call.timeMs ?? 0);
+    for (const { call } of proposal.replies) fenceMs = Math.max(fenceMs, call.timeMs);
     for (const row of proposal.rows) rows.push(row);
     return token + groupSizes.length - 1;
   });

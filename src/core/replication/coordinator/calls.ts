@@ -2,8 +2,7 @@
 import { ByteReader, ByteWriter, copyTransient } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { bucketOf } from "../../model/ring/key.ts";
-import type { CallId } from "../../protocol/call-id.ts";
-import type { LogProposal } from "../../protocol/log-term.ts";
+import type { CallId, CallReply } from "../../protocol/call-id.ts";
 import { readOutcome, writeOutcome } from "../../protocol/outcome-codec.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import { RETENTION_MS } from "../../protocol/reply-store.ts";
@@ -81,7 +80,7 @@ export function encodeReply(
   request: ClientRequest,
   outcome: Outcome,
   bytesMax: number,
-): LogProposal["reply"] {
+): CallReply | undefined {
   const { call } = request;
   if (call === undefined) return undefined;
   const writer = new ByteWriter(SCRATCH);

@@ -1,7 +1,7 @@
 /**
  * The plan of a mutation, of a delete without a context, and of any put or delete that replaces a
  * large collection. It runs a command on the view of one key: `CLEAR` for a delete, and `REPLACE`
- * for a put.
+ * for a put. The followers of a mutation (`command-group.ts`) run on the same view.
  *
  * A large collection is stored as a header, which is the row of its own key and has its TTL, and
  * further rows called chunks. A removal of more chunks than fit in one write takes several commits,
@@ -18,6 +18,7 @@ import type { CommandRun } from "../../commands/command-run.ts";
 import { callOf, type CommandCall } from "../../commands/command.ts";
 import { CHECK_MARKER, CLEAR, REPLACE } from "../../commands/keys.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
+import { recordBytes } from "../../model/causality/record-codec.ts";
 import type { Collection } from "../../model/crdt/collection.ts";
 import {
   type RowSteps,
@@ -27,22 +28,43 @@ import {
 } from "../../model/crdt/row-router.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { AtomicItem } from "../../protocol/atomic-batch.ts";
-import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
+import {
+  type CoreReceipt,
+  type Outcome,
+  type Failed,
+  failed,
+  type ReplyOutcome,
+} from "../../protocol/outcomes.ts";
 import { type ClientRequest, isOrderedMode } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
+import { mayShareWrite } from "./command-group.ts";
 import { type DraftKey, removalRowsOf, Draft, entryRowsOf } from "./draft.ts";
 import type { LocalCollection, CoordinatorEnv } from "./env.ts";
-import { type AdmittedRequest, emptyReceipt, contextFor } from "./operation.ts";
+import {
+  type AdmittedRequest,
+  emptyReceipt,
+  contextFor,
+  type Followers,
+  fullReceipt,
+} from "./operation.ts";
 import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
+import { withReceipt } from "./calls.ts";
 import { bitCount } from "../../base/bit-count.ts";
 import { commandRunOf, replyOutcome, runOnView } from "./read-outcomes.ts";
 import { versionOfDots } from "../../model/crdt/key-version.ts";
 import { commandOf } from "../../commands/table.ts";
 
+/** The share of `request.recordBytesMax` that the rows and replies of a group may have. */
+const GROUP_BYTES_RATIO = 1 / 8;
+/** About the size of a stored reply, besides its data. */
+const REPLY_OVERHEAD_BYTES = 128;
+
 export class CommandPlan implements Plan {
   readonly #reads: Reads;
   readonly #call: CommandCall;
+  /** Whether other commands have joined. It is set when the prepare begins. */
+  #hasFollowers: boolean | undefined = undefined;
   #run: CommandRun | undefined = undefined;
   /**
    * The view on which the command has cleared the key, while its chunks are being removed. It shows
@@ -62,7 +84,11 @@ export class CommandPlan implements Plan {
     this.#reads = { keys: [rowId.key], needsQuorum };
   }
 
-  reads(_now: Instant, _write: PlannedWrite): Reads {
+  reads(_now: Instant, { admitted, keys }: PlannedWrite): Reads {
+    if (this.#hasFollowers === undefined) {
+      this.#hasFollowers = admitted.followers?.close() === true;
+      if (this.#hasFollowers) keys.ignoreEarlierResponses();
+    }
     return this.#locked === undefined ? this.#reads : NO_READS;
   }
 
@@ -74,6 +100,12 @@ export class CommandPlan implements Plan {
     const { env, admitted } = write;
     const { key } = admitted.rowId;
     if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
+    if (this.#hasFollowers) {
+      this.#hasFollowers = false;
+      const result = this.#runGroup(now, write, admitted.followers!);
+      if (result !== undefined) return result;
+      admitted.followers!.dissolve(false);
+    }
     const draft = new Draft(write, this.#cleared?.view.wallMs ?? planTimeOf(env, admitted));
     const locked = this.#locked;
     const opened = locked
@@ -121,6 +153,65 @@ export class CommandPlan implements Plan {
     if (isRejected && collection.unconfirmed === this.#removed) collection.unconfirmed = [];
   }
 
+  /**
+   * Runs one command of a group. A view cannot undo a change, so this returns undefined if the
+   * command has failed after one, or needs a further commit.
+   */
+  runInGroup(
+    env: CoordinatorEnv,
+    admitted: AdmittedRequest,
+    { key, view }: DraftKey,
+  ): ReplyOutcome | Failed | undefined {
+    const { steps } = view;
+    const stepCount = steps.length;
+    const rowsMax = rowsMaxOf(env, admitted);
+    const run = commandRunOf(env, admitted, key, callOfWrite(admitted.request), rowsMax);
+    const failure = runOnView(env, run, view);
+    if (failure !== undefined) {
+      return view.steps === steps && steps.length === stepCount ? failure : undefined;
+    }
+    if (!run.isDone || (view.isCleared && view.stored.chunkCount > rowsMax)) return undefined;
+    return replyOutcome(run, fullReceipt(env, admitted));
+  }
+
+  /** Returns undefined, and discards the view, unless one commit can stand for all commands. */
+  #runGroup(now: Instant, write: PlannedWrite, followers: Followers): Commit | Outcome | undefined {
+    const { env, admitted, keys } = write;
+    const { key, w } = admitted.request;
+    if (!keys.hasQuorum(key) || !mayShareWrite(env, admitted)) return undefined;
+    const all = [admitted, ...followers.select(now, (each) => write.acceptsCall(now, each))];
+    const draft = new Draft(write, Math.max(...all.map((each) => planTimeOf(env, each))));
+    const opened = draft.open(now, key)!;
+    if (all.length === 1 || "kind" in opened || opened.collection?.unconfirmed.length)
+      return undefined;
+    const outcomes: Outcome[] = [];
+    let bytesLeft = env.config.recordBytesMax * GROUP_BYTES_RATIO;
+    for (const each of all) {
+      const outcome = this.runInGroup(env, each, opened);
+      if (outcome === undefined || (bytesLeft -= storedReplyBytes(outcome)) < 0) return undefined;
+      // The followers take a failure of the first command for one of the write.
+      if (outcome.kind === "failed" && each === admitted) return undefined;
+      outcomes.push(outcome);
+    }
+    const { isCleared, steps, writtenBytes } = opened.view;
+    // A clear leaves no trace of the writes before it, which `WATCH` must notice.
+    if (isCleared && steps.length === 1 && writtenBytes > 0) return undefined;
+    // A value that is too large must fail even if a later command has removed it.
+    if (writtenBytes > bytesLeft || draft.isExpiring(opened)) return undefined;
+    const changes = draft.allChanges([opened]);
+    if ("kind" in changes) return undefined;
+    for (const change of changes) {
+      bytesLeft -= change.key.length + recordBytes(change.delta);
+      // A new TTL needs the write level of the bucket, which the other commands do not.
+      if (bytesLeft < 0 || (change.changesTtl && w !== "default")) return undefined;
+    }
+    followers.onRun(outcomes.slice(1), changes.length > 0);
+    const onQuorum = (receipt: CoreReceipt): Outcome => withReceipt(outcomes[0]!, receipt);
+    return changes.length > 0
+      ? { kind: "commit", changes, onQuorum }
+      : onQuorum(emptyReceipt(env, admitted));
+  }
+
   #checkStart({ admitted, keys }: PlannedWrite, { key, view }: DraftKey): Failed | undefined {
     // An eviction spares a collection that has changed, or that is about to.
     if (admitted.isWanted !== undefined && (!admitted.isWanted() || keys.isShared(key))) {
@@ -132,9 +223,7 @@ export class CommandPlan implements Plan {
   /** Runs the command, and returns the steps of as many rows as fit in one write. */
   #apply({ env, admitted }: PlannedWrite, opened: DraftKey): readonly RowSteps[] | Failed {
     const { view } = opened;
-    // In a linearizable bucket, no request may see a part of the removal.
-    const rowsMax =
-      admitted.request.mode === "linearizable" ? entryRowsOf(env, opened.key) : removalRowsOf(env);
+    const rowsMax = rowsMaxOf(env, admitted);
     // From a client, a marker check only reads.
     const isMarkerCheck = this.#call.command === CHECK_MARKER && admitted.onOutcome !== undefined;
     const isExpired = view.stored.isExpired(view.wallMs);
@@ -183,6 +272,17 @@ export function callOfWrite(write: ClientRequest | AtomicItem): CommandCall {
   if (write.operation === "mutate") return write.body;
   if (write.operation !== "put") return callOf(CLEAR, undefined);
   return callOf(REPLACE, { value: write.value, ttlMs: write.ttlMs || Infinity });
+}
+
+/** In a linearizable bucket, no request may see a part of a removal. */
+function rowsMaxOf(env: CoordinatorEnv, { request }: AdmittedRequest): number {
+  return request.mode === "linearizable" ? entryRowsOf(env, request.key) : removalRowsOf(env);
+}
+
+function storedReplyBytes(outcome: ReplyOutcome | Failed): number {
+  const bytes =
+    outcome.kind === "failed" ? outcome.detail.length : outcome.command.replyBytes?.(outcome.reply);
+  return REPLY_OVERHEAD_BYTES + (bytes ?? 0);
 }
 
 function outcomeOf(

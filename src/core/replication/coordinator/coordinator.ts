@@ -66,6 +66,7 @@ import type {
   RequestChanges,
 } from "./env.ts";
 import { isCollectionQuery, isLarge } from "./local-rows.ts";
+import { CommandGroups, Follower } from "./command-group.ts";
 import { CommandPlan } from "./command-plan.ts";
 import { OpenKeys } from "./open-keys.ts";
 import type { Plan } from "./plan.ts";
@@ -182,6 +183,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly silence: SilentPeers = new SilentPeers(this);
   readonly programs: PlanQueues = new PlanQueues();
   readonly turns: Turns = new Turns();
+  readonly groups: CommandGroups = new CommandGroups(this);
   readonly #operations: IdTable<CoordinatorOperation | FastRequest>;
   readonly #fastPath: CoordinatorFastPath;
   readonly #limit: InFlightLimit;
@@ -342,7 +344,10 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if ("kind" in admitted) return this.#reject(request, forwarder, admitted);
     const operation = this.#operationFor(now, admitted, true);
     if ("kind" in operation) return this.#reject(request, forwarder, operation);
-    this.#start(now, operation);
+    this.#count(operation.admitted);
+    this.#add(now, operation);
+    if (!(operation instanceof Follower)) this.groups.flushBefore(now, request);
+    if (planOf(operation) === undefined || !this.groups.begin(operation)) operation.start(now);
   }
 
   /** Rejects a request that has waited in vain for its rows or for the layout. */
@@ -375,7 +380,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   }
 
   startPart(now: Instant, part: CoordinatorOperation): void {
-    this.#open(now, part);
+    this.#add(now, part);
+    part.start(now);
   }
 
   #storeChosen(proposal: WriteProposal): WriteProposal["stored"] {
@@ -436,12 +442,9 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if ("kind" in checked) return onOutcome(now, checked);
     const operation = this.#operationFor(now, { ...checked, ...own, skipsStall: true }, false);
     if ("kind" in operation) return onOutcome(now, operation);
-    this.#start(now, operation);
-  }
-
-  #start(now: Instant, operation: CoordinatorOperation): void {
     this.#count(operation.admitted);
-    this.#open(now, operation);
+    this.#add(now, operation);
+    operation.start(now);
   }
 
   #count({ bytes }: RequestSpan): void {
@@ -477,10 +480,9 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     }
   }
 
-  #open(now: Instant, operation: CoordinatorOperation): void {
+  #add(now: Instant, operation: CoordinatorOperation): void {
     this.makeRoom(now);
     this.#operations.set(operation.admitted.id, operation);
-    operation.start(now);
   }
 
   /**
@@ -618,7 +620,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     for (const id of this.#openCalls.ids.get(call.nonce) ?? []) {
       const operation = this.#operation(now, id);
       if (operation?.hasResponded !== false) continue;
-      if (operation instanceof WriteOperation) return operation;
+      if (operation instanceof WriteOperation || operation instanceof Follower) return operation;
       if (operation instanceof SettleOperation && id < own) return operation;
     }
     return undefined;
@@ -690,7 +692,12 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (changes?.isInDoubt) {
       admitted.request = withCallId(request, { ...request.call!, isResent: true });
     }
-    const operation = before.successor(admitted) ?? this.#operationFor(now, admitted, false);
+    const successor = before.successor(admitted);
+    if (successor === undefined) {
+      admitted.followers?.dissolve(admitted.isInDoubt === true);
+      admitted.followers = undefined;
+    }
+    const operation = successor ?? this.#operationFor(now, admitted, false);
     if ("kind" in operation) return this.#fail(now, admitted, operation);
     this.#openBytes += admitted.bytes;
     this.#operations.set(admitted.id, operation);
@@ -733,6 +740,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.onResponded(now, admitted);
     if (admitted.onOutcome !== undefined) return admitted.onOutcome(now, outcome);
     this.#reject(admitted.request, admitted.forwarder, outcome, admitted.timer.timing);
+    admitted.followers?.end(now, outcome);
   }
 
   /** A new write counts toward the write stall. One that restarts waits only for eviction. */
@@ -782,6 +790,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       if (stall !== undefined) return stall;
     }
     if (lacksRole && this.#shouldClaim(admitted)) return new HandoverWait(this, admitted);
+    const follower = isNew ? this.groups.follow(admitted) : undefined;
+    if (follower !== undefined) return follower;
     if (isLinearizable) return new LinearizableOperation(this, admitted, this.#planFor(admitted));
     if (isReadOnly(request.operation)) return this.#readFor(now, admitted);
     if (isFenced && !lacksRole) this.roles.onTakenOver(roleOfRequest(admitted));
@@ -949,6 +959,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       context,
       forwarder,
       forwarderDigest,
+      followers: undefined,
       startedAt: now,
       runsAt: now,
       deadlineAt: now + timeoutMs,

@@ -30,6 +30,7 @@ import {
   unknownCall,
   withReceipt,
 } from "./calls.ts";
+import { type CallReply, NO_REPLIES } from "../../protocol/call-id.ts";
 import type { LogProposal, LogRow, LogTerm, ProposalFate } from "../../protocol/log-term.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
@@ -146,8 +147,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       this.#followProposals(undefined, this.#resume);
       return false;
     }
-    // The time that a refusal offers must also pass the fence of a bucket move.
-    const fenceMs = Math.max(term.fenceMs, env.layout().catalogue.logFenceMs);
+    const fenceMs = this.#fenceMs;
     const found = checkCallTime(env, admitted, fenceMs) ?? term.lookUp(now, call, this.#resume);
     if (found === "absent") return true;
     if (found === undefined) this.#phase = "waiting";
@@ -159,6 +159,18 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       this.#finish(now, withReceipt(decodeReply(found.outcome), receipt));
     }
     return false;
+  }
+
+  acceptsCall(now: Instant, follower: AdmittedRequest): boolean {
+    const term = this.#term!;
+    const call = follower.request.call!;
+    if (checkCallTime(this.env, follower, this.#fenceMs) !== undefined) return false;
+    return !term.isProposed(call) && term.lookUp(now, call, () => {}) === "absent";
+  }
+
+  /** The time that a refusal offers must also pass the fence of a bucket move. */
+  get #fenceMs(): number {
+    return Math.max(this.#term!.fenceMs, this.env.layout().catalogue.logFenceMs);
   }
 
   /** A commit that is in the log is resent when its term ends. */
@@ -358,10 +370,12 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       : commit && (this.#onQuorum(commit) as Outcome);
     const bytesLeft = entryBytesMax(env) - bytes;
     const reply = outcome && encodeReply(request, outcome, bytesLeft);
+    const replies = reply ? [reply] : [];
+    if (admitted.followers?.hasRun) replies.push(...admitted.followers.replies());
     const proposal: LogProposal = {
       changes,
       rows: this.#withResults(rows, changes, bytesLeft - (reply?.outcome.length ?? 0), !commit),
-      reply,
+      replies,
       onlyDeletes,
       isDependent: this.keys.hasPending,
       deadlineAt: admitted.deadlineAt,
@@ -404,9 +418,10 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     return commit.onQuorum(this.#receiptOf(0, -1, 1), acks);
   }
 
-  /** Fails a write whose commit cannot be proposed. */
+  /** Fails a write whose commit cannot be proposed, unless a follower may be the cause. */
   #refuse(now: Instant, failure: Failed): void {
-    if (this.mustStoreReply()) this.#confirm(now, failure, NO_READS);
+    if (this.admitted.followers?.hasRun) this.#startOver(now);
+    else if (this.mustStoreReply()) this.#confirm(now, failure, NO_READS);
     else this.#finish(now, failure);
   }
 
@@ -416,8 +431,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   /** Passes through the log behind all earlier proposals, without changes. */
-  #followProposals(reply: LogProposal["reply"], done: LogProposal["done"]): void {
-    const empty = { changes: [], rows: [], reply, onlyDeletes: true, isDependent: true };
+  #followProposals(reply: CallReply | undefined, done: LogProposal["done"]): void {
+    const replies = reply ? [reply] : NO_REPLIES;
+    const empty = { changes: [], rows: [], replies, onlyDeletes: true, isDependent: true };
     const { deadlineAt } = this.admitted;
     this.#term!.propose({ ...empty, deadlineAt, onSend: () => true, done });
   }

@@ -13,6 +13,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import { sealContext } from "../../model/causality/sealed-context.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { CallReply } from "../../protocol/call-id.ts";
 import {
   type ForwarderDigest,
   type RejectReason,
@@ -35,6 +36,24 @@ export interface RegionRoute {
   readonly readSets: readonly QuorumSet[] | undefined;
   /** The write replicas of each other region. */
   readonly remote: readonly number[];
+}
+
+/** The later commands that share the write of a request (`command-group.ts`). */
+export interface Followers {
+  /** Whether the result of the request's plan includes their commands. */
+  readonly hasRun: boolean;
+  /** Lets no further command join. Returns whether any has joined. */
+  close(): boolean;
+  /** Returns those that may run now, in order. The others leave. */
+  select(now: Instant, mayRun: (follower: AdmittedRequest) => boolean): readonly AdmittedRequest[];
+  /** Takes the outcomes of the selected followers. */
+  onRun(outcomes: readonly Outcome[], hasChanges: boolean): void;
+  /** The commit must store these atomically with its rows. */
+  replies(): readonly CallReply[];
+  /** Takes the outcome of the request. */
+  end(now: Instant, outcome: Outcome): void;
+  /** Lets each go on alone. Set `isInDoubt` if the commit may still take effect. */
+  dissolve(isInDoubt: boolean): void;
 }
 
 /** A validated request, with its consistency levels resolved to replica counts. */
@@ -68,6 +87,8 @@ export interface AdmittedRequest {
   /** The peer that forwarded the request, or undefined if a client sent it to this node. */
   readonly forwarder: NodeId | undefined;
   readonly forwarderDigest?: ForwarderDigest | undefined;
+  /** Set for the first command of a group. */
+  followers?: Followers | undefined;
   /** Set for a request that the node itself has made. It replaces the reply and its event. */
   readonly onOutcome?: (now: Instant, outcome: Outcome) => void;
   /** Set for an eviction, which is canceled if its collection has changed in the meantime. */
@@ -295,6 +316,7 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     this.#accountWait(now);
     if (forwarder === undefined) effects.reply(request.id, outcome, timer.timing);
     else effects.send(forwarder, forwardResponse(request.id, outcome, timer.timing));
+    this.admitted.followers?.end(now, outcome);
   }
 
   #accountWait(now: Instant): void {

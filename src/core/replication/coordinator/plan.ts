@@ -2,7 +2,7 @@
  * The part of a write that depends on its request. `write.ts` runs every plan in the same way.
  *
  *     value-plan.ts      puts, and deletes with a context: they replace versions
- *     command-plan.ts    mutations, and other deletes: a command on the view of one key
+ *     command-plan.ts    mutations, and other deletes: commands on the view of one key
  *     batch-plan.ts      atomic batches: checks of keys and ranges, and writes of several keys
  *     program-plan.ts    transactions: a program on the views of the keys that it uses
  *     unique-plan.ts     any of those, with the check of a bucket's unique indexes
@@ -47,6 +47,8 @@ export interface PlannedWrite {
   readonly keys: PreparedKeys;
   /** Prepares the keys that the plan needs now, and then runs it. */
   proceed(now: Instant): void;
+  /** Whether a commit may include the call of this follower now. */
+  acceptsCall(now: Instant, follower: AdmittedRequest): boolean;
 }
 
 /** One atomic write of one or more rows with distinct keys. */

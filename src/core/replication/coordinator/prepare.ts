@@ -132,10 +132,11 @@ export class PreparedKeys {
     new Set();
   #unread: (Key | PreparedRange | PreparedEntry)[] = [];
   /** The comparisons of roots that began before this write. They say nothing about it. */
-  readonly #earlierComparisons: number;
+  #earlierComparisons: number;
   #hasCompared = false;
   #needsQuorum = false;
   #hasGivenUp = false;
+  #ignoresDigest = false;
   /** Whether `prepare` is running, so that a read that ends at once must not call `onReady`. */
   #isStarting = false;
   #isClosed = false;
@@ -179,6 +180,12 @@ export class PreparedKeys {
       else this.#startReads(now);
       if (this.#isClosed || this.isReading) return false;
     }
+  }
+
+  /** Call this before the first read if the write also serves requests that have arrived later. */
+  ignoreEarlierResponses(): void {
+    this.#ignoresDigest = true;
+    this.#earlierComparisons = this.#env.agreements.comparisons;
   }
 
   /** The time at which `giveUp` is due. The write must keep enough time to try a fallback. */
@@ -629,7 +636,7 @@ export class PreparedKeys {
     const { replicas, regions } = write;
     const majority = regions === undefined ? (replicas.length >> 1) + 1 : replicas.length;
     const repairNeeded = isDamaged ? Math.max(1, Math.min(majority, replicas.length - 1)) : 0;
-    const hasDigest = key === write.rowId.key && this.trustsDigest(now);
+    const hasDigest = key === write.rowId.key && !this.#ignoresDigest && this.trustsDigest(now);
     // Copied field by field, because V8 gives each result of a spread its own hidden class.
     return {
       id: this.#env.nextId(),

@@ -162,6 +162,12 @@ export class ProposalRound {
         : { key: keyBeside(rowId.key), delta: EMPTY_BYTES, more: NO_ROWS };
     const leftMs = remainingMs(this.#admitted, now);
     const sent = { ...terms, call: terms.call && agedBy(terms.call, now - startedAt) };
+    if (terms.followers !== undefined) {
+      // They have arrived later, but an age that is too high can only cause a refusal.
+      sent.followers = terms.followers.map(({ call, outcome }) => {
+        return { call: agedBy(call, now - startedAt), outcome };
+      });
+    }
     const message = write(id, epoch, gcEpoch, leftMs, key, delta, more, sent, stamp);
     this.awaited |= targets;
     for (let at = 0; at < replicas.length; at++) {

@@ -10,14 +10,13 @@
  * All of this is in memory. A replica therefore has a floor, which is the time since which it has
  * forgotten nothing. It takes no part in calls from before that time.
  */
-import { ByteReader, type ByteWriter, varintBytes } from "../../base/bytes.ts";
+import { ByteReader, ByteWriter, EMPTY_BYTES, varintBytes } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { WallTime } from "../../base/wall-time.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { CallId } from "../../protocol/call-id.ts";
-import { readKey, writeKey } from "../../codec/key-codec.ts";
+import { type CallId, type CallReply, NO_REPLIES } from "../../protocol/call-id.ts";
 import type {
   ChosenWrite,
   RowDelta,
@@ -41,13 +40,17 @@ const SAME_BOOT = 2 ** 24;
 
 const [OPEN, RETRACTED, DURABLE, COMPLETE] = [0, 1, 2, 3];
 const STATE_BYTES = 5;
+const SCRATCH = new Uint8Array(4 * 1024);
 
 /** A vote in the reply store, whose state changes in place. */
 export class Vote {
   readonly #writer: ByteWriter;
   readonly #at: number;
+  /** The vote for another call of the same proposal, which has the same state. */
+  readonly #other: Vote | undefined;
 
-  constructor(writer: ByteWriter) {
+  constructor(writer: ByteWriter, other: Vote | undefined) {
+    this.#other = other;
     this.#writer = writer;
     this.#at = writer.length;
     writer.u8(OPEN);
@@ -57,16 +60,19 @@ export class Vote {
   /** Only for a vote that nobody has seen, or that of a coordinator whom all others refuse. */
   retract(): void {
     this.#writer.bytes[this.#at] = RETRACTED;
+    this.#other?.retract();
   }
 
   onDurable(): void {
     this.#writer.bytes[this.#at] ||= DURABLE;
+    this.#other?.onDurable();
   }
 
   /** Records the bitmask of the replicas with which the write has reached its quorum. */
   onQuorum(replicas: number): void {
     this.#writer.bytes[this.#at] = COMPLETE;
     this.#writer.patchU32(this.#at + 1, replicas);
+    this.#other?.onQuorum(replicas);
   }
 }
 
@@ -203,21 +209,29 @@ export class Votes implements Subsystem {
     reply: Uint8Array,
     rows: readonly RowDelta[],
     isStoredNext = false,
+    followers: readonly CallReply[] = NO_REPLIES,
   ): Vote {
-    this.#latestVoteMs = Math.max(this.#latestVoteMs, call.timeMs);
     const gcEpoch = this.#deps.gcEpoch();
     const time = isStoredNext ? this.#deps.journals.feedTime(rows) : 0;
-    let bytes = STATE_BYTES + varintBytes(gcEpoch) + varintBytes(time);
-    bytes += varintBytes(reply.length) + reply.length;
-    for (const { key } of rows) bytes += varintBytes(key.length) + key.length;
+    const key = rows[0]?.key ?? "";
+    const laterKeys = rows.length > 1 ? encodeLaterKeys(rows) : EMPTY_BYTES;
+    const keyBytes = varintBytes(key.length) + key.length + laterKeys.length;
+    const commonBytes = STATE_BYTES + varintBytes(gcEpoch) + varintBytes(time) + keyBytes;
     const losses = this.#losses[partition] ?? 0;
-    const writer = this.#deps.replies.add(now, VOTES, call, losses, bytes);
-    const vote = new Vote(writer);
-    writer.varint(gcEpoch);
-    writer.varint(time);
-    writer.blob(reply);
-    for (const { key } of rows) writeKey(writer, key);
-    return vote;
+    let vote: Vote | undefined;
+    for (let at = 0; at <= followers.length; at++) {
+      const each = at === 0 ? { call, outcome: reply } : followers[at - 1]!;
+      this.#latestVoteMs = Math.max(this.#latestVoteMs, each.call.timeMs);
+      const bytes = commonBytes + varintBytes(each.outcome.length) + each.outcome.length;
+      const writer = this.#deps.replies.add(now, VOTES, each.call, losses, bytes);
+      vote = new Vote(writer, vote);
+      writer.varint(gcEpoch);
+      writer.varint(time);
+      writer.blob(each.outcome);
+      writer.binary(key);
+      if (laterKeys.length > 0) writer.raw(laterKeys);
+    }
+    return vote!;
   }
 
   /** A proposal that arrives twice must not get another answer. */
@@ -298,8 +312,7 @@ export class Votes implements Subsystem {
     const journaled = isJournaled ? this.#deps.journals.recordsAfter(time) : undefined;
     const rows: RowDelta[] = [];
     let bytes = reply.length;
-    while (state !== COMPLETE && reader.remaining > 0) {
-      const key = readKey(reader);
+    for (const key of state === COMPLETE ? [] : readKeys(reader)) {
       const record = journaled?.(key) ?? this.#deps.recordBytes(partition, key);
       if (record === DAMAGED || losses !== (this.#losses[partition] ?? 0)) return undefined;
       if (record === undefined) continue;
@@ -309,4 +322,28 @@ export class Votes implements Subsystem {
     }
     return { reply, replicas, gcEpoch: isJournaled ? votedIn : this.#deps.gcEpoch(), rows };
   }
+}
+
+/**
+ * Each key after the first is stored as the length of the prefix that it shares with the previous
+ * one, and its rest. Every call of a command group names all chunks, whose keys hardly differ.
+ */
+function encodeLaterKeys(rows: readonly RowDelta[]): Uint8Array {
+  const writer = new ByteWriter(SCRATCH);
+  for (let at = 1; at < rows.length; at++) {
+    const [before, key] = [rows[at - 1]!.key, rows[at]!.key];
+    let shared = 0;
+    while (shared < key.length && key[shared] === before[shared]) shared++;
+    writer.varint(shared);
+    writer.binary(key.slice(shared));
+  }
+  return writer.view();
+}
+
+function readKeys(reader: ByteReader): readonly Key[] {
+  const keys = [reader.binary()];
+  while (reader.remaining > 0) {
+    keys.push(keys.at(-1)!.slice(0, reader.varint()) + reader.binary());
+  }
+  return keys[0] === "" ? [] : (keys as Key[]);
 }

@@ -191,6 +191,10 @@ export class WriteOperation
     return this.#term !== env.roles.termOf(roleOfRequest(admitted));
   }
 
+  acceptsCall(now: Instant, { request, rowId, startedAt }: AdmittedRequest): boolean {
+    return this.proposes() && mayPropose(now, this.env, request.call!, rowId.partition, startedAt);
+  }
+
   /** The replicas decide the fate of a proposal, whatever this node's layout is by then. */
   override get isOutdated(): boolean {
     return this.#proposed === undefined;
@@ -410,7 +414,9 @@ export class WriteOperation
     const outcome = this.#replyOf(planned);
     const bytesLeft = env.config.recordBytesMax - bytesOf(rows);
     const reply = encodeReply(request, outcome, bytesLeft)?.outcome ?? EMPTY_BYTES;
-    this.#vote = proposal.vote = call && env.votes.add(now, partition, call, reply, rows);
+    const followers = admitted.followers?.hasRun ? admitted.followers.replies() : undefined;
+    proposal.vote = call && env.votes.add(now, partition, call, reply, rows, false, followers);
+    this.#vote = proposal.vote;
     env.proposals.add(proposal);
     if (rows.length > 0) env.proposals.use(headerKeyOf(rows[0]!.key));
     const terms = {
@@ -422,7 +428,13 @@ export class WriteOperation
       ballot,
       reply,
     };
-    const round = new ProposalRound(env, admitted, proposal, terms, now);
+    const round = new ProposalRound(
+      env,
+      admitted,
+      proposal,
+      followers ? { ...terms, followers } : terms,
+      now,
+    );
     const isFinal = planned.isPartial !== true && rows.length > 0;
     this.#proposed = { round, commit: isFinal ? withOutcome(planned, outcome) : planned };
     admitted.timer.begin(now, "replicas");
@@ -454,7 +466,8 @@ export class WriteOperation
     if (this.hasResponded) return this.close(now);
     if (now >= admitted.deadlineAt) return this.#finish(now, this.keys.timeoutFailure(true));
     const isStale = refusals.includes("fenced") || refusals.includes("early");
-    if (isStale && !admitted.request.call!.isResent) {
+    // A refusal does not say which call of a group is stale.
+    if (isStale && !admitted.request.call!.isResent && !admitted.followers?.hasRun) {
       return this.#finish(now, staleCall(env, 0, env.votes.timeAt(now)));
     }
     const changes: RequestChanges = refusals.includes("conflict")
