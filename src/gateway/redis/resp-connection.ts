@@ -343,6 +343,9 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     if (!(command instanceof ErrorReply)) {
       // The account counts the arguments of a waiting command, and not the chunks around them.
       const mayWait = session.transaction !== undefined || command.flags.includes("blocking");
+      if (command.isBatchable && !mayWait && this.#replies.length + reader.waitingBytes > 0) {
+        return { command, args, isBatched: true };
+      }
       return { command, args: mayWait ? args.map(retainable) : args };
     }
     if (session.transaction !== undefined) session.transaction.isAborted = true;

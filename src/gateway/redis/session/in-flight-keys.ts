@@ -1,8 +1,8 @@
 /**
  * Tracks the hash slots of a connection's in-flight commands. Pipelined commands may run
  * concurrently, but those that share a slot run in the order sent, unless they only read. Scripts
- * need not wait for each other, because `ProgramBatches` keeps their order. In an unsharded bucket,
- * a script may use any key, so it runs alongside other scripts only.
+ * and batched commands need not wait for each other, because `ProgramBatches` keeps their order. In
+ * an unsharded bucket, a script may use any key, so it runs alongside other scripts only.
  *
  * A client that waits for each reply never has two commands in flight. Its only cost is one stored
  * reference.
@@ -56,7 +56,7 @@ export class InFlightKeys {
 
   #addIfFree(invocation: Invocation): boolean {
     const { command, args } = invocation;
-    const isQueued = command.isScript ?? command.needsIsolation;
+    const isQueued = command.isScript ?? command.needsIsolation ?? invocation.isBatched;
     const use = isQueued ? QUEUED : command.flags.includes("write") ? WRITTEN : READ;
     if (command.keys === ONE_KEY) {
       const hash = hashOf(args[1]!);

@@ -216,6 +216,7 @@ export class RedisSession implements IsolatingSession {
     run: SessionCommand["run"] = invocation.command.run,
   ): CommandResult {
     const { command, args } = invocation;
+    if (invocation.isBatched) return this.isolate(args);
     const mayIsolate =
       command.keys !== ONE_KEY && command.isData && !command.flags.includes("blocking");
     const keys = mayIsolate && !this.isSharded ? keysOf(this.bucket, invocation) : NO_KEYS;
