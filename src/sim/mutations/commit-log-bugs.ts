@@ -104,10 +104,10 @@ function onBusyKeys(base: RunOptions): RunOptions {
     workload: { operationsMax: 10 },
   };
   return withCommands(withLinearizable(targetedRun(base, changes)), {
-    teams: [8],
+    teams: [2],
+    followerRate: 1,
     shapes: ["slot"],
     thinkMsMean: 30,
-    commandsMax: 1_500,
     expiryRate: 0,
   });
 }

@@ -101,6 +101,15 @@ export class CommandGenerator {
     return draw < 77 ? this.#increment() : this.#drawScript();
   }
 
+  /** Returns further mutations of the same key, which can form a command group with this one. */
+  followersOf(first: SimulatedCommand): readonly Mutation[] {
+    if (first.kind !== "mutate") return [];
+    const target = this.#targets.find(({ key }) => key === first.key);
+    if (target !== undefined) return [this.#drawMutation(target), this.#drawMutation(target)];
+    const isCounter = first.key === this.#group.prefix + COUNTER && 2 * this.#bit < BIT_MAX;
+    return isCounter ? [this.#increment(), this.#increment()] : [];
+  }
+
   /** Returns a push to the group's queue: alone, in a batch or in a script. */
   nextPush(): SimulatedCommand {
     const { key } = this.#group.queue!;

@@ -14,6 +14,7 @@ const COMMANDS: CommandOptions = {
   shapes: ["slot", "slot", "slot", "slot", "tuples", "nested"],
   expiryRate: 0.3,
   failoverRate: 0.2,
+  followerRate: 0.2,
 };
 const PLAIN_OPERATIONS_MAX = 100;
 const LINEARIZABLE_KEYS_MAX = 3;

@@ -63,6 +63,8 @@ export interface CommandOptions {
   readonly expiryRate: number;
   /** The probability that a replica coordinates a concurrent command itself, as in a failover. */
   readonly failoverRate: number;
+  /** The share of a team's mutations that are sent with two more of their key, in one tick. */
+  readonly followerRate: number;
   /** Whether a command is retried until the deadline of the client library, and not three times. */
   readonly hasDefaultRetries?: boolean;
 }

@@ -33,6 +33,7 @@ interface Group {
   readonly generator: CommandGenerator;
   readonly client: CommandClient;
   readonly drawsLevels: boolean;
+  readonly followerRate: number;
   commandsLeft: number;
   unknownLeft: number;
 }
@@ -202,6 +203,7 @@ export class RandomWorkload {
       generator,
       client,
       drawsLevels: random.chance(LEVELS_RATE),
+      followerRate: clients > 1 && this.#sim.settings.turnMsMax > 0 ? commands.followerRate : 0,
       commandsLeft: COMMANDS_PER_GROUP,
       // In an available bucket, a write with an unknown outcome is concurrent with all later ones.
       unknownLeft: clients === 1 ? 1 : UNKNOWN_PER_GROUP,
@@ -212,7 +214,7 @@ export class RandomWorkload {
 
   #drawTeamStep(random: Random, group: Group, step: number, forwarded: boolean): Send {
     const sim = this.#sim;
-    const { generator, client, drawsLevels } = group;
+    const { generator, client, drawsLevels, followerRate } = group;
     const command = generator.next(step, client.checkable);
     let node: string;
     // A client soon stops using a node that does not respond.
@@ -220,15 +222,20 @@ export class RandomWorkload {
     while ((!sim.node(node).isUp || sim.node(node).isPaused) && random.chance(0.8));
     const levels = drawsLevels && this.#drawLevels(random, random);
     const options = { ...levels, ignoresContext: random.chance(0.5), forwarded };
-    group.commandsLeft--;
+    const hasFollowers = followerRate > 0 && random.chance(followerRate);
+    const commands = [command, ...(hasFollowers ? generator.followersOf(command) : [])];
+    group.commandsLeft -= commands.length;
     return (onDone) => {
       // A request takes the fast path only if it arrives together with another one.
       if (sim.settings.turnMsMax > 0) sim.client("bystander").get(BYSTANDER.key, { node });
-      client.send(command, node, options, (entry) => {
+      let open = commands.length;
+ for (const each of commands) {
+ client.send(each, node, options, (entry) => {
         if (entry.status === "info") group.unknownLeft--;
         generator.onDone(entry);
-        onDone();
+        if (--open === 0) onDone();
       });
+}
     };
   }
 
