@@ -229,13 +229,13 @@ export class RandomWorkload {
       // A request takes the fast path only if it arrives together with another one.
       if (sim.settings.turnMsMax > 0) sim.client("bystander").get(BYSTANDER.key, { node });
       let open = commands.length;
- for (const each of commands) {
- client.send(each, node, options, (entry) => {
-        if (entry.status === "info") group.unknownLeft--;
-        generator.onDone(entry);
-        if (--open === 0) onDone();
-      });
-}
+      for (const each of commands) {
+        client.send(each, node, options, (entry) => {
+          if (entry.status === "info") group.unknownLeft--;
+          generator.onDone(entry);
+          if (--open === 0) onDone();
+        });
+      }
     };
   }
 
