@@ -182,8 +182,9 @@ export class CommandPlan implements Plan {
     const all = [admitted, ...followers.select(now, (each) => write.acceptsCall(now, each))];
     const draft = new Draft(write, Math.max(...all.map((each) => planTimeOf(env, each))));
     const opened = draft.open(now, key)!;
-    if (all.length === 1 || "kind" in opened || opened.collection?.unconfirmed.length)
+    if (all.length === 1 || "kind" in opened || opened.collection?.unconfirmed.length) {
       return undefined;
+    }
     const outcomes: Outcome[] = [];
     let bytesLeft = env.config.recordBytesMax * GROUP_BYTES_RATIO;
     for (const each of all) {
