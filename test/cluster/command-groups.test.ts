@@ -96,6 +96,15 @@ function resent(request: ClientRequestInit): ClientRequestInit {
 for (const mode of ["linearizable", "overwrite"] as const) {
   const title = `command groups, ${mode}`;
 
+  test(`${title}: a command joins no group that another write has followed`, () => {
+    const cluster = new GroupCluster(mode);
+    const first = cluster.begin(cluster.increments(1));
+    cluster.runUntilCommit();
+    const lines = ["incr", `append ${"x".repeat(20_000)}`, "incr"];
+    const ids = cluster.begin(lines.map((line) => cluster.request(line)));
+    assert.deepEqual(cluster.results([...first, ...ids]), [1, 2, 20_001, "NOT_A_NUMBER"]);
+  });
+
   test(`${title}: 40 commands of two keys are two deltas`, () => {
     const cluster = new GroupCluster(mode);
     const keys = ["{slot}1", "{slot}2"].map((name) => keyOf("b", name));

@@ -13,7 +13,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { CallReply } from "../../protocol/call-id.ts";
 import { type CoreReceipt, failed, type Outcome } from "../../protocol/outcomes.ts";
-import type { ClientRequest } from "../../protocol/requests.ts";
+import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
 import { encodeReply, withReceipt } from "./calls.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation, type Followers } from "./operation.ts";
@@ -181,10 +181,19 @@ export class CommandGroups {
 
   /** Starts the commands that a new request of the same keys must not overtake. */
   flushBefore(now: Instant, { operation, key }: ClientRequest): void {
+    this.#runReleased(now);
     if (this.#open.size === 0) return;
+    // Later commands must not overtake a write either, so they cannot join these groups.
+    if (operation === "batch") this.#open.clear();
     if (operation === "batch" || operation === "range") return this.flush(now);
     const group = this.#open.get(key);
-    if (group !== undefined) this.#start(now, group);
+    if (group === undefined) return;
+    if (!isReadOnly(operation)) group.close();
+    this.#start(now, group);
+  }
+
+  has(key: Key): boolean {
+    return this.#open.size > 0 && this.#open.has(key);
   }
 
   flush(now: Instant): void {

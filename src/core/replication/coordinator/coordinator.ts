@@ -460,7 +460,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     timeoutMs: number,
   ): number | undefined {
     if (this.#checkLimits(request) !== undefined || this.hasTooManyOpen) return undefined;
-    if (!this.hasCapacity(now, timeoutMs)) return undefined;
+    if (!this.hasCapacity(now, timeoutMs) || this.groups.has(request.key)) return undefined;
     if (this.#inFlightBytes + bytes > this.config.inFlightBytesMax) return undefined;
     if (request.operation === "put" && this.#scheduler.isStallingWrites(now)) return undefined;
     return this.#operations.nextId();
