@@ -73,7 +73,7 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
       checker: "sequences",
       apply: () => patchMethod(Handover.prototype, "holds", () => () => true),
       provoke: (base) => {
-        const busy = { teams: [8], thinkMsMean: 5, expiryRate: 0 };
+        const busy = { teams: [8], thinkMsMean: 5, expiryRate: 0, shapes: ["tuples"] } as const;
         const run = withCommands(withPlannedOperations(withModel(base)), busy);
         const network = { ...run.simulation.network, delayMs: 5, delayMsMean: 5 };
         const outages = { intervalMsMean: 50, durationMsMax: 100, kinds: ["drain"] } as const;
