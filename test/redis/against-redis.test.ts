@@ -40,7 +40,7 @@ const READ_ALL: Readonly<Record<string, string>> = {
 };
 /** These leave different data in the two servers. */
 const NOT_IN_TRANSACTIONS = /^(SPOP|PF)/;
-/** Gramme refuses these in a script or a block, because it could not isolate them. */
+/** A sharded bucket refuses these in a transaction. See also `listings-against-redis.test.ts`. */
 const NOT_ISOLABLE = /^(MOVE|COPY,.*,DB|KEYS|SCAN|DBSIZE|RANDOMKEY|FLUSH)/i;
 /** These can abort a `WATCH` in only one of the servers, although they change nothing. */
 const NOT_WATCHED = /^(LTRIM|B?LMOVE|B?RPOPLPUSH|BITFIELD.*FAIL)/;

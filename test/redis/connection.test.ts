@@ -182,6 +182,7 @@ test("redis connection: a block with a refused command is discarded", async (t) 
     "SET user 1",
     "GET log",
     "INCR log",
+    "KEYS *",
     "MSET cart2 1 user 1",
     "PUBLISH news 1",
     "CONFIG GET *",

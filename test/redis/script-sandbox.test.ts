@@ -47,8 +47,18 @@ test("scripts: each command needs the grants of the caller", async (t) => {
       client.send(`EVAL "return redis.${name}(unpack(ARGV))" ${keys} ${args}`);
     assert.equal(await run(guest, "call", "GET {s}open"), "$1\r\na\r\n");
     assert.equal(await run(guest, "acl_check_cmd", "GET {s}open"), ":1\r\n");
+    assert.equal(await run(guest, "call", "KEYS {s}open*"), "*1\r\n$7\r\n{s}open\r\n");
+    assert.equal(await run(guest, "acl_check_cmd", "SCAN 0 MATCH"), "$-1\r\n");
     assert.equal(await run(owner, "call", "GET {s}secret"), "$1\r\nb\r\n");
-    for (const args of ["GET {s}secret", "LRANGE {s}list 0 -1", "DEL {s}open", "PUBLISH c m"]) {
+    for (const args of [
+      "GET {s}secret",
+      "LRANGE {s}list 0 -1",
+      "DEL {s}open",
+      "PUBLISH c m",
+      "KEYS *",
+      "SCAN 0 MATCH {s}*",
+      "DBSIZE",
+    ]) {
       assert.match(await run(guest, "pcall", args), /^-NOPERM/, args);
       assert.equal(await run(guest, "acl_check_cmd", args), "$-1\r\n", args);
       assert.equal(await run(owner, "acl_check_cmd", args), ":1\r\n", args);
@@ -57,7 +67,7 @@ test("scripts: each command needs the grants of the caller", async (t) => {
       `AUTH ${secrets.owner}`,
       "SELECT 1",
       "FLUSHALL",
-      "KEYS *",
+      "RANDOMKEY",
       "CONFIG GET *",
     ]) {
       assert.match(await run(guest, "pcall", args), /^-ERR .* not allowed from script/, args);

@@ -52,7 +52,7 @@ import { type PartitionRoot, partitionRoot } from "../protocol/partition-root.ts
 import { PendingRows } from "../protocol/pending-rows.ts";
 import { SloppyBuckets } from "../protocol/sloppy-buckets.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
-import type { ProgramEnd, ProgramReply } from "../protocol/transaction.ts";
+import type { ListedKeys, ListQuery, ProgramEnd, ProgramReply } from "../protocol/transaction.ts";
 import type { Failed, LocalValue } from "../protocol/outcomes.ts";
 import {
   type BucketMode,
@@ -412,6 +412,13 @@ export class Node {
     this.#now = now;
     this.background.onClientOperation(now);
     return this.#coordinator.call(now, run, wallMs, key, call);
+  }
+
+  /** Like `call`, for a page of the keys of the program's bucket. A failure ends the run. */
+  listKeys(now: Instant, run: number, wallMs: number, query: ListQuery): ListedKeys | Failed {
+    this.#now = now;
+    this.background.onClientOperation(now);
+    return this.#coordinator.listKeys(run, wallMs, query);
   }
 
   /** Ends the run of a program. After a failure, nothing is written. */

@@ -4,15 +4,35 @@
  *
  *     node ── `program-due` event ──▶ host
  *     node ◀── `Node.call`, once for each command ── host
+ *     node ◀── `Node.listKeys`, once for each page of a listing ── host
  *     node ◀── `Node.endProgram` ── host
  *
  * A program may run several times. Only the writes and the result of its last run take effect.
  */
+import type { DataType } from "../model/crdt/data-type.ts";
+import type { Key, KeyBounds } from "../model/ring/key.ts";
 import type { Failed, FailureCode, ReplyOutcome } from "./outcomes.ts";
 
 export interface ProgramReply extends ReplyOutcome {
   /** The size of the command's changes, which can be far larger than its input. */
   readonly writtenBytes: number;
+}
+
+/** One page of the plain keys of the program's unsharded bucket. The bounds are user keys. */
+export interface ListQuery extends KeyBounds {
+  /** At most `RANGE_ROWS_MAX`. The keys that the program has created do not count. */
+  readonly limit: number;
+  /** If false, the page may be outdated, and the commit does not depend on it. */
+  readonly isChecked: boolean;
+}
+
+export type KeyWithType = readonly [key: Key, dataType: DataType];
+
+export interface ListedKeys {
+  /** In order. There can be fewer than the limit, or none, although the listing continues. */
+  readonly keys: readonly KeyWithType[];
+  /** The `from` of the next page, or undefined at the end. */
+  readonly next: string | undefined;
 }
 
 export interface ProgramEnd {

@@ -1037,10 +1037,16 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       writes.onWrite(run, key, (writtenBytes += outcome.writtenBytes));
       return hold(outcome.writtenBytes) ?? outcome;
     };
+    const list: ProgramStore["list"] = (query) => {
+      const wallMs = (startMs ??= this.wallMs());
+      return this.input((node, now) => node.listKeys(now, run, wallMs, query)) ?? this.#rejection();
+    };
     const { subscribers } = this;
-    const { catalogue } = this.layout();
+    const { catalogue, partitionCount } = this.layout();
     const store = {
       call,
+      list,
+      partitionCount,
       hold,
       whenRoom,
       wallMs: () => this.wallMs(),

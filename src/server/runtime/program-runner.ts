@@ -6,7 +6,7 @@ import type { CommandCall } from "../../core/commands/command.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Catalogue } from "../../core/model/ring/catalogue.ts";
 import { type Failed, failed, type ReplyOutcome } from "../../core/protocol/outcomes.ts";
-import type { ProgramEnd } from "../../core/protocol/transaction.ts";
+import type { ListedKeys, ListQuery, ProgramEnd } from "../../core/protocol/transaction.ts";
 import type { SubscriberCounts } from "./subscriber-counts.ts";
 
 /** The store as one run of a program sees it. */
@@ -14,9 +14,12 @@ export interface ProgramStore {
   readonly valueBytesMax: number;
   readonly subscribers: SubscriberCounts;
   readonly catalogue: Catalogue;
+  readonly partitionCount: number;
   /** See `Host.wallMs`. */
   wallMs(): number;
   call(key: Key, call: CommandCall): ReplyOutcome | Failed;
+  /** After a failure, the run must end. */
+  list(query: ListQuery): ListedKeys | Failed;
   /** Counts memory that the run keeps until it ends. After a failure, the run must end. */
   hold(bytes: number): Failed | undefined;
   /** Returns a promise while other runs hold too many large writes. Call it again afterward. */

@@ -1,6 +1,7 @@
 /**
  * The program of a simulated transaction, which stands for a Lua script or a `MULTI` block. It is a
  * list of requests, each of which runs as a command, and its result is the list of their replies.
+ * A range lists keys.
  */
 import { ByteReader, ByteWriter } from "../../core/base/bytes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
@@ -8,22 +9,26 @@ import { callOf, type CommandCall } from "../../core/commands/command.ts";
 import { CLEAR } from "../../core/commands/keys.ts";
 import { GET, SET } from "../../core/commands/strings.ts";
 import { commandNamed } from "../../core/commands/table.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { type Key, userKeyOf } from "../../core/model/ring/key.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import {
   abortsProgram,
+  type ListedKeys,
+  type ListQuery,
   type ProgramEnd,
   type ProgramReply,
 } from "../../core/protocol/transaction.ts";
 import { readRequest } from "../../core/wire/request-decoder.ts";
 import { writeRequest } from "../../core/wire/request-codec.ts";
 
-/** Yields each call, and continues with its outcome. */
+const LISTING = "listing";
+
+/** Yields each call or listing, and continues with its outcome. */
 export type ScriptRun = Generator<
-  readonly [Key, CommandCall],
+  readonly [Key, CommandCall] | ListQuery,
   ProgramEnd | Failed,
-  ProgramReply | Failed
+  ProgramReply | ListedKeys | Failed
 >;
 
 /** The reply of one command, or the code of its error. */
@@ -50,8 +55,15 @@ export function* runScript(program: Uint8Array): ScriptRun {
   const result = new ByteWriter();
   while (!reader.finished) {
     const request = readRequest(new ByteReader(reader.blob()))!;
+    if (request.operation === "range") {
+      const page = (yield { ...request.body, isChecked: true }) as ListedKeys | Failed;
+      if ("kind" in page) return page;
+      result.binary(LISTING);
+      result.binary(JSON.stringify(page.keys.map(([key]) => userKeyOf(key))));
+      continue;
+    }
     const call = callInScript(request);
-    const outcome = yield [request.key, call];
+    const outcome = (yield [request.key, call]) as ProgramReply | Failed;
     if (outcome.kind !== "failed") {
       result.binary(call.command.name);
       call.command.reply.write(result, outcome.reply);
@@ -67,7 +79,8 @@ export function outcomesOf(result: Uint8Array): readonly ScriptOutcome[] {
   while (reader.remaining > 0 && !reader.failed) {
     const name = reader.binary();
     const command = commandNamed(name);
-    outcomes.push(command ? { reply: command.reply.read(reader) } : { error: name });
+    if (name === LISTING) outcomes.push({ reply: JSON.parse(reader.binary()) });
+    else outcomes.push(command ? { reply: command.reply.read(reader) } : { error: name });
   }
   return outcomes;
 }

@@ -525,14 +525,20 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   /** Each step is an input of its own, so messages and other requests arrive in between. */
-  #stepScript(run: number, script: ScriptRun, outcome?: ReturnType<Node["call"]>): void {
+  #stepScript(
+    run: number,
+    script: ScriptRun,
+    outcome?: ReturnType<Node["call" | "listKeys"]>,
+  ): void {
     const node = this.#node!;
     const step = (): void => {
       if (node !== this.#node) return;
       const now = this.#scheduler.now + this.#originMs;
       const next = script.next(outcome!);
       if (next.done === true) node.endProgram(now, run, next.value);
-      else this.#stepScript(run, script, node.call(now, run, this.#readClock(), ...next.value));
+      else if ("limit" in next.value) {
+        this.#stepScript(run, script, node.listKeys(now, run, this.#readClock(), next.value));
+      } else this.#stepScript(run, script, node.call(now, run, this.#readClock(), ...next.value));
       this.#afterInput(node);
     };
     const delayMs = onGrid(this.#turnRandom.exponential(SCRIPT_STEP_MS_MEAN));

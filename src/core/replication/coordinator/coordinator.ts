@@ -94,7 +94,12 @@ import { RequestTimer } from "./request-timer.ts";
 import { GetOperation } from "./get.ts";
 import { SilentPeers } from "./silence.ts";
 import { StalledWrite } from "./stalled-write.ts";
-import type { ProgramEnd, ProgramReply } from "../../protocol/transaction.ts";
+import type {
+  ListedKeys,
+  ListQuery,
+  ProgramEnd,
+  ProgramReply,
+} from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
 import { Turns } from "./turns.ts";
 import { UniquePlan } from "./unique-plan.ts";
@@ -369,6 +374,10 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const fits = parts <= NAMED_PARTS_MAX && bytes <= this.config.valueBytesMax;
     const excess = fits ? undefined : this.#checkLimits(commandRequest(key, call));
     return excess ?? plan.call(now, wallMs, key, call);
+  }
+
+  listKeys(run: number, wallMs: number, query: ListQuery): ListedKeys | Failed {
+    return this.#programOf(run)?.listKeys(wallMs, query) ?? RUN_AGAIN;
   }
 
   endProgram(now: Instant, run: number, end: ProgramEnd | Failed): void {

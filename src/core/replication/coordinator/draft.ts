@@ -48,19 +48,19 @@ export interface DraftKey {
 export class Draft {
   /** The earliest timestamp of the values that the run writes. */
   readonly time: HybridTime;
-  readonly #write: PlannedWrite;
   /** No key expires during a run. */
-  readonly #wallMs: number;
+  readonly wallMs: number;
+  readonly #write: PlannedWrite;
 
   constructor(write: PlannedWrite, wallMs: number, time: HybridTime = TIME_ZERO) {
     this.time = time;
     this.#write = write;
-    this.#wallMs = wallMs;
+    this.wallMs = wallMs;
   }
 
   /** Whether the wall clock was set back, so that values that the run saw as expired may return. */
   get isAheadOfClock(): boolean {
-    return this.#wallMs > this.#write.env.wall.ms;
+    return this.wallMs > this.#write.env.wall.ms;
   }
 
   /** Returns a new view of the key. Returns undefined if its index is loading or locked. */
@@ -86,7 +86,7 @@ export class Draft {
       env.layout().catalogue.of(key)?.mode === "linearizable" &&
       !env.journals.hasFeed(key);
     const movedBytesMax = canMove ? env.config.recordBytesMax * MOVED_BYTES_RATIO : 0;
-    return { key, view: new KeyView(index, this.#wallMs, movedBytesMax), collection };
+    return { key, view: new KeyView(index, this.wallMs, movedBytesMax), collection };
   }
 
   /**
@@ -96,12 +96,12 @@ export class Draft {
   isExpiring({ view }: DraftKey): boolean {
     const { header } = view.stored;
     if (view.steps.length === 0 || view.isCleared) return false;
-    return isDead(header, this.#write.env.wall.ms) && !isDead(header, this.#wallMs);
+    return isDead(header, this.#write.env.wall.ms) && !isDead(header, this.wallMs);
   }
 
   /** Returns the deltas of these rows of a key. */
   changes(opened: DraftKey, rows: readonly RowSteps[]): RowChange[] | Failed {
-    const doubt = checkExpiryConfirmed(this.#write.env, opened.view.stored.header, this.#wallMs);
+    const doubt = checkExpiryConfirmed(this.#write.env, opened.view.stored.header, this.wallMs);
     if (doubt !== undefined && rows.length > 0) return doubt;
     const changes: RowChange[] = [];
     for (const { row, steps } of rows) {
@@ -157,7 +157,7 @@ export class Draft {
     const next = nextDotOf(env, key, row.stored, record.context);
     if ("kind" in next) return next;
     const { high, low, epoch, n } = next;
-    const author = { high, low, epoch, n, wallMs: this.#wallMs, time: this.time };
+    const author = { high, low, epoch, n, wallMs: this.wallMs, time: this.time };
     const delta = applySteps(record, steps, author);
     if ("code" in delta) return failed(delta.code, delta.detail);
     // A removal is never rejected, because it is the only way to free space.

@@ -22,7 +22,7 @@ import { encodeRecord } from "../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
 import type { Collection } from "../../model/crdt/collection.ts";
 import { hasMarker } from "../../model/crdt/data-type.ts";
-import { type Key, kindOf } from "../../model/ring/key.ts";
+import { boundAfter, type Key, kindOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import {
   type Outcome,
@@ -38,7 +38,7 @@ import type { LocalRow, LocalCollection, CoordinatorEnv } from "./env.ts";
 import { isLarge, loadRow } from "./local-rows.ts";
 import { roleOfRequest } from "./handover-wait.ts";
 import { HoldersRead } from "./holders-read.ts";
-import { entryId, type OpenEntry, type OpenKey } from "./open-keys.ts";
+import { entryId, type OpenEntry, type OpenKey, OpenRange } from "./open-keys.ts";
 import { isOrderedMode } from "../../protocol/requests.ts";
 import { type AdmittedRequest, readTracker, writeTracker } from "./operation.ts";
 import {
@@ -53,7 +53,8 @@ import { ReadOperation } from "./read-operation.ts";
 import { RecordRead } from "./record-read.ts";
 import { RootRead, shouldCompareRoots } from "./root-read.ts";
 import type { LogTerm } from "../../protocol/log-term.ts";
-import type { RangePage } from "../../protocol/range-page.ts";
+import { RangePage } from "../../protocol/range-page.ts";
+import type { RangeQuery } from "../../protocol/range.ts";
 
 /** The commit needs the rest of the timeout. A failure before it has no effect. */
 const PREPARE_TIMEOUT_RATIO = 3 / 4;
@@ -71,6 +72,8 @@ export interface Reads {
   readonly keys: readonly Key[];
   /** They need `needsQuorum`. A plan must return the same object for a range in every call. */
   readonly ranges?: readonly DeclaredRange[];
+  /** Ranges of one page that the plan reads with `knownPage`, which includes pending changes. */
+  readonly listed?: readonly DeclaredRange[];
   /** The lookups of indexes. They need `needsQuorum` too. */
   readonly entries?: readonly IndexLookup[];
   /** If false, the plan only adds data, and may run without a read quorum to stay available. */
@@ -167,10 +170,13 @@ export class PreparedKeys {
   prepare(now: Instant, reads: () => Reads): boolean {
     this.#ranges?.forEach((range) => (range.cachedPage = undefined));
     for (;;) {
-      const { keys, ranges, entries, needsQuorum } = reads();
+      const { keys, ranges, listed, entries, needsQuorum } = reads();
       this.#needsQuorum = needsQuorum || this.#term !== undefined;
       const isAgreed = this.#isAgreed(now);
-      this.#unread = keys.filter((key) => !this.#isRead(now, key, isAgreed));
+      this.#unread = keys.filter((key) => {
+        return !this.#isRead(now, key, isAgreed || this.#isCreatedSince(now, key, listed));
+      });
+      if (listed) for (const range of listed) this.#addUnread(now, this.#range(range));
       for (const range of ranges ? new Set(ranges) : []) this.#addUnread(now, this.#range(range));
       for (const entry of entries ?? []) {
         if (!this.#entry(entry).isRead) this.#unread.push(this.#entry(entry));
@@ -270,6 +276,38 @@ export class PreparedKeys {
   /** Like `range`, in order, for a range that declares `firstPage`. */
   firstPage(range: DeclaredRange): RangePage | Failed {
     return this.#repairedRange(range).firstPage(this.#admitted.rowId.partition);
+  }
+
+  /** See `PreparedRange.end`. */
+  endOf(range: DeclaredRange): string {
+    return this.#range(range).end;
+  }
+
+  /**
+   * Returns a local page in ascending order, joined with the prepared ranges and the pending
+   * changes. The write then depends on those changes.
+   */
+  knownPage(prefix: Key, query: RangeQuery, wallMs: number): RangePage | typeof DAMAGED {
+    const { localReplica, pending } = this.#env;
+    const { partition } = this.#admitted.rowId;
+    const local = localReplica.page({ partition, key: prefix }, query, wallMs);
+    if (local === DAMAGED) return DAMAGED;
+    const { page } = local;
+    const to = page.isFull ? boundAfter(page.rows.at(-1)!.suffix) : query.to;
+    const open = new OpenRange({ from: prefix + query.from, to: prefix + to });
+    for (const range of this.#ranges?.keys() ?? []) {
+      if (range.bounds.from >= to || range.bounds.to <= query.from) continue;
+      for (const [key, record] of this.#repairedRange(range).open.known) open.merge(key, record);
+    }
+    this.#proposedIn({ open });
+    for (const key of pending.keys()) {
+      if (open.has(key)) open.merge(key, pending.joinedWith(key, this.#key(key).open.known));
+    }
+    const rows = [...open.known]
+      .filter(([, record]) => record.context.length > 0)
+      .map(([key, record]) => ({ suffix: key.slice(prefix.length), record, isDamaged: false }))
+      .sort((one, other) => (one.suffix < other.suffix ? -1 : 1));
+    return page.join(new RangePage(false, rows, false));
   }
 
   /** Returns the keys that may match a lookup on any replica. Each needs a read of its own. */
@@ -381,7 +419,7 @@ export class PreparedKeys {
   }
 
   /** Opens and returns the keys of the range that have open proposals. */
-  #proposedIn({ open }: PreparedRange): readonly Key[] {
+  #proposedIn({ open }: Pick<PreparedRange, "open">): readonly Key[] {
     const keys = [...this.#env.proposals.keys()].filter((key) => open.has(key));
     for (const key of keys) this.#key(key);
     return keys;
@@ -454,6 +492,18 @@ export class PreparedKeys {
     const { agreements, proposals, config } = this.#env;
     const lostAt = Math.max(agreements.rowsLostAt, proposals.unstoredAt);
     return now >= lostAt + config.requestTimeoutMsMax;
+  }
+
+  /**
+   * Whether the key was created after the quorum read of its range, which then stands for a read of
+   * the key. A program that uses the keys that it lists would otherwise never catch up.
+   */
+  #isCreatedSince(now: Instant, key: Key, listed: Reads["listed"]): boolean {
+    const range = listed?.find((each) => this.#range(each).wasAbsent(key));
+    if (range === undefined || !this.#hasOwnWrites(now)) return false;
+    const row = this.row(key);
+    if (row === DAMAGED || row.record.isTombstone) return false;
+    return row.record.absorbs(this.#range(range).open.known.get(key) ?? EMPTY_RECORD);
   }
 
   #shouldCompare(now: Instant): boolean {

@@ -5,7 +5,7 @@
 import type { Instant } from "../../base/instant.ts";
 import { recordBytes } from "../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
-import type { Key, KeyBounds } from "../../model/ring/key.ts";
+import { boundAfter, type Key, type KeyBounds } from "../../model/ring/key.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import { type LocalPage, RangePage } from "../../protocol/range-page.ts";
 import { RANGE_ROWS_MAX, rangeAfter, type RangeQuery } from "../../protocol/range.ts";
@@ -18,7 +18,7 @@ import { ReadOperation } from "./read-operation.ts";
 import { damagedRow } from "./local-rows.ts";
 
 /** The most rows in all ranges of one write, including tombstones. Its plan reads them at once. */
-const RANGES_ROWS_MAX = 10_000;
+export const RANGES_ROWS_MAX = 10_000;
 
 /** The keys that start with `key`, and whose suffixes are within the bounds. */
 export interface DeclaredRange {
@@ -46,6 +46,7 @@ export class PreparedRange {
   readonly #isOnePage: boolean;
   readonly #needsLocalRows: boolean;
   #lastPage: RangePage | undefined = undefined;
+  #valueSuffixes: ReadonlySet<string> | undefined = undefined;
   /** The first local page, until the rows may have changed. */
   cachedPage: LocalPage | undefined = undefined;
 
@@ -60,6 +61,24 @@ export class PreparedRange {
     this.rest = this.#whole = firstPage ?? { from, to, reverse: false, limit: RANGE_ROWS_MAX };
     this.open = new OpenRange({ from: key + from, to: key + to });
     env.openKeys.acquireRange(this.open);
+  }
+
+  /** For a range of one page, the upper bound of the suffixes that its quorum read covers. */
+  get end(): string {
+    const page = this.#lastPage;
+    return page?.isFull ? boundAfter(page.rows.at(-1)!.suffix) : this.#whole.to;
+  }
+
+  /** For a range of one page, whether its quorum read has shown that the key did not exist. */
+  wasAbsent(key: Key): boolean {
+    if (this.#lastPage === undefined || !this.open.has(key)) return false;
+    this.#valueSuffixes ??= new Set(
+      this.#lastPage.rows
+        .filter(({ record, isDamaged }) => isDamaged || !record.isTombstone)
+        .map(({ suffix }) => suffix),
+    );
+    const suffix = key.slice(this.prefix.length);
+    return this.#lastPage.covers(suffix) && !this.#valueSuffixes.has(suffix);
   }
 
   /** Returns the next page from the local rows, unless one of them is damaged. */

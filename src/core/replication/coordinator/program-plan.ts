@@ -18,12 +18,20 @@ import type { CommandCall } from "../../commands/command.ts";
 import { type Key, kindOf } from "../../model/ring/key.ts";
 import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
 import { commandRequest } from "../../protocol/requests.ts";
-import { type ProgramEnd, type ProgramReply, abortsProgram } from "../../protocol/transaction.ts";
+import {
+  type ListedKeys,
+  type ListQuery,
+  type ProgramEnd,
+  type ProgramReply,
+  abortsProgram,
+} from "../../protocol/transaction.ts";
 import { COMMIT_ROWS_MAX, commitTooLarge, type DraftKey, Draft } from "./draft.ts";
 import { emptyReceipt } from "./operation.ts";
 import { type PlannedWrite, type Commit, type Plan } from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
 import type { PlanQueues, QueuedPlan } from "./plan-queues.ts";
+import type { DeclaredRange } from "./prepared-range.ts";
+import { ProgramListings } from "./program-listings.ts";
 import { commandRunOf, runOnView } from "./read-outcomes.ts";
 
 /** The failure of every command after the run has become useless. The program then runs again. */
@@ -41,6 +49,7 @@ class Run {
   /** Created at the first command, which has the time of the run. */
   draft: Draft | undefined = undefined;
   readonly opened: Map<Key, UsedKey> = new Map();
+  listings: ProgramListings | undefined = undefined;
   /** The key that could not be opened. Its prepare loads the index, or repairs the row. */
   blockedKey: Key | undefined = undefined;
   /** Whether the run has stopped because an earlier program uses one of its keys. */
@@ -57,6 +66,12 @@ export class ProgramPlan implements Plan {
   #write: PlannedWrite | undefined = undefined;
   #queued: QueuedPlan | undefined = undefined;
   #run: Run | undefined = undefined;
+  #listed: DeclaredRange[] | undefined = undefined;
+  /**
+   * The time of the last run, if that has listed expired keys. The next run keeps it, or it would
+   * wait for the removal of further keys for as long as some expire.
+   */
+  #keptWallMs = Infinity;
 
   constructor(queues: PlanQueues) {
     this.#queues = queues;
@@ -65,12 +80,16 @@ export class ProgramPlan implements Plan {
   reads(): Reads {
     const run = this.#run;
     if (run?.end === undefined || run.isInterrupted) return NO_READS;
-    const { opened, blockedKey } = run;
+    const { opened, blockedKey, listings } = run;
     if (blockedKey !== undefined) {
       return { keys: [...opened.keys(), blockedKey], needsQuorum: true };
     }
     // A run that has failed needs no validation, unless it is going to be repeated.
     const isAborted = run.failure !== undefined || "kind" in run.end;
+    if (listings !== undefined && !isAborted) {
+      const keys = [...new Set([...opened.keys(), ...listings.expired])];
+      return { keys, listed: listings.ranges(), needsQuorum: true };
+    }
     return isAborted && !this.#isOutdated(run)
       ? NO_READS
       : { keys: [...opened.keys()], needsQuorum: true };
@@ -92,8 +111,10 @@ export class ProgramPlan implements Plan {
     if (this.#queued!.isWaiting) return undefined;
     const run = this.#run;
     if (run?.end !== undefined && run.blockedKey === undefined && !this.#isOutdated(run)) {
-      return this.#finish(run, run.end);
+      const isAborted = run.failure !== undefined || "kind" in run.end;
+      if (isAborted || run.listings?.isCurrent() !== false) return this.#finish(run, run.end);
     }
+    this.#keptWallMs = run !== undefined && keepsTime(run) ? run.draft!.wallMs : Infinity;
     this.#run = new Run();
     const { id, request, timer } = write.admitted;
     timer.begin(now, "script");
@@ -111,7 +132,7 @@ export class ProgramPlan implements Plan {
     const run = this.#run!;
     if (run.failure !== undefined) return run.failure;
     const { keys } = this.#write!;
-    run.draft ??= new Draft(this.#write!, wallMs);
+    run.draft ??= this.#newDraft(wallMs);
     const opened = run.opened.get(key) ?? this.#open(now, run, key);
     const outcome =
       "kind" in opened
@@ -121,6 +142,20 @@ export class ProgramPlan implements Plan {
           : RUN_AGAIN;
     if (outcome.kind === "failed" && abortsProgram(outcome)) run.failure ??= outcome;
     return outcome;
+  }
+
+  /** Returns a page of keys, with the changes of the run. A failure ends the run. */
+  listKeys(wallMs: number, query: ListQuery): ListedKeys | Failed {
+    const run = this.#run!;
+    if (run.failure !== undefined) return run.failure;
+    const write = this.#write!;
+    run.draft ??= this.#newDraft(wallMs);
+    run.listings ??= new ProgramListings(write, (this.#listed ??= []), run.draft.wallMs);
+    const page = run.listings.list(query, run.opened.values());
+    if (!("kind" in page)) return page;
+    const { damagedKey } = run.listings;
+    if (damagedKey !== undefined && !write.keys.hasQuorum(damagedKey)) run.blockedKey = damagedKey;
+    return (run.failure = page);
   }
 
   endProgram(now: Instant, end: ProgramEnd | Failed): void {
@@ -138,6 +173,10 @@ export class ProgramPlan implements Plan {
     this.#write = undefined;
     this.#run = undefined;
     this.#queues.leave(now, this.#queued!);
+  }
+
+  #newDraft(wallMs: number): Draft {
+    return new Draft(this.#write!, Math.min(wallMs, this.#keptWallMs));
   }
 
   /** Whether the run is incomplete, or the keys that it has opened no longer look the same. */
@@ -227,6 +266,11 @@ export class ProgramPlan implements Plan {
     const keys = mutated.filter(isWritten).map(({ key }) => key);
     return { kind: "commit", changes, keys, isIsolated: true, onQuorum: resultOf };
   }
+}
+
+function keepsTime({ listings, opened, draft }: Run): boolean {
+  if (listings === undefined || listings.expired.size === 0) return false;
+  return ![...opened.values()].some((used) => draft!.isExpiring(used));
 }
 
 function isWritten({ view }: DraftKey): boolean {

@@ -1,6 +1,6 @@
 /** The type of a command, and helpers that define read, write and keyless commands. */
 import { NO_KEYS, ONE_KEY, type RunnableCommand } from "../session/command-spec.ts";
-import type { DataSession } from "../session/data-session.ts";
+import type { DataSession, IsolatedListing } from "../session/data-session.ts";
 import type { RedisSession } from "../session/session.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
@@ -12,6 +12,7 @@ import type { RedisCommand } from "../../../core/commands/command.ts";
 export interface GatewayCommand extends RunnableCommand<RedisSession> {
   /** Replaces `run` on a connection outside `MULTI`, where a command may block or take its time. */
   readonly runBlocking?: RunnableCommand<RedisSession>["run"];
+  readonly listing?: IsolatedListing;
 }
 export type CommandRunner = GatewayCommand["run"];
 
@@ -25,7 +26,10 @@ export type BlockingCommand = DataCommand & Pick<GatewayCommand, "runBlocking">;
 export const BLOCKS = { flags: ["write", "blocking"], isData: true, isExclusive: true } as const;
 
 export type CommandOverrides = Partial<
-  Pick<GatewayCommand, "keys" | "concurrencyNote" | "isExclusive" | "isScript" | "argsMax">
+  Pick<
+    GatewayCommand,
+    "keys" | "concurrencyNote" | "isExclusive" | "isScript" | "argsMax" | "listing"
+  >
 >;
 
 /** Defines a read-only command. Its first argument is the key, unless `overrides.keys` is set. */

@@ -18,6 +18,7 @@ import { parseOption } from "../../../core/commands/arguments.ts";
 import { isLocalLevel } from "../../../core/model/ring/level.ts";
 import { SUMMARY, TYPES } from "../../../core/commands/keys.ts";
 import { audited } from "./support/audited-command.ts";
+import { ISOLATED_DBSIZE, ISOLATED_KEYS, ISOLATED_SCAN } from "./support/isolated-listings.ts";
 import { runTask } from "../session/task.ts";
 
 /** The page size for commands that visit every key. */
@@ -46,11 +47,13 @@ export const SCANNING_COMMANDS: readonly GatewayCommand[] = [
     {
       ...EXCLUSIVE,
       ...MEANWHILE,
+      listing: ISOLATED_SCAN,
     },
   ),
   sessionCommand("readonly", "keys", 2, "Returns all keys that match a pattern.", keys, {
     ...EXCLUSIVE,
     ...MEANWHILE,
+    listing: ISOLATED_KEYS,
   }),
   sessionCommand(
     "readonly",
@@ -61,6 +64,7 @@ export const SCANNING_COMMANDS: readonly GatewayCommand[] = [
     {
       ...EXCLUSIVE,
       ...MEANWHILE,
+      listing: ISOLATED_DBSIZE,
     },
   ),
   sessionCommand("readonly", "randomkey", 1, "Returns a random key.", randomKey, EXCLUSIVE),

@@ -114,6 +114,7 @@ function isSelect({ command }: Queued): boolean {
 
 /** Whether the command runs on the coordinator. Others run on this node, after the commit. */
 function isStored({ command }: Queued): boolean {
+  if (command.listing !== undefined) return true;
   return command.isScript ?? (command.isData === true && command.keys !== NO_KEYS);
 }
 

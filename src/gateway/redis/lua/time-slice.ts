@@ -4,8 +4,10 @@
  * order of their arrival.
  */
 const SLICE_MS = 25;
+const LONG_SLICE_MS = 100;
 
 let endsAt: number | undefined;
+let isLong = false;
 const waiting: (() => void)[] = [];
 
 /** The first call in a turn starts its slice. */
@@ -17,6 +19,14 @@ export function isSliceOver(now: number = performance.now()): boolean {
   return now > endsAt;
 }
 
+/** Extends the slice of this turn, for work that is likely to be repeated if it pauses. */
+export function extendSlice(): void {
+  if (isLong) return;
+  isSliceOver();
+  isLong = true;
+  endsAt! += LONG_SLICE_MS - SLICE_MS;
+}
+
 /** Call this only if the slice is over, and await its result directly. */
 export function nextSlice(): Promise<void> {
   return new Promise((resolve) => waiting.push(resolve));
@@ -24,6 +34,7 @@ export function nextSlice(): Promise<void> {
 
 async function startSlice(): Promise<void> {
   endsAt = undefined;
+  isLong = false;
   while (waiting.length > 0 && !isSliceOver()) {
     waiting.shift()!();
     // The script runs before this continues.

@@ -11,6 +11,7 @@ import type { CommandSpec, RunnableCommand } from "./command-spec.ts";
 import type { Keyspace } from "./keyspace.ts";
 import type { Task } from "./task.ts";
 import type { Command, EventClass } from "../../../core/commands/command.ts";
+import type { ListedKeys, ListQuery } from "../../../core/protocol/transaction.ts";
 
 export interface DataSession {
   readonly bucket: string;
@@ -53,4 +54,23 @@ export interface TransactionSession extends DataSession {
 
 export function isDataCommand(command: CommandSpec): command is RunnableCommand<DataSession> {
   return command.isData === true;
+}
+
+/** A transaction in an unsharded bucket. */
+export interface ListingSession extends DataSession {
+  readonly partitionCount: number;
+  list(query: ListQuery): ListedKeys;
+}
+
+/** The handler that a transaction uses for a command that lists keys. */
+export interface IsolatedListing {
+  /** The caller needs `read` on all keys with this prefix. */
+  prefixOf(args: CommandArgs): string;
+  run(session: ListingSession, args: CommandArgs): Task<RespReply>;
+}
+
+export function isListingCommand(
+  command: CommandSpec,
+): command is CommandSpec & { readonly listing: IsolatedListing } {
+  return "listing" in command;
 }

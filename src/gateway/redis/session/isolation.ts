@@ -5,13 +5,13 @@
  */
 import { toGrammeError, GrammeError } from "../../../client/request/gramme-error.ts";
 import type { CallScope } from "../../../client/request/call.ts";
+import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { type Key } from "../../../core/model/ring/key.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
 import { type Failed, failed } from "../../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";
 import type { Grant } from "../../../net/auth/grant.ts";
-import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import type { RespReply } from "../../../core/commands/reply.ts";
@@ -148,14 +148,26 @@ async function runWithoutKeys(
 async function runHere(
   session: IsolatingSession,
   batch: ProgramBatch,
-  call: ProgramStore["call"],
+  call: (key: Key) => Failed,
 ): Promise<ProgramResult> {
   const { server, valueBytesMax } = session;
   const { subscribers } = server.host;
-  const { catalogue } = server.host.layout();
+  const { catalogue, partitionCount } = server.host.layout();
+  // Any key of an unsharded bucket leads to its coordinator.
+  const list = (): Failed => call(redisKey(batch.programs[0]!.bucket, EMPTY_BYTES));
   const free = (): undefined => undefined;
   const wallMs = (): number => session.wallMs();
-  const store = { call, wallMs, hold: free, whenRoom: free, valueBytesMax, subscribers, catalogue };
+  const store = {
+    call,
+    list,
+    partitionCount,
+    wallMs,
+    hold: free,
+    whenRoom: free,
+    valueBytesMax,
+    subscribers,
+    catalogue,
+  };
   const ended = await runPrograms(server.commands, batch, store);
   if ("kind" in ended) throw toGrammeError(ended, requestOf(session, batch));
   if (ended.status === "done") return ended.results[0]!;

@@ -10,13 +10,17 @@ import { bytesToBinary } from "../../../core/base/utf8.ts";
 import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
-import { abortsProgram } from "../../../core/protocol/transaction.ts";
+import {
+  abortsProgram,
+  type ListedKeys,
+  type ListQuery,
+} from "../../../core/protocol/transaction.ts";
 import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
 import { accessOf } from "../../../net/auth/token-access.ts";
 import { allows, type Permission, requiredPermissions } from "../../../net/auth/grant.ts";
 import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
 import { loadLuaEngine, type LuaEngine, ScriptLimitError } from "../lua/lua-engine.ts";
-import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
+import { extendSlice, isSliceOver, nextSlice } from "../lua/time-slice.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { toErrorReply } from "../resp/redis-error.ts";
@@ -29,7 +33,13 @@ import {
 import { ReplySize } from "../resp/reply-size.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
 import { commandKeys, type CommandSpec, type Invocation, startedResult } from "./command-spec.ts";
-import { isDataCommand, type TransactionSession } from "./data-session.ts";
+import {
+  isDataCommand,
+  isListingCommand,
+  type IsolatedListing,
+  type ListingSession,
+  type TransactionSession,
+} from "./data-session.ts";
 import type { Keyspace } from "./keyspace.ts";
 import type { Program, ProgramBatch, ProgramBatchResult, ProgramResult } from "./program.ts";
 import { channelName, CHANNELS, countReceivers, messageItem } from "./pubsub.ts";
@@ -57,6 +67,9 @@ export const CROSS_SLOT: string =
   "nothing was written";
 export const CROSS_DATABASE =
   "CROSSSLOT A script or block can use the keys of only one database; nothing was written";
+const SHARDED_LISTING =
+  "CROSSSLOT A script or block can use KEYS, SCAN and DBSIZE only in an unsharded bucket. This " +
+  "bucket is sharded, so send the command on its own; nothing was written";
 const TOO_MANY_STEPS = "ERR the command takes too many steps for a transaction";
 
 export interface CommandFinder {
@@ -141,7 +154,7 @@ function invocationOf(commands: CommandFinder, args: CommandArgs): Call {
   return { command, args, sha: command.isScript && bytesToBinary(args[1]!) };
 }
 
-class ProgramSession implements TransactionSession, Keyspace {
+class ProgramSession implements TransactionSession, ListingSession, Keyspace {
   readonly bucket: string;
   readonly keyspace: Keyspace = this;
   readonly valueBytesMax: number;
@@ -178,6 +191,10 @@ class ProgramSession implements TransactionSession, Keyspace {
     this.#slot = slot;
     this.#store = store;
     this.#lua = lua;
+  }
+
+  get partitionCount(): number {
+    return this.#store.partitionCount;
   }
 
   wallMs(): number {
@@ -277,6 +294,21 @@ class ProgramSession implements TransactionSession, Keyspace {
     return outcome.reply as Reply;
   }
 
+  list(query: ListQuery): ListedKeys {
+    if (this.#aborted !== undefined) throw this.#aborted;
+    const page = this.#store.list(query);
+    if ("kind" in page) this.#abort(page);
+    extendSlice();
+    this.#checkTime();
+    return page;
+  }
+
+  #startListing(listing: IsolatedListing, args: CommandArgs): Task<RespReply> {
+    this.#assertAllowed("read", `${this.bucket}/${listing.prefixOf(args)}`);
+    if (this.#slot !== undefined) this.#abort(SHARDED_LISTING);
+    return listing.run(this, args);
+  }
+
   #checkTime(): void {
     const now = performance.now();
     if (now > (this.#deadlineAt ??= now + PROGRAM_MS_MAX)) this.#abort(TOO_SLOW);
@@ -302,9 +334,13 @@ class ProgramSession implements TransactionSession, Keyspace {
   }
 
   #call({ command, args }: Invocation): RespReply | Promise<RespReply> {
-    if (!isDataCommand(command)) return NOT_ALLOWED;
+    if (!isDataCommand(command) && !isListingCommand(command)) return NOT_ALLOWED;
     try {
-      const result = startedResult(command.run(this, args));
+      const result = startedResult(
+        isDataCommand(command)
+          ? command.run(this, args)
+          : this.#startListing(command.listing, args),
+      );
       if (!(result instanceof Promise)) return this.#unlessAborted(result);
       return result.then(
         (reply) => this.#unlessAborted(reply),
@@ -355,7 +391,7 @@ class ProgramSession implements TransactionSession, Keyspace {
     if (name === "publish" || name === "spublish") {
       return this.#publish(name === "publish" ? "" : "s", args);
     }
-    if (!isDataCommand(command)) return NOT_ALLOWED;
+    if (!isDataCommand(command) && !isListingCommand(command)) return NOT_ALLOWED;
     if (flags.includes("write") && !mayWrite) {
       return new ErrorReply("ERR Write commands are not allowed from read-only scripts.");
     }
@@ -382,6 +418,14 @@ class ProgramSession implements TransactionSession, Keyspace {
     if (command instanceof ErrorReply) return undefined;
     if (command.name.endsWith("publish")) {
       return this.#isAllowed("write", CHANNELS + bytesToBinary(args[1]!));
+    }
+    if (isListingCommand(command)) {
+      try {
+        return this.#isAllowed("read", `${this.bucket}/${command.listing.prefixOf(args)}`);
+      } catch {
+        // Malformed options have no prefix.
+        return this.#isAllowed("read", `${this.bucket}/`);
+      }
     }
     if (!isDataCommand(command)) return command.name === "ping";
     const permission = command.flags.includes("write") ? "write" : "read";

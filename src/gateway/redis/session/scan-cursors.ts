@@ -93,10 +93,9 @@ export class ScanCursors {
 
   #cursorOf(key: Key): number {
     const { partitioner, partitionCount } = this.#layout();
-    const hash = createHash("sha256").update(key, "latin1").digest().readUIntBE(0, 6);
     const isSharded = partitioner.unshardedPartitionOf(key) === undefined;
     const section = isSharded ? partitioner.of(key) : partitionCount;
-    return (1 + (hash % (2 ** 52 / partitionCount))) * (partitionCount + 1) + section;
+    return cursorOf(key, partitionCount, section);
   }
 
   #remember({ prefix }: KeyQuery, name: StartName, key: Key): void {
@@ -113,6 +112,16 @@ export class ScanCursors {
     if (start !== undefined && --start.scans === 0) this.#starts.delete(id);
     return start?.key;
   }
+}
+
+/** The default section is that of an unsharded bucket. */
+export function cursorOf(
+  key: Key,
+  partitionCount: number,
+  section: number = partitionCount,
+): number {
+  const hash = createHash("sha256").update(key, "latin1").digest().readUIntBE(0, 6);
+  return (1 + (hash % (2 ** 52 / partitionCount))) * (partitionCount + 1) + section;
 }
 
 function restricted(query: KeyQuery, isWanted: (partition: number) => boolean): KeyQuery {
