@@ -81,7 +81,8 @@ for (const [database, mode] of ["linearizable", "available"].entries()) {
     const take = `local keys = redis.call("KEYS", "job*")
       local count = 0
       for _, key in ipairs(keys) do
-        if key:sub(4, 4) == ":" then count = count + redis.call("DEL", key) end
+        if key:sub(4, 4) == ":" then count = count + redis.call("DEL", key)
+        else redis.call("GET", key) end
       end
       return count`;
     const state = { created: 0, taken: 0, isDone: false };

@@ -124,7 +124,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (keys.proposals([]).length > 0) return this.#finish(now, mixedModes(this.env));
     if (!this.isFirstOfCall(now)) return;
     if (this.#findsExpiredInRanges(reads)) return this.proceed(now);
-    const expired = this.expiredKeys(reads.keys);
+    const expired = this.expiredKeys(reads.keys, reads.listedAtMs);
     const writes = expired.length > 0 || plan.writes(this).length > 0;
     if (this.#mustWait(term, reads, writes)) return;
     const removal = expired.length > 0 ? this.#removalOf(now, expired) : [];
@@ -301,8 +301,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     return this.#expiredInRanges.length > before;
   }
 
-  expiredKeys(keys: readonly Key[]): readonly Key[] {
-    const wallMs = this.env.wall.ms;
+  expiredKeys(keys: readonly Key[], atMs: number = Infinity): readonly Key[] {
+    const wallMs = Math.min(atMs, this.env.wall.ms);
     return keys.filter((key) => {
       const row = this.keys.row(key);
       return row !== DAMAGED && isExpired(row.record, wallMs);

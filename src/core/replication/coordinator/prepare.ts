@@ -74,6 +74,8 @@ export interface Reads {
   readonly ranges?: readonly DeclaredRange[];
   /** Ranges of one page that the plan reads with `knownPage`, which includes pending changes. */
   readonly listed?: readonly DeclaredRange[];
+  /** The time of the listing. The plan sees keys that have expired since then as live. */
+  readonly listedAtMs?: number;
   /** The lookups of indexes. They need `needsQuorum` too. */
   readonly entries?: readonly IndexLookup[];
   /** If false, the plan only adds data, and may run without a read quorum to stay available. */

@@ -65,6 +65,10 @@ export class ProgramListings {
     return { keys, next: page.to < query.to ? page.to : undefined };
   }
 
+  get rangeCount(): number {
+    return this.#ranges.length + this.#undeclared.length;
+  }
+
   /** Returns the ranges to prepare, once the run has ended. */
   ranges(): readonly DeclaredRange[] {
     for (const listed of this.#undeclared.splice(0)) {

@@ -37,6 +37,9 @@ import { commandRunOf, runOnView } from "./read-outcomes.ts";
 /** The failure of every command after the run has become useless. The program then runs again. */
 export const RUN_AGAIN: Failed = failed("CONFLICT", "the transaction has to run again");
 
+/** The prepare compares each listed range with each used key, without yielding. */
+const RANGE_KEY_PAIRS_MAX = 4_000_000;
+
 interface UsedKey extends DraftKey {
   /** The version of the key when the view was opened. */
   readonly version: number;
@@ -88,7 +91,7 @@ export class ProgramPlan implements Plan {
     const isAborted = run.failure !== undefined || "kind" in run.end;
     if (listings !== undefined && !isAborted) {
       const keys = [...new Set([...opened.keys(), ...listings.expired])];
-      return { keys, listed: listings.ranges(), needsQuorum: true };
+      return { keys, listed: listings.ranges(), listedAtMs: run.draft!.wallMs, needsQuorum: true };
     }
     return isAborted && !this.#isOutdated(run)
       ? NO_READS
@@ -159,7 +162,13 @@ export class ProgramPlan implements Plan {
   }
 
   endProgram(now: Instant, end: ProgramEnd | Failed): void {
-    this.#run!.end = end;
+    const run = this.#run!;
+    run.end = end;
+    if ((run.listings?.rangeCount ?? 0) * run.opened.size > RANGE_KEY_PAIRS_MAX) {
+      const detail =
+        "the transaction uses too many ranges and keys; nothing was written, so split it";
+      run.failure ??= failed("VALUE_TOO_LARGE", detail);
+    }
     this.#write!.proceed(now);
   }
 

@@ -36,7 +36,7 @@ export const ISOLATED_KEYS: IsolatedListing = {
   prefixOf: (args) => new Glob(bytesToBinary(args[1]!)).prefix,
   *run(session, args) {
     const glob = new Glob(bytesToBinary(args[1]!));
-    return namesOf((yield* list(session, boundsOf(glob.prefix))).keys, glob);
+    return yield* namesOf(session, (yield* list(session, boundsOf(glob.prefix))).keys, glob);
   },
 };
 
@@ -59,7 +59,8 @@ function* scan(session: ListingSession, args: CommandArgs): Task<RespReply> {
   const length = next === undefined ? count : Math.min(count, Math.max(1, keys.length - 1));
   const position = keys.length > length ? userKeyOf(keys[length]![0]) : next;
   const found = keys.slice(0, length).filter(([, each]) => type === "" || TYPES[each] === type);
-  return [`${position === undefined ? 0 : remember(session, position)}`, namesOf(found, glob)];
+  const names = yield* namesOf(session, found, glob);
+  return [`${position === undefined ? 0 : remember(session, position)}`, names];
 }
 
 function* list(
@@ -113,7 +114,16 @@ function boundsOf(prefix: string): KeyBounds {
   return { from, to: /^\xff*$/.test(from) ? RANGE_END : prefixBounds(from).to };
 }
 
-function namesOf(keys: readonly KeyWithType[], glob: Glob | undefined): Uint8Array[] {
-  const names = keys.map(([key]) => redisNameOf(key));
-  return names.filter((name) => glob?.matches(name) !== false).map((name) => binaryToBytes(name));
+function* namesOf(
+  session: ListingSession,
+  keys: readonly KeyWithType[],
+  glob: Glob | undefined,
+): Task<Uint8Array[]> {
+  const names: Uint8Array[] = [];
+  for (const [key] of keys) {
+    const name = redisNameOf(key);
+    if (glob?.matches(name) !== false) names.push(binaryToBytes(name));
+    yield* session.keyspace.pause();
+  }
+  return names;
 }
