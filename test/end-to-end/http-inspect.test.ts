@@ -126,8 +126,10 @@ test("http: inspecting data", async (t) => {
       [rest.members.map(({ name }) => textOf(name)), rest.next],
       [["101-0"], undefined],
     );
+    // The copy of a large stream shows only its header, which may have no entries.
+    await redis.send("XGROUP CREATE short g 0 MKSTREAM", 'XADD short 1 n "\\xff"');
     assert.deepEqual(
-      (await replicas("default/log"))[0]!.contents!.members[0]!.value!.value,
+      (await replicas("default/short"))[0]!.contents!.members[0]!.value!.value,
       JSON.parse(value),
     );
     assert.deepEqual(await json("collections/default/log?member=7"), {
