@@ -148,7 +148,7 @@ test("top: SLOWLOG lists and resets the slow requests of all nodes", async () =>
   type Entry = [number, number, number, string[], string, string];
   const [second, first, ...others] = (await redis.slowlog("GET")) as Entry[];
   assert.deepEqual([second![0], first![0], others], [9, 8, []]);
-  assert.match(second![3].join(" "), /^HSET second \(bucket db0, parts: [\d.]+ ms \w+ n\d/);
+  assert.match(second![3].join(" "), /^HSET second \(bucket db0, reply: [\d.]+ ms \w+ n\d/);
   assert.match(first![3].join(" "), /^native:get first \(bucket default, not-found: /);
   assert.equal(second![5], "worker-1");
 });
