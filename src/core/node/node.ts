@@ -467,7 +467,7 @@ export class Node {
       this.logs.flush(now);
       this.#endInput(now);
     }
-    this.#journals.flush();
+    this.#journals.endTick(now);
   }
 
   #endInput(now: Instant): void {

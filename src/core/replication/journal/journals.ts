@@ -133,6 +133,8 @@ export class Journals implements Subsystem, DeadlineTarget {
   #shedAt: Instant = Number.NEGATIVE_INFINITY;
   /** Set after a start or a layout change, until the journals have their settings. */
   #needsSettings = false;
+  /** Set if the timer has fired within a tick. Its work waits, so that the tick has one row. */
+  #isTrimDue = false;
 
   constructor(deps: JournalsDeps) {
     this.#deps = deps;
@@ -276,7 +278,7 @@ export class Journals implements Subsystem, DeadlineTarget {
       this.#combined = { token: completions.tokenFor(UNAWAITED), journals: new Set(), bytesLeft };
       this.#unsynced.push(this.#combined.token, time);
     } else if (bytes > this.#combined.bytesLeft) {
-      this.flush();
+      this.#flush();
       return this.#combine(selection, time);
     }
     this.#combined.bytesLeft -= bytes;
@@ -285,11 +287,16 @@ export class Journals implements Subsystem, DeadlineTarget {
   }
 
   get needsFlush(): boolean {
-    return this.#combined !== undefined;
+    return this.#combined !== undefined || this.#isTrimDue;
   }
 
-  /** Stores the entries of the tick. Call this at its end, and before a journal is trimmed. */
-  flush(): void {
+  endTick(now: Instant): void {
+    this.#flush();
+    if (this.#isTrimDue) this.onDeadline(now);
+  }
+
+  /** Stores the entries of the tick so far. A journal can be trimmed only after that. */
+  #flush(): void {
     if (this.#combined === undefined) return;
     const { token, journals } = this.#combined;
     this.#combined = undefined;
@@ -377,7 +384,7 @@ export class Journals implements Subsystem, DeadlineTarget {
    * `bytesKept` of recent pages stay, so that readers that keep up get no gap.
    */
   shed(bytesKept: number): void {
-    this.flush();
+    this.#flush();
     const [largest] = [...this.#all.values()].sort((left, right) => right.bytes - left.bytes);
     if (largest === undefined || this.#deps.now() < this.#shedAt) return;
     const time = this.#time();
@@ -406,7 +413,8 @@ export class Journals implements Subsystem, DeadlineTarget {
   }
 
   onDeadline(now: Instant): void {
-    this.flush();
+    this.#isTrimDue = this.#combined !== undefined;
+    if (this.#isTrimDue) return;
     this.#applySettings();
     if (now > this.#startedAt + CONNECT_MS) this.#begunAlone.length = 0;
     const time = this.#time();
