@@ -123,6 +123,13 @@ export class BTree<V> {
     return at > 0 || leaf.keys[0]! <= key ? leaf.values[at] : this.at(this.rank(key) - 1)?.[1];
   }
 
+  /** Returns the lowest key that is not below `key`. */
+  ceilingKey(key: string): string | undefined {
+    const leaf = this.#leafOf(key);
+    const at = leaf.keyIndex(key);
+    return at < leaf.keys.length ? leaf.keys[at] : this.at(this.rank(key))?.[0];
+  }
+
   /** Returns true if the key is new. Otherwise replaces its value, unless `keepsOld` is set. */
   set(key: string, value: V, keepsOld = false): boolean {
     const isNew = this.#insert(this.#root, key, value, keepsOld);
@@ -147,7 +154,11 @@ export class BTree<V> {
     while (!node.isLeaf) {
       const { children } = node;
       const at = node.childIndex(key);
-      for (let i = 0; i < at; i++) rank += children[i]!.size;
+      if (2 * at < children.length) for (let i = 0; i < at; i++) rank += children[i]!.size;
+      else {
+        rank += node.size;
+        for (let i = at; i < children.length; i++) rank -= children[i]!.size;
+      }
       node = children[at]!;
     }
     return rank + node.keyIndex(key);
@@ -156,7 +167,7 @@ export class BTree<V> {
   /** Returns the entry that has `rank` keys below it, or undefined if there is none. */
   at(rank: number): [key: string, value: V] | undefined {
     if (rank < 0 || rank >= this.size) return undefined;
-    const [leaf, at] = this.#locate(rank);
+    const { leaf, at } = this.#locate(rank);
     return [leaf.keys[at]!, leaf.values[at]!];
   }
 
@@ -174,7 +185,8 @@ export class BTree<V> {
     let from = Math.max(start, 0);
     let to = Math.min(end, this.size);
     while (from < to) {
-      const [{ keys, values }, at] = this.#locate(isReverse ? to - 1 : from);
+      const { leaf, at } = this.#locate(isReverse ? to - 1 : from);
+      const { keys, values } = leaf;
       if (isReverse) for (let i = at; i >= 0 && from < to; i--, to--) yield [keys[i]!, values[i]!];
       else for (let i = at; i < keys.length && from < to; i++, from++) yield [keys[i]!, values[i]!];
     }
@@ -186,7 +198,7 @@ export class BTree<V> {
     return node;
   }
 
-  #locate(rank: number): [leaf: TreeNode<V>, at: number] {
+  #locate(rank: number): { readonly leaf: TreeNode<V>; readonly at: number } {
     let node = this.#root;
     let rest = rank;
     while (!node.isLeaf) {
@@ -195,7 +207,7 @@ export class BTree<V> {
       while (rest >= children[at]!.size) rest -= children[at++]!.size;
       node = children[at]!;
     }
-    return [node, rest];
+    return { leaf: node, at: rest };
   }
 
   #insert(node: TreeNode<V>, key: string, value: V, keepsOld: boolean): boolean {
@@ -205,8 +217,8 @@ export class BTree<V> {
         if (!keepsOld) node.values[at] = value;
         return false;
       }
-      node.keys.splice(at, 0, key);
-      node.values.splice(at, 0, value);
+      insertAt(node.keys, at, key);
+      insertAt(node.values, at, value);
     } else {
       const at = node.childIndex(key);
       const child = node.children[at]!;
@@ -236,4 +248,10 @@ export class BTree<V> {
     node.size--;
     return true;
   }
+}
+
+/** For an array as short as a node, this is faster than `splice`. */
+function insertAt<T>(items: T[], at: number, item: T): void {
+  for (let i = items.push(item) - 1; i > at; i--) items[i] = items[i - 1]!;
+  items[at] = item;
 }

@@ -50,6 +50,17 @@ export function retainable(view: Uint8Array): Uint8Array {
   return 8 * view.length >= 7 * view.buffer.byteLength ? view : new Uint8Array(view);
 }
 
+/** V8 keeps an array of up to this size on its heap, until a view of it is made. */
+const HEAP_ARRAY_BYTES_MAX = 64;
+
+/** Returns a part of bytes that never change. A copy of a short array is cheaper than a view. */
+export function partOf(bytes: Uint8Array, start: number, end: number): Uint8Array {
+  if (bytes.length > HEAP_ARRAY_BYTES_MAX) return bytes.subarray(start, end);
+  const part = new Uint8Array(Math.max(0, end - start));
+  for (let i = 0; i < part.length; i++) part[i] = bytes[start + i]!;
+  return part;
+}
+
 /** From this size on, bytes that never change are passed on by reference instead of copied. */
 export const UNCOPIED_BYTES_MIN: number = 1024 * 1024;
 
@@ -101,7 +112,7 @@ export class ByteWriter {
     if (needed <= this.bytes.length) return;
     // The margin keeps the few bytes that follow a large value from causing another copy.
     const grown = new Uint8Array(Math.max(needed + (needed >>> 6), this.bytes.length * 2));
-    grown.set(this.bytes.subarray(0, this.length));
+    grown.set(partOf(this.bytes, 0, this.length));
     this.bytes = grown;
   }
 

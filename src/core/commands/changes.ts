@@ -53,6 +53,10 @@ export function removeRanges(
   ranges: readonly PartRange[],
   finish?: (view: KeyView) => void,
 ): number {
+  if (ranges.length === 0) {
+    finish?.(view);
+    return 0;
+  }
   const spans = ranges
     .flatMap((range) => spanOf(view, range) ?? [])
     .filter(({ from, to }) => from < to);

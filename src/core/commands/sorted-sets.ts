@@ -250,7 +250,7 @@ export function parseBounds(by: RangeBy, from: Uint8Array, to: Uint8Array): Rang
 
 function parseScoreBound(arg: Uint8Array): ScoreBound {
   const isOpen = arg[0] === PARENTHESIS;
-  const score = parseLenientDouble(arg.subarray(isOpen ? 1 : 0), "ERR min or max is not a float");
+  const score = parseLenientDouble(isOpen ? arg.subarray(1) : arg, "ERR min or max is not a float");
   return { score, isOpen };
 }
 

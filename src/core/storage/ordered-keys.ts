@@ -55,7 +55,10 @@ export class OrderedKeys<Value> {
     limit: number,
   ): (readonly [Key, Value])[] {
     const entries: (readonly [Key, Value])[] = [];
-    for (const entry of this.#trees[partition]?.range(from, to, isReverse) ?? []) {
+    const tree = this.#trees[partition];
+    // Most ranges look for the chunks of a key that has none.
+    if (tree === undefined || (tree.ceilingKey(from) ?? to) >= to) return entries;
+    for (const entry of tree.range(from, to, isReverse)) {
       if (entries.length >= limit) break;
       entries.push(entry as [Key, Value]);
     }

@@ -26,7 +26,13 @@ import {
 import { DECIDED } from "../concurrency-notes.ts";
 import { OK, type RespReply } from "../reply.ts";
 import { ConsumerGroup } from "./consumer-group.ts";
-import { groupPrefix, STREAM_ARGS_MAX, StreamEditor, SUFFIX_BYTES } from "./stream-editor.ts";
+import {
+  groupPrefix,
+  STREAM_ARGS_MAX,
+  StreamEditor,
+  streamLength,
+  SUFFIX_BYTES,
+} from "./stream-editor.ts";
 import { greater, parseDistinctIds, parseId } from "./stream-id.ts";
 import { READ_LAST_ID_SIGNATURE, TRIM_STREAM_SIGNATURE } from "../signatures.ts";
 
@@ -64,7 +70,7 @@ export const ENTRY_COMMANDS: readonly RedisCommand[] = [
   XADD,
   redisCommand(
     { name: "xlen", arity: 2, effect: "read", summary: "Returns the number of entries." },
-    (view, _, context) => new StreamEditor(view, context).head.length,
+    (view, _, context) => streamLength(view, context),
   ),
   redisCommand(
     {
@@ -171,7 +177,7 @@ function add(view: KeyView, args: Operands, context: CommandContext): string | n
   const stream = new StreamEditor(view, context);
   const { head } = stream;
   if (!head.exists && options.mustExist) return null;
-  const unique = `${context.origin} ${head.lastId}`;
+  const unique = context.origin + encodeId(head.lastId);
   const suffix = (hash32OfString(unique, 2) >>> 16) * 2 ** 32 + (hash32OfString(unique, 1) >>> 0);
   const id = explicitId(head.lastId, options) ?? generatedId(stream, suffix);
   head.lastId = id;
@@ -248,6 +254,8 @@ function trimOldest(stream: StreamEditor, count: number): readonly NameRange[] {
 }
 
 function trim(view: KeyView, options: TrimOptions, context: CommandContext): number {
+  const { maxLength = Infinity, minId } = options;
+  if (minId === undefined && streamLength(view, context) <= maxLength) return 0;
   const stream = new StreamEditor(view, context);
   const excess = excessOf(stream, options);
   if (excess === 0) return 0;
@@ -301,7 +309,7 @@ function setId(view: KeyView, args: Operands, context: CommandContext): RespRepl
   const { head } = stream;
   if (!head.exists) throw new CommandFailure("ERR no such key");
   if (lastId < head.maxDeletedId) throw tooSmall("current max_deleted_entry_id");
-  if (head.lastEntry !== undefined && lastId < decodeId(head.lastEntry[0])) {
+  if (lastId < decodeId(stream.lastEntry?.[0] ?? "")) {
     throw tooSmall("the target stream top item");
   }
   entriesAdded ??= head.entriesAdded;

@@ -85,7 +85,7 @@ function describeStream(view: KeyView, args: Operands, context: CommandContext):
       ...common,
       groups: stream.groupNames().length,
       "first-entry": first ? stream.reply(first) : null,
-      "last-entry": head.lastEntry ? stream.reply(head.lastEntry) : null,
+      "last-entry": stream.lastEntry ? stream.reply(stream.lastEntry) : null,
     });
   }
   const limit = count < 0 ? FULL_COUNT_DEFAULT : count || Infinity;

@@ -13,11 +13,12 @@
  * coordinators assign the same ID, the suffix keeps both entries. See
  * docs/internals/decisions/0061-streams.md.
  */
-import { EMPTY_BYTES } from "../../base/bytes.ts";
-import { binaryToBytes, bytesToBinary } from "../../base/utf8.ts";
+import { decodeBinaryString, EMPTY_BYTES } from "../../base/bytes.ts";
+import { binaryToBytes } from "../../base/utf8.ts";
 import { partName, partPath } from "../../model/crdt/data-type.ts";
 import type { KeyView } from "../../model/crdt/key-view.ts";
 import { type Part, valuesOf } from "../../model/crdt/part.ts";
+import type { PartOrder } from "../../model/crdt/part-order.ts";
 import { spanOf } from "../../model/crdt/part-pages.ts";
 import {
   decodeId,
@@ -28,6 +29,7 @@ import {
   type NameRange,
   section,
 } from "../../model/crdt/stream-entries.ts";
+import { type KeyBounds, prefixBounds } from "../../model/ring/key.ts";
 import { removeRanges } from "../changes.ts";
 import { CommandFailure } from "../command-failure.ts";
 import type { CommandContext } from "../command.ts";
@@ -41,18 +43,20 @@ export const GROUPS = "g";
 /** The limit on the arguments of a command that searches the stream for each of them. */
 export const STREAM_ARGS_MAX = 2_048;
 const METADATA = "m";
+const ENTRY_PATHS = prefixBounds(partPath("stream", ENTRIES));
+const GROUP_PATHS = prefixBounds(partPath("stream", GROUPS));
 /** A command cannot yield, so it fails once it has read or changed this many parts. */
 const USED_PARTS_MAX = 262_144;
 /** A field of a reply takes about 100 bytes of memory, even if it is empty. */
 const REPLY_FIELDS_MAX = 1_048_576;
 const WORD = /^-?\d{1,39}$/;
+const SPACE = 0x20;
 const WORDS_BYTES_MAX = 256;
 
 export interface StreamHead {
   readonly exists: boolean;
   /** The number of entries. */
   readonly length: number;
-  readonly lastEntry: Part | undefined;
   lastId: bigint;
   maxDeletedId: bigint;
   entriesAdded: bigint;
@@ -77,21 +81,25 @@ export class StreamEditor {
     this.#view = view;
     this.#context = context;
     this.wallMs = Math.floor(view.wallMs);
-    const length = this.count(section(ENTRIES));
-    const lastEntry = length === 0 ? undefined : this.entryAt(length - 1);
-    const versions = this.versions(METADATA);
-    const greatest = (at: number, least: bigint): bigint => {
-      return versions.reduce((most, words) => greater(most, words[at] ?? 0n), least);
-    };
-    this.head = {
+    const { order, from, to } = ranksOf(view, ENTRY_PATHS);
+    const head = (this.head = {
       exists: view.dataType !== undefined,
-      length,
-      lastEntry,
-      lastId: greatest(0, decodeId(lastEntry?.[0] ?? "")),
-      maxDeletedId: greatest(1, 0n),
-      entriesAdded: greatest(2, BigInt(length)),
-      trimmedId: greatest(3, 0n),
-    };
+      length: to - from,
+      lastId: from === to ? 0n : decodeId(order.pathAt(to - 1).slice(ENTRY_PATHS.from.length)),
+      maxDeletedId: 0n,
+      entriesAdded: BigInt(to - from),
+      trimmedId: 0n,
+    });
+    for (const words of this.versions(METADATA)) {
+      head.lastId = greater(head.lastId, words[0] ?? 0n);
+      head.maxDeletedId = greater(head.maxDeletedId, words[1] ?? 0n);
+      head.entriesAdded = greater(head.entriesAdded, words[2] ?? 0n);
+      head.trimmedId = greater(head.trimmedId, words[3] ?? 0n);
+    }
+  }
+
+  get lastEntry(): Part | undefined {
+    return this.head.length === 0 ? undefined : this.entryAt(this.head.length - 1);
   }
 
   count(range: NameRange): number {
@@ -122,7 +130,8 @@ export class StreamEditor {
   }
 
   groupNames(): readonly string[] {
-    return Array.from(this.parts(GROUPS), ([name]) => name);
+    const { from, to } = ranksOf(this.#view, GROUP_PATHS);
+    return from === to ? [] : Array.from(this.parts(GROUPS), ([name]) => name);
   }
 
   put(name: string, value: Uint8Array = EMPTY_BYTES): void {
@@ -186,6 +195,18 @@ export class StreamEditor {
   }
 }
 
+/** Returns the number of entries, without reading the metadata. */
+export function streamLength(view: KeyView, context: CommandContext): number {
+  context.expect("stream");
+  const { from, to } = ranksOf(view, ENTRY_PATHS);
+  return to - from;
+}
+
+function ranksOf(view: KeyView, paths: KeyBounds): { order: PartOrder; from: number; to: number } {
+  const order = view.byName();
+  return { order, from: order.rank(paths.from), to: order.rank(paths.to) };
+}
+
 export function delimited(name: string): string {
   return `${name.length}:${name}:`;
 }
@@ -197,8 +218,15 @@ export function groupPrefix(group: string, letter: "c" | "o" | "p" | "u" | "" = 
 
 /** A client can store anything in a part, so a word that is not an integer counts as 0. */
 export function wordsOf(value: Uint8Array): readonly bigint[] {
-  const words = bytesToBinary(value, 0, Math.min(value.length, WORDS_BYTES_MAX)).split(" ");
-  return words.map((word) => (WORD.test(word) ? BigInt(word) : 0n));
+  const words: bigint[] = [];
+  const end = Math.min(value.length, WORDS_BYTES_MAX);
+  for (let start = 0, at = 0; at <= end; at++) {
+    if (at < end && value[at] !== SPACE) continue;
+    const word = decodeBinaryString(value, start, at);
+    words.push(word !== "0" && WORD.test(word) ? BigInt(word) : 0n);
+    start = at + 1;
+  }
+  return words;
 }
 
 export function idReply(name: string): string {

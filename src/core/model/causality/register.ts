@@ -21,7 +21,7 @@
  * A key with counter dots (`counter.ts`) has a single value: its newest register, parsed as a
  * number, plus all increments, formatted as decimal text.
  */
-import { ByteReader, ByteWriter, bytesEqual, allocTransient } from "../../base/bytes.ts";
+import { ByteReader, ByteWriter, bytesEqual, allocTransient, partOf } from "../../base/bytes.ts";
 import { addDecimals, decimalText, parseDecimal } from "../../base/decimal.ts";
 import { hash32 } from "../../base/hash.ts";
 import { utf8Encode } from "../../base/utf8.ts";
@@ -120,8 +120,8 @@ export function originOf({ kind, payload }: Dot): Uint8Array | undefined {
 }
 
 export function registerValue({ kind, payload }: Dot): Uint8Array {
-  const end = isDistinct(payload) ? -ORIGIN_BYTES : payload.length;
-  return payload.subarray(kind === EXPIRING ? EXPIRING_HEAD_BYTES : TIME_BYTES, end);
+  const end = payload.length - (isDistinct(payload) ? ORIGIN_BYTES : 0);
+  return partOf(payload, kind === EXPIRING ? EXPIRING_HEAD_BYTES : TIME_BYTES, end);
 }
 
 /** Reads a `REGISTER` payload that ends with `bytes`. Returns undefined for a distinct value. */

@@ -438,8 +438,9 @@ export class Collection {
 const SCORED_PREFIX = partPath("sorted-set", "");
 const ROW_ID_MAX = 2 ** 32 - 1;
 
+/** V8 compares strings much faster if each character is one byte. */
 function rowKey(id: number): string {
-  return String.fromCharCode(id >>> 16, id & 0xffff);
+  return String.fromCharCode(id >>> 24, (id >>> 16) & 0xff, (id >>> 8) & 0xff, id & 0xff);
 }
 
 function entryBytes(path: string): number {

@@ -72,16 +72,20 @@ export function hasMarker({ dots }: CausalRecord): boolean {
   return false;
 }
 
-const TYPES_BY_PREFIX = new Map(DATA_TYPES.map((dataType) => [PREFIXES[dataType], dataType]));
+/** The collection types, by the character code of their prefix. */
+const TYPES_BY_PREFIX = Array.from({ length: 256 }, (_, code) => {
+  return DATA_TYPES.find((dataType) => PREFIXES[dataType] === String.fromCharCode(code));
+});
 
 /** Returns the type of a part or a marker, or undefined if the path belongs to no data type. */
 export function dataTypeOfPath(path: string): DataType | undefined {
-  return TYPES_BY_PREFIX.get(path.charAt(isMarker(path) ? 1 : 0));
+  const at = isMarker(path) ? 1 : 0;
+  return path.length === at ? "text" : TYPES_BY_PREFIX[path.charCodeAt(at)];
 }
 
 /** Returns true for the path of a text, field, member or element, unlike a marker or a TTL. */
 export function isPartPath(path: string): boolean {
-  return TYPES_BY_PREFIX.has(path.charAt(0));
+  return path === "" || TYPES_BY_PREFIX[path.charCodeAt(0)] !== undefined;
 }
 
 /** Returns the visible data type of a record, or undefined if it has no live parts. */

@@ -110,7 +110,8 @@ export class KeyView {
   }
 
   get(path: string): Uint8Array | undefined {
-    return this.#values?.has(path) === true ? this.#values.get(path) : this.#storedValue(path);
+    const value = this.#values?.get(path);
+    return value ?? (this.#values?.has(path) === true ? undefined : this.#storedValue(path));
   }
 
   /** Returns a part with its concurrent values, or undefined if it does not exist. */

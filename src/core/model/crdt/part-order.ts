@@ -11,8 +11,8 @@ export class PartOrder {
   readonly #end: number;
   /** The number of bytes that precede the path in a key of the tree. */
   readonly #pathAt: number;
-  /** The keys of the tree that are deleted, and the keys that the tree lacks. */
-  #edits: { readonly deleted: BTree<undefined>; readonly added: BTree<undefined> } | undefined;
+  /** The keys of the tree that are deleted, and those that it lacks, with their stored ranks. */
+  #edits: { readonly deleted: BTree<number>; readonly added: BTree<number> } | undefined;
 
   constructor(tree: BTree<unknown>, start: number, end: number, pathAt = 0) {
     this.#tree = tree;
@@ -29,13 +29,13 @@ export class PartOrder {
   /** Adds a key that the order does not have. */
   add(key: string): void {
     const { deleted, added } = (this.#edits ??= { deleted: new BTree(), added: new BTree() });
-    if (!deleted.delete(key)) added.set(key, undefined);
+    if (!deleted.delete(key)) added.set(key, this.#storedRank(key));
   }
 
   /** Deletes a key that the order has. */
   delete(key: string): void {
     const { deleted, added } = (this.#edits ??= { deleted: new BTree(), added: new BTree() });
-    if (!added.delete(key)) deleted.set(key, undefined);
+    if (!added.delete(key)) deleted.set(key, this.#storedRank(key));
   }
 
   /** Returns the number of parts whose key is below `key`. */
@@ -66,22 +66,27 @@ export class PartOrder {
   #keyAt(rank: number): string {
     if (this.#edits === undefined) return this.#tree.at(this.#start + rank)![0];
     const { deleted, added } = this.#edits;
-    const addedBefore = countWhile(added, (key) => this.rank(key) < rank);
-    const next = added.at(addedBefore)?.[0];
-    if (next !== undefined && this.rank(next) === rank) return next;
+    const rankOfAdded = (at: number): number => {
+      const entry = added.at(at)!;
+      return entry[1] + at - deleted.rank(entry[0]);
+    };
+    const addedBefore = countWhile(added.size, (at) => rankOfAdded(at) < rank);
+    if (addedBefore < added.size && rankOfAdded(addedBefore) === rank) {
+      return added.at(addedBefore)![0];
+    }
     const keptBefore = rank - addedBefore;
-    const skipped = countWhile(deleted, (key, at) => this.#storedRank(key) - at <= keptBefore);
+    const skipped = countWhile(deleted.size, (at) => deleted.at(at)![1] - at <= keptBefore);
     return this.#tree.at(this.#start + keptBefore + skipped)![0];
   }
 }
 
-/** Returns the number of leading keys that meet a condition, which no later key may meet. */
-function countWhile(tree: BTree<unknown>, isMet: (key: string, rank: number) => boolean): number {
+/** Returns the number of leading indexes that meet a condition, which no later one may meet. */
+function countWhile(size: number, isMet: (at: number) => boolean): number {
   let from = 0;
-  let to = tree.size;
+  let to = size;
   while (from < to) {
     const middle = (from + to) >>> 1;
-    if (isMet(tree.at(middle)![0], middle)) from = middle + 1;
+    if (isMet(middle)) from = middle + 1;
     else to = middle;
   }
   return from;

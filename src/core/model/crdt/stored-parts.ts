@@ -60,6 +60,7 @@ export function visibleText(record: CausalRecord, wallMs: number): Uint8Array | 
 export function effectiveExpiryOf(record: CausalRecord, wallMs: number): number {
   const keyExpiry = keyExpiryOf(record);
   if (keyExpiry !== Number.POSITIVE_INFINITY) return keyExpiry;
-  const live = record.dots.filter((dot) => !isExpired(dot, wallMs));
-  return live.length === 0 ? Number.POSITIVE_INFINITY : Math.max(...live.map(expiryOf));
+  let endMs = 0;
+  for (const dot of record.dots) endMs = Math.max(endMs, expiryOf(dot));
+  return endMs <= wallMs ? Number.POSITIVE_INFINITY : endMs;
 }

@@ -6,7 +6,7 @@
  *
  * In memory, the ID `ms-seq` is one 128-bit integer, with the milliseconds in its upper half.
  */
-import { ByteReader, ByteWriter } from "../../base/bytes.ts";
+import { ByteReader, ByteWriter, decodeBinaryString } from "../../base/bytes.ts";
 import type { PartRange } from "./part-range.ts";
 
 export type NameRange = Extract<PartRange, { by: "name" }>;
@@ -15,11 +15,13 @@ export const ENTRIES = "e";
 export const SEQUENCES: bigint = 1n << 64n;
 export const ID_MAX: bigint = SEQUENCES * SEQUENCES - 1n;
 export const ID_BYTES = 16;
+const ID_SCRATCH = new Uint8Array(ID_BYTES);
+const ID_WORDS = new DataView(ID_SCRATCH.buffer);
 const ID_TEXT_MAX = 127;
 const ID_TEXT = /^\s*\+?(\d+)(?:-\s*\+?(\d+))?$/;
 
 export function formatId(id: bigint): string {
-  return `${id / SEQUENCES}-${id % SEQUENCES}`;
+  return `${id >> 64n}-${BigInt.asUintN(64, id)}`;
 }
 
 /** Returns undefined unless the text is `ms` or `ms-seq`. */
@@ -32,27 +34,15 @@ export function matchId(text: string, missingSequence = 0n): bigint | undefined 
 
 /** Returns a binary string that sorts like the ID. */
 export function encodeId(id: bigint): string {
-  let name = "";
-  for (let shift = 96n; shift >= 0n; shift -= 32n) {
-    const word = Number(BigInt.asUintN(32, id >> shift));
-    name += String.fromCharCode(
-      word >>> 24,
-      (word >>> 16) & 0xff,
-      (word >>> 8) & 0xff,
-      word & 0xff,
-    );
-  }
-  return name;
+  ID_WORDS.setBigUint64(0, id >> 64n);
+  ID_WORDS.setBigUint64(8, id);
+  return decodeBinaryString(ID_SCRATCH, 0, ID_BYTES);
 }
 
 /** Reads the ID at the start of a binary string. */
 export function decodeId(name: string): bigint {
-  let id = 0n;
-  for (let at = 0; at < ID_BYTES; at += 4) {
-    const byte = (offset: number): number => name.charCodeAt(at + offset);
-    id = (id << 32n) | BigInt(((byte(0) << 24) | (byte(1) << 16) | (byte(2) << 8) | byte(3)) >>> 0);
-  }
-  return id;
+  for (let at = 0; at < ID_BYTES; at++) ID_SCRATCH[at] = at < name.length ? name.charCodeAt(at) : 0;
+  return (ID_WORDS.getBigUint64(0) << 64n) | ID_WORDS.getBigUint64(8);
 }
 
 /** Returns the range of all names with a prefix, which must end with an ASCII character. */

@@ -174,24 +174,31 @@ export function* move(
 function remove(session: DataSession, args: CommandArgs): Task<RespReply> {
   const [, key, countArg, value] = args;
   const count = parseInteger(countArg);
-  const wanted = Math.abs(count) || Infinity;
   const list = new PartPages(session, key!, "list");
-  return session.tryIsolate(args, [list.key], function* () {
-    let [removed, isEmptied] = [0, false];
-    for (const next of list.range({ by: "name", reverse: count < 0 })) {
-      const found = withValue(yield* loaded(next), value!);
-      // If another client takes a match first, the next one takes its place.
-      while (found.length > 0 && removed < wanted) {
-        const taken: FoundParts = yield* list.remove(found.splice(0, wanted - removed), value);
-        removed += taken.parts.length;
-        isEmptied ||= taken.parts.length > 0 && taken.parts.length >= taken.summary.size;
-      }
-      if (removed === wanted) break;
+  return session.tryIsolate(args, [list.key], () => removeMatches(session, list, count, value!));
+}
+
+function* removeMatches(
+  session: DataSession,
+  list: PartPages,
+  count: number,
+  value: Uint8Array,
+): Task<number> {
+  const wanted = Math.abs(count) || Infinity;
+  let [removed, isEmptied] = [0, false];
+  for (const next of list.search({ by: "name", reverse: count < 0 })) {
+    const found = withValue(yield* loaded(next), value);
+    // If another client takes a match first, the next one takes its place.
+    while (found.length > 0 && removed < wanted) {
+      const taken: FoundParts = yield* list.remove(found.splice(0, wanted - removed), value);
+      removed += taken.parts.length;
+      isEmptied ||= taken.parts.length > 0 && taken.parts.length >= taken.summary.size;
     }
-    if (removed > 0) session.notify("l", "lrem", list.key);
-    if (isEmptied) session.notify("g", "del", list.key);
-    return removed;
-  });
+    if (removed === wanted) break;
+  }
+  if (removed > 0) session.notify("l", "lrem", list.key);
+  if (isEmptied) session.notify("g", "del", list.key);
+  return removed;
 }
 
 function* find(session: DataSession, args: CommandArgs): Task<RespReply> {

@@ -4,6 +4,9 @@
  *
  * On a connection, a task waits for each request. In a transaction, every request is answered at
  * once, so the same task completes synchronously and creates no promise.
+ *
+ * Declare the generator of a frequent command at the top level. V8 creates a prototype for each
+ * instance of a nested one, which slows down all code that runs tasks.
  */
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 

@@ -1,5 +1,6 @@
 /** Builds a long reply page by page, so that no turn of the event loop has to encode all of it. */
 import { ByteWriter } from "../../../../core/base/bytes.ts";
+import type { ReplySize } from "../../resp/reply-size.ts";
 import { writeReply } from "../../resp/reply-writer.ts";
 import { EncodedList, type RespReply } from "../../../../core/commands/reply.ts";
 import type { DataSession } from "../../session/data-session.ts";
@@ -14,27 +15,35 @@ export function pagedReply<Item>(
   pages: Pages<Item>,
   format: (item: Item) => readonly RespReply[],
 ): Task<RespReply> {
-  return session.buildReply(function* (size) {
-    const elements: RespReply[] = [];
-    const encoded: Uint8Array[] = [];
-    let length = 0;
-    for (const next of pages) {
-      for (const item of yield* loaded(next)) {
-        for (const element of format(item)) elements.push(size.add(element));
-      }
-      if (session.isInScript === true || elements.length === 0) continue;
-      length += elements.length;
-      const writer = new ByteWriter();
-      for (const element of elements.splice(0)) writeReply(writer, element, session.protocol);
-      encoded.push(writer.finish());
+  return session.buildReply((size) => collect(session, kind, pages, format, size));
+}
+
+function* collect<Item>(
+  session: DataSession,
+  kind: EncodedList["kind"],
+  pages: Pages<Item>,
+  format: (item: Item) => readonly RespReply[],
+  size: ReplySize,
+): Task<RespReply> {
+  const elements: RespReply[] = [];
+  const encoded: Uint8Array[] = [];
+  let length = 0;
+  for (const next of pages) {
+    for (const item of yield* loaded(next)) {
+      for (const element of format(item)) elements.push(size.add(element));
     }
-    if (session.isInScript !== true) return new EncodedList(kind, length, encoded);
-    if (kind === "array" || session.protocol === 2) return elements;
-    if (kind === "set") return new Set(elements);
-    return new Map(
-      elements.flatMap((key, at) => (at % 2 === 0 ? [[key, elements[at + 1]!] as const] : [])),
-    );
-  });
+    if (session.isInScript === true || elements.length === 0) continue;
+    length += elements.length;
+    const writer = new ByteWriter();
+    for (const element of elements.splice(0)) writeReply(writer, element, session.protocol);
+    encoded.push(writer.finish());
+  }
+  if (session.isInScript !== true) return new EncodedList(kind, length, encoded);
+  if (kind === "array" || session.protocol === 2) return elements;
+  if (kind === "set") return new Set(elements);
+  return new Map(
+    elements.flatMap((key, at) => (at % 2 === 0 ? [[key, elements[at + 1]!] as const] : [])),
+  );
 }
 
 /** `reply` is the result of `pagedReply` for an array. */

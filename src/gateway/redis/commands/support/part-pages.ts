@@ -50,6 +50,7 @@ type PopFrom = "first" | "last" | "random";
 const POPPED_BYTES_MAX = REPLY_BYTES_MAX * 0.75;
 /** The most that a part adds to a reply besides its name and value. */
 const PART_OVERHEAD_BYTES = 64;
+const SEARCH_PARTS_FIRST = 4;
 const REPEATS_MAX = 1_000_000;
 /** Above this share of a collection, repeated samples would mostly return known parts. */
 const SAMPLED_SHARE_MAX = 0.25;
@@ -114,15 +115,22 @@ export class PartPages {
     return this.mapRange(range, (parts) => parts);
   }
 
+  /** Like `range`, for a reader that stops at a match. Queues have theirs near an end. */
+  search(range: PartRange): Pages {
+    return this.mapRange(range, (parts) => parts, SEARCH_PARTS_FIRST);
+  }
+
   /** Yields at least one page. `convert` also receives the size of the collection. */
   *mapRange<Item>(
     first: PartRange,
     convert: (parts: readonly Part[], size: number) => readonly Item[],
+    firstLimit?: number,
   ): Pages<Item> {
     for (let range: PartRange | undefined = first; ; yield* this.#keyspace.pause()) {
       const page: FoundRange = yield* this.#keyspace.send(this.key, READ_RANGE, {
         dataType: this.#dataType,
-        range,
+        range:
+          range === first && firstLimit !== undefined ? { limit: firstLimit, ...range } : range,
       });
       yield convert(page.parts, page.summary.size);
       range = restOfRange(range, page);
