@@ -79,7 +79,7 @@ export function parseDouble(arg: Uint8Array, problem: string = NOT_A_FLOAT): num
 /** Parses a number like C's `strtod`, which skips leading space and reads an empty text as 0. */
 export function parseLenientDouble(arg: Uint8Array, problem: string): number {
   const start = arg.findIndex((byte) => byte !== 32 && (byte < 9 || byte > 13));
-  const value = arg.length === 0 ? 0 : doubleOf(arg.subarray(start));
+  const value = arg.length === 0 ? 0 : doubleOf(start === 0 ? arg : arg.subarray(start));
   if (value === undefined) throw new CommandFailure(problem);
   return value;
 }

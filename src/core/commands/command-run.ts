@@ -46,7 +46,7 @@ export class CommandRun implements CommandContext {
     this.removalRows = settings.removalRows;
     this.call = call;
     this.#catalogue = settings.catalogue;
-    this.#defaultTtlMs = settings.defaultTtlMs;
+    this.#defaultTtlMs = call.command.effect === "read" ? undefined : settings.defaultTtlMs;
   }
 
   /** Unless the command is then done, store the changes, and call this again with a new view. */

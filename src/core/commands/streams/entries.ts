@@ -26,13 +26,7 @@ import {
 import { DECIDED } from "../concurrency-notes.ts";
 import { OK, type RespReply } from "../reply.ts";
 import { ConsumerGroup } from "./consumer-group.ts";
-import {
-  groupPrefix,
-  STREAM_ARGS_MAX,
-  StreamEditor,
-  streamLength,
-  SUFFIX_BYTES,
-} from "./stream-editor.ts";
+import { groupPrefix, STREAM_ARGS_MAX, StreamEditor, SUFFIX_BYTES } from "./stream-editor.ts";
 import { greater, parseDistinctIds, parseId } from "./stream-id.ts";
 import { READ_LAST_ID_SIGNATURE, TRIM_STREAM_SIGNATURE } from "../signatures.ts";
 
@@ -70,7 +64,7 @@ export const ENTRY_COMMANDS: readonly RedisCommand[] = [
   XADD,
   redisCommand(
     { name: "xlen", arity: 2, effect: "read", summary: "Returns the number of entries." },
-    (view, _, context) => streamLength(view, context),
+    (view, _, context) => new StreamEditor(view, context).head.length,
   ),
   redisCommand(
     {
@@ -194,7 +188,8 @@ function add(view: KeyView, args: Operands, context: CommandContext): string | n
     stream.put(ENTRIES + entry, encodeFields(fields));
     for (const prefix of markPrefixes(stream)) stream.put(prefix + entry);
   }
-  stream.save(trimmed);
+  if (excess === 0) stream.saveAdded();
+  else stream.save(trimmed);
   context.notify("t", "xadd");
   if (excess > 0) context.notify("t", "xtrim");
   return formatId(id);
@@ -254,8 +249,6 @@ function trimOldest(stream: StreamEditor, count: number): readonly NameRange[] {
 }
 
 function trim(view: KeyView, options: TrimOptions, context: CommandContext): number {
-  const { maxLength = Infinity, minId } = options;
-  if (minId === undefined && streamLength(view, context) <= maxLength) return 0;
   const stream = new StreamEditor(view, context);
   const excess = excessOf(stream, options);
   if (excess === 0) return 0;

@@ -13,12 +13,11 @@
  * coordinators assign the same ID, the suffix keeps both entries. See
  * docs/internals/decisions/0061-streams.md.
  */
-import { decodeBinaryString, EMPTY_BYTES } from "../../base/bytes.ts";
-import { binaryToBytes } from "../../base/utf8.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { binaryToBytes, bytesToBinary } from "../../base/utf8.ts";
 import { partName, partPath } from "../../model/crdt/data-type.ts";
 import type { KeyView } from "../../model/crdt/key-view.ts";
 import { type Part, valuesOf } from "../../model/crdt/part.ts";
-import type { PartOrder } from "../../model/crdt/part-order.ts";
 import { spanOf } from "../../model/crdt/part-pages.ts";
 import {
   decodeId,
@@ -29,7 +28,7 @@ import {
   type NameRange,
   section,
 } from "../../model/crdt/stream-entries.ts";
-import { type KeyBounds, prefixBounds } from "../../model/ring/key.ts";
+import { prefixBounds } from "../../model/ring/key.ts";
 import { removeRanges } from "../changes.ts";
 import { CommandFailure } from "../command-failure.ts";
 import type { CommandContext } from "../command.ts";
@@ -44,13 +43,11 @@ export const GROUPS = "g";
 export const STREAM_ARGS_MAX = 2_048;
 const METADATA = "m";
 const ENTRY_PATHS = prefixBounds(partPath("stream", ENTRIES));
-const GROUP_PATHS = prefixBounds(partPath("stream", GROUPS));
 /** A command cannot yield, so it fails once it has read or changed this many parts. */
 const USED_PARTS_MAX = 262_144;
 /** A field of a reply takes about 100 bytes of memory, even if it is empty. */
 const REPLY_FIELDS_MAX = 1_048_576;
 const WORD = /^-?\d{1,39}$/;
-const SPACE = 0x20;
 const WORDS_BYTES_MAX = 256;
 
 export interface StreamHead {
@@ -63,6 +60,16 @@ export interface StreamHead {
   trimmedId: bigint;
 }
 
+/** What the last `XADD` has left in a view. It is valid until the view changes again. */
+interface KeptStream {
+  readonly changeCount: number;
+  readonly head: StreamHead;
+  readonly groupNames: readonly string[];
+}
+
+/** The scripts and the commands that share a view decode its metadata only once. */
+const KEPT = new WeakMap<KeyView, KeptStream>();
+
 /** Reads do not see the changes until `save`, so a command can still fail before that. */
 export class StreamEditor {
   readonly head: StreamHead;
@@ -72,30 +79,18 @@ export class StreamEditor {
   readonly #context: CommandContext;
   /** A removed part has no value. */
   readonly #changes: (readonly [path: string, value: Uint8Array | undefined])[] = [];
+  #groupNames: readonly string[] | undefined;
   #usedParts = 0;
   #nameBytes = 0;
 
-  /** Of concurrent versions of the metadata, the greatest values count. */
   constructor(view: KeyView, context: CommandContext) {
     context.expect("stream");
     this.#view = view;
     this.#context = context;
     this.wallMs = Math.floor(view.wallMs);
-    const { order, from, to } = ranksOf(view, ENTRY_PATHS);
-    const head = (this.head = {
-      exists: view.dataType !== undefined,
-      length: to - from,
-      lastId: from === to ? 0n : decodeId(order.pathAt(to - 1).slice(ENTRY_PATHS.from.length)),
-      maxDeletedId: 0n,
-      entriesAdded: BigInt(to - from),
-      trimmedId: 0n,
-    });
-    for (const words of this.versions(METADATA)) {
-      head.lastId = greater(head.lastId, words[0] ?? 0n);
-      head.maxDeletedId = greater(head.maxDeletedId, words[1] ?? 0n);
-      head.entriesAdded = greater(head.entriesAdded, words[2] ?? 0n);
-      head.trimmedId = greater(head.trimmedId, words[3] ?? 0n);
-    }
+    const kept = keptOf(view);
+    this.head = kept === undefined ? this.#readHead() : { ...kept.head };
+    this.#groupNames = kept?.groupNames;
   }
 
   get lastEntry(): Part | undefined {
@@ -130,8 +125,7 @@ export class StreamEditor {
   }
 
   groupNames(): readonly string[] {
-    const { from, to } = ranksOf(this.#view, GROUP_PATHS);
-    return from === to ? [] : Array.from(this.parts(GROUPS), ([name]) => name);
+    return (this.#groupNames ??= Array.from(this.parts(GROUPS), ([name]) => name));
   }
 
   put(name: string, value: Uint8Array = EMPTY_BYTES): void {
@@ -144,7 +138,7 @@ export class StreamEditor {
   }
 
   putState({ lastId, maxDeletedId, entriesAdded, trimmedId }: StreamHead): void {
-    this.putWords(METADATA, lastId, maxDeletedId, entriesAdded, trimmedId);
+    this.put(METADATA, binaryToBytes(`${lastId} ${maxDeletedId} ${entriesAdded} ${trimmedId}`));
   }
 
   remove(name: string): void {
@@ -182,6 +176,35 @@ export class StreamEditor {
     });
   }
 
+  /** Saves a new entry, which must be the only change besides the metadata and its marks. */
+  saveAdded(): void {
+    const groupNames = this.groupNames();
+    this.save();
+    const head = { ...this.head, exists: true, length: this.head.length + 1 };
+    KEPT.set(this.#view, { changeCount: this.#view.changeCount, head, groupNames });
+  }
+
+  /** Of concurrent versions of the metadata, the greatest values count. */
+  #readHead(): StreamHead {
+    const order = this.#view.byName();
+    const [from, to] = [order.rank(ENTRY_PATHS.from), order.rank(ENTRY_PATHS.to)];
+    const head = {
+      exists: this.#view.dataType !== undefined,
+      length: to - from,
+      lastId: from === to ? 0n : decodeId(order.pathAt(to - 1).slice(ENTRY_PATHS.from.length)),
+      maxDeletedId: 0n,
+      entriesAdded: BigInt(to - from),
+      trimmedId: 0n,
+    };
+    for (const words of this.versions(METADATA)) {
+      head.lastId = greater(head.lastId, words[0] ?? 0n);
+      head.maxDeletedId = greater(head.maxDeletedId, words[1] ?? 0n);
+      head.entriesAdded = greater(head.entriesAdded, words[2] ?? 0n);
+      head.trimmedId = greater(head.trimmedId, words[3] ?? 0n);
+    }
+    return head;
+  }
+
   #use(nameBytes: number): void {
     this.#nameBytes += nameBytes;
     if (++this.#usedParts <= USED_PARTS_MAX && this.#nameBytes <= this.#context.valueBytesMax) {
@@ -195,16 +218,9 @@ export class StreamEditor {
   }
 }
 
-/** Returns the number of entries, without reading the metadata. */
-export function streamLength(view: KeyView, context: CommandContext): number {
-  context.expect("stream");
-  const { from, to } = ranksOf(view, ENTRY_PATHS);
-  return to - from;
-}
-
-function ranksOf(view: KeyView, paths: KeyBounds): { order: PartOrder; from: number; to: number } {
-  const order = view.byName();
-  return { order, from: order.rank(paths.from), to: order.rank(paths.to) };
+function keptOf(view: KeyView): KeptStream | undefined {
+  const kept = KEPT.get(view);
+  return kept?.changeCount === view.changeCount ? kept : undefined;
 }
 
 export function delimited(name: string): string {
@@ -218,15 +234,8 @@ export function groupPrefix(group: string, letter: "c" | "o" | "p" | "u" | "" = 
 
 /** A client can store anything in a part, so a word that is not an integer counts as 0. */
 export function wordsOf(value: Uint8Array): readonly bigint[] {
-  const words: bigint[] = [];
-  const end = Math.min(value.length, WORDS_BYTES_MAX);
-  for (let start = 0, at = 0; at <= end; at++) {
-    if (at < end && value[at] !== SPACE) continue;
-    const word = decodeBinaryString(value, start, at);
-    words.push(word !== "0" && WORD.test(word) ? BigInt(word) : 0n);
-    start = at + 1;
-  }
-  return words;
+  const words = bytesToBinary(value, 0, Math.min(value.length, WORDS_BYTES_MAX)).split(" ");
+  return words.map((word) => (WORD.test(word) ? BigInt(word) : 0n));
 }
 
 export function idReply(name: string): string {

@@ -4,6 +4,12 @@
  */
 import { BTree } from "../../base/b-tree.ts";
 
+/** The keys of a tree that are deleted, and those that it lacks, with their stored ranks. */
+interface Edits {
+  readonly deleted: BTree<number>;
+  readonly added: BTree<number>;
+}
+
 export class PartOrder {
   readonly #tree: BTree<unknown>;
   /** The tree's rank of the first key of this order, and of the first key beyond it. */
@@ -11,8 +17,10 @@ export class PartOrder {
   readonly #end: number;
   /** The number of bytes that precede the path in a key of the tree. */
   readonly #pathAt: number;
-  /** The keys of the tree that are deleted, and those that it lacks, with their stored ranks. */
-  #edits: { readonly deleted: BTree<number>; readonly added: BTree<number> } | undefined;
+  #sorted: Edits | undefined = undefined;
+  /** The edits since the last read. Those of a series of appends are never sorted. */
+  #unsorted: { readonly key: string; readonly isAdded: boolean }[] = [];
+  #growth = 0;
 
   constructor(tree: BTree<unknown>, start: number, end: number, pathAt = 0) {
     this.#tree = tree;
@@ -22,20 +30,19 @@ export class PartOrder {
   }
 
   get size(): number {
-    const edits = this.#edits;
-    return this.#end - this.#start + (edits ? edits.added.size - edits.deleted.size : 0);
+    return this.#end - this.#start + this.#growth;
   }
 
   /** Adds a key that the order does not have. */
   add(key: string): void {
-    const { deleted, added } = (this.#edits ??= { deleted: new BTree(), added: new BTree() });
-    if (!deleted.delete(key)) added.set(key, this.#storedRank(key));
+    this.#growth++;
+    this.#unsorted.push({ key, isAdded: true });
   }
 
   /** Deletes a key that the order has. */
   delete(key: string): void {
-    const { deleted, added } = (this.#edits ??= { deleted: new BTree(), added: new BTree() });
-    if (!added.delete(key)) deleted.set(key, this.#storedRank(key));
+    this.#growth--;
+    this.#unsorted.push({ key, isAdded: false });
   }
 
   /** Returns the number of parts whose key is below `key`. */
@@ -57,6 +64,17 @@ export class PartOrder {
     for (const [key] of this.#tree.slice(this.#start + from, this.#start + to, isReverse)) {
       yield key.slice(this.#pathAt);
     }
+  }
+
+  get #edits(): Edits | undefined {
+    if (this.#unsorted.length === 0) return this.#sorted;
+    const { deleted, added } = (this.#sorted ??= { deleted: new BTree(), added: new BTree() });
+    for (const { key, isAdded } of this.#unsorted) {
+      const isUndone = (isAdded ? deleted : added).delete(key);
+      if (!isUndone) (isAdded ? added : deleted).set(key, this.#storedRank(key));
+    }
+    this.#unsorted = [];
+    return this.#sorted;
   }
 
   #storedRank(key: string): number {

@@ -6,7 +6,7 @@ import type { Instant } from "../../base/instant.ts";
 import { resetsFor } from "../../model/causality/counter.ts";
 import { type HybridTime, TIME_ZERO } from "../../model/causality/hybrid-time.ts";
 import { recordBytes } from "../../model/causality/record-codec.ts";
-import { deleteDelta, type CausalRecord } from "../../model/causality/record.ts";
+import { deleteDelta, type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
 import { isDead } from "../../model/causality/register.ts";
 import { type RowStep, applySteps } from "../../model/crdt/apply-steps.ts";
 import { Collection, HEADER_ROW } from "../../model/crdt/collection.ts";
@@ -51,6 +51,8 @@ export class Draft {
   /** No key expires during a run. */
   readonly wallMs: number;
   readonly #write: PlannedWrite;
+  /** The index that all keys without a row share. */
+  #absent: Collection | undefined = undefined;
 
   constructor(write: PlannedWrite, wallMs: number, time: HybridTime = TIME_ZERO) {
     this.time = time;
@@ -74,7 +76,12 @@ export class Draft {
     }
     const row = keys.row(key);
     if (row === DAMAGED) return damagedRow(env);
-    return this.viewOf(key, Collection.of(row.record, env.collections.rowLimits), undefined);
+    const { rowLimits } = env.collections;
+    const index =
+      row.record === EMPTY_RECORD
+        ? (this.#absent ??= Collection.of(EMPTY_RECORD, rowLimits))
+        : Collection.of(row.record, rowLimits);
+    return this.viewOf(key, index, undefined);
   }
 
   viewOf(key: Key, index: Collection, collection: LocalCollection | undefined): DraftKey {

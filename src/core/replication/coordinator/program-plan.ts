@@ -14,6 +14,7 @@
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
+import { CommandRun, type CommandSettings } from "../../commands/command-run.ts";
 import type { CommandCall } from "../../commands/command.ts";
 import { type Key, kindOf } from "../../model/ring/key.ts";
 import { type CoreReceipt, type Outcome, type Failed, failed } from "../../protocol/outcomes.ts";
@@ -32,7 +33,7 @@ import { type Reads, NO_READS } from "./prepare.ts";
 import type { PlanQueues, QueuedPlan } from "./plan-queues.ts";
 import type { DeclaredRange } from "./prepared-range.ts";
 import { ProgramListings } from "./program-listings.ts";
-import { commandRunOf, runOnView } from "./read-outcomes.ts";
+import { commandSettingsOf, runOnView } from "./read-outcomes.ts";
 
 /** The failure of every command after the run has become useless. The program then runs again. */
 export const RUN_AGAIN: Failed = failed("CONFLICT", "the transaction has to run again");
@@ -45,6 +46,7 @@ interface UsedKey extends DraftKey {
   readonly version: number;
   /** Whether a command has tried to change the key. */
   isMutated: boolean;
+  readonly settings: CommandSettings;
 }
 
 /** One run of the program. */
@@ -213,7 +215,15 @@ export class ProgramPlan implements Plan {
     if (opened === undefined || ("kind" in opened && !keys.hasQuorum(key))) run.blockedKey = key;
     if (opened === undefined || "kind" in opened) return opened ?? RUN_AGAIN;
     const { view, collection } = opened;
-    const used = { key, view, collection, version: keys.versionOf(key), isMutated: false };
+    const settings = commandSettingsOf(env, admitted, key, COMMIT_ROWS_MAX);
+    const used = {
+      key,
+      view,
+      collection,
+      version: keys.versionOf(key),
+      isMutated: false,
+      settings,
+    };
     run.opened.set(key, used);
     return used;
   }
@@ -227,7 +237,7 @@ export class ProgramPlan implements Plan {
     const excess = effect === "write" ? this.#checkQuota(run, opened, call) : undefined;
     if (excess !== undefined) return excess;
     const { changeCount, writtenBytes } = view;
-    const commandRun = commandRunOf(env, admitted, key, call, COMMIT_ROWS_MAX);
+    const commandRun = new CommandRun(call, opened.settings);
     const failure = runOnView(env, commandRun, view);
     if (failure !== undefined) {
       // A view cannot undo a change, so half of a command would be committed.

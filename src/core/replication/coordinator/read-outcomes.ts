@@ -3,7 +3,7 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 import { type Sibling, siblingsOf } from "../../model/causality/register.ts";
-import { CommandRun } from "../../commands/command-run.ts";
+import { CommandRun, type CommandSettings } from "../../commands/command-run.ts";
 import type { CommandCall } from "../../commands/command.ts";
 import { clientContextOf } from "../../model/crdt/client-context.ts";
 import { checkDataType } from "../../model/crdt/data-type.ts";
@@ -65,19 +65,28 @@ function siblingsOutcome(
 /** Prepares a command of the request. One that only reads needs no `removalRows`. */
 export function commandRunOf(
   env: CoordinatorEnv,
-  { id }: AdmittedRequest,
+  admitted: AdmittedRequest,
   key: Key,
   call: CommandCall,
   removalRows = 0,
 ): CommandRun {
+  return new CommandRun(call, commandSettingsOf(env, admitted, key, removalRows));
+}
+
+export function commandSettingsOf(
+  env: CoordinatorEnv,
+  { id }: AdmittedRequest,
+  key: Key,
+  removalRows: number,
+): CommandSettings {
   const { catalogue } = env.layout();
-  return new CommandRun(call, {
+  return {
     origin: `${env.identity.low}.${id}`,
     valueBytesMax: env.config.valueBytesMax,
     removalRows,
-    defaultTtlMs: call.command.effect === "read" ? undefined : catalogue.of(key)?.ttlMs,
+    defaultTtlMs: catalogue.of(key)?.ttlMs,
     catalogue,
-  });
+  };
 }
 
 /** Runs or continues a command, and limits the parts of a collection that its reply contains. */

@@ -342,8 +342,10 @@ export class LuaState {
       const { length } = value;
       const start = length > SCRATCH_BYTES ? c.malloc(length) : this.#scratch;
       const { heap } = this;
-      if (typeof value !== "string") heap.set(value, start);
-      else if (length > 32) heap.write(value, start, "latin1");
+      if (typeof value !== "string") {
+        if (length > 32) heap.set(value, start);
+        else for (let i = 0; i < length; i++) heap[start + i] = value[i]!;
+      } else if (length > 32) heap.write(value, start, "latin1");
       else for (let i = 0; i < length; i++) heap[start + i] = value.charCodeAt(i);
       c.lua_pushlstring(thread, start, length);
       if (length > SCRATCH_BYTES) c.free(start);
