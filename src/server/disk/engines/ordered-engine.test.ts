@@ -4,6 +4,7 @@ import { test, type TestContext } from "node:test";
 import { nextTick } from "../../../conformance/engine-harness.ts";
 import { deleteDelta, putDelta, REGISTER } from "../../../core/model/causality/record.ts";
 import { registerPayload } from "../../../core/model/causality/register.ts";
+import { rowKeyOf } from "../../../core/model/ring/collection-row.ts";
 import { type Key, keyOf, prefixBounds } from "../../../core/model/ring/key.ts";
 import { DAMAGED, type DiskWriteResult } from "../../../core/storage/engine.ts";
 import { keyHash, leafOf } from "../../../core/storage/merkle-tree.ts";
@@ -300,4 +301,18 @@ test("ordered engine: a block of ascending keys reads only the rows that exist",
   assert.equal(engine.stats().keys, keys.length);
   engine.prefetch(writes);
   for (const key of keys) assert.deepEqual(engine.get(1, key), row);
+});
+
+test("ordered engine: consecutive chunks need less free space than scattered ones", async (t) => {
+  const fixture = await Fixture.start(t);
+  fixture.freeBytes = 24 * MIB;
+  await fixture.restart();
+  const fits = (step: number): boolean => {
+    const keys = Array.from({ length: 1_000 }, (_, at) => rowKeyOf(KEY, 1 + step * at));
+    return fixture.engine.write(
+      keys.map((key) => ({ partition: 1, key, row: rowOf(1, 8) })),
+      1,
+    );
+  };
+  assert.deepEqual([fits(2), fits(1)], [false, true]);
 });

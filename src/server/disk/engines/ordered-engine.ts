@@ -13,7 +13,13 @@
 import { assert } from "../../../core/base/assert.ts";
 import { hash32OfString } from "../../../core/base/hash.ts";
 import { ABSENT_DIGEST, type RecordDigest } from "../../../core/model/causality/record-codec.ts";
-import { boundAfter, type Key, type KeyBounds, keyspaceOf } from "../../../core/model/ring/key.ts";
+import {
+  boundAfter,
+  type Key,
+  type KeyBounds,
+  keyspaceOf,
+  kindOf,
+} from "../../../core/model/ring/key.ts";
 import {
   DAMAGED,
   DAMAGED_ROWS_MAX,
@@ -58,6 +64,9 @@ const REMEMBERED_DAMAGED_MAX = 65_536;
 /** Finding the start of a range takes as long as reading this many entries. */
 const SEEK_ENTRIES = 16;
 
+/** A chunk shares its pages with the one before it, so it needs this share of the space of a row. */
+const NEXT_CHUNK_ROWS = 1 / 4;
+
 export class OrderedEngine implements Engine {
   readonly keepsOnlyKeys = true;
   readonly store: OrderedStore;
@@ -73,6 +82,7 @@ export class OrderedEngine implements Engine {
   #newlyDamaged: RowAddress[] = [];
   #hasReadFailed = false;
   hasRangeFailed = false;
+  #lastWritten = "";
 
   constructor(store: OrderedStore, events: EngineEvents, rowCacheBytes: number) {
     this.store = store;
@@ -189,8 +199,13 @@ export class OrderedEngine implements Engine {
 
   write(writes: readonly RowWrite[], token: number): boolean {
     let bytes = 0;
-    for (const { key, row } of writes) bytes += key.length + (row?.length ?? 0);
-    const hasSpace = this.store.space.tryReserve(writes.length, bytes, () =>
+    let rows = 0;
+    for (const { key, row } of writes) {
+      bytes += key.length + (row?.length ?? 0);
+      rows += isNextChunk(this.#lastWritten, key) ? NEXT_CHUNK_ROWS : 1;
+      this.#lastWritten = key;
+    }
+    const hasSpace = this.store.space.tryReserve(rows, bytes, () =>
       writes.every((write) => this.#mayUseHeadroom(write)),
     );
     if (hasSpace) for (const write of writes) this.#put(write);
@@ -439,4 +454,12 @@ export class OrderedEngine implements Engine {
 
 function followsPrevious(row: RowAddress, at: number, rows: readonly RowAddress[]): boolean {
   return at === 0 || (rows[at - 1]!.partition === row.partition && rows[at - 1]!.key < row.key);
+}
+
+function isNextChunk(before: string, key: Key): boolean {
+  const last = key.length - 1;
+  if (before.length !== key.length || kindOf(key) !== "chunk") return false;
+  return (
+    key.charCodeAt(last) === before.charCodeAt(last) + 1 && before.startsWith(key.slice(0, last))
+  );
 }
