@@ -249,3 +249,15 @@ test("command groups: replicas refuse a proposal if they have fenced a follower'
   const [first, fenced, last] = cluster.results(ids);
   assert.deepEqual([fenced, new Set([first, last])], ["STALE_CALL", new Set([1, 2])]);
 });
+
+test("command groups: writes with several rows share one frame", () => {
+  const cluster = new GroupCluster("overwrite");
+  const keys = [keyOf("b", "{tag}1"), keyOf("b", "{tag}2")];
+  const begin = (text: string) =>
+    cluster.begin(keys.map((key) => ({ ...cluster.request(text), key })));
+  const members = Array.from({ length: 40 }, (_, at) => at).join(" ");
+  const ids = begin(`sadd ${members}`);
+  // Each has a header and five chunks.
+  assert.deepEqual(cluster.runUntilCommit(), [12]);
+  assert.deepEqual(cluster.results(ids), [40, 40]);
+});

@@ -95,7 +95,7 @@ export class Outbox {
       this.#target.send(to, message);
     } else if (message.kind !== "write") {
       this.#target.send(to, message);
-    } else if (message.more.length === 0 && bytesOf(message) <= BATCHED_BYTES_MAX) {
+    } else if (bytesOf(message) <= BATCHED_BYTES_MAX) {
       this.#addRequest(to, message, bytesOf(message));
     } else {
       // A write that overtook an earlier one of its key would leave a gap in the replica's context.
@@ -120,9 +120,9 @@ export class Outbox {
     relays.set(name, relay);
     for (const write of writes) {
       relay.writes.push(write);
-      relay.bytes += write.key.length + write.delta.length;
+      relay.bytes += write.key.length + bytesOf(write);
       const isFull = relay.writes.length === BATCH_ENTRIES_MAX || relay.bytes >= BATCH_BYTES_MAX;
-      if (isFull || write.more.length > 0) this.#sendRelay(to, relay);
+      if (isFull) this.#sendRelay(to, relay);
     }
   }
 
@@ -158,7 +158,8 @@ export class Outbox {
   }
 }
 
-function bytesOf({ delta, terms }: WriteMessage): number {
-  const followerBytes = terms?.followers ? repliesBytes(terms.followers) : 0;
-  return delta.length + (terms?.reply.length ?? 0) + followerBytes;
+function bytesOf({ delta, more, terms }: WriteMessage): number {
+  let bytes = delta.length + (terms?.reply.length ?? 0);
+  for (const row of more) bytes += row.key.length + row.delta.length;
+  return bytes + (terms?.followers ? repliesBytes(terms.followers) : 0);
 }

@@ -250,7 +250,7 @@ export const BATCH_ENTRIES_MAX = 1_024;
 /** A larger value gains nothing from being batched. */
 export const BATCHED_BYTES_MAX: number = 16 * 1024;
 
-/** The replica handles each entry like a message of its own. A write has a single row. */
+/** The replica handles each entry like a message of its own. */
 export interface RequestBatch {
   readonly kind: "request-batch";
   readonly requests: readonly (WriteMessage | ReadMessage)[];

@@ -3,7 +3,8 @@
  *
  *     request-batch   │ lowest id u64 │ entry … │
  *       entry         │ flags u8 │ id - lowest id │ epoch │ remainingMs │ key │
- *                       then │ gcEpoch │ stamp │ terms │ delta blob │ or │ digest 2 × u32 │
+ *                       then │ gcEpoch │ stamp │ terms │ more rows │ delta blob │
+ *                       or │ digest 2 × u32 │
  *     ack-batch       │ runs of written ids │ runs of matched ids │
  *       runs          │ count │ then each: │ first id u64 │ length │
  *
@@ -12,6 +13,7 @@
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { readBytes } from "../codec/field-codec.ts";
 import { readKey, writeKey } from "../codec/key-codec.ts";
+import type { Key } from "../model/ring/key.ts";
 import {
   type AckBatch,
   ackBatch,
@@ -21,6 +23,7 @@ import {
   type ReadMessage,
   type RequestBatch,
   requestBatch,
+  type RowDelta,
   write,
   type WriteMessage,
 } from "../protocol/messages.ts";
@@ -42,6 +45,7 @@ export function writeRequestBatch(writer: ByteWriter, { requests }: RequestBatch
       writer.varint(request.gcEpoch);
       writer.varint(request.stamp);
       writeTerms(writer, request.terms);
+      writeMoreRows(writer, request.more);
       writer.blob(request.delta);
     } else {
       writer.u32(request.digestHigh);
@@ -65,14 +69,39 @@ export function readRequestBatch(reader: ByteReader): RequestBatch | undefined {
       const gcEpoch = reader.varint();
       const stamp = reader.varint();
       const terms = readTerms(reader);
+      const more = readMoreRows(reader);
+      if (repeatsKey(key, more)) return undefined;
       const delta = readBytes(reader);
-      requests.push(write(id, epoch, gcEpoch, remainingMs, key, delta, NO_ROWS, terms, stamp));
+      requests.push(write(id, epoch, gcEpoch, remainingMs, key, delta, more, terms, stamp));
     } else {
       requests.push(read(id, epoch, remainingMs, key, { high: reader.u32(), low: reader.u32() }));
     }
   }
   const isValid = reader.finished && requests.some(({ id }) => id === lowestId);
   return isValid ? requestBatch(requests) : undefined;
+}
+
+/** Writes the rows of a write or a hint after its first one. */
+export function writeMoreRows(writer: ByteWriter, more: readonly RowDelta[]): void {
+  writer.varint(more.length);
+  for (let i = 0; i < more.length; i++) {
+    writeKey(writer, more[i]!.key);
+    writer.blob(more[i]!.delta);
+  }
+}
+
+export function readMoreRows(reader: ByteReader): readonly RowDelta[] {
+  const count = reader.varint();
+  if (count === 0) return NO_ROWS;
+  const more: RowDelta[] = [];
+  while (more.length < count && !reader.failed) {
+    more.push({ key: readKey(reader), delta: readBytes(reader) });
+  }
+  return more;
+}
+
+export function repeatsKey(first: Key, more: readonly RowDelta[]): boolean {
+  return more.length > 0 && new Set(more.map(({ key }) => key)).add(first).size <= more.length;
 }
 
 export function writeAckBatch(writer: ByteWriter, { written, matched }: AckBatch): void {

@@ -173,7 +173,9 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   [
     "request-batch",
     messages.requestBatch([
-      messages.write(9, 300, 7, 987, keyOf("b", "k"), BYTES),
+      messages.write(9, 300, 7, 987, keyOf("b", "k"), BYTES, [
+        { key: keyOf("b", "l"), delta: BYTES },
+      ]),
       messages.read(7, 1, 0, keyOf("b", "k"), { high: 0x8123_4567, low: 1 }),
       messages.write(8, 1, 0, 9, keyOf("b", "k"), BYTES, messages.NO_ROWS, OVERWRITE),
     ]),

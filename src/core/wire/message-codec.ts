@@ -38,10 +38,10 @@ import { assert, unreachable } from "../base/assert.ts";
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import type { MembershipEnvelope } from "../cluster/membership/messages.ts";
 import { type RebalanceEnvelope, LAYOUT_REQUEST } from "../cluster/rebalance/messages.ts";
-import { type Key, kindOf } from "../model/ring/key.ts";
+import { kindOf } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { ConditionMessage, Message } from "../node/messages.ts";
-import { readBytes, readName, readRest } from "../codec/field-codec.ts";
+import { readName, readRest } from "../codec/field-codec.ts";
 import { readKey, readKeyOrPrefix, writeKey } from "../codec/key-codec.ts";
 import {
   type AckBatch,
@@ -59,9 +59,7 @@ import {
   type ReadRepairMessage,
   type WriteMessage,
   type WriteRelay,
-  type RowDelta,
   BATCH_ENTRIES_MAX,
-  NO_ROWS,
   digestMatch,
   slowNodeMessage,
   diskHealthMessage,
@@ -80,7 +78,15 @@ import type { CollectionEnvelope } from "../replication/collections/messages.ts"
 import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 import { readAntiEntropy, writeAntiEntropy } from "./anti-entropy-codec.ts";
-import { readAckBatch, readRequestBatch, writeAckBatch, writeRequestBatch } from "./batch-codec.ts";
+import {
+  readAckBatch,
+  readRequestBatch,
+  writeAckBatch,
+  writeRequestBatch,
+  readMoreRows,
+  repeatsKey,
+  writeMoreRows,
+} from "./batch-codec.ts";
 import { decodeClientRequest } from "./request-decoder.ts";
 import {
   decodeResponse,
@@ -329,28 +335,6 @@ function decodeWrite(reader: ByteReader): WriteMessage | undefined {
   const delta = readRest(reader);
   if (!reader.finished || repeatsKey(key, more)) return undefined;
   return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, terms, stamp };
-}
-
-function writeMoreRows(writer: ByteWriter, more: readonly RowDelta[]): void {
-  writer.varint(more.length);
-  for (let i = 0; i < more.length; i++) {
-    writeKey(writer, more[i]!.key);
-    writer.blob(more[i]!.delta);
-  }
-}
-
-function readMoreRows(reader: ByteReader): readonly RowDelta[] {
-  const count = reader.varint();
-  if (count === 0) return NO_ROWS;
-  const more: RowDelta[] = [];
-  while (more.length < count && !reader.failed) {
-    more.push({ key: readKey(reader), delta: readBytes(reader) });
-  }
-  return more;
-}
-
-function repeatsKey(first: Key, more: readonly RowDelta[]): boolean {
-  return more.length > 0 && new Set(more.map(({ key }) => key)).add(first).size <= more.length;
 }
 
 function encodeWriteRelay(writer: ByteWriter, { origin, targets, writes }: WriteRelay): void {
