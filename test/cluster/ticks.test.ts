@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { open, text } from "gramme";
 import { temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
 import { LOG_PARTITION } from "#src/core/consensus/commit-log/log-store.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { PARTITION_COUNT_MAX } from "#src/core/model/ring/slot.ts";
 import { JOURNAL_PARTITION } from "#src/core/storage/engine.ts";
 import { parseKey } from "#src/server/disk/engines/database-keys.ts";
@@ -14,6 +14,16 @@ import { SmallCluster } from "../support/small-cluster.ts";
 /** The host passes so many requests to the core in several inputs. */
 const NAMES = Array.from({ length: 150 }, (_, at) => `key ${at}`);
 const VALUE = "a value that is counted";
+const LEASE = {
+  journal: "b",
+  author: "" as const,
+  after: 0,
+  bytesMax: 0,
+  prefix: "",
+  leaseMs: 60_000,
+  consumer: "",
+  consumerTime: 0,
+};
 
 for (const [operation, request, response] of [
   ["put", "log-accept", "log-accepted"],
@@ -45,6 +55,23 @@ for (const [operation, request, response] of [
     for (const id of ids) assert.notEqual(cluster.reply(id).kind, "failed");
   });
 }
+
+test("ticks: a timer that fires within a tick does not split its journal row", () => {
+  const cluster = new SmallCluster({ combinesWrites: true });
+  for (const { node } of cluster.members.values()) node.start(cluster.now);
+  const member = cluster.at("a");
+  cluster.runFor(1_000);
+  member.node.readJournal(cluster.now, cluster.now, LEASE);
+  cluster.run();
+  const put = (name: string) =>
+    cluster.submit("a", { operation: "put", key: keyOf("b", name), w: 1 });
+  put("before");
+  member.node.advance((cluster.now += 1_000), cluster.now);
+  put("after");
+  member.node.endTick(cluster.now);
+  const hasRow = (at: number) => member.row(JOURNAL_PARTITION, `@b/${at}` as Key) !== undefined;
+  assert.deepEqual([hasRow(0), hasRow(1)], [true, false]);
+});
 
 /** Puts all keys in one tick. Returns the partitions of the rows with the value, for each write. */
 async function databaseWrites(mode: "overwrite" | "linearizable"): Promise<number[][]> {

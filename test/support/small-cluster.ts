@@ -52,6 +52,8 @@ export interface MessageFilter {
 }
 
 export interface ClusterOptions {
+  /** Whether the journal entries of a tick share a row. */
+  readonly combinesWrites?: boolean;
   readonly owners?: number;
   readonly others?: number;
   readonly config?: Partial<NodeConfig>;
@@ -123,7 +125,10 @@ class Member {
         scanLeaves: (...args) => this.#engine.scanLeaves(...args),
         scanDue: (...args) => this.#engine.scanDue(...args),
       },
-      combinedWrites: { beginCombined: () => false, endCombined: () => assert.fail("not begun") },
+      combinedWrites: {
+        beginCombined: () => options.combinesWrites === true,
+        endCombined: (last, token) => void this.#effects().persist(last, token),
+      },
       effects: this.#effects(),
     });
   }
