@@ -57,8 +57,7 @@ const SLOWEST = [
   /^test\/end-to-end\/(cli-backup|cluster-regions|rolling-upgrade|tutorials)\./,
 ];
 /** These run one by one at the end, because a node that other tests stall counts as failed. */
-const EXCLUSIVE =
-  /^test\/(linearizability\/(exactly-once|racing-writes)|[\w-]+\/rolling-restart)\b/;
+const EXCLUSIVE = /^test\/linearizability\/(exactly-once|racing-writes|rolling-restart)\b/;
 /** The files that share one process with the rest of their folder. */
 const SHARED = /^(src|scripts|test\/cluster|test\/scenarios)\//;
 

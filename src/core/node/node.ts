@@ -315,6 +315,11 @@ export class Node {
     if (isRepairSooner) this.#antiEntropy.onIntervalShortened(now);
   }
 
+  /** A node that is asked to stop should not call `leave` before this time. It can grow. */
+  get mayLeaveAt(): Instant {
+    return this.#votes.neededUntil;
+  }
+
   /** Announces a graceful shutdown, so that peers do not have to detect it as a failure. */
   leave(now: Instant): void {
     this.#peerEvents.leave(now);

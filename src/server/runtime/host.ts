@@ -12,6 +12,7 @@
  * state is unknown: the host stops everything, reports the error, and gives the node no further
  * input (fail stop).
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
 import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
 import { assert } from "../../core/base/assert.ts";
@@ -1171,6 +1172,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#transport?.stopAccepting();
     this.health.stop();
     this.#startBatch();
+    const leaveBy = performance.now() + this.#drainMs;
+    while (this.#stopped === undefined) {
+      const waitMs = Math.min(leaveBy, this.#node.mayLeaveAt) - performance.now();
+      if (waitMs <= 0) break;
+      await sleep(waitMs);
+    }
     if (this.#stopped === undefined && !this.#isSuspended) this.#node.leave(performance.now());
     if (this.#stopped === undefined && !this.isIdle) {
       await this.#drain.wait(this.#drainMs);

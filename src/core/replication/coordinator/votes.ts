@@ -19,6 +19,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { type CallId, type CallReply, NO_REPLIES } from "../../protocol/call-id.ts";
 import type {
   ChosenWrite,
+  Hello,
   RowDelta,
   SettleRequest,
   SettleResponse,
@@ -32,6 +33,8 @@ import type { Journals } from "../journal/journals.ts";
 export const LEAD_MS = 200;
 /** An owner first holds its partition for one epoch, so a layout this much newer hides none. */
 const EPOCH_STEP_MAX = 2;
+/** A call that is still open reaches a replica at least this often, because its caller resends it. */
+const RESENT_WITHIN_MS = 1_500;
 const FENCES_MAX = 50_000;
 /** The number of each coordinator's latest proposals whose answers are remembered. */
 const ANSWERS = 4_096;
@@ -106,6 +109,12 @@ export class Votes implements Subsystem {
   readonly #answers: Map<NodeId, Float64Array> = new Map();
   #floorAt: Instant = Infinity;
   #latestVoteMs = 0;
+  readonly #generations: Map<NodeId, number> = new Map();
+  /** A peer that has restarted cannot settle the calls up to this time. */
+  #peerFloorMs = -Infinity;
+  /** The last request for any call, and for one from before the floor of a peer. */
+  #askedAt: Instant = -Infinity;
+  #neededAt: Instant = -Infinity;
   /** The floor, if no write from before it exists. */
   #emptyAt: Instant | undefined = undefined;
   /** By partition, oldest first. */
@@ -121,6 +130,22 @@ export class Votes implements Subsystem {
 
   start(now: Instant): void {
     this.#floorAt = now;
+  }
+
+  onConnected(now: Instant, peer: NodeId, { generation }: Hello): void {
+    const hasRestarted = generation !== (this.#generations.get(peer) ?? generation);
+    this.#generations.set(peer, generation);
+    if (!hasRestarted) return;
+    this.#peerFloorMs = this.timeAt(now) + LEAD_MS;
+    if (now < this.#askedAt + RESENT_WITHIN_MS) this.#neededAt = now;
+  }
+
+  /**
+   * Until this time, a call from before the restart of a peer may be open. If this node stopped
+   * too, that call could not be settled.
+   */
+  get neededUntil(): Instant {
+    return this.#neededAt + RESENT_WITHIN_MS;
   }
 
   /** Until a move has ended, the old owners may still vote without the new one. */
@@ -192,6 +217,7 @@ export class Votes implements Subsystem {
     call: CallId,
     ballot: number,
   ): "early" | "fenced" | undefined {
+    this.#onAsked(now, call);
     if (call.timeMs > this.timeAt(now) + LEAD_MS) return "early";
     // Only a higher ballot has asked the former owners for their fences.
     const movedAt = ballot === 0 ? this.#formerOwners[partition]?.at(-1)?.until : undefined;
@@ -250,6 +276,7 @@ export class Votes implements Subsystem {
 
   /** Returns the chosen write of the call. "absent" means that this node has voted for none. */
   lookUp(now: Instant, partition: number, call: CallId): ChosenWrite | "absent" | "unknown" {
+    this.#onAsked(now, call);
     const { replies } = this.#deps;
     const votes = replies.find(VOTES, call).filter(({ payload }) => payload[0] !== RETRACTED);
     const last = votes.findLast(({ payload }) => payload[0] !== OPEN);
@@ -288,6 +315,11 @@ export class Votes implements Subsystem {
       formerOwners,
       write,
     };
+  }
+
+  #onAsked(now: Instant, call: CallId): void {
+    this.#askedAt = now;
+    if (call.timeMs <= this.#peerFloorMs) this.#neededAt = now;
   }
 
   #addFence({ nonce }: CallId, fence: Fence): void {
