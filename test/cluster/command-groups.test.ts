@@ -250,8 +250,9 @@ test("command groups: replicas refuse a proposal if they have fenced a follower'
   assert.deepEqual([fenced, new Set([first, last])], ["STALE_CALL", new Set([1, 2])]);
 });
 
-test("command groups: writes with several rows share one frame", () => {
+test("command groups: writes with several rows share a frame if one response prepares them", () => {
   const cluster = new GroupCluster("overwrite");
+  cluster.disconnect("a", "c");
   const keys = [keyOf("b", "{tag}1"), keyOf("b", "{tag}2")];
   const begin = (text: string) =>
     cluster.begin(keys.map((key) => ({ ...cluster.request(text), key })));

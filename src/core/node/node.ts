@@ -542,6 +542,8 @@ export class Node {
       case "digest-match":
         return this.#coordinator.onDigestMatch(now, from, message.id);
       case "read-response":
+        // A Merkle root lets all waiting plans of its partition commit.
+        this.#outbox.open();
         return this.#coordinator.onReadResponse(now, from, message);
       case "rejected":
         this.#layouts.onPeerEpoch(now, from, message.epoch);
