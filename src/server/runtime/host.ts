@@ -207,6 +207,8 @@ const BATCH_REQUESTS_MAX = 64;
 /** An alarm that is this late follows a pause, and waits up to `GRACE_MS` for embedded writes. */
 const PAUSE_MS = 400;
 const GRACE_MS = 1_000;
+/** At least this share of the drain follows the announcement of a shutdown. */
+const LEAVE_DRAIN_SHARE = 1 / 5;
 /** A node reports an overload for this long after it has refused a request. */
 const OVERLOAD_REPORT_MS = 5_000;
 /** More requests in flight would only add latency. */
@@ -1169,18 +1171,19 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   async #close(): Promise<void> {
-    this.#transport?.stopAccepting();
     this.health.stop();
     this.#startBatch();
-    const leaveBy = performance.now() + this.#drainMs;
+    const endsAt = performance.now() + this.#drainMs;
+    const leaveBy = endsAt - this.#drainMs * LEAVE_DRAIN_SHARE;
     while (this.#stopped === undefined) {
       const waitMs = Math.min(leaveBy, this.#node.mayLeaveAt) - performance.now();
       if (waitMs <= 0) break;
       await sleep(waitMs);
     }
+    this.#transport?.stopAccepting();
     if (this.#stopped === undefined && !this.#isSuspended) this.#node.leave(performance.now());
     if (this.#stopped === undefined && !this.isIdle) {
-      await this.#drain.wait(this.#drainMs);
+      await this.#drain.wait(Math.max(0, endsAt - performance.now()));
     }
     this.#endNodeTick();
     const isPoisoned = this.#stopped !== undefined;

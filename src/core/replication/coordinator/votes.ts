@@ -33,7 +33,7 @@ import type { Journals } from "../journal/journals.ts";
 export const LEAD_MS = 200;
 /** An owner first holds its partition for one epoch, so a layout this much newer hides none. */
 const EPOCH_STEP_MAX = 2;
-/** A call that is still open reaches a replica at least this often, because its caller resends it. */
+/** This exceeds the longest backoff of a caller that resends a call. */
 const RESENT_WITHIN_MS = 1_500;
 const FENCES_MAX = 50_000;
 /** The number of each coordinator's latest proposals whose answers are remembered. */
