@@ -36,6 +36,7 @@ import { Completions } from "../protocol/completions.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { DropReason } from "../protocol/events.ts";
 import {
+  type ReadResponse,
   type RequestBatch,
   rejected,
   requestBatch,
@@ -542,9 +543,7 @@ export class Node {
       case "digest-match":
         return this.#coordinator.onDigestMatch(now, from, message.id);
       case "read-response":
-        // A Merkle root lets all waiting plans of its partition commit.
-        this.#outbox.open();
-        return this.#coordinator.onReadResponse(now, from, message);
+        return this.#onReadResponse(now, from, message);
       case "rejected":
         this.#layouts.onPeerEpoch(now, from, message.epoch);
         // A request with a stale epoch does not fail, but is sent again under the newer layout.
@@ -1487,6 +1486,12 @@ export class Node {
     const passedOn = writeRelay(origin, [], writes);
     for (const target of targets) this.#effects.send(target, passedOn);
     this.#admit(now, origin, requestBatch(writes));
+  }
+
+  /** A Merkle root lets all waiting plans of its partition commit. */
+  #onReadResponse(now: Instant, from: NodeId, response: ReadResponse): void {
+    this.#outbox.open();
+    this.#coordinator.onReadResponse(now, from, response);
   }
 
   #onAckBatch(now: Instant, from: NodeId, batch: AckBatch): void {

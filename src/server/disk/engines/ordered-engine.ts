@@ -64,7 +64,7 @@ const REMEMBERED_DAMAGED_MAX = 65_536;
 /** Finding the start of a range takes as long as reading this many entries. */
 const SEEK_ENTRIES = 16;
 
-/** A chunk shares its pages with the one before it, so it needs this share of the space of a row. */
+/** A chunk shares its pages with the one before it, so it counts as this share of a row. */
 const NEXT_CHUNK_ROWS = 1 / 4;
 
 export class OrderedEngine implements Engine {
