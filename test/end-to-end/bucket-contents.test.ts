@@ -42,7 +42,8 @@ for (const engine of ["log", "lmdb", "rocksdb"] as const) {
     `contents: ${engine} lists, counts and drops one bucket after a restart`,
     enginePackage(engine),
     async () => {
-      const options = { dataDir: join(dir, engine), engine };
+      // The first write to RocksDB preallocates its log, which is slow on a file system in memory.
+      const options = { dataDir: join(dir, engine), engine, request: { timeoutMs: 10_000 } };
       const keys = Array.from({ length: 30 }, (_, i) => (i % 3 === 0 ? `k${i}` : [`k${i % 3}`, i]));
       {
         await using store = await open(options);

@@ -61,9 +61,14 @@ test("two regions: local requests survive a cut link, and the regions catch up",
   cluster.cut();
   await sleep(CUT_MS);
   const cutLags = await lags();
-  using strict = new RawRedisClient(cluster.nodes[0]!.redisPort);
-  await setLevel(strict, "each-quorum");
-  const rejection = await strict.send("SET probe 3");
+  // A node that forwards the write may resend it, and can then only report an unknown outcome.
+  const rejections = await Promise.all(
+    cluster.nodes.slice(0, 3).map(async ({ redisPort }) => {
+      using strict = new RawRedisClient(redisPort);
+      await setLevel(strict, "each-quorum");
+      return await strict.send("SET probe 3");
+    }),
+  );
   using scanner = new RawRedisClient(cluster.nodes[3]!.redisPort);
   await setLevel(scanner, "local-quorum");
   assert.equal(await scanner.send("KEYS tag*"), "*1\r\n$4\r\ntags\r\n");
@@ -80,7 +85,8 @@ test("two regions: local requests survive a cut link, and the regions catch up",
   isWriting = false;
   await Promise.all(writers);
   assert.deepEqual(failures, []);
-  assert.match(rejection, /^-.*too few nodes are reachable/);
+  for (const each of rejections) assert.match(each, /^-(OUTCOME_UNKNOWN|.*too few nodes)/);
+  assert.match(rejections.join(), /too few nodes are reachable/);
   assert.ok(Math.min(...cutLags) > CUT_MS - 5_000, `lags during the cut: ${cutLags.join()}`);
 
   const counts = COUNTERS.map((_, at) => Math.ceil((members.length - at) / COUNTERS.length));
