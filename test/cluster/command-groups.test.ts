@@ -244,8 +244,8 @@ test("command groups: replicas refuse a proposal if they have fenced a follower'
     call: resent(requests[1]!).call!,
     ballot: 1,
   };
-  cluster.receive("b", "c", { kind: "settle-request", ...fence });
-  cluster.receive("c", "b", { kind: "settle-request", ...fence });
+  cluster.receive("b", "c", { kind: "settle-request", hasMoved: false, ...fence });
+  cluster.receive("c", "b", { kind: "settle-request", hasMoved: false, ...fence });
   const [first, fenced, last] = cluster.results(ids);
   assert.deepEqual([fenced, new Set([first, last])], ["STALE_CALL", new Set([1, 2])]);
 });

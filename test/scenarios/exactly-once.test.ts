@@ -455,8 +455,25 @@ testModes("a call does not run again in the partition to which its bucket has mo
   sim.changeBucket(mode, { sharded: false }, "n1");
   sim.runFor(1_500);
   assert.equal(deleteAs(cluster, call), "STALE_CALL");
-  assert.equal(deleteAs(cluster, { ...call, isResent: true }), "OUTCOME_UNKNOWN");
+  const reply = mode === "linearizable" ? "OUTCOME_UNKNOWN" : true;
+  assert.equal(deleteAs(cluster, { ...call, isResent: true }), reply);
   assert.ok(hasKey(cluster));
+});
+
+test("exactly once: a call from before a bucket move is settled, whoever has voted for it", () => {
+  const cluster = started("overwrite", { nodes: 7 });
+  const { sim, client } = cluster;
+  const calls = Array.from({ length: 30 }, (_, at) => {
+    const [name, call] = [`k${at}`, { ...newCall(cluster), nonce: 1e9 + at, isResent: true }];
+    const own = { ...cluster, key: client.keyOf(name) };
+    const hasRun = at % 2 === 0;
+    if (hasRun) assert.equal(deleteAs(own, call), false);
+    client.run({ ...INCREMENT, key: name }, "n1");
+    return { own, call, hasRun };
+  });
+  sim.changeBucket("overwrite", { sharded: false }, "n1");
+  sim.runFor(1_500);
+  for (const { own, call, hasRun } of calls) assert.equal(deleteAs(own, call), !hasRun);
 });
 
 test("exactly once: a leader whose clock went back offers a time after the fence of a move", () => {
@@ -779,4 +796,51 @@ test("exactly once: a restarted replica ignores a late proposal without a call I
   sim.network.send(...late[0]!);
   sim.runFor(100);
   assert.equal(sim.row(replicas[1]!, key), undefined);
+});
+
+/** The first replica restarts and claims its role while a proposal of the second is on its way. */
+function repliesAfterRestart(isRoleUsed: boolean): readonly unknown[] {
+  const { sim, client, replicas } = started("overwrite");
+  const [first, second, third] = [replicas[0]!, replicas[1]!, replicas[2]!];
+  const replies: unknown[] = [];
+  sim.node(first).crash({ silent: true });
+  client.run(INCREMENT, second);
+  const late: Parameters<typeof sim.network.send>[] = [];
+  const reads: (typeof late)[number][2][] = [];
+  const deliver = dropMessages(sim, (message, to, from) => {
+    if (message.kind === "read") reads.push(message);
+    if (message.kind !== "write" || from !== second) return false;
+    if (to === third) late.push([sim.nodes.indexOf(second), sim.nodes.indexOf(third), message]);
+    return true;
+  });
+  client.send(INCREMENT, second, {}, ({ reply, call }) => replies.push(reply?.sum ?? call.code));
+  sim.runFor(250);
+  sim.node(first).restart();
+  sim.runFor(30);
+  const [from, to] = [sim.nodes.indexOf(first), sim.nodes.indexOf(third)];
+  if (isRoleUsed) sim.network.send(from, to, reads[0]!);
+  sim.runFor(20);
+  deliver();
+  sim.network.send(...late[0]!);
+  sim.runFor(15_000);
+  return replies;
+}
+
+test("exactly once: a proposal in doubt is repeated while the next coordinator waits", () => {
+  assert.deepEqual(repliesAfterRestart(false), [2]);
+});
+
+test("exactly once: a proposal in doubt is not repeated after a read of the successor", () => {
+  assert.deepEqual(repliesAfterRestart(true), ["OUTCOME_UNKNOWN"]);
+});
+
+test("exactly once: a coordinator learns of a successor that has crashed before it proposes", () => {
+  const { sim, client, replicas } = started("overwrite");
+  const [first, second] = [replicas[0]!, replicas[1]!];
+  client.run(INCREMENT, first);
+  const deliver = dropMessages(sim, (_, to) => to === first);
+  client.run(INCREMENT, second);
+  sim.node(second).crash({ silent: true });
+  deliver();
+  assert.equal(client.run(INCREMENT, first)?.reply?.sum, 3);
 });

@@ -57,7 +57,7 @@ export interface ReplicaHandlerDeps {
   readonly effects: Effects;
   readonly replica: Replica;
   readonly votes: Votes;
-  readonly roles: Pick<LocalRoles, "coordinatorOf" | "isClaimedBy">;
+  readonly roles: Pick<LocalRoles, "coordinatorOf" | "isClaimedBy" | "isUnusedSince" | "onRequest">;
   readonly hasProposal: (key: Key) => boolean;
   readonly hasProposalIn: (partition: number) => boolean;
   readonly rootOf: (partition: number) => PartitionRoot;
@@ -120,6 +120,7 @@ export class ReplicaHandler {
   #onProposal(from: NodeId, message: WriteMessage, terms: ProposalTerms, partition: number): void {
     const { votes, effects, layout, now } = this.#deps;
     if (this.#bufferIfEarly(from, partition, message)) return;
+    this.#deps.roles.onRequest(roleOf(partition, false), from);
     let refusal = this.checkProposal(from, message, terms, partition);
     if (refusal === undefined) {
       const rows = rowsOf(message);
@@ -137,7 +138,7 @@ export class ReplicaHandler {
   checkProposal(
     from: NodeId,
     { epoch, gcEpoch, remainingMs, key }: WriteMessage,
-    { call, ballot, after, isOverwrite, hasLocalRole, followers }: ProposalTerms,
+    { call, ballot, after, isOverwrite, hasLocalRole, isDeposed, followers }: ProposalTerms,
     partition: number,
   ): Refusal | undefined {
     const { hasExpired, isGcEpochExpired, hasUnmarkedChunks, votes, roles, now } = this.#deps;
@@ -145,9 +146,11 @@ export class ReplicaHandler {
     if (this.#placementError(partition, epoch) !== undefined) return "outdated";
     const { self, layout } = this.#deps;
     const isClaimedHere = !hasLocalRole || layout().regionOf(from) === layout().regionOf(self);
-    if (call && isClaimedHere && roles.coordinatorOf(roleOf(partition, false)) !== from) {
-      return "deposed";
-    }
+    const role = roleOf(partition, false);
+    const hasRole = isDeposed
+      ? roles.isUnusedSince(role, from)
+      : !isClaimedHere || roles.coordinatorOf(role) === from;
+    if (call && !hasRole) return "deposed";
     for (const number of after) if (votes.answerTo(from, number) !== "accepted") return "outdated";
     if (isOverwrite && hasUnmarkedChunks(partition, key)) return "conflict";
     let refusal = call && votes.check(now(), partition, call, ballot);
@@ -314,7 +317,8 @@ export class ReplicaHandler {
     const misplaced = this.#placementError(partition, message.epoch);
     if (misplaced !== undefined && this.#bufferIfEarly(from, partition, message)) return false;
     const problem = misplaced ?? (this.#deps.isRefilling(partition) ? "refilling" : undefined);
-    if (problem !== undefined) this.#reject(from, message.id, problem);
+    if (problem === undefined) this.#deps.roles.onRequest(roleOf(partition, false), from);
+    else this.#reject(from, message.id, problem);
     return problem === undefined;
   }
 

@@ -38,6 +38,12 @@ export interface LocalRoles {
   isClaimedBy(role: number, peer: NodeId): boolean;
   /** Records that this node goes on as the coordinator, after it has waited for the role. */
   onTakenOver(role: number): void;
+  /** Reports a read or a proposal of the peer. A former coordinator is told of its successor. */
+  onRequest(role: number, peer: NodeId): void;
+  /** Whether the peer had the role before its present holder, which has not used it here yet. */
+  isUnusedSince(role: number, peer: NodeId): boolean;
+  /** Whether this node, the coordinator at that time, has neither got nor given a grant since. */
+  hasNoGrantSince(role: number, at: Instant): boolean;
   /** Discards the grant of a peer that knows of a later coordinator. */
   onDeposed(role: number, peer: NodeId): void;
   /** A number that changes whenever another node may have coordinated. Earlier reads are void. */

@@ -119,6 +119,8 @@ export interface ProposalTerms {
   readonly followers?: readonly CallReply[];
   /** Without a call, this names the boot of the replica. A later one has forgotten its answer. */
   readonly generation?: number;
+  /** The sender has lost the role. The replica accepts only if the successor has not used it. */
+  readonly isDeposed?: true;
 }
 
 export const NO_NUMBERS: readonly number[] = [];
@@ -161,6 +163,8 @@ export interface SettleRequest {
   readonly epoch: number;
   readonly call: CallId;
   readonly ballot: number;
+  /** The bucket has moved since the call, so any member may have voted for it. */
+  readonly hasMoved: boolean;
 }
 
 export interface ChosenWrite {

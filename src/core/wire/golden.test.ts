@@ -125,7 +125,15 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ),
   [
     "settle-request",
-    { kind: "settle-request", id: 7, epoch: 300, partition: 9, call: CALL, ballot: 2 },
+    {
+      kind: "settle-request",
+      id: 7,
+      epoch: 300,
+      partition: 9,
+      call: CALL,
+      ballot: 2,
+      hasMoved: true,
+    },
   ],
   ["settle-fenced", { ...SETTLE_RESPONSE, isFenced: true, promised: 2, write: undefined }],
   [

@@ -9,4 +9,5 @@ const fields = { id: u64, roles: restList(varint, PARTITION_COUNT_MAX * ROLES_PE
 export const HANDOVER_MESSAGES: MessageTable<HandoverMessage> = new MessageTable<HandoverMessage>({
   "handover-claim": { code: 1, fields },
   "handover-grant": { code: 2, fields },
+  "handover-revoke": { code: 3, fields },
 });

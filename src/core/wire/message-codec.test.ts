@@ -181,6 +181,7 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
       .map((fields) => messages.proposalRefused(...fields)),
     plain({
       kind: fc.constant("settle-request" as const),
+      hasMoved: fc.boolean(),
       id: integer,
       epoch: integer,
       partition: fc.nat({ max: 255 }),

@@ -26,8 +26,8 @@ import {
 } from "../codec/schema.ts";
 
 const [IS_PROPOSAL, IS_OVERWRITE, HAS_CALL, HAS_LOCAL_ROLE, HAS_GENERATION] = [1, 2, 4, 8, 16];
-const HAS_FOLLOWERS = 32;
-const FLAGS_END = 64;
+const [HAS_FOLLOWERS, IS_DEPOSED] = [32, 64];
+const FLAGS_END = 128;
 
 export function writeTerms(writer: ByteWriter, terms: ProposalTerms | undefined): void {
   if (terms === undefined) return writer.u8(0);
@@ -38,7 +38,8 @@ export function writeTerms(writer: ByteWriter, terms: ProposalTerms | undefined)
       (call === undefined ? 0 : HAS_CALL) |
       (terms.hasLocalRole ? HAS_LOCAL_ROLE : 0) |
       (generation === undefined ? 0 : HAS_GENERATION) |
-      (followers === undefined ? 0 : HAS_FOLLOWERS),
+      (followers === undefined ? 0 : HAS_FOLLOWERS) |
+      (terms.isDeposed ? IS_DEPOSED : 0),
   );
   if (generation !== undefined) writer.varint(generation);
   writer.u48(number);
@@ -62,7 +63,7 @@ export function readTerms(reader: ByteReader): ProposalTerms | undefined {
   if (flags >= FLAGS_END || (flags & IS_PROPOSAL) === 0) reader.fail();
   const hasCall = (flags & HAS_CALL) !== 0;
   const generation = (flags & HAS_GENERATION) === 0 ? undefined : reader.varint();
-  const terms = {
+  let terms: ProposalTerms = {
     number: reader.u48(),
     after: readNumbers(reader),
     hasLocalRole: (flags & HAS_LOCAL_ROLE) !== 0,
@@ -71,14 +72,15 @@ export function readTerms(reader: ByteReader): ProposalTerms | undefined {
     ballot: hasCall ? reader.varint() : 0,
     reply: hasCall ? readBytes(reader) : EMPTY_BYTES,
   };
-  const addressed = generation === undefined ? terms : { ...terms, generation };
-  if ((flags & HAS_FOLLOWERS) === 0) return addressed;
+  if (generation !== undefined) terms = { ...terms, generation };
+  if ((flags & IS_DEPOSED) !== 0) terms = { ...terms, isDeposed: true };
+  if ((flags & HAS_FOLLOWERS) === 0) return terms;
   if (!hasCall) reader.fail();
   const followers: CallReply[] = [];
   for (let left = reader.varint(); left > 0 && !reader.failed; left--) {
     followers.push({ call: readCallId(reader), outcome: readBytes(reader) });
   }
-  return { ...addressed, followers };
+  return { ...terms, followers };
 }
 
 function readNumbers(reader: ByteReader): readonly number[] {
@@ -96,7 +98,13 @@ export const PROPOSAL_MESSAGES: MessageTable<ProposalMessage> = new MessageTable
   "proposal-refused": { code: 1, fields: { ...head, refusal: oneOf(REFUSALS) } },
   "settle-request": {
     code: 2,
-    fields: { ...head, partition, call: { write: writeCallId, read: readCallId }, ballot: varint },
+    fields: {
+      ...head,
+      partition,
+      call: { write: writeCallId, read: readCallId },
+      ballot: varint,
+      hasMoved: bool,
+    },
   },
   "settle-response": {
     code: 3,

@@ -32,16 +32,22 @@ export function checkCallTime(
   return isEarly || isLate ? staleCall(env, fenceMs) : undefined;
 }
 
-/** Refuses a call that may have run before its bucket moved. Its reply has not moved with it. */
-export function checkMoveFence(env: CoordinatorEnv, request: ClientRequest): Failed | undefined {
+/** Returns the time up to which a call may have run before its bucket moved. */
+export function moveFenceMs(env: CoordinatorEnv, request: ClientRequest): number {
   const { catalogue } = env.layout();
-  if (catalogue.placements.size === 0) return undefined;
+  if (catalogue.placements.size === 0) return -Infinity;
   const { logFenceMs, voteFenceMs } = catalogue.placementOf(bucketOf(request.key));
   // If the clocks have gone back that far, the replicas refuse the old calls as early.
   const isAhead = voteFenceMs > env.wall.ms + RETENTION_MS;
-  const fenceMs = request.mode === "linearizable" ? logFenceMs : isAhead ? 0 : voteFenceMs;
+  return request.mode === "linearizable" ? logFenceMs : isAhead ? 0 : voteFenceMs;
+}
+
+/** Refuses a call from before the move of its bucket, unless the members' votes can settle it. */
+export function checkMoveFence(env: CoordinatorEnv, request: ClientRequest): Failed | undefined {
+  const fenceMs = moveFenceMs(env, request);
   if (request.call!.timeMs > fenceMs) return undefined;
-  return request.call!.isResent ? { ...unknownCall(), isSettled: true } : staleCall(env, fenceMs);
+  if (!request.call!.isResent) return staleCall(env, fenceMs);
+  return request.mode === "linearizable" ? { ...unknownCall(), isSettled: true } : undefined;
 }
 
 /** Whether this node may vote for its own proposal of a call to an available bucket. */

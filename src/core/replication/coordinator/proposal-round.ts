@@ -38,6 +38,7 @@ export class ProposalRound {
   /** Whether a replica that is no longer awaited may have accepted the proposal. */
   #isInDoubt = false;
   #isRepeated = false;
+  #isRepeatedDeposed = false;
 
   constructor(
     env: CoordinatorEnv,
@@ -133,7 +134,7 @@ export class ProposalRound {
     if (earlier.length > 0) return proposals.after(earlier, (at) => this.#proceed(at));
     // A call ID that is early stops being so.
     if (refusals.at(-1) === "early") return;
-    if (!this.#isRepeated) this.#repeat(now);
+    if (!this.#isRepeated || this.#mayRepeatDeposed) this.#repeat(now);
     if (this.awaited === 0 && proposal.fate === undefined) proposals.end(now, proposal, "unknown");
   }
 
@@ -145,12 +146,21 @@ export class ProposalRound {
     const targets = this.#voters & ~this.awaited;
     // A replica that has granted the role again would accept an outdated plan.
     const isDeposed = this.refusals.includes("deposed") || this.#term !== this.#currentTerm;
-    if (targets === 0 || (isDeposed && this.#terms.call !== undefined)) return;
+    const needsRole = isDeposed && this.#terms.call !== undefined;
+    if (targets === 0 || (needsRole && !this.#mayRepeatDeposed)) return;
     // A refusal does not say which of the two messages it answers.
     this.#isInDoubt ||= this.refusals.length > 0;
     this.#isRepeated = true;
-    const number = proposals.nextNumber();
-    this.#send(now, targets, { ...this.#terms, number, after: [] });
+    this.#isRepeatedDeposed = needsRole;
+    const terms = { ...this.#terms, number: proposals.nextNumber(), after: [] };
+    this.#send(now, targets, needsRole ? { ...terms, isDeposed: true } : terms);
+  }
+
+  /** The plan is still valid if the successor waits for this node. The replicas check that too. */
+  get #mayRepeatDeposed(): boolean {
+    if (this.#isRepeatedDeposed || this.awaited !== 0) return false;
+    const role = roleOfRequest(this.#admitted);
+    return this.refusals.includes("deposed") && this.#env.roles.hasNoGrantSince(role, this.sentAt);
   }
 
   #send(now: Instant, targets: number, terms: ProposalTerms): void {

@@ -12,7 +12,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { agedBy } from "../../protocol/call-id.ts";
 import type { ChosenWrite, SettleRequest, SettleResponse } from "../../protocol/messages.ts";
 import { type CoreReceipt, failed, type Outcome } from "../../protocol/outcomes.ts";
-import { decodeReply, withReceipt } from "./calls.ts";
+import { decodeReply, moveFenceMs, withReceipt } from "./calls.ts";
 import { roleOfRequest } from "./handover-wait.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
 import { type WriteProgress, WriteOperation } from "./write.ts";
@@ -61,7 +61,7 @@ export class SettleOperation extends CoordinatorOperation {
       this.#fenced.clear();
       this.#answered.clear();
     }
-    this.#formerOwners.set(env.self, env.votes.formerOwners(now, rowId.partition, call));
+    this.#formerOwners.set(env.self, env.votes.formerOwners(now, this.#requestAt(now)));
     const asked = [...new Set([writeReplicas, ...this.#formerOwners.values()].flat())].filter(
       (node) => node !== env.self && !this.#fenced.has(node) && env.liveness.isConnected(node),
     );
@@ -102,7 +102,8 @@ export class SettleOperation extends CoordinatorOperation {
     const { id, epoch, rowId, request, startedAt } = this.admitted;
     const { partition } = rowId;
     const call = agedBy(request.call!, now - startedAt);
-    return { kind: "settle-request", id, partition, epoch, call, ballot: this.#ballot };
+    const hasMoved = call.timeMs <= moveFenceMs(this.env, request);
+    return { kind: "settle-request", id, partition, epoch, call, ballot: this.#ballot, hasMoved };
   }
 
   #count(now: Instant, from: NodeId, response: SettleResponse): void {

@@ -119,6 +119,8 @@ export class Votes implements Subsystem {
   #emptyAt: Instant | undefined = undefined;
   /** By partition, oldest first. */
   readonly #formerOwners: (FormerOwners[] | undefined)[] = [];
+  /** The members that have been removed recently. */
+  #formerMembers: readonly FormerOwners[] = [];
   /** The time since which all former owners of each partition are known. */
   readonly #knownSince: (Instant | undefined)[] = [];
   /** How often each partition has lost rows. The rows of an earlier vote may lack its write. */
@@ -151,6 +153,12 @@ export class Votes implements Subsystem {
   /** Until a move has ended, the old owners may still vote without the new one. */
   onLayout(now: Instant, layout: Layout, before: Layout): void {
     const { self } = this.#deps;
+    const members = new Set(membersOf(layout));
+    const removed = membersOf(before).filter((node) => !members.has(node));
+    if (removed.length > 0) {
+      const recent = this.#formerMembers.filter(({ until }) => now - until <= RETENTION_MS);
+      this.#formerMembers = [...recent, { nodes: removed, until: now }];
+    }
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       if (layout.epochOf(partition) === before.epochOf(partition)) continue;
       const { owners, coOwners, all } = before.holders(partition);
@@ -198,9 +206,11 @@ export class Votes implements Subsystem {
   }
 
   /** Returns the nodes that may have chosen or fenced the call without this one. */
-  formerOwners(now: Instant, partition: number, call: CallId): readonly NodeId[] {
+  formerOwners(now: Instant, { partition, call, hasMoved }: SettleRequest): readonly NodeId[] {
     const timeMs = this.startMs(now, call);
-    const former = this.#formerOwners[partition] ?? [];
+    const former = hasMoved
+      ? [...this.#formerMembers, { nodes: membersOf(this.#deps.layout()), until: Infinity }]
+      : (this.#formerOwners[partition] ?? []);
     const later = former.filter(({ until }) => timeMs <= this.timeAt(until) + LEAD_MS);
     return [...new Set(later.flatMap(({ nodes }) => nodes))];
   }
@@ -290,7 +300,8 @@ export class Votes implements Subsystem {
   }
 
   /** Fences the call unless this node may have voted for it. */
-  settle(now: Instant, { id, partition, epoch, call, ballot }: SettleRequest): SettleResponse {
+  settle(now: Instant, request: SettleRequest): SettleResponse {
+    const { id, partition, epoch, call, ballot } = request;
     const layout = this.#deps.layout();
     const found = partition < layout.partitionCount ? this.lookUp(now, partition, call) : "unknown";
     const fence = this.#fences.get(call.nonce);
@@ -305,7 +316,7 @@ export class Votes implements Subsystem {
     if (isFenced) this.#addFence(call, { id, ballot, at: now });
     const write = typeof found === "object" ? found : undefined;
     const promised = found === "absent" ? this.promised(call) : 0;
-    const formerOwners = this.formerOwners(now, partition, call);
+    const formerOwners = this.formerOwners(now, request);
     return {
       kind: "settle-response",
       id,
@@ -354,6 +365,10 @@ export class Votes implements Subsystem {
     }
     return { reply, replicas, gcEpoch: isJournaled ? votedIn : this.#deps.gcEpoch(), rows };
   }
+}
+
+function membersOf({ nodes }: Layout): readonly NodeId[] {
+  return nodes.map(({ id }) => id);
 }
 
 /**

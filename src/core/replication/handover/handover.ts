@@ -61,6 +61,14 @@ interface ReceivedClaim {
   isAccepted: boolean;
 }
 
+/** The peers whose grant this node has replaced with that of a later coordinator. */
+interface Predecessors {
+  /** These may not know that yet. */
+  readonly uninformed: Set<NodeId>;
+  /** The last one, until the new coordinator uses the role. */
+  last: NodeId | undefined;
+}
+
 class Peer {
   isUp = true;
   /** The time of the first claim that was sent after the peer's last message. */
@@ -79,6 +87,7 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
   /** The peers that have been connected since this node started. */
   readonly #peers: Map<NodeId, Peer> = new Map();
   readonly #successors: Map<number, { readonly peer: NodeId; readonly at: Instant }> = new Map();
+  readonly #predecessors: Map<number, Predecessors> = new Map();
   readonly #deadline: Deadline = new Deadline(this);
   /** A peer that has yet to connect may be the current coordinator. It is silent since then. */
   #firstContactAt: Instant = -Infinity;
@@ -130,7 +139,28 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
   }
 
   onTakenOver(role: number): void {
-    this.#coordinators[role] = this.#deps.self;
+    this.#setCoordinator(role, this.#deps.self);
+    this.onRequest(role, this.#deps.self);
+  }
+
+  onRequest(role: number, node: NodeId): void {
+    const earlier = this.#predecessors.get(role);
+    if (earlier === undefined || earlier.last === node) return;
+    if (node === this.#coordinators[role]) earlier.last = undefined;
+    else if (earlier.uninformed.delete(node)) {
+      const payload = { kind: "handover-revoke", id: 0, roles: [role] } as const;
+      this.#deps.effects.send(node, { kind: "handover", payload });
+    }
+    if (earlier.uninformed.size === 0) this.#predecessors.delete(role);
+  }
+
+  isUnusedSince(role: number, node: NodeId): boolean {
+    return this.#predecessors.get(role)?.last === node;
+  }
+
+  hasNoGrantSince(role: number, at: Instant): boolean {
+    const { self } = this.#deps;
+    return this.#role(role).grantedAt <= at && (this.#coordinators[role] ?? self) === self;
   }
 
   onDeposed(role: number, node: NodeId): void {
@@ -169,6 +199,7 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
     const count = this.#deps.layout().partitionCount * ROLES_PER_PARTITION;
     const roles = named.filter((role) => role < count);
     if (kind === "handover-grant") return this.#onGrant(now, from, id, roles);
+    if (kind === "handover-revoke") return roles.forEach((role) => this.onDeposed(role, from));
     for (const role of roles) {
       const earlier = peer.received.get(role);
       if (earlier === undefined) peer.received.set(role, { id, at: now, isAccepted: false });
@@ -282,7 +313,7 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
       // The other holders will take the peer for the coordinator, until this node claims again.
       this.#require(this.#role(role), this.#deps.layout().holders(partitionOf(role)).all);
       this.#role(role).term++;
-      this.#coordinators[role] = node;
+      this.#setCoordinator(role, node);
       received.delete(role);
       claimed.delete(role);
       if (!grants.get(claim.id)?.push(role)) grants.set(claim.id, [role]);
@@ -292,6 +323,17 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
     }
     const wanted = [...grants.values()].flat().filter((role) => this.#isAwaited(role, node));
     if (wanted.length > 0) this.#sendClaim(now, node, wanted);
+  }
+
+  #setCoordinator(role: number, node: NodeId): void {
+    const before = this.#coordinators[role];
+    if (before === node) return;
+    this.#coordinators[role] = node;
+    const last = before === this.#deps.self ? undefined : before;
+    const uninformed = this.#predecessors.get(role)?.uninformed ?? new Set();
+    uninformed.delete(node);
+    if (last !== undefined) uninformed.add(last);
+    this.#predecessors.set(role, { uninformed, last });
   }
 
   /** The preferred coordinator claims its roles early, so that its first request need not wait. */

@@ -7,8 +7,14 @@ interface Roles<Kind> {
   readonly roles: readonly number[];
 }
 
-/** Every claim gets a grant at once, which may be empty. Further grants have the other roles. */
-export type HandoverMessage = Roles<"handover-claim"> | Roles<"handover-grant">;
+/**
+ * Every claim gets a grant at once, which may be empty. Further grants have the other roles. A
+ * revocation has the ID 0, and tells a former coordinator that its grant has been replaced.
+ */
+export type HandoverMessage =
+  | Roles<"handover-claim">
+  | Roles<"handover-grant">
+  | Roles<"handover-revoke">;
 
 export interface HandoverEnvelope {
   readonly kind: "handover";
