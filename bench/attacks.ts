@@ -1,15 +1,15 @@
 /**
- * Runs each attack of test/support/attacks.ts against a new cluster. It reports the attacked node's
- * peak resident memory, and the worst latency of an honest client. That client runs in a worker
- * thread, so that the attacker's own work does not delay it.
+ * Runs each attack of test/support/faults/attacks.ts against a new cluster. It reports the attacked
+ * node's peak resident memory, and the worst latency of an honest client. That client runs in a
+ * worker thread, so that the attacker's own work does not delay it.
  */
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
-import { startAttackedCluster } from "../test/support/attacked-cluster.ts";
-import { ATTACKS, type AttackTarget } from "../test/support/attacks.ts";
+import { startAttackedCluster } from "../test/support/clusters/attacked-cluster.ts";
+import { ATTACKS, type AttackTarget } from "../test/support/faults/attacks.ts";
 import { columns } from "./record.ts";
 
 export interface AttackResult {

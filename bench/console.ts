@@ -3,8 +3,8 @@
  * of its own. The other members run in this process, so that a large cluster fits on one machine.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { ClusterView } from "#src/core/node/cluster-view.ts";
-import type { NodeStatus } from "#src/core/node/status.ts";
+import type { ClusterView } from "#src/core/node/reports/cluster-view.ts";
+import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { freePorts, NodeProcess } from "./nodes.ts";
 import { columns } from "./record.ts";

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { targetLayoutOf } from "#src/core/model/ring/desired-layout.ts";
+import { targetLayoutOf } from "#src/core/model/ring/placement/desired-layout.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { CLI, startNodes } from "./nodes.ts";
 import { PacedLoad } from "./paced-load.ts";

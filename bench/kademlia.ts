@@ -2,7 +2,7 @@
  * Measures the accuracy and the cost of Kademlia lookups in virtual time. The results do not depend
  * on the machine. Run it with `node dist/bench/kademlia.js`.
  */
-import { measureOverlay } from "../test/support/overlay-experiments.ts";
+import { measureOverlay } from "../test/support/scenarios/overlay-experiments.ts";
 
 const SIZES = [100, 1_000];
 const SECONDS = 100;

@@ -13,8 +13,8 @@ import type { MembershipConfig } from "#src/core/cluster/membership/membership-c
 import { MemberStates } from "#src/core/cluster/membership/member-states.ts";
 import { Prober } from "#src/core/cluster/membership/prober.ts";
 import { Suspicion } from "#src/core/cluster/membership/suspicion.ts";
-import { type Undo, patchMethod, undoAll } from "#src/sim/mutations/patch.ts";
-import { type ObservedEvent, MemberCluster } from "../test/membership/member-cluster.ts";
+import { type Undo, patchMethod, undoAll } from "../test/support/simulator/bugs/patch.ts";
+import { type ObservedEvent, MemberCluster } from "../test/simulation/gossip/member-cluster.ts";
 
 /** A failure detector with some features disabled, to measure their benefit. */
 export interface DetectorVariant {

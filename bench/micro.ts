@@ -3,7 +3,7 @@
  * tracking, replica lookup and context sealing. Check these first when `cluster.ts` regresses.
  */
 import { assert } from "#src/core/base/assert.ts";
-import { parseSipKey } from "#src/core/base/siphash.ts";
+import { parseSipKey } from "#src/core/base/hashes/siphash.ts";
 import type { CausalContext } from "#src/core/model/causality/context.ts";
 import { createEntry } from "#src/core/model/causality/context.ts";
 import { decodeRecord, digestOf, encodeRecord } from "#src/core/model/causality/record-codec.ts";
@@ -11,10 +11,10 @@ import { type Dot, putDelta, CausalRecord, REGISTER } from "#src/core/model/caus
 import { registerPayload } from "#src/core/model/causality/register.ts";
 import { openContext, sealContext } from "#src/core/model/causality/sealed-context.ts";
 import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
-import { balancedPlacement } from "#src/core/model/ring/balanced-placement.ts";
+import { balancedPlacement } from "#src/core/model/ring/placement/balanced-placement.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
-import { planLayout } from "#src/core/model/ring/placement.ts";
+import { planLayout } from "#src/core/model/ring/placement/placement.ts";
 import { benchWire } from "./wire.ts";
 
 export interface MicroResult {

@@ -2,8 +2,8 @@
  * Measures the latency of Redis commands at each level, in two regions of three nodes with 80 ms
  * between them. One client in each region sends one command at a time.
  */
-import { RawRedisClient } from "../test/support/raw-redis-client.ts";
-import { TwoRegions } from "../test/support/two-regions.ts";
+import { RawRedisClient } from "../test/support/redis/raw-redis-client.ts";
+import { TwoRegions } from "../test/support/clusters/two-regions.ts";
 import { columns } from "./record.ts";
 
 export interface RegionResult {

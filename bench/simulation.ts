@@ -8,7 +8,7 @@
  */
 import { Random } from "#src/core/base/random.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
-import { RandomWorkload } from "#src/sim/runner/workload.ts";
+import { RandomWorkload } from "../test/support/simulator/runner/workload.ts";
 
 const CLIENTS = 20;
 const OPERATIONS_PER_SECOND = 200;

@@ -8,7 +8,7 @@ import { type BenchTarget, nativeTarget } from "#src/cli/bench/target.ts";
 import { redisTarget } from "#src/cli/bench/text-targets.ts";
 import { areFree } from "#src/cli/node/local-cluster.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import type { NodeStatus } from "#src/core/node/status.ts";
+import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { freePorts, NodeProcess } from "./nodes.ts";
 import { columns, measuredOf } from "./record.ts";
 

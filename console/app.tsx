@@ -1,6 +1,6 @@
 /** Shows the sign-in form if the node requires a token, and otherwise the frame. */
 import { useMemo, useState } from "preact/hooks";
-import type { GrantsView } from "#src/core/node/cluster-view.ts";
+import type { GrantsView } from "#src/core/node/reports/cluster-view.ts";
 import { storeToken } from "./api/client.ts";
 import { GrantsContext, grantsOf } from "./api/session.ts";
 import { usePoll } from "./api/use-poll.ts";

@@ -1,6 +1,6 @@
 /** The navigation and the current view. It polls the cluster's state once for all views. */
 import { useEffect, useMemo } from "preact/hooks";
-import type { ClusterView } from "#src/core/node/cluster-view.ts";
+import type { ClusterView } from "#src/core/node/reports/cluster-view.ts";
 import type { ApiError } from "./api/client.ts";
 import { ClusterContext, useGrants } from "./api/session.ts";
 import { usePoll } from "./api/use-poll.ts";

@@ -1,6 +1,6 @@
 /** Asks for a token, and checks it with the node before it is stored. */
 import { useState } from "preact/hooks";
-import type { GrantsView } from "#src/core/node/cluster-view.ts";
+import type { GrantsView } from "#src/core/node/reports/cluster-view.ts";
 import { ApiError, getJson, storedToken } from "./api/client.ts";
 import { useAction } from "./api/use-action.ts";
 import { Button } from "./components/button.tsx";

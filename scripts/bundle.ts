@@ -156,8 +156,7 @@ const bundle = await rolldown({
     ...Object.fromEntries(entryPoints.map(({ name, source }) => [name, `dist/${source}`])),
     "bin/gramme": "dist/cli/main.js",
     "bundle/link-filter": "dist/cli/node/link-filter.js",
-    "bundle/sim-worker": "dist/cli/sim/sim-worker.js",
-    "bundle/playground-worker": "dist/cli/sim/playground-worker.js",
+    "bundle/playground-worker": "dist/cli/dev/playground-worker.js",
   },
   platform: "node",
   // These packages are optional or loaded on demand.

@@ -9,7 +9,7 @@ import { test } from "node:test";
 import * as api from "gramme";
 import { ROUTES } from "#src/gateway/http/routes.ts";
 import { SETTINGS } from "#src/server/config/process-settings.ts";
-import { fullHelp } from "../test/support/cli.ts";
+import { fullHelp } from "../test/support/clusters/cli.ts";
 
 const GUIDES = ["riak", "cassandra", "dynamodb"];
 const PROTO = "proto/gramme/v1";

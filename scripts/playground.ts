@@ -1,7 +1,7 @@
 /** Writes the playground to a folder that any static web server can serve. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { readPlaygroundFiles } from "#src/cli/sim/playground-files.ts";
+import { readPlaygroundFiles } from "#src/cli/dev/playground-files.ts";
 
 const folder = process.argv[2] ?? "dist/playground";
 for (const [name, content] of readPlaygroundFiles()) {

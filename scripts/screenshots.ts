@@ -12,14 +12,14 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import type { Page } from "playwright-core";
-import type { ProblemCode } from "#src/core/node/problems.ts";
+import type { ProblemCode } from "#src/core/node/reports/problems.ts";
 import { connect } from "#src/index.ts";
-import { launchChromium } from "../test/browser/chromium.ts";
-import { DevConsole } from "../test/support/dev-console.ts";
+import { launchChromium } from "../test/long/browser/chromium.ts";
+import { DevConsole } from "../test/support/clusters/dev-console.ts";
 import { eventually } from "../test/support/eventually.ts";
 import { at } from "../test/support/ports.ts";
 import { storeShopData } from "../test/support/shop-data.ts";
-import { FRAGILE_KEY, TroubledCluster } from "../test/support/troubled-cluster.ts";
+import { FRAGILE_KEY, TroubledCluster } from "../test/support/clusters/troubled-cluster.ts";
 
 const VIEWS = ["Overview", "Ring", "Replication", "Data", "Top", "Operations", "Events", "Node"];
 /** The charts need this long to fill. */

@@ -24,42 +24,15 @@ import { run } from "node:test";
 import { pathToFileURL } from "node:url";
 import { inspect, parseArgs } from "node:util";
 
-/** The simulation suite: slow tests that run in virtual time and only need CPU. */
-const SIMULATION_SUITE = [
-  /^test\/(mutations|scenarios|seeds|kademlia|membership|paxos|storage)\//,
-  // Most of the time of these files goes into thousands of random inputs or into whole runs.
-  /^test\/(cluster\/chaos|fuzz\/decoders)\./,
-  /^src\/core\/(wire\/fuzz|model\/(causality\/record|crdt\/collection|ring\/placement))\.test\./,
-  /^src\/core\/replication\/(replica\/amnesia|anti-entropy\/(anti-entropy|recent-writes))\./,
-  /^src\/(app-sim\/check|sim\/playground\/player|sim\/runner\/(full-)?run)\./,
-];
-/** The long suite: tests that start many processes, move much data, or need other programs. */
-const LONG_SUITE = [
-  /^test\/(acceptance|browser|deploy|end-to-end|fuzz|linearizability|monitoring|package)\//,
-  /^test\/(adapters\/(express-session|keyv)|chaos\/chaos)\./,
-  /^test\/conformance\//,
-  /^test\/redis\/(.*against-redis|applications|blocking|clients|libraries|linearizable|overload)\./,
-  /^test\/redis\/(keyspace-events|memory|pubsub|socket-io|three-nodes|transactions)\./,
-  /^test\/redis\/(databases|stream-|untrusted-input)/,
-];
-/** These end-to-end tests are in the quick suite, because they start few processes or none. */
-const QUICK_END_TO_END = [
-  /^test\/end-to-end\/(api|api-(doc|local-reads|value-size)|http|scan|tracing|watch)\./,
-  /^test\/end-to-end\/host-(cluster|copying|format|hints|names|peer|remote-client|repair)\./,
-  /^test\/end-to-end\/(memory-trust|peer-auth|remote-throttle|tls.*)\./,
-  /^test\/end-to-end\/gateway-changes\./,
-];
 /** These take minutes. They start first so that they do not run alone at the end. */
 const SLOWEST = [
-  /^test\/(chaos|package|scenarios)\//,
-  /^test\/browser\/site\./,
-  /^test\/(mutations\/injected-bugs|seeds\/sweep|redis\/against-redis)\./,
-  /^test\/end-to-end\/(cli-backup|cluster-regions|rolling-upgrade|tutorials)\./,
+  /^test\/long\/(backup|docs|package)\//,
+  /^test\/simulation\/(injected-bugs|seeds)\//,
 ];
 /** These run one by one at the end, because a node that other tests stall counts as failed. */
-const EXCLUSIVE = /^test\/linearizability\/(exactly-once|racing-writes|rolling-restart)\b/;
+const EXCLUSIVE = /^test\/long\/linearizability\/(exactly-once|racing-writes|rolling-restart)\b/;
 /** The files that share one process with the rest of their folder. */
-const SHARED = /^(src|scripts|test\/cluster|test\/scenarios)\//;
+const SHARED = /^(src|scripts|test\/quick\/(replication|simulator)|test\/simulation)\//;
 
 const FILE_TIMEOUT_MS = 600_000;
 /** In CI, the simulation suite has the lowest priority while the other suites run. */
@@ -67,7 +40,7 @@ const SIMULATION_TIMEOUT_MS = 4_500_000;
 /** A failed test may leave a server open. Its file is stopped after this time without a result. */
 const FAILED_FILE_IDLE_MS = 90_000;
 const SEED_TIMEOUT_MS = 2_500;
-/** A sweep that starts below this seed ends within the 31 bits that `gramme sim` accepts. */
+/** A sweep that starts below this seed ends within the 31 bits that `npm run sim` accepts. */
 const RANDOM_SEED_MAX = 2 ** 30;
 /** Tests of real processes spend about half of their time waiting, so three fit on two cores. */
 const CONCURRENCY = 3;
@@ -157,9 +130,7 @@ function isSlowest(path: string): boolean {
 }
 
 function suiteOf(path: string): string {
-  if (SIMULATION_SUITE.some((pattern) => pattern.test(path))) return "simulation";
-  if (QUICK_END_TO_END.some((pattern) => pattern.test(path))) return "quick";
-  return LONG_SUITE.some((pattern) => pattern.test(path)) ? "long" : "quick";
+  return path.startsWith("test/") ? path.split("/")[1]! : "quick";
 }
 
 async function runJob(job: Job): Promise<void> {

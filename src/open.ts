@@ -26,7 +26,7 @@ import { type NodeSettings, resolveSettings } from "./server/config/node-setting
 import type { ReplicationOptions } from "./server/config/replication-settings.ts";
 import { SettingsError } from "./server/config/settings-error.ts";
 import type { StorageOptions } from "./server/config/storage-settings.ts";
-import { DirectoryError } from "./server/disk/directory-error.ts";
+import { DirectoryError } from "./server/disk/directory/directory-error.ts";
 import { MissingPackageError } from "./server/disk/engines/optional-package.ts";
 import { startStandaloneNode } from "./server/lifecycle/standalone-node.ts";
 import {

@@ -21,9 +21,9 @@ import {
   type StoreSettings,
   toSharedOptions,
 } from "./server/config/shared-options.ts";
-import { hasIdentityFile } from "./server/disk/data-directory.ts";
-import { DirectoryError, DirectoryLockedError } from "./server/disk/directory-error.ts";
-import { inodeOf } from "./server/disk/ensure-directory.ts";
+import { hasIdentityFile } from "./server/disk/directory/data-directory.ts";
+import { DirectoryError, DirectoryLockedError } from "./server/disk/directory/directory-error.ts";
+import { inodeOf } from "./server/disk/directory/ensure-directory.ts";
 import { storedEngines } from "./server/disk/stored-engines.ts";
 import { type StandaloneNode, startStandaloneNode } from "./server/lifecycle/standalone-node.ts";
 import type { NodeEvent } from "./server/runtime/events.ts";

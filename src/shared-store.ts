@@ -12,7 +12,7 @@ import { DEFAULT_REMOTE_OPTIONS } from "./client/remote/remote-options.ts";
 import type { Backend, OutcomeCallback } from "./client/request/backend.ts";
 import type { Key } from "./core/model/ring/key.ts";
 import type { Layout } from "./core/model/ring/layout.ts";
-import type { NodeStatus } from "./core/node/status.ts";
+import type { NodeStatus } from "./core/node/reports/status.ts";
 import type { LocalValue } from "./core/protocol/outcomes.ts";
 import type { BucketMode, ClientRequest } from "./core/protocol/requests.ts";
 import { unavailable } from "./core/retry/call-outcome.ts";
@@ -23,8 +23,8 @@ import {
   type StoreSettings,
   toSharedOptions,
 } from "./server/config/shared-options.ts";
-import { DirectoryError } from "./server/disk/directory-error.ts";
-import { ensureDirectory } from "./server/disk/ensure-directory.ts";
+import { DirectoryError } from "./server/disk/directory/directory-error.ts";
+import { ensureDirectory } from "./server/disk/directory/ensure-directory.ts";
 import { resolveStandaloneSettings } from "./server/lifecycle/standalone-node.ts";
 import type { NodeEvent } from "./server/runtime/events.ts";
 import type { Host } from "./server/runtime/host.ts";

@@ -1,7 +1,7 @@
 /** The state that all views share: the token's grants, and one poll of the cluster's state. */
 import { createContext } from "preact";
 import { useContext } from "preact/hooks";
-import type { ClusterView, GrantsView } from "#src/core/node/cluster-view.ts";
+import type { ClusterView, GrantsView } from "#src/core/node/reports/cluster-view.ts";
 import type { Polled } from "./use-poll.ts";
 
 /** Decides which controls are shown. The API enforces the grants. */

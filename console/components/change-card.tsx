@@ -1,6 +1,6 @@
 /** The progress of a layout change, and its transfers in flight. */
 import type { ComponentChildren } from "preact";
-import type { ChangeProgress, TransferView } from "#src/core/node/cluster-view.ts";
+import type { ChangeProgress, TransferView } from "#src/core/node/reports/cluster-view.ts";
 import { Badge } from "./badge.tsx";
 import { Card } from "./card.tsx";
 import { formatBytes, formatCount } from "./format.ts";

@@ -1,5 +1,5 @@
 /** The bytes and keys that a layout change, a refill or a bucket move has copied. */
-import type { CopyProgress } from "#src/core/node/cluster-view.ts";
+import type { CopyProgress } from "#src/core/node/reports/cluster-view.ts";
 import { formatBytes, formatCount, plural } from "./format.ts";
 import { Meter } from "./meter.tsx";
 

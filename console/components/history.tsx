@@ -1,6 +1,6 @@
 /** Charts of the load that the nodes have recorded, with a choice of the time span. */
 import { useMemo, useState } from "preact/hooks";
-import type { HistorySpan, HistoryView, Load } from "#src/core/node/history.ts";
+import type { HistorySpan, HistoryView, Load } from "#src/core/node/reports/history.ts";
 import { useCluster } from "../api/session.ts";
 import { type Polled, usePoll } from "../api/use-poll.ts";
 import { pathOf } from "../route.ts";

@@ -3,7 +3,7 @@
  * state or problem unless it is healthy.
  */
 import { Fragment } from "preact";
-import type { MemberPresence } from "#src/core/node/cluster-view.ts";
+import type { MemberPresence } from "#src/core/node/reports/cluster-view.ts";
 import { useCluster, useGrants } from "../api/session.ts";
 import { hrefOf } from "../route.ts";
 import { Badge, type Tone } from "./badge.tsx";

@@ -1,5 +1,5 @@
 /** Explains background work that is not finished: its reason and its ETA. */
-import type { PendingWork } from "#src/core/node/cluster-view.ts";
+import type { PendingWork } from "#src/core/node/reports/cluster-view.ts";
 import { formatDuration } from "./format.ts";
 
 export function Pending({ work: { reason, etaMs } }: { readonly work: PendingWork }) {

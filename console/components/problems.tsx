@@ -1,6 +1,6 @@
 /** The problems that the cluster reports, each with its extent, its next step and its runbook. */
 import { useState } from "preact/hooks";
-import type { Problem, ProblemLevel } from "#src/core/node/problems.ts";
+import type { Problem, ProblemLevel } from "#src/core/node/reports/problems.ts";
 import { hrefOf } from "../route.ts";
 import { Badge, type Tone } from "./badge.tsx";
 import { Button } from "./button.tsx";

@@ -1,5 +1,5 @@
 /** The share of the replica pairs that anti-entropy has verified, and what the rest waits for. */
-import type { RepairView } from "#src/core/node/cluster-view.ts";
+import type { RepairView } from "#src/core/node/reports/cluster-view.ts";
 import { formatCount, plural } from "./format.ts";
 import { Meter } from "./meter.tsx";
 import { Pending } from "./pending.tsx";

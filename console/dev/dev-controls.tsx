@@ -1,7 +1,7 @@
 /** The buttons that act on the processes and links of the development cluster. */
 import { useState } from "preact/hooks";
 import type { DevAction, DevLink, DevProcess, DevView } from "#src/cli/shared/dev-api.ts";
-import type { NodeStatus } from "#src/core/node/status.ts";
+import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { usePoll } from "../api/use-poll.ts";
 import { Badge } from "../components/badge.tsx";
 import { Button } from "../components/button.tsx";

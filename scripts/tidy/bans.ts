@@ -51,7 +51,11 @@ const PURE_BANS: readonly Ban[] = [
 ];
 
 export function findBannedWords(source: SourceText): Finding[] {
-  if (!/^src\/(core|sim)\//.test(source.path) || isTest(source.path)) return [];
+  if (
+    !/^(src\/(core|sim)|test\/support\/simulator\/(bugs|checks|runner))\//.test(source.path) ||
+    isTest(source.path)
+  )
+    return [];
   return PURE_BANS.flatMap(({ pattern, instead }) =>
     [...source.code.matchAll(new RegExp(pattern, "g"))].map((match) => ({
       path: source.path,

@@ -1,6 +1,6 @@
 /**
  * The table of commands. Each command lives in a module that defines its flags and action. Only the
- * requested module is loaded, so `gramme put` does not load the simulator.
+ * requested module is loaded, so `gramme put` does not load the server.
  */
 import type { Command } from "commander";
 import { VERSION } from "../server/version.ts";
@@ -210,11 +210,6 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       name: "bench",
       summary: "Measure the throughput and latency of a cluster",
       load: async () => (await import("./bench/bench.ts")).defineBench,
-    },
-    {
-      name: "sim",
-      summary: "Run deterministic cluster simulations with fault injection",
-      load: async () => (await import("./sim/sim.ts")).defineSim,
     },
   ],
   Other: [

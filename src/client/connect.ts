@@ -1,5 +1,5 @@
 /** Opens a store on a remote cluster, without loading any server code. */
-import type { NodeStatus } from "../core/node/status.ts";
+import type { NodeStatus } from "../core/node/reports/status.ts";
 import { UNAUTHENTICATED } from "../core/wire/auth-codec.ts";
 import { loadTelemetry } from "../net/telemetry.ts";
 import { Store } from "./api/store.ts";

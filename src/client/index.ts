@@ -149,7 +149,7 @@ export type { ThrottleReason } from "../core/retry/call-outcome.ts";
 export type { Receipt } from "./request/receipt.ts";
 export type { PlainKey, TupleKey, UserKey } from "./request/user-key.ts";
 export type { ChangeView, LayoutView, NodeView } from "./api/layout-view.ts";
-export type { NodeStatus, PeerStatus, AntiEntropyStatus } from "../core/node/status.ts";
+export type { NodeStatus, PeerStatus, AntiEntropyStatus } from "../core/node/reports/status.ts";
 export type { BucketMode } from "../core/protocol/requests.ts";
 export type {
   BucketSettings,

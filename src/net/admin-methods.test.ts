@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { ByteWriter } from "../core/base/bytes.ts";
 import { Random } from "../core/base/random.ts";
 import { emptyReport } from "../core/cluster/rebalance/admin.ts";
-import { VIRTUAL_NODES_MAX } from "../core/model/ring/strategies.ts";
+import { VIRTUAL_NODES_MAX } from "../core/model/ring/placement/strategies.ts";
 import { LAYOUT_NODES_MAX, WEIGHT_MAX } from "../core/model/ring/layout.ts";
 import { emptyRepairReport, PAIRS_PER_PAGE_MAX } from "../core/replication/anti-entropy/admin.ts";
 import { ADMIN_JSON_BYTES_MAX, decodeAdmin, encodeAdmin } from "../core/wire/admin.ts";

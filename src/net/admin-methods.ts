@@ -40,12 +40,20 @@ import { LAYOUT_NODES_MAX, REPLICAS_MAX } from "../core/model/ring/layout.ts";
 import { checkNodeId, type NodeId } from "../core/model/ring/node-id.ts";
 import { checkPartitionCount, PARTITION_COUNT_MAX } from "../core/model/ring/slot.ts";
 import { REGION_PATTERN } from "../core/model/ring/regions.ts";
-import { STRATEGIES, VIRTUAL_NODES_MAX } from "../core/model/ring/strategies.ts";
+import { STRATEGIES, VIRTUAL_NODES_MAX } from "../core/model/ring/placement/strategies.ts";
 import { WORKERS_MAX } from "../core/model/ring/workers.ts";
-import { EVENT_LEVELS, type EventFilter, type EventList } from "../core/node/cluster-view.ts";
-import { type AgedReading, HISTORY_SPANS, type HistorySpan } from "../core/node/history.ts";
-import type { WorkReport } from "../core/node/status.ts";
-import { type MemberTopReport, TIME_CAUSES, TOP_ENTRIES_MAX } from "../core/node/top-report.ts";
+import {
+  EVENT_LEVELS,
+  type EventFilter,
+  type EventList,
+} from "../core/node/reports/cluster-view.ts";
+import { type AgedReading, HISTORY_SPANS, type HistorySpan } from "../core/node/reports/history.ts";
+import type { WorkReport } from "../core/node/reports/status.ts";
+import {
+  type MemberTopReport,
+  TIME_CAUSES,
+  TOP_ENTRIES_MAX,
+} from "../core/node/reports/top-report.ts";
 import { ADDRESS_BYTES_MAX } from "../core/protocol/layout-codec.ts";
 import { CLIENT_PROTOCOLS, type RequestClient } from "../core/protocol/request-client.ts";
 import {

@@ -1,10 +1,5 @@
 /**
  * The pure part of `gramme/sim`. It simulates whole clusters in one thread, in virtual time.
- *
- *     const sim = new Simulation({ seed: 7 });     script one scenario
- *     runSeed(7)                                   run and check a random scenario with faults
- *     for (const result of sweep(1, 200)) …        run many seeds
- *     for (const step of shrink(7)) …              minimize a failing run
  */
 export { Simulation } from "./cluster/simulation.ts";
 export type { NodeException } from "./cluster/simulation.ts";
@@ -23,13 +18,3 @@ export type { Checker, CheckerFactory, Phase, RunView } from "./cluster/checker.
 export { FAULT_KINDS } from "./cluster/faults.ts";
 export type { FaultKind } from "./cluster/faults.ts";
 export type { EventName } from "./cluster/recorder.ts";
-export { ALL_CHECKERS } from "./checks/all.ts";
-export { describeRun, drawRun } from "./runner/swarm.ts";
-export type { RunOptions } from "./runner/swarm.ts";
-export { runSeed } from "./runner/run.ts";
-export type { Finding, RunHooks, RunResult, Verdict } from "./runner/run.ts";
-export { REQUIRED_EVENTS, COVERAGE_SEEDS_MIN, sweep, SweepTotals } from "./runner/sweep.ts";
-export type { SweepSummary } from "./runner/sweep.ts";
-export { shrink } from "./runner/shrink.ts";
-export type { ShrinkOptions, ShrinkStep } from "./runner/shrink.ts";
-export { transcript } from "./runner/transcript.ts";

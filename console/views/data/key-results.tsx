@@ -1,7 +1,7 @@
 /** The keys of a query, a page at a time. The page is read again when the bucket changes. */
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import type { GrantsView } from "#src/core/node/cluster-view.ts";
+import type { GrantsView } from "#src/core/node/reports/cluster-view.ts";
 import { useGrants } from "../../api/session.ts";
 import { usePoll } from "../../api/use-poll.ts";
 import { Button } from "../../components/button.tsx";

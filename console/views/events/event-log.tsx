@@ -1,6 +1,6 @@
 /** The recent events of the nodes, and the controls that filter them. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { EventEntry, EventFilter, EventsView } from "#src/core/node/cluster-view.ts";
+import type { EventEntry, EventFilter, EventsView } from "#src/core/node/reports/cluster-view.ts";
 import { useCluster } from "../../api/session.ts";
 import { type Polled, usePoll } from "../../api/use-poll.ts";
 import { Badge } from "../../components/badge.tsx";

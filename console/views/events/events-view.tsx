@@ -1,5 +1,5 @@
 /** The Events view. Its filter is part of the address, so that it can be shared as a link. */
-import type { EventFilter } from "#src/core/node/cluster-view.ts";
+import type { EventFilter } from "#src/core/node/reports/cluster-view.ts";
 import { hrefOf, useRoute } from "../../route.ts";
 import { EventLog } from "./event-log.tsx";
 

@@ -6,7 +6,7 @@ import type {
   EventFilter,
   MemberOverview,
   MemberStats,
-} from "#src/core/node/cluster-view.ts";
+} from "#src/core/node/reports/cluster-view.ts";
 import { formatCopied } from "../../components/copy-meter.tsx";
 import { useCluster, useGrants } from "../../api/session.ts";
 import { Card, Stat } from "../../components/card.tsx";

@@ -1,6 +1,6 @@
 /** The layout change in progress, with controls to pause, resume and revert it. */
 import { useState } from "preact/hooks";
-import type { ChangeProgress } from "#src/core/node/cluster-view.ts";
+import type { ChangeProgress } from "#src/core/node/reports/cluster-view.ts";
 import { postJson } from "../../api/client.ts";
 import { useCluster, useGrants } from "../../api/session.ts";
 import { useAction } from "../../api/use-action.ts";

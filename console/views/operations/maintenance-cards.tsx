@@ -4,7 +4,7 @@ import type {
   ClusterCommandResult,
   RepairView,
   TargetBacklog,
-} from "#src/core/node/cluster-view.ts";
+} from "#src/core/node/reports/cluster-view.ts";
 import { postJson } from "../../api/client.ts";
 import { useCluster } from "../../api/session.ts";
 import { useAction } from "../../api/use-action.ts";

@@ -1,7 +1,7 @@
 /** Edits the desired members. Nothing changes until the operator applies the previewed plan. */
 import { useState } from "preact/hooks";
-import type { ClusterView } from "#src/core/node/cluster-view.ts";
-import type { DesiredLayoutInput, LayoutPlan } from "#src/core/node/cluster-view.ts";
+import type { ClusterView } from "#src/core/node/reports/cluster-view.ts";
+import type { DesiredLayoutInput, LayoutPlan } from "#src/core/node/reports/cluster-view.ts";
 import { postJson } from "../../api/client.ts";
 import { useAction } from "../../api/use-action.ts";
 import { Badge } from "../../components/badge.tsx";

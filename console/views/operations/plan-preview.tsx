@@ -1,6 +1,6 @@
 /** Shows what a layout change would move, and applies it after a confirmation. */
 import { useState } from "preact/hooks";
-import type { DesiredLayoutInput, LayoutPlan } from "#src/core/node/cluster-view.ts";
+import type { DesiredLayoutInput, LayoutPlan } from "#src/core/node/reports/cluster-view.ts";
 import { postJson } from "../../api/client.ts";
 import { useCluster } from "../../api/session.ts";
 import { useAction } from "../../api/use-action.ts";

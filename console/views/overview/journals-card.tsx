@@ -1,5 +1,5 @@
 /** The journals, with their sizes and the lag of their named consumers. */
-import type { ClusterView } from "#src/core/node/cluster-view.ts";
+import type { ClusterView } from "#src/core/node/reports/cluster-view.ts";
 import { Card } from "../../components/card.tsx";
 import { formatBytes, formatDuration } from "../../components/format.ts";
 import { type Column, Table } from "../../components/table.tsx";

@@ -1,7 +1,11 @@
 /** The table of members, with those that need attention first. */
 import { useState } from "preact/hooks";
-import type { ClusterView, MemberOverview, MemberStats } from "#src/core/node/cluster-view.ts";
-import type { HistoryView } from "#src/core/node/history.ts";
+import type {
+  ClusterView,
+  MemberOverview,
+  MemberStats,
+} from "#src/core/node/reports/cluster-view.ts";
+import type { HistoryView } from "#src/core/node/reports/history.ts";
 import { Card } from "../../components/card.tsx";
 import {
   formatAgo,

@@ -1,5 +1,5 @@
 /** The Overview: the verdict, the problems, the totals, the traffic charts and the members. */
-import type { ClusterView } from "#src/core/node/cluster-view.ts";
+import type { ClusterView } from "#src/core/node/reports/cluster-view.ts";
 import { useCluster } from "../../api/session.ts";
 import { Stat } from "../../components/card.tsx";
 import { formatBytes, formatCount, formatDuration, plural } from "../../components/format.ts";

@@ -1,5 +1,5 @@
 /** The regions, with their nodes, local quorums and replication lag. */
-import type { ClusterView, RegionOverview } from "#src/core/node/cluster-view.ts";
+import type { ClusterView, RegionOverview } from "#src/core/node/reports/cluster-view.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";
 import { formatCount, formatDuration, plural } from "../../components/format.ts";

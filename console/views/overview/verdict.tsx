@@ -1,5 +1,5 @@
 /** The state of the cluster in words, with the affected partitions. */
-import type { ClusterView } from "#src/core/node/cluster-view.ts";
+import type { ClusterView } from "#src/core/node/reports/cluster-view.ts";
 import { formatCount, plural } from "../../components/format.ts";
 import { Icon } from "../../components/icon.tsx";
 import { hrefOf } from "../../route.ts";

@@ -1,6 +1,6 @@
 /** The progress of anti-entropy, and a map of when each partition was last verified. */
 import { useState } from "preact/hooks";
-import type { RepairView } from "#src/core/node/cluster-view.ts";
+import type { RepairView } from "#src/core/node/reports/cluster-view.ts";
 import { Card } from "../../components/card.tsx";
 import { formatAgo, formatCount } from "../../components/format.ts";
 import { RepairProgress } from "../../components/repair-progress.tsx";

@@ -1,5 +1,5 @@
 /** The Replication view: the background work that makes replicas converge, and what delays it. */
-import type { ClusterView, TargetBacklog } from "#src/core/node/cluster-view.ts";
+import type { ClusterView, TargetBacklog } from "#src/core/node/reports/cluster-view.ts";
 import { useCluster } from "../../api/session.ts";
 import { Badge, type Tone } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";

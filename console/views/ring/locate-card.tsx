@@ -1,7 +1,7 @@
 /** Finds the partition of a key, and lists the preference list of the selected partition. */
 import { useEffect, useState } from "preact/hooks";
 import type { LayoutView } from "#src/client/api/layout-view.ts";
-import type { ClusterView, KeyLocation } from "#src/core/node/cluster-view.ts";
+import type { ClusterView, KeyLocation } from "#src/core/node/reports/cluster-view.ts";
 import { usePoll } from "../../api/use-poll.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Card } from "../../components/card.tsx";

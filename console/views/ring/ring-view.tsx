@@ -1,7 +1,7 @@
 /** The Ring view: the replicas of each partition, the balance, and transfers in flight. */
 import { useEffect, useState } from "preact/hooks";
 import type { LayoutView } from "#src/client/api/layout-view.ts";
-import type { ClusterView, KeyLocation } from "#src/core/node/cluster-view.ts";
+import type { ClusterView, KeyLocation } from "#src/core/node/reports/cluster-view.ts";
 import { useCluster } from "../../api/session.ts";
 import { usePoll } from "../../api/use-poll.ts";
 import { Card } from "../../components/card.tsx";

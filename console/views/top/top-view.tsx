@@ -1,6 +1,6 @@
 /** The hot keys, large keys and slow requests of the cluster, or of the node in `?node=`. */
 import type { ComponentChildren } from "preact";
-import type { KeyName, SlowRequest, TopReport } from "#src/core/node/top-report.ts";
+import type { KeyName, SlowRequest, TopReport } from "#src/core/node/reports/top-report.ts";
 import { useCluster } from "../../api/session.ts";
 import { usePoll } from "../../api/use-poll.ts";
 import { Card } from "../../components/card.tsx";

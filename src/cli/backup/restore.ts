@@ -7,7 +7,7 @@ import { runAudited } from "../../client/api/audited-operation.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
-import { ensureDirectory } from "../../server/disk/ensure-directory.ts";
+import { ensureDirectory } from "../../server/disk/directory/ensure-directory.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, nodesOf, type AdminFlags } from "../shared/flags.ts";

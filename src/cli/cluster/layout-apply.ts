@@ -13,7 +13,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { nodeName } from "../../core/model/ring/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
-import { hasTargetOf, matchesTarget, stepTowards } from "../../core/model/ring/desired-layout.ts";
+import {
+  hasTargetOf,
+  matchesTarget,
+  stepTowards,
+} from "../../core/model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";

@@ -3,12 +3,15 @@
  * the current layout has no effect, so commands are idempotent.
  */
 import { InvalidArgumentError } from "commander";
-import { targetLayoutOf, type TargetLayout } from "../../core/model/ring/desired-layout.ts";
+import {
+  targetLayoutOf,
+  type TargetLayout,
+} from "../../core/model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
 import { replicasOfMembers } from "../../core/model/ring/regions.ts";
-import type { StrategyName } from "../../core/model/ring/strategies.ts";
+import type { StrategyName } from "../../core/model/ring/placement/strategies.ts";
 import { WORKERS_MAX } from "../../core/model/ring/workers.ts";
 import { type MemberSettings, parseMember } from "../../server/config/member-settings.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";

@@ -4,11 +4,11 @@
  */
 import { queryStatuses } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import { matchesTarget, planChange } from "../../core/model/ring/desired-layout.ts";
+import { matchesTarget, planChange } from "../../core/model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { planReport, type PlanReport } from "../../core/model/ring/plan-report.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import { planReport, type PlanReport } from "../../core/model/ring/changes/plan-report.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {
   formatCount,
@@ -21,7 +21,7 @@ import {
 } from "../shared/output.ts";
 import { type PlanFlags, desiredLayoutFrom, addressMismatches } from "./layout-flags.ts";
 import { ClusterLayoutView } from "./layout-view.ts";
-import { estimateMove, type MoveEstimate } from "../../core/node/move-estimate.ts";
+import { estimateMove, type MoveEstimate } from "../../core/node/reports/move-estimate.ts";
 
 /** The maximum number of names listed as unable to fail. */
 const NAMES_SHOWN = 5;

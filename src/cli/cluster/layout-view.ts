@@ -19,16 +19,16 @@ import {
   formatWait,
   isBlocking,
 } from "../../core/cluster/rebalance/change-progress.ts";
-import { balanceOf } from "../../core/model/ring/balance.ts";
+import { balanceOf } from "../../core/model/ring/placement/balance.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
 import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
-import { adviseRemoval } from "../../core/node/removal-advice.ts";
+import { adviseRemoval } from "../../core/node/reports/removal-advice.ts";
 import { describeReplicas } from "../../core/model/ring/regions.ts";
-import { resolveStrategy } from "../../core/model/ring/strategies.ts";
-import type { CopyProgress } from "../../core/node/cluster-view.ts";
-import { ClusterSizes } from "../../core/node/copy-progress.ts";
-import type { WorkReport } from "../../core/node/status.ts";
+import { resolveStrategy } from "../../core/model/ring/placement/strategies.ts";
+import type { CopyProgress } from "../../core/node/reports/cluster-view.ts";
+import { ClusterSizes } from "../../core/node/reports/copy-progress.ts";
+import type { WorkReport } from "../../core/node/reports/status.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import {
   colorize,

@@ -3,7 +3,7 @@
  * cluster serves requests.
  */
 import { Argument, Option, type Command } from "commander";
-import { STRATEGIES } from "../../core/model/ring/strategies.ts";
+import { STRATEGIES } from "../../core/model/ring/placement/strategies.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { adminFlags, addExamples, integerIn, type AdminFlags } from "../shared/flags.ts";
 import { addDefaultSubcommand, addSubcommand } from "../shared/subcommands.ts";

@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
-import { balancedPlacement } from "../../core/model/ring/balanced-placement.ts";
+import { balancedPlacement } from "../../core/model/ring/placement/balanced-placement.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId, nodeOf, workerOf } from "../../core/model/ring/node-id.ts";
-import { planLayout } from "../../core/model/ring/placement.ts";
+import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import {
   EMPTY_LOG_RECOVERY_REPORT,
   type LogRecoveryReport,

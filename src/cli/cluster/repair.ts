@@ -24,7 +24,7 @@ import { listPairs, type NodePair, pairDocument } from "./repair-view.ts";
 import { RepairRun } from "./repair-watch.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
-import { damagedKeys } from "../../core/node/cluster-health.ts";
+import { damagedKeys } from "../../core/node/reports/cluster-health.ts";
 
 interface RepairFlags extends AdminFlags {
   readonly partition?: number;

@@ -7,12 +7,12 @@
  */
 import type { Command } from "commander";
 import { nodeName } from "../../core/model/ring/node-id.ts";
-import { balanceOf } from "../../core/model/ring/balance.ts";
+import { balanceOf } from "../../core/model/ring/placement/balance.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
-import type { NodeLoad } from "../../core/model/ring/balance.ts";
+import type { NodeLoad } from "../../core/model/ring/placement/balance.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
-import { resolveStrategy } from "../../core/model/ring/strategies.ts";
+import { resolveStrategy } from "../../core/model/ring/placement/strategies.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { clusterFlags, addExamples, type ClusterFlags } from "../shared/flags.ts";

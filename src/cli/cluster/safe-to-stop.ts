@@ -4,7 +4,7 @@ import type { Command } from "commander";
 import { nodeName } from "../../core/model/ring/node-id.ts";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import { checkSafeToStop, type StopVerdict } from "../../core/node/safe-to-stop.ts";
+import { checkSafeToStop, type StopVerdict } from "../../core/node/reports/safe-to-stop.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {

@@ -1,12 +1,12 @@
 /** Formats the verdict and the tables of `gramme status` for a terminal of 100 columns. */
-import { formatShare } from "../../core/node/problems.ts";
+import { formatShare } from "../../core/node/reports/problems.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";
 import { describeReplicas } from "../../core/model/ring/regions.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { allUnsharded } from "../../core/model/ring/unsharded.ts";
-import type { ClusterView } from "../../core/node/cluster-view.ts";
-import { sumActivity } from "../../core/node/describe-cluster.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import type { ClusterView } from "../../core/node/reports/cluster-view.ts";
+import { sumActivity } from "../../core/node/reports/describe-cluster.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import {
   colorize,
   formatBytes,

@@ -1,6 +1,10 @@
 /** Formats the hot keys, large keys and slow requests of `gramme top`. */
 import { nodeName } from "../../core/model/ring/node-id.ts";
-import { formatClient, formatTimeSpent, type TopReport } from "../../core/node/top-report.ts";
+import {
+  formatClient,
+  formatTimeSpent,
+  type TopReport,
+} from "../../core/node/reports/top-report.ts";
 import { formatBytes, formatDuration, formatTable } from "../shared/output.ts";
 
 export function formatTopReport(report: TopReport): string {

@@ -9,7 +9,7 @@ import { queryStatuses, queryAllNodes } from "../../client/remote/query-all-node
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { nodeName } from "../../core/model/ring/node-id.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import {
   type MemberTopReport,
   mergeTopReports,
@@ -17,7 +17,7 @@ import {
   TOP_ENTRIES_MAX,
   topParams,
   type TopReport,
-} from "../../core/node/top-report.ts";
+} from "../../core/node/reports/top-report.ts";
 import { FIRST_BUCKET_MS } from "../../server/runtime/request-stats.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";

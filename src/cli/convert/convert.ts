@@ -6,9 +6,9 @@ import {
   convertStore,
   DamagedStoreError,
 } from "../../server/disk/convert-store.ts";
-import type { DataDirectory } from "../../server/disk/data-directory.ts";
+import type { DataDirectory } from "../../server/disk/directory/data-directory.ts";
 import { ENGINE_KINDS } from "../../server/disk/storage-settings.ts";
-import { readWorkerMarker, workerDirectory } from "../../server/disk/worker-marker.ts";
+import { readWorkerMarker, workerDirectory } from "../../server/disk/directory/worker-marker.ts";
 import { Progress } from "../shared/progress.ts";
 import { withDirectory } from "../inspect/inspect-store.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";

@@ -20,7 +20,7 @@ import type { DevNode } from "../node/dev-node.ts";
 import { listenFailure } from "../node/gateways.ts";
 import type { DevAction } from "../shared/dev-api.ts";
 import { DEV_HOST } from "../shared/dev-control.ts";
-import { mediaTypeOf, readPlaygroundFiles } from "../sim/playground-files.ts";
+import { mediaTypeOf, readPlaygroundFiles } from "./playground-files.ts";
 import type { DevCluster } from "./dev-cluster.ts";
 import { createProxy, forward } from "./proxy.ts";
 

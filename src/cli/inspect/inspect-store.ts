@@ -15,14 +15,17 @@ import { decodeManifest } from "../../core/storage/log/manifest.ts";
 import { RESERVE_FILE } from "../../core/storage/log/reserve.ts";
 import { type SegmentCheck, checkSegment } from "../../core/storage/log/scrub.ts";
 import { LOG_STORE_ID_BYTES } from "../../core/storage/log/segment.ts";
-import { type DataDirectory, openDataDirectory } from "../../server/disk/data-directory.ts";
+import {
+  type DataDirectory,
+  openDataDirectory,
+} from "../../server/disk/directory/data-directory.ts";
 import {
   DirectoryError,
   DirectoryLockedError,
   systemErrorCode,
-} from "../../server/disk/directory-error.ts";
+} from "../../server/disk/directory/directory-error.ts";
 import { FileDisk } from "../../server/disk/file-disk.ts";
-import { BootMarker } from "../../server/disk/boot-marker.ts";
+import { BootMarker } from "../../server/disk/directory/boot-marker.ts";
 import { storedEngines } from "../../server/disk/stored-engines.ts";
 import { isEngineKind } from "../../server/disk/storage-settings.ts";
 

@@ -12,7 +12,7 @@ import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { EMPTY_RECORD, KEY_TTL, type CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { locateKey } from "../../core/node/locate-key.ts";
+import { locateKey } from "../../core/node/reports/locate-key.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { callOf } from "../../core/commands/command.ts";
 import { SUMMARY } from "../../core/commands/keys.ts";

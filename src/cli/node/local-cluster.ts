@@ -13,7 +13,7 @@ import { keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { formatMember } from "../../server/config/member-settings.ts";
-import { errorMessage } from "../../server/disk/directory-error.ts";
+import { errorMessage } from "../../server/disk/directory/directory-error.ts";
 import { sendRequest } from "../shared/cluster.ts";
 import { DEV_HOST } from "../shared/dev-control.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";

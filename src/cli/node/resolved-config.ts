@@ -34,7 +34,7 @@ import {
 import { SettingsError } from "../../server/config/settings-error.ts";
 import { parseSettings, SettingsFileError } from "../../server/config/settings-file.ts";
 import { checkWorkers } from "../../server/config/worker-settings.ts";
-import { hasIdentityFile } from "../../server/disk/data-directory.ts";
+import { hasIdentityFile } from "../../server/disk/directory/data-directory.ts";
 import { storedEngines } from "../../server/disk/stored-engines.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { groupFlags } from "../shared/help.ts";

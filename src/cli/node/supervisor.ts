@@ -7,7 +7,7 @@
  * the workers at once.
  */
 import cluster from "node:cluster";
-import { claimForWorkers } from "../../server/disk/worker-marker.ts";
+import { claimForWorkers } from "../../server/disk/directory/worker-marker.ts";
 import type { NodeLog } from "../../server/runtime/node-log.ts";
 import { EXIT } from "../shared/exit-codes.ts";
 import { NODE_STOP_SIGNALS, waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";

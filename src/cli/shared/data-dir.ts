@@ -5,8 +5,8 @@
 import { existsSync, readdirSync, realpathSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { SharedOptions } from "../../server/config/shared-options.ts";
-import { hasIdentityFile } from "../../server/disk/data-directory.ts";
-import { DirectoryError, errorMessage } from "../../server/disk/directory-error.ts";
+import { hasIdentityFile } from "../../server/disk/directory/data-directory.ts";
+import { DirectoryError, errorMessage } from "../../server/disk/directory/directory-error.ts";
 import { storedEngines } from "../../server/disk/stored-engines.ts";
 import { SharedDirectory } from "../../shared-directory.ts";
 import { EXIT } from "./exit-codes.ts";

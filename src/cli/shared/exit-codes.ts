@@ -1,10 +1,10 @@
 /**
  * The exit codes of the CLI.
  *
- *     0  success                                      10  sim: a node crashed
- *     1  key not found                                11  sim: a safety violation
- *     2  usage error, invalid setting, or no access   12  sim: the cluster did not recover
- *     3  unavailable: too few nodes, or overload      13  sim: a required event never occurred
+ *     0  success
+ *     1  key not found
+ *     2  usage error, invalid setting, or no access
+ *     3  unavailable: too few nodes, or overload
  *     4  the outcome of a write is unknown            70  a bug in this program
  *     5  a directory is unusable, or its disk failed
  *     6  inspect, convert, backup, verify, restore, repair: corruption found
@@ -29,10 +29,6 @@ export const EXIT = {
   conflict: 7,
   degraded: 8,
   incomplete: 9,
-  simCrash: 10,
-  simSafety: 11,
-  simLiveness: 12,
-  simCoverage: 13,
   bug: 70,
 } as const;
 

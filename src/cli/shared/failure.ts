@@ -6,7 +6,7 @@
  */
 import type { ErrorCode } from "../../client/request/gramme-error.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import { DirectoryError } from "../../server/disk/directory-error.ts";
+import { DirectoryError } from "../../server/disk/directory/directory-error.ts";
 import { MissingPackageError } from "../../server/disk/engines/optional-package.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
 import { CommandError, EXIT, exitCodeOf, type ExitCode } from "./exit-codes.ts";

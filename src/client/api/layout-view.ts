@@ -1,9 +1,9 @@
 /** Converts a `Layout` to the plain data that `Store.layout` returns. */
-import { balanceOf } from "../../core/model/ring/balance.ts";
-import { MOVED } from "../../core/model/ring/layout-change.ts";
+import { balanceOf } from "../../core/model/ring/placement/balance.ts";
+import { MOVED } from "../../core/model/ring/changes/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
-import { resolveStrategy } from "../../core/model/ring/strategies.ts";
+import { resolveStrategy } from "../../core/model/ring/placement/strategies.ts";
 
 /** The cluster's members and the assignment of partitions to them, as JSON-serializable data. */
 export interface LayoutView {

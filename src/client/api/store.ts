@@ -2,7 +2,7 @@
  * The `Store` class, which `open` and `connect` return. It is the same for an embedded node and a
  * remote cluster. Only its `StoreAccess` differs.
  */
-import type { NodeStatus } from "../../core/node/status.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
 import type { AdminBackend } from "./catalogue-client.ts";

@@ -9,7 +9,7 @@ import { unavailable } from "../../core/retry/call-outcome.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { BulkResponse, BulkRequest, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { ConnectError } from "./connect-error.ts";
 import { withTimeout } from "./with-timeout.ts";

@@ -1,9 +1,9 @@
 /** The one poll from which the CLI and the gateways get the description of a cluster. */
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { ClusterView } from "../../core/node/cluster-view.ts";
-import { describeCluster } from "../../core/node/describe-cluster.ts";
-import type { NodeStatus, WorkReport } from "../../core/node/status.ts";
+import type { ClusterView } from "../../core/node/reports/cluster-view.ts";
+import { describeCluster } from "../../core/node/reports/describe-cluster.ts";
+import type { NodeStatus, WorkReport } from "../../core/node/reports/status.ts";
 import { type NodeReply, queryAllNodes, repliesByNode } from "./query-all-nodes.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 

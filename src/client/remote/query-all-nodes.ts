@@ -2,8 +2,8 @@
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import { nodesOf } from "../../core/model/ring/node-layout.ts";
-import { nodeStatuses } from "../../core/node/node-statuses.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import { nodeStatuses } from "../../core/node/reports/node-statuses.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 
 export interface NodeReply<Report> {

@@ -20,7 +20,7 @@ import { assert } from "../../core/base/assert.ts";
 import { type DeadlineTarget, Deadline } from "../../core/base/deadlines.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";

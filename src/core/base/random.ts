@@ -9,7 +9,7 @@
  * period of at least 2^32. It is not cryptographically secure.
  */
 import { assert } from "./assert.ts";
-import { hash32OfString } from "./hash.ts";
+import { hash32OfString } from "./hashes/hash.ts";
 import { toBinary } from "./utf8.ts";
 
 const U32 = 0x1_0000_0000;

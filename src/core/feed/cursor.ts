@@ -7,7 +7,7 @@
  *     member    │ name │ sign u8 │ offset from time │
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { crc32c } from "../base/crc32c.ts";
+import { crc32c } from "../base/hashes/crc32c.ts";
 import { checkNodeId, type NodeId } from "../model/ring/node-id.ts";
 import type { Sequences } from "./commit-sequences.ts";
 

@@ -4,7 +4,7 @@
  * window. Dropping one is always safe, because it would not change the consumer's copy.
  */
 import { ByteWriter } from "../base/bytes.ts";
-import { hash64 } from "../base/hash.ts";
+import { hash64 } from "../base/hashes/hash.ts";
 import { numberOf } from "./change-filter.ts";
 import type { FeedWrite } from "./feed-writes.ts";
 import type { KeyChange, KeyRemoval, PartsChange, ValueChange } from "./key-changes.ts";

@@ -3,7 +3,7 @@
  * The writes of one round share a single read of each collection.
  */
 import { bytesEqual, ByteWriter } from "../base/bytes.ts";
-import { hash64 } from "../base/hash.ts";
+import { hash64 } from "../base/hashes/hash.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
 import type { FeedWrite } from "./feed-writes.ts";
 import type { KeyChange, PartsChange } from "./key-changes.ts";

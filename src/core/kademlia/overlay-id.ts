@@ -8,7 +8,7 @@
  * An id is a binary string with one character per byte, so that a Map compares it by content.
  */
 import type { Random } from "../base/random.ts";
-import { sha256 } from "../base/sha256.ts";
+import { sha256 } from "../base/hashes/sha256.ts";
 import { toBinary } from "../base/utf8.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 

@@ -8,7 +8,7 @@ import { nodeName } from "../model/ring/node-id.ts";
 import type { TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
 import type { NodeConfig } from "../protocol/config.ts";
 import type { HintReport } from "../replication/handoff/admin.ts";
-import { hash32OfString } from "../base/hash.ts";
+import { hash32OfString } from "../base/hashes/hash.ts";
 import type { Key } from "../model/ring/key.ts";
 
 /** The resource that a member lacks for writes that add data. */

@@ -1,6 +1,6 @@
 /** The constructor arguments of a `Node`: its identity, configuration, storage and effects. */
 import type { Random } from "../base/random.ts";
-import type { SipKey } from "../base/siphash.ts";
+import type { SipKey } from "../base/hashes/siphash.ts";
 import type { MembershipConfig } from "../cluster/membership/membership-config.ts";
 import type { LayoutConfig } from "../cluster/rebalance/layout-config.ts";
 import type { ActorId } from "../model/causality/actor.ts";

@@ -25,7 +25,7 @@ import { Reachability } from "../cluster/membership/reachability.ts";
 import { type ChangeReport, ClusterLayout } from "../cluster/rebalance/cluster-layout.ts";
 import type { LayoutAgreement } from "../cluster/rebalance/layout-register.ts";
 import { layoutResponse } from "../cluster/rebalance/messages.ts";
-import type { RefillReport } from "../cluster/rebalance/refill.ts";
+import type { RefillReport } from "../cluster/rebalance/transfers/refill.ts";
 import { BARRIER_WRITE } from "../cluster/rebalance/system-rows.ts";
 import type { CommandCall } from "../commands/command.ts";
 import { bucketOf, type Key } from "../model/ring/key.ts";
@@ -69,7 +69,7 @@ import { hasOtherRecord } from "../storage/row-index.ts";
 import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
 import type { Collections } from "../replication/collections/collections.ts";
 import { ReplyStore } from "../protocol/reply-store.ts";
-import { Votes } from "../replication/coordinator/votes.ts";
+import { Votes } from "../replication/coordinator/writes/votes.ts";
 import { Coordinator } from "../replication/coordinator/coordinator.ts";
 import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
@@ -105,7 +105,7 @@ import {
 import type { CoreSettings, NodeDeps } from "./node-deps.ts";
 import { preferredCoordinator } from "./preferred-coordinator.ts";
 import { Outbox } from "./outbox.ts";
-import { type RegionLag, regionLag } from "./region-lag.ts";
+import { type RegionLag, regionLag } from "./reports/region-lag.ts";
 import type { HeldInput } from "./held-input.ts";
 import { LayoutGate } from "./layout-gate.ts";
 import { RowLoader, unloadedFailure } from "./row-loader.ts";
@@ -118,8 +118,8 @@ import type { OnBlockStored } from "../stream/stream-receiver.ts";
 import { Pushes } from "../stream/pushes.ts";
 import { Streams } from "../stream/streams.ts";
 import type { Standby } from "../cluster/rebalance/admin.ts";
-import type { ReplacementEnv } from "../cluster/rebalance/replacer.ts";
-import { checkSpace } from "./check-space.ts";
+import type { ReplacementEnv } from "../cluster/rebalance/replacement/replacer.ts";
+import { checkSpace } from "./reports/check-space.ts";
 import {
   type CoreCondition,
   describeGcDelay,

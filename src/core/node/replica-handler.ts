@@ -41,7 +41,7 @@ import {
   digestMatch,
 } from "../protocol/messages.ts";
 import { type LocalRoles, roleOf } from "../protocol/coordinator-role.ts";
-import type { Vote, Votes } from "../replication/coordinator/votes.ts";
+import type { Vote, Votes } from "../replication/coordinator/writes/votes.ts";
 import type { Handoff } from "../replication/handoff/handoff.ts";
 import type { Replica } from "../replication/replica/replica.ts";
 import type { LocalIndexes } from "../replication/secondary-index/local-indexes.ts";

@@ -2,18 +2,18 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { balancedPlacement } from "../model/ring/balanced-placement.ts";
+import { balancedPlacement } from "../model/ring/placement/balanced-placement.ts";
 import {
   startChange,
   completeChange,
   revertChange,
   withStages,
   withVoters,
-} from "../model/ring/change-steps.ts";
-import { MOVED, type MoveStage } from "../model/ring/layout-change.ts";
+} from "../model/ring/changes/change-steps.ts";
+import { MOVED, type MoveStage } from "../model/ring/changes/layout-change.ts";
 import { Layout } from "../model/ring/layout.ts";
 import { nodeId } from "../model/ring/node-id.ts";
-import { planLayout } from "../model/ring/placement.ts";
+import { planLayout } from "../model/ring/placement/placement.ts";
 import { nextVoters } from "../model/ring/voters.ts";
 import { readLayout, writeLayout } from "./layout-codec.ts";
 

@@ -21,7 +21,7 @@
  * the decoded values.
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { LayoutChange, PartitionMove } from "../model/ring/layout-change.ts";
+import type { LayoutChange, PartitionMove } from "../model/ring/changes/layout-change.ts";
 import type { Layout, LayoutData, LayoutNode } from "../model/ring/layout.ts";
 import { LAYOUT_NODES_MAX, layoutFrom } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";

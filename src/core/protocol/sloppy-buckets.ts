@@ -4,7 +4,7 @@
  * their conditions, because the nodes that have seen such a write may be the missing ones.
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { hash32OfString } from "../base/hash.ts";
+import { hash32OfString } from "../base/hashes/hash.ts";
 import { bucketOf } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeConfig } from "./config.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { halfSipHash } from "../base/half-siphash.ts";
+import { halfSipHash } from "../base/hashes/half-siphash.ts";
 import { HashTable } from "./hash-table.ts";
 
 function longestRun({ cells }: HashTable): number {

@@ -16,7 +16,7 @@
  * keyspace, as in the restore of a backup, would form a single probe run.
  */
 import { assert } from "../base/assert.ts";
-import { halfSipHash, type HashSecret } from "../base/half-siphash.ts";
+import { halfSipHash, type HashSecret } from "../base/hashes/half-siphash.ts";
 import { isOrdered, type Key } from "../model/ring/key.ts";
 import {
   type DueRow,

@@ -23,8 +23,8 @@
  */
 import { BRANCHES, LEAVES, LEAVES_PER_BRANCH } from "./merkle-shape.ts";
 import { assert } from "../base/assert.ts";
-import { Chaskey, type ChaskeyHash } from "../base/chaskey.ts";
-import type { SipHash } from "../base/siphash.ts";
+import { Chaskey, type ChaskeyHash } from "../base/hashes/chaskey.ts";
+import type { SipHash } from "../base/hashes/siphash.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
 import type { Key } from "../model/ring/key.ts";
 

@@ -5,7 +5,7 @@
  *     u32 CRC-32C of the rest · u8 flags · varint gcEpoch · bytes next · (key · bytes record)…
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { crc32c } from "../base/crc32c.ts";
+import { crc32c } from "../base/hashes/crc32c.ts";
 import type { Key } from "../model/ring/key.ts";
 import { readKey, writeKey } from "../codec/key-codec.ts";
 import { CURSOR_BYTES_MAX } from "../storage/page-reader.ts";

@@ -13,7 +13,7 @@ import {
   LAYOUT_REQUEST,
   layoutResponse,
 } from "../cluster/rebalance/messages.ts";
-import { withKeyspaceEvents, withPause } from "../model/ring/change-steps.ts";
+import { withKeyspaceEvents, withPause } from "../model/ring/changes/change-steps.ts";
 import { tupleKeyOf } from "../model/ring/tuple.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { Catalogue } from "../model/ring/catalogue.ts";

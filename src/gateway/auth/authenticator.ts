@@ -6,7 +6,7 @@
  *
  * Without a token file, every request gets full access.
  */
-import type { GrantsView } from "../../core/node/cluster-view.ts";
+import type { GrantsView } from "../../core/node/reports/cluster-view.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { formatGrant } from "../../net/auth/grant.ts";
 import type { StoreScope } from "../../client/api/bucket.ts";

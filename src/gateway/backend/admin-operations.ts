@@ -9,21 +9,21 @@ import {
   matchesTarget,
   type TargetLayout as Goal,
   planChange,
-} from "../../core/model/ring/desired-layout.ts";
+} from "../../core/model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";
 import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
 import { replicasOfMembers } from "../../core/model/ring/regions.ts";
-import { planReport } from "../../core/model/ring/plan-report.ts";
+import { planReport } from "../../core/model/ring/changes/plan-report.ts";
 import type {
   ClusterCommandResult,
   DesiredLayoutInput,
   DesiredMemberInput,
   LayoutPlan,
-} from "../../core/node/cluster-view.ts";
-import { ClusterSizes, type SizeReports } from "../../core/node/copy-progress.ts";
-import { estimateMove } from "../../core/node/move-estimate.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+} from "../../core/node/reports/cluster-view.ts";
+import { ClusterSizes, type SizeReports } from "../../core/node/reports/copy-progress.ts";
+import { estimateMove } from "../../core/node/reports/move-estimate.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { EventEntry } from "../../core/node/cluster-view.ts";
+import type { EventEntry } from "../../core/node/reports/cluster-view.ts";
 import { mergeEvents } from "./cluster-monitor.ts";
 
 function entry(node: string, time: number): EventEntry {

@@ -15,16 +15,16 @@ import type {
   EventEntry,
   EventFilter,
   EventsView,
-} from "../../core/node/cluster-view.ts";
-import type { HistorySpan, HistoryView } from "../../core/node/history.ts";
+} from "../../core/node/reports/cluster-view.ts";
+import type { HistorySpan, HistoryView } from "../../core/node/reports/history.ts";
 import { type PolledCluster, pollCluster } from "../../client/remote/poll-cluster.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import {
   type MemberTopReport,
   mergeTopReports,
   topParams,
   type TopReport,
-} from "../../core/node/top-report.ts";
+} from "../../core/node/reports/top-report.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import {
   type AdminMethod,

@@ -15,7 +15,7 @@ import { UNCOPIED_BYTES_MIN } from "../../core/base/bytes.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { Host } from "../../server/runtime/host.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { TrafficStats } from "../../server/runtime/traffic-stats.ts";
 import { type BucketListing, listBuckets, nearestReplica } from "../../client/api/key-counts.ts";
 import { KeyPages } from "../../client/scan/key-pages.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { HISTORY_SPANS, type HistorySpan, type Reading } from "../../core/node/history.ts";
+import { HISTORY_SPANS, type HistorySpan, type Reading } from "../../core/node/reports/history.ts";
 import { READINGS_MAX } from "../../net/admin-methods.ts";
 import { ReadingHistory } from "../../server/runtime/reading-history.ts";
 import { mergeHistory } from "./merge-history.ts";

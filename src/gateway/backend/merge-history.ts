@@ -11,7 +11,7 @@ import {
   type Load,
   type Reading,
   SPAN_TIMES,
-} from "../../core/node/history.ts";
+} from "../../core/node/reports/history.ts";
 import { FIRST_BUCKET_MS } from "../../server/runtime/request-stats.ts";
 
 export interface MemberReadings {

@@ -7,7 +7,7 @@ import type { ServiceImpl } from "@connectrpc/connect";
 import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";
-import { withoutKeys } from "../../core/node/status.ts";
+import { withoutKeys } from "../../core/node/reports/status.ts";
 import {
   applyLayout,
   callAdmin,

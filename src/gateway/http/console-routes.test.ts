@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
-import { PROBLEM_KINDS } from "../../core/node/problems.ts";
+import { PROBLEM_KINDS } from "../../core/node/reports/problems.ts";
 import { consoleFile } from "./console-routes.ts";
 
 test("console files: the policy allows neither inline code nor other origins", async () => {

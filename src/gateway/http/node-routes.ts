@@ -2,10 +2,10 @@
 import { layoutView } from "../../client/api/layout-view.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
-import { EVENT_LEVELS } from "../../core/node/cluster-view.ts";
-import { HISTORY_SPANS, type HistorySpan } from "../../core/node/history.ts";
-import { locateKey } from "../../core/node/locate-key.ts";
-import { TOP_ENTRIES_DEFAULT, TOP_ENTRIES_MAX } from "../../core/node/top-report.ts";
+import { EVENT_LEVELS } from "../../core/node/reports/cluster-view.ts";
+import { HISTORY_SPANS, type HistorySpan } from "../../core/node/reports/history.ts";
+import { locateKey } from "../../core/node/reports/locate-key.ts";
+import { TOP_ENTRIES_DEFAULT, TOP_ENTRIES_MAX } from "../../core/node/reports/top-report.ts";
 import { METRICS_CONTENT_TYPE } from "../../server/telemetry/registry.ts";
 import { callAdmin, validParams } from "../backend/admin-operations.ts";
 import { bucketParam, keyParam, KEY_PARAMETERS, query } from "./request-options.ts";

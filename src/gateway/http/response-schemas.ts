@@ -1,10 +1,10 @@
 /**
  * The JSON Schemas of the responses, which the OpenAPI document lists as its components. They allow
- * further fields, so that a release can add some. `test/end-to-end/openapi.test.ts` fails if a
+ * further fields, so that a release can add some. `test/long/gateways/openapi.test.ts` fails if a
  * response has a field that is not listed here.
  */
 import type { JsonSchema } from "@valibot/to-json-schema";
-import { EVENT_LEVELS } from "../../core/node/cluster-view.ts";
+import { EVENT_LEVELS } from "../../core/node/reports/cluster-view.ts";
 import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-methods.ts";
 import { STATUS_OF } from "./http-error.ts";
 import { bodySchemaOf } from "./json-body.ts";

@@ -36,7 +36,7 @@ import type { GatewayHost } from "./session/keyspace.ts";
 import { ScriptCache } from "./session/script-cache.ts";
 import { ProgramBatches } from "./session/program-batches.ts";
 import { CatalogueClient } from "../../client/api/catalogue-client.ts";
-import type { MemoryStatus } from "../../core/node/status.ts";
+import type { MemoryStatus } from "../../core/node/reports/status.ts";
 import { UNAUTHENTICATED } from "../../net/tcp/unauthenticated-pool.ts";
 import type { SecureAcceptor } from "../../net/tcp/security.ts";
 import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { ensureDirectory } from "../../server/disk/ensure-directory.ts";
+import { ensureDirectory } from "../../server/disk/directory/ensure-directory.ts";
 import { createAuthority } from "../tls/certificate-store.ts";
 import { createDirectory } from "./create-directory.ts";
 

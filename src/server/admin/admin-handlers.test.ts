@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { emptyReport } from "../../core/cluster/rebalance/admin.ts";
-import { targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
+import { targetLayoutOf } from "../../core/model/ring/placement/desired-layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { TargetHints } from "../../core/replication/handoff/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";

@@ -22,12 +22,12 @@ import {
   withKeyspaceEvents,
   withMaintenance,
   withPause,
-} from "../../core/model/ring/change-steps.ts";
-import { hasTargetOf, stepTowards } from "../../core/model/ring/desired-layout.ts";
-import { survivorsOf } from "../../core/model/ring/layout-change.ts";
+} from "../../core/model/ring/changes/change-steps.ts";
+import { hasTargetOf, stepTowards } from "../../core/model/ring/placement/desired-layout.ts";
+import { survivorsOf } from "../../core/model/ring/changes/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeName, type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
-import type { MemberTopReport } from "../../core/node/top-report.ts";
+import type { MemberTopReport } from "../../core/node/reports/top-report.ts";
 import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { balanceOf } from "../../core/model/ring/balance.ts";
+import { balanceOf } from "../../core/model/ring/placement/balance.ts";
 import type { NodeSettings } from "./node-settings.ts";
 import { resolveSettings, initialLayout } from "./node-settings.ts";
 import { SettingsError } from "./settings-error.ts";

@@ -18,18 +18,18 @@ import {
   type RegionReplicas,
   type Replication,
 } from "../../core/model/ring/regions.ts";
-import { planLayout } from "../../core/model/ring/placement.ts";
+import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import {
   PARTITION_COUNT_DEFAULT,
   PARTITION_COUNT_MAX,
   PARTITION_COUNT_MIN,
 } from "../../core/model/ring/slot.ts";
-import { createStrategy } from "../../core/model/ring/create-strategy.ts";
+import { createStrategy } from "../../core/model/ring/placement/create-strategy.ts";
 import {
   STRATEGIES,
   type StrategyName,
   TOKENS_PER_NODE_DEFAULT,
-} from "../../core/model/ring/strategies.ts";
+} from "../../core/model/ring/placement/strategies.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { levelCount } from "../../core/model/ring/level.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";

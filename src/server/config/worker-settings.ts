@@ -1,7 +1,7 @@
 /** Derives the settings of one worker from those of its node (`gramme start --workers`). */
 import { workerId } from "../../core/model/ring/node-id.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
-import { workerDirectory } from "../disk/worker-marker.ts";
+import { workerDirectory } from "../disk/directory/worker-marker.ts";
 import { MAX_MEMORY_MIN } from "./max-memory.ts";
 import type { ResolvedSettings } from "./node-settings.ts";
 import type { ProcessSettings } from "./process-settings.ts";

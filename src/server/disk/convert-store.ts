@@ -25,13 +25,13 @@ import {
 } from "../../core/storage/engine.ts";
 import { isIndexed } from "../../core/storage/row-index.ts";
 import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
-import { CONVERSION_DIRECTORY, discardConversion } from "./conversion-directory.ts";
-import { awaitDiskWrite, type DataDirectory } from "./data-directory.ts";
-import { DirectoryError } from "./directory-error.ts";
+import { CONVERSION_DIRECTORY, discardConversion } from "./directory/conversion-directory.ts";
+import { awaitDiskWrite, type DataDirectory } from "./directory/data-directory.ts";
+import { DirectoryError } from "./directory/directory-error.ts";
 import { measureDiskSpace } from "./disk-space.ts";
-import { syncDirectory } from "./ensure-directory.ts";
+import { syncDirectory } from "./directory/ensure-directory.ts";
 import { type OfflineStore, withStore } from "./offline-store.ts";
-import { nextQuarantinePath, quarantineData } from "./quarantine.ts";
+import { nextQuarantinePath, quarantineData } from "./directory/quarantine.ts";
 import { GAP, salvageRows } from "./salvage-rows.ts";
 import { ENGINE_KINDS, STORAGE_DEFAULTS } from "./storage-settings.ts";
 import { storedEngines } from "./stored-engines.ts";

@@ -8,7 +8,7 @@
  * error by the time the file is reopened.
  */
 import * as fs from "node:fs";
-import { systemErrorCode } from "./directory-error.ts";
+import { systemErrorCode } from "./directory/directory-error.ts";
 import {
   type FileState,
   NO_DESCRIPTOR,

@@ -1,6 +1,6 @@
 /** Measures the file system that holds a path. */
 import { statfsSync } from "node:fs";
-import type { DiskSpace } from "../../core/node/status.ts";
+import type { DiskSpace } from "../../core/node/reports/status.ts";
 
 /** Returns undefined if the file system does not report its size. */
 export function measureDiskSpace(path: string): DiskSpace | undefined {

@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { type AppendResult, type DiskError, UNREADABLE } from "../../core/storage/disk.ts";
-import { DirectoryError } from "./directory-error.ts";
+import { DirectoryError } from "./directory/directory-error.ts";
 import type { FileSyscalls } from "./file-state.ts";
 import { FileDisk, type FileDiskOptions } from "./file-disk.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";

@@ -34,11 +34,11 @@ import {
   systemErrorHint,
   isDiskFull,
   errorMessage,
-} from "./directory-error.ts";
+} from "./directory/directory-error.ts";
 import { DiskReads } from "./disk-reads.ts";
 import { measureDiskSpace } from "./disk-space.ts";
 import { type FileOperation, FileState, NO_DESCRIPTOR, type FileSyscalls } from "./file-state.ts";
-import { ensureDirectory, inodeOf, SYNCS_DIRECTORIES } from "./ensure-directory.ts";
+import { ensureDirectory, inodeOf, SYNCS_DIRECTORIES } from "./directory/ensure-directory.ts";
 
 export interface FileDiskOptions {
   readonly descriptorsMax?: number;

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
 import type { BuiltInEngineKind } from "../../core/storage/engine.ts";
-import { openDataDirectory } from "./data-directory.ts";
+import { openDataDirectory } from "./directory/data-directory.ts";
 import { NodeStorage } from "./node-storage.ts";
 import { STORAGE_DEFAULTS } from "./storage-settings.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";

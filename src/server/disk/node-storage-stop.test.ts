@@ -5,7 +5,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { test, type TestContext } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
 import type { Engine, BuiltInEngineKind } from "../../core/storage/engine.ts";
-import { openDataDirectory } from "./data-directory.ts";
+import { openDataDirectory } from "./directory/data-directory.ts";
 import { Database } from "./engines/database.ts";
 import { NodeStorage } from "./node-storage.ts";
 import { STORAGE_DEFAULTS } from "./storage-settings.ts";

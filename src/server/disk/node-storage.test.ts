@@ -14,10 +14,10 @@ import {
 import { join } from "node:path";
 import { test } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
-import { openDataDirectory } from "./data-directory.ts";
-import { DirectoryError, DirectoryLockedError } from "./directory-error.ts";
+import { openDataDirectory } from "./directory/data-directory.ts";
+import { DirectoryError, DirectoryLockedError } from "./directory/directory-error.ts";
 import { NodeStorage } from "./node-storage.ts";
-import { BootMarker } from "./boot-marker.ts";
+import { BootMarker } from "./directory/boot-marker.ts";
 import { STORAGE_DEFAULTS, type StorageSettings } from "./storage-settings.ts";
 import { temporaryDirectory } from "./temporary-directory.test.ts";
 

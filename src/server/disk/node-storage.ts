@@ -41,29 +41,33 @@ import type { Engine, DiskWriteResult, EngineEvents } from "../../core/storage/e
 import type { ScrubResult } from "../../core/storage/log/scrub.ts";
 import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
 import type { StoredEndpoint } from "../../net/tcp/address.ts";
-import { AddressFile, deleteAddressFiles } from "./address-file.ts";
-import { discardConversion } from "./conversion-directory.ts";
-import { type DataDirectory, openDataDirectory, awaitDiskWrite } from "./data-directory.ts";
-import { DirectoryError } from "./directory-error.ts";
-import { inodeOf } from "./ensure-directory.ts";
-import { writeFormatVersion } from "./format-marker.ts";
+import { AddressFile, deleteAddressFiles } from "./directory/address-file.ts";
+import { discardConversion } from "./directory/conversion-directory.ts";
+import {
+  type DataDirectory,
+  openDataDirectory,
+  awaitDiskWrite,
+} from "./directory/data-directory.ts";
+import { DirectoryError } from "./directory/directory-error.ts";
+import { inodeOf } from "./directory/ensure-directory.ts";
+import { writeFormatVersion } from "./directory/format-marker.ts";
 import {
   finishDeletion,
   hasHandoverMarker,
   removeHandoverMarkers,
   startDeletion,
   writeHandoverMarker,
-} from "./handover-marker.ts";
+} from "./directory/handover-marker.ts";
 import { randomActorId } from "./random-actor.ts";
-import { listQuarantined, quarantineData, nextQuarantinePath } from "./quarantine.ts";
-import { verifyLayoutFile, layoutDigest } from "./layout-file.ts";
+import { listQuarantined, quarantineData, nextQuarantinePath } from "./directory/quarantine.ts";
+import { verifyLayoutFile, layoutDigest } from "./directory/layout-file.ts";
 import { type OpenedEngine, openEngine } from "./open-engine.ts";
-import { BootMarker } from "./boot-marker.ts";
+import { BootMarker } from "./directory/boot-marker.ts";
 import { storedEngines } from "./stored-engines.ts";
 import { engineKindOf, type StorageSettings } from "./storage-settings.ts";
-import { claimForWorkers } from "./worker-marker.ts";
+import { claimForWorkers } from "./directory/worker-marker.ts";
 import type { LogActivity } from "../../core/storage/log/log-activity.ts";
-import type { DiskSpace } from "../../core/node/status.ts";
+import type { DiskSpace } from "../../core/node/reports/status.ts";
 import { measureDiskSpace } from "./disk-space.ts";
 
 export interface StorageOwner {

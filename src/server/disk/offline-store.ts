@@ -7,7 +7,7 @@ import {
   INDEX_PARTITION,
   type RowWrite,
 } from "../../core/storage/engine.ts";
-import { DirectoryError } from "./directory-error.ts";
+import { DirectoryError } from "./directory/directory-error.ts";
 import { type OpenedEngine, openEngine } from "./open-engine.ts";
 import { STORAGE_DEFAULTS } from "./storage-settings.ts";
 

@@ -18,7 +18,7 @@ import {
 import { RESERVE_FILE } from "../../core/storage/log/reserve.ts";
 import type { ScrubResult } from "../../core/storage/log/scrub.ts";
 import type { StoreMark } from "../../core/storage/store-mark.ts";
-import { DirectoryError, systemErrorCode, errorMessage } from "./directory-error.ts";
+import { DirectoryError, systemErrorCode, errorMessage } from "./directory/directory-error.ts";
 import { lmdbEngine } from "./engines/lmdb-engine.ts";
 import { MissingPackageError } from "./engines/optional-package.ts";
 import { OrderedEngine } from "./engines/ordered-engine.ts";
@@ -27,7 +27,7 @@ import { openStore } from "./engines/ordered-store.ts";
 import { rocksDbEngine } from "./engines/rocksdb-engine.ts";
 import type { StorageEngine } from "./engines/storage-engine.ts";
 import { FileDisk } from "./file-disk.ts";
-import { ensureDirectory } from "./ensure-directory.ts";
+import { ensureDirectory } from "./directory/ensure-directory.ts";
 import type { StorageSettings } from "./storage-settings.ts";
 import { ScrubSchedule } from "./scrub-schedule.ts";
 import { LogWorker } from "./log-worker.ts";

@@ -5,7 +5,7 @@
  * The application's own `beforeExit` listeners may still use the store. A node therefore closes
  * only if it has had no request since the previous `beforeExit`.
  */
-import { inodeOf } from "../disk/ensure-directory.ts";
+import { inodeOf } from "../disk/directory/ensure-directory.ts";
 import type { Host } from "../runtime/host.ts";
 
 interface OpenNode {

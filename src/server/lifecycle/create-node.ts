@@ -11,7 +11,7 @@ import { formatReplication } from "../../core/model/ring/regions.ts";
 import { formatNode } from "../config/member-settings.ts";
 import { createHash, randomBytes, scryptSync } from "node:crypto";
 import { Random } from "../../core/base/random.ts";
-import { type SipKey, parseSipKey } from "../../core/base/siphash.ts";
+import { type SipKey, parseSipKey } from "../../core/base/hashes/siphash.ts";
 import { LAN_MEMBERSHIP } from "../../core/cluster/membership/membership-config.ts";
 import { DEFAULT_LAYOUT_CONFIG } from "../../core/cluster/rebalance/layout-config.ts";
 import { EpochLease } from "../../core/model/causality/epoch-lease.ts";

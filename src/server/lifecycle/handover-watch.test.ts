@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DRAINING, MOVED } from "../../core/model/ring/layout-change.ts";
+import { DRAINING, MOVED } from "../../core/model/ring/changes/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import { watchHandover } from "./handover-watch.ts";

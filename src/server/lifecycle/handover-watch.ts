@@ -3,7 +3,7 @@
  * rows if it joins again. The removal alone does not prove this: a layout change does not wait for
  * a leaving member that is frozen or unreachable, or for owners that are down.
  */
-import { MOVED } from "../../core/model/ring/layout-change.ts";
+import { MOVED } from "../../core/model/ring/changes/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { Host, NodeQueries } from "../runtime/host.ts";
 

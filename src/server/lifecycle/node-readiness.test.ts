@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
+import type { RefillReport } from "../../core/cluster/rebalance/transfers/refill.ts";
 import { initialLayout, resolveSettings } from "../config/node-settings.ts";
 import { NodeReadiness } from "./node-readiness.ts";
 

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { balancedPlacement } from "../../core/model/ring/balanced-placement.ts";
+import { balancedPlacement } from "../../core/model/ring/placement/balanced-placement.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId, workerOf } from "../../core/model/ring/node-id.ts";
-import { planLayout } from "../../core/model/ring/placement.ts";
+import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import { HEALTHY, type NodeCondition } from "../../core/node/condition.ts";
 import { RestartGate } from "./restart-gate.ts";
 

@@ -13,7 +13,7 @@
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { isOtherNode, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
 import { HEALTHY, type NodeCondition } from "../../core/node/condition.ts";
-import { checkSafeToStop } from "../../core/node/safe-to-stop.ts";
+import { checkSafeToStop } from "../../core/node/reports/safe-to-stop.ts";
 
 export interface RestartGateDeps {
   readonly layout: () => Layout;

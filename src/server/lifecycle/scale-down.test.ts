@@ -1,11 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { withPause } from "../../core/model/ring/change-steps.ts";
-import { planChange, stepTowards, targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
+import { withPause } from "../../core/model/ring/changes/change-steps.ts";
+import {
+  planChange,
+  stepTowards,
+  targetLayoutOf,
+} from "../../core/model/ring/placement/desired-layout.ts";
 import { Layout, type LayoutNode } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
-import { planLayout } from "../../core/model/ring/placement.ts";
-import { createStrategy } from "../../core/model/ring/create-strategy.ts";
+import { planLayout } from "../../core/model/ring/placement/placement.ts";
+import { createStrategy } from "../../core/model/ring/placement/create-strategy.ts";
 import { planScaleDown } from "./scale-down.ts";
 
 const THREE = ["db-0", "db-1", "db-2"];

@@ -7,7 +7,7 @@
  *
  * No step declares a member lost. If most replicas of a partition are gone, the removal waits.
  */
-import { stepTowards, targetLayoutOf } from "../../core/model/ring/desired-layout.ts";
+import { stepTowards, targetLayoutOf } from "../../core/model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
 import { ownReplicas } from "../../core/model/ring/regions.ts";

@@ -9,7 +9,7 @@
  */
 import { randomUUID } from "node:crypto";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import type { AdminHandlers } from "../../net/admin-methods.ts";
 import { formatAddress, LOCAL_ADDRESS } from "../../net/tcp/address.ts";
@@ -23,7 +23,7 @@ import {
   SINGLE_NODE_ID,
 } from "../config/node-settings.ts";
 import type { ReplicationOptions } from "../config/replication-settings.ts";
-import { DirectoryError } from "../disk/directory-error.ts";
+import { DirectoryError } from "../disk/directory/directory-error.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host } from "../runtime/host.ts";

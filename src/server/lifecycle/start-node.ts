@@ -4,7 +4,7 @@ import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeCondition } from "../../core/node/condition.ts";
-import { type NodeStatus, type PeerStatus, withoutKeys } from "../../core/node/status.ts";
+import { type NodeStatus, type PeerStatus, withoutKeys } from "../../core/node/reports/status.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import { FORMAT_INITIAL } from "../../core/wire/format-version.ts";
@@ -27,7 +27,7 @@ import {
   initialLayout,
 } from "../config/node-settings.ts";
 import { settingsOfWorker } from "../config/worker-settings.ts";
-import { hasIdentityFile } from "../disk/data-directory.ts";
+import { hasIdentityFile } from "../disk/directory/data-directory.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import type { Host } from "../runtime/host.ts";

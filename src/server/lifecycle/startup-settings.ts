@@ -1,6 +1,6 @@
 /** Selects the settings of the startup state machine. */
 import type { StartupSettings } from "../../core/cluster/startup/startup.ts";
-import { createStrategy } from "../../core/model/ring/create-strategy.ts";
+import { createStrategy } from "../../core/model/ring/placement/create-strategy.ts";
 import { formatNode } from "../config/member-settings.ts";
 import { initialLayout, type ResolvedSettings } from "../config/node-settings.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";

@@ -5,7 +5,7 @@ import {
   type EventEntry,
   type EventFilter,
   type EventList,
-} from "../../core/node/cluster-view.ts";
+} from "../../core/node/reports/cluster-view.ts";
 import type { NodeEvent } from "./events.ts";
 
 export interface StoredEntry {

@@ -9,7 +9,7 @@
 import { formatCount } from "../../core/base/format-count.ts";
 import type { BootReason } from "../../core/cluster/identity/boot.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
-import { addedBy } from "../../core/model/ring/layout-change.ts";
+import { addedBy } from "../../core/model/ring/changes/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import {
   formatNames,

@@ -10,7 +10,7 @@ import type { RequestFinished } from "../../core/protocol/events.ts";
 import type { OperationReport } from "../../net/admin-methods.ts";
 import type { AccessEvent, ClientFields } from "../../net/auth/access-events.ts";
 import type { ReloadEvent } from "../../net/fs/watched-files.ts";
-import type { ProblemCode, ProblemLevel } from "../../core/node/problems.ts";
+import type { ProblemCode, ProblemLevel } from "../../core/node/reports/problems.ts";
 
 /** A problem of the cluster, as this node sees it. See `health-monitor.ts`. */
 export type ProblemEvent = {

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import { balancedPlacement } from "../../core/model/ring/balanced-placement.ts";
+import { balancedPlacement } from "../../core/model/ring/placement/balanced-placement.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
-import { planLayout } from "../../core/model/ring/placement.ts";
+import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import { HEALTHY, type NodeCondition, type Shortage } from "../../core/node/condition.ts";
 import { HealthMonitor } from "./health-monitor.ts";
 

@@ -13,10 +13,10 @@ import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
 import { type NodeId, nodeOf, workerOf } from "../../core/model/ring/node-id.ts";
-import { assessCluster, type ClusterHealth } from "../../core/node/cluster-health.ts";
+import { assessCluster, type ClusterHealth } from "../../core/node/reports/cluster-health.ts";
 import type { NodeCondition, Shortage } from "../../core/node/condition.ts";
 import type { ConditionMessage } from "../../core/node/messages.ts";
-import type { Problem, ProblemCode } from "../../core/node/problems.ts";
+import type { Problem, ProblemCode } from "../../core/node/reports/problems.ts";
 import type { NodeEvent } from "./events.ts";
 
 export interface HealthMonitorDeps {

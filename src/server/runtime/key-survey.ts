@@ -16,7 +16,7 @@ import {
   largestFirst,
   type MemberTopReport,
   TOP_ENTRIES_MAX,
-} from "../../core/node/top-report.ts";
+} from "../../core/node/reports/top-report.ts";
 import { isDeadRow, isMarkedRow, rowDeadFromMs } from "../../core/storage/row.ts";
 import type {
   EngineReader,

@@ -14,7 +14,7 @@
 import { getHeapStatistics } from "node:v8";
 import { LOG_PARTITION } from "../../core/consensus/commit-log/log-store.ts";
 import { PARTITION_COUNT_MAX } from "../../core/model/ring/slot.ts";
-import type { MemoryStatus } from "../../core/node/status.ts";
+import type { MemoryStatus } from "../../core/node/reports/status.ts";
 import { isDeadRow } from "../../core/storage/row.ts";
 import { DAMAGED, type Engine, INDEX_PARTITION, type RowWrite } from "../../core/storage/engine.ts";
 import { BufferBudget } from "./buffer-budget.ts";

@@ -10,7 +10,7 @@
  */
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
-import type { EventFilter, EventList } from "../../core/node/cluster-view.ts";
+import type { EventFilter, EventList } from "../../core/node/reports/cluster-view.ts";
 import { EVENTS_MAX } from "../../net/admin-methods.ts";
 import { type LogLevel, SLOW_MS_DEFAULT } from "../config/log-level.ts";
 import { filterEvents, type StoredEntry, subjectsOf } from "./event-filter.ts";

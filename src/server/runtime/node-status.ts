@@ -1,5 +1,5 @@
-/** Builds the status document of a node, which `core/node/status.ts` defines. */
-import type { DataSize } from "../../core/model/ring/plan-report.ts";
+/** Builds the status document of a node, which `core/node/reports/status.ts` defines. */
+import type { DataSize } from "../../core/model/ring/changes/plan-report.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
 import { allUnsharded } from "../../core/model/ring/unsharded.ts";
 import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
@@ -8,7 +8,12 @@ import type { Shortage } from "../../core/node/condition.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";
 import { engineKindOf } from "../disk/storage-settings.ts";
 import type { Host } from "./host.ts";
-import type { NodeStatus, PeerStatus, StorageStatus, WorkReport } from "../../core/node/status.ts";
+import type {
+  NodeStatus,
+  PeerStatus,
+  StorageStatus,
+  WorkReport,
+} from "../../core/node/reports/status.ts";
 import { VERSION } from "../version.ts";
 
 /** The fields that the caller supplies because the host does not know them. */

@@ -9,7 +9,7 @@ import {
   type HistorySpan,
   type Reading,
   SPAN_TIMES,
-} from "../../core/node/history.ts";
+} from "../../core/node/reports/history.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import type { EngineStats } from "../../core/storage/engine.ts";
 import type { RequestStats } from "./request-stats.ts";

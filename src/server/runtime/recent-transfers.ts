@@ -6,7 +6,7 @@
  *     partition 47     ├─────────┤         and gaps between transfers
  *     partition 90                    ├──┤ do not count
  */
-import type { TransferStatus } from "../../core/node/status.ts";
+import type { TransferStatus } from "../../core/node/reports/status.ts";
 import type { NodeEvent } from "./events.ts";
 
 interface TransferSample {

@@ -2,7 +2,7 @@
  * Counts the requests that a node has coordinated since it started, for its status. The difference
  * between two readings gives the request rate and the latency distribution in that interval.
  */
-import type { RequestsStatus } from "../../core/node/status.ts";
+import type { RequestsStatus } from "../../core/node/reports/status.ts";
 import type { RequestFinished } from "../../core/protocol/events.ts";
 import { isFailureCode } from "../../core/protocol/outcomes.ts";
 import { isReadOnly } from "../../core/protocol/requests.ts";

@@ -12,7 +12,7 @@ import {
   type SlowRequest,
   type TimeSpent,
   TOP_ENTRIES_MAX,
-} from "../../core/node/top-report.ts";
+} from "../../core/node/reports/top-report.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { type RequestTiming, totalMsOf } from "../../core/protocol/request-timing.ts";

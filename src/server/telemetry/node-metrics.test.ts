@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import { HttpMetrics } from "../../gateway/http/http-gateway.ts";
 import type { NodeEvent } from "../runtime/events.ts";
@@ -16,7 +16,7 @@ import { TrafficStats } from "../runtime/traffic-stats.ts";
 import type { MetricDescriptor } from "./metric-family.ts";
 import { NodeMetrics } from "./node-metrics.ts";
 import type { MetricsSnapshot } from "./status-metrics.ts";
-import type { ClusterHealth } from "../../core/node/cluster-health.ts";
+import type { ClusterHealth } from "../../core/node/reports/cluster-health.ts";
 
 const KEY = keyOf("test", "a");
 const N2 = nodeId("n2");

@@ -3,12 +3,12 @@
  * `gramme hints` display.
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { ClusterHealth } from "../../core/node/cluster-health.ts";
-import { backupAgeMs } from "../../core/node/journal-totals.ts";
+import type { ClusterHealth } from "../../core/node/reports/cluster-health.ts";
+import { backupAgeMs } from "../../core/node/reports/journal-totals.ts";
 import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
-import { PROBLEM_CODES } from "../../core/node/problems.ts";
+import { PROBLEM_CODES } from "../../core/node/reports/problems.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { OverlayStats } from "../runtime/overlay-service.ts";
 import type { TrafficCounter, TrafficStats } from "../runtime/traffic-stats.ts";
 import type { SampledMetric } from "./metric-family.ts";

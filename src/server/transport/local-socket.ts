@@ -18,8 +18,8 @@ import { createServer, Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as v from "valibot";
-import { DirectoryError, isDiskFull, systemErrorCode } from "../disk/directory-error.ts";
-import { SOCKET_PATH_BYTES_MAX, withSocketPath } from "../disk/directory-lock.ts";
+import { DirectoryError, isDiskFull, systemErrorCode } from "../disk/directory/directory-error.ts";
+import { SOCKET_PATH_BYTES_MAX, withSocketPath } from "../disk/directory/directory-lock.ts";
 
 const PROTOCOLS = ["native", "http"] as const;
 export type LocalProtocol = (typeof PROTOCOLS)[number];

@@ -17,7 +17,7 @@
 import { assert } from "../../core/base/assert.ts";
 import type { ByteWriter } from "../../core/base/bytes.ts";
 import type { Message } from "../../core/node/messages.ts";
-import { LANES, type LaneName } from "../../core/node/status.ts";
+import { LANES, type LaneName } from "../../core/node/reports/status.ts";
 import type { WriterPool } from "../../net/tcp/writer-pool.ts";
 
 const MEMBERSHIP = 0;

@@ -3,7 +3,7 @@ import type { Socket } from "node:net";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
-import type { NodeStatus } from "../../core/node/status.ts";
+import type { NodeStatus } from "../../core/node/reports/status.ts";
 import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";

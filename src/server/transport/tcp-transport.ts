@@ -20,7 +20,7 @@ import type { Catalogue } from "../../core/model/ring/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { isOtherNode, type NodeId, nodeName, workerOf } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
-import type { PeerStatus } from "../../core/node/status.ts";
+import type { PeerStatus } from "../../core/node/reports/status.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { BulkRequest } from "../../core/wire/bulk-codec.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";

@@ -7,9 +7,9 @@
  * only `history`.
  */
 import type { Instant } from "../../core/base/instant.ts";
-import type { SipKey } from "../../core/base/siphash.ts";
+import type { SipKey } from "../../core/base/hashes/siphash.ts";
 import type { StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
-import type { PartitionHolders } from "../../core/model/ring/layout-change.ts";
+import type { PartitionHolders } from "../../core/model/ring/changes/layout-change.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";

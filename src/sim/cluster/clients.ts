@@ -17,7 +17,7 @@ import { isOverload } from "../../core/retry/throttle.ts";
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Random } from "../../core/base/random.ts";
-import type { SipKey } from "../../core/base/siphash.ts";
+import type { SipKey } from "../../core/base/hashes/siphash.ts";
 import { toBinary, utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import { type Key, keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";

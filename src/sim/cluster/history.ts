@@ -8,7 +8,7 @@
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Instant } from "../../core/base/instant.ts";
-import type { SipKey } from "../../core/base/siphash.ts";
+import type { SipKey } from "../../core/base/hashes/siphash.ts";
 import type { CausalContext } from "../../core/model/causality/context.ts";
 import { openContext } from "../../core/model/causality/sealed-context.ts";
 import type { Key } from "../../core/model/ring/key.ts";

@@ -6,13 +6,13 @@
  */
 import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
 import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
-import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
+import type { RefillReport } from "../../core/cluster/rebalance/transfers/refill.ts";
 import { assert } from "../../core/base/assert.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { RegionLag } from "../../core/node/region-lag.ts";
+import type { RegionLag } from "../../core/node/reports/region-lag.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import { DAMAGED, type RowEntry } from "../../core/storage/engine.ts";
 import type {

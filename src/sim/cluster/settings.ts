@@ -9,14 +9,14 @@ import {
 } from "../../core/cluster/rebalance/layout-config.ts";
 import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
 import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
-import { withBucketPlaced } from "../../core/model/ring/bucket-move.ts";
-import { withBucketSettings } from "../../core/model/ring/change-steps.ts";
+import { withBucketPlaced } from "../../core/model/ring/changes/bucket-move.ts";
+import { withBucketSettings } from "../../core/model/ring/changes/change-steps.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
-import { planLayout } from "../../core/model/ring/placement.ts";
+import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import { PARTITION_COUNT_MIN } from "../../core/model/ring/slot.ts";
-import { createStrategy } from "../../core/model/ring/create-strategy.ts";
-import { type StrategyName } from "../../core/model/ring/strategies.ts";
+import { createStrategy } from "../../core/model/ring/placement/create-strategy.ts";
+import { type StrategyName } from "../../core/model/ring/placement/strategies.ts";
 import { type NodeConfig, DEFAULT_CONFIG, findConfigProblem } from "../../core/protocol/config.ts";
 import type { CollectionsConfig } from "../../core/replication/collections/config.ts";
 import {

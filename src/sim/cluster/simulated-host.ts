@@ -15,7 +15,7 @@
 import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
-import type { SipKey } from "../../core/base/siphash.ts";
+import type { SipKey } from "../../core/base/hashes/siphash.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { BootstrapReport, MemberReport, PollResult } from "../../core/cluster/startup/poll.ts";
 import type { StartupSettings } from "../../core/cluster/startup/startup.ts";
@@ -23,7 +23,7 @@ import { LAN_MEMBERSHIP } from "../../core/cluster/membership/membership-config.
 import type { ChangeReport } from "../../core/cluster/rebalance/cluster-layout.ts";
 import type { LayoutConfig } from "../../core/cluster/rebalance/layout-config.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
-import type { RefillReport } from "../../core/cluster/rebalance/refill.ts";
+import type { RefillReport } from "../../core/cluster/rebalance/transfers/refill.ts";
 import type {
   LogRecoveryCommand,
   LogRecoveryReport,
@@ -31,7 +31,7 @@ import type {
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { RegionLag } from "../../core/node/region-lag.ts";
+import type { RegionLag } from "../../core/node/reports/region-lag.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import { comparesClocks, type Message } from "../../core/node/messages.ts";
 import type { CoreSettings } from "../../core/node/node-deps.ts";

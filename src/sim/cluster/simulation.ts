@@ -10,7 +10,7 @@ import { assert, AssertionFailure } from "../../core/base/assert.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import type { Instant } from "../../core/base/instant.ts";
 import { Random } from "../../core/base/random.ts";
-import type { SipKey } from "../../core/base/siphash.ts";
+import type { SipKey } from "../../core/base/hashes/siphash.ts";
 import type { StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
 import type { ChangeReport } from "../../core/cluster/rebalance/cluster-layout.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-register.ts";
@@ -21,10 +21,10 @@ import {
   withTarget,
   withPause,
   withBucketSettings,
-} from "../../core/model/ring/change-steps.ts";
-import { stepTowards, type TargetLayout } from "../../core/model/ring/desired-layout.ts";
+} from "../../core/model/ring/changes/change-steps.ts";
+import { stepTowards, type TargetLayout } from "../../core/model/ring/placement/desired-layout.ts";
 import type { BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
-import type { PartitionHolders } from "../../core/model/ring/layout-change.ts";
+import type { PartitionHolders } from "../../core/model/ring/changes/layout-change.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId, unusedNodeId } from "../../core/model/ring/node-id.ts";

@@ -3,7 +3,7 @@
  * and carries the requests of nodes that are starting, and are not connected yet.
  */
 import type { BootstrapReport, MemberReport, PollResult } from "../../core/cluster/startup/poll.ts";
-import { hasTargetOf, stepTowards } from "../../core/model/ring/desired-layout.ts";
+import { hasTargetOf, stepTowards } from "../../core/model/ring/placement/desired-layout.ts";
 import type { Network } from "./network.ts";
 import type { NodeHandle } from "./node-handle.ts";
 import type { Scheduler } from "./scheduler.ts";

@@ -7,7 +7,7 @@
  * arithmetic.
  */
 import { ByteWriter } from "../../core/base/bytes.ts";
-import { hash32, hash32OfString } from "../../core/base/hash.ts";
+import { hash32, hash32OfString } from "../../core/base/hashes/hash.ts";
 import { type Message, unbatched } from "../../core/node/messages.ts";
 import type { WrittenRows } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";

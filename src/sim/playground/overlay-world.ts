@@ -1,5 +1,5 @@
 /** A simulated Kademlia overlay under the user's control. */
-import { hash32OfString } from "../../core/base/hash.ts";
+import { hash32OfString } from "../../core/base/hashes/hash.ts";
 import { sharedBits } from "../../core/kademlia/distance.ts";
 import { type OverlayId, overlayIdOfRecord } from "../../core/kademlia/overlay-id.ts";
 import { Trace } from "../cluster/trace.ts";

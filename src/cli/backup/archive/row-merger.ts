@@ -11,7 +11,7 @@ import { type FileHandle, open, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { bytesEqual } from "../../../core/base/bytes.ts";
-import { hash32OfString } from "../../../core/base/hash.ts";
+import { hash32OfString } from "../../../core/base/hashes/hash.ts";
 import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
 import { type Key, headerKeyOf } from "../../../core/model/ring/key.ts";
 import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";

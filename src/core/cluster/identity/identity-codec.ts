@@ -21,7 +21,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
-import { crc32c } from "../../base/crc32c.ts";
+import { crc32c } from "../../base/hashes/crc32c.ts";
 import { utf8Decode, utf8Encode } from "../../base/utf8.ts";
 import { EPOCH_MAX } from "../../model/causality/actor.ts";
 import { STORE_ID_BYTES, type StoreMark } from "../../storage/store-mark.ts";

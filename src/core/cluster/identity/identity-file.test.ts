@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { crc32c } from "../../base/crc32c.ts";
+import { crc32c } from "../../base/hashes/crc32c.ts";
 import type { AppendResult } from "../../storage/disk.ts";
 import { encodeIdentity } from "./identity-codec.ts";
 import { LONE_COPY_EPOCH_SKIP, IDENTITY_FILES, IdentityFile } from "./identity-file.ts";

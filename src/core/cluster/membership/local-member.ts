@@ -6,7 +6,7 @@
  * refutes.
  */
 import { assert } from "../../base/assert.ts";
-import { hash32OfString } from "../../base/hash.ts";
+import { hash32OfString } from "../../base/hashes/hash.ts";
 import type { GossipUpdate, SenderInfo } from "./messages.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 

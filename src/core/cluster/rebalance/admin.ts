@@ -12,7 +12,7 @@
  */
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { NodeSpec } from "../../model/ring/node-layout.ts";
-import type { TargetLayout } from "../../model/ring/desired-layout.ts";
+import type { TargetLayout } from "../../model/ring/placement/desired-layout.ts";
 
 /** A running node that is not a member, and offers to take the place of a dead one. */
 export interface Standby {

@@ -28,17 +28,17 @@ import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { Pushes } from "../../stream/pushes.ts";
 import type { BlockSource } from "../../stream/stream-sender.ts";
 import type { Streams } from "../../stream/streams.ts";
-import { BucketMover, type BucketWrites } from "./bucket-mover.ts";
-import { MisplacedRows } from "./misplaced-rows.ts";
-import { DowntimeTracker } from "./downtime-tracker.ts";
+import { BucketMover, type BucketWrites } from "./bucket-moves/bucket-mover.ts";
+import { MisplacedRows } from "./bucket-moves/misplaced-rows.ts";
+import { DowntimeTracker } from "./replacement/downtime-tracker.ts";
 import type { LayoutEvent } from "./events.ts";
-import { TransferReceiver, type TransferReport } from "./transfer-receiver.ts";
-import { TransferSender } from "./transfer-sender.ts";
+import { TransferReceiver, type TransferReport } from "./transfers/transfer-receiver.ts";
+import { TransferSender } from "./transfers/transfer-sender.ts";
 import { LayoutFreshness } from "./layout-freshness.ts";
 import { PersistedLayout } from "./persisted-layout.ts";
 import type { LayoutConfig } from "./layout-config.ts";
 import { type LayoutAgreement, LayoutRegister } from "./layout-register.ts";
-import { PartitionCleanup } from "./partition-cleanup.ts";
+import { PartitionCleanup } from "./transfers/partition-cleanup.ts";
 import {
   type RebalanceEnvelope,
   type LayoutRequest,
@@ -54,13 +54,13 @@ import {
 } from "./messages.ts";
 import type { RebalanceWait } from "./next-step.ts";
 import { SystemRows } from "./system-rows.ts";
-import { decodeSubject } from "./partition-subject.ts";
+import { decodeSubject } from "./transfers/partition-subject.ts";
 import type { RowStore } from "./row-store.ts";
 import type { RebalanceDeps } from "./rebalance-deps.ts";
 import { RebalanceLeader } from "./rebalance-leader.ts";
-import { Refill, type RefillDeps, type RefillReport } from "./refill.ts";
+import { Refill, type RefillDeps, type RefillReport } from "./transfers/refill.ts";
 import { ProgressReporter } from "./progress-reporter.ts";
-import { type ReplacementEnv, Replacer } from "./replacer.ts";
+import { type ReplacementEnv, Replacer } from "./replacement/replacer.ts";
 import type { Standby } from "./admin.ts";
 
 export interface ClusterLayoutDeps {

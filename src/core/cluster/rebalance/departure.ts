@@ -1,10 +1,10 @@
 /** Decides what a stopping member whose rows are only in memory proposes, and when it gives up. */
 import type { Instant } from "../../base/instant.ts";
-import { withReplaced } from "../../model/ring/change-steps.ts";
-import { stepTowards, targetLayoutOf } from "../../model/ring/desired-layout.ts";
+import { withReplaced } from "../../model/ring/changes/change-steps.ts";
+import { stepTowards, targetLayoutOf } from "../../model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { formatNames, type NodeId } from "../../model/ring/node-id.ts";
-import { DowntimeTracker } from "./downtime-tracker.ts";
+import { DowntimeTracker } from "./replacement/downtime-tracker.ts";
 
 /** This is short, because all members may be stopping. */
 const BLOCKED_MS_MAX = 1_000;

@@ -5,10 +5,10 @@ import { Random } from "../../base/random.ts";
 import { NO_BALLOT } from "../../protocol/ballot.ts";
 import { encodeAcceptorState } from "../../consensus/paxos/acceptor-state.ts";
 import type { Accept, PaxosMessage } from "../../consensus/paxos/messages.ts";
-import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
+import { balancedPlacement } from "../../model/ring/placement/balanced-placement.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
-import { planLayout } from "../../model/ring/placement.ts";
+import { planLayout } from "../../model/ring/placement/placement.ts";
 import { LayoutRegister } from "./layout-register.ts";
 import { SystemRows } from "./system-rows.ts";
 

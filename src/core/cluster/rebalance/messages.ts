@@ -29,7 +29,7 @@
  * Requests are repeated until they get a response, and any response may arrive twice.
  */
 import type { PaxosMessage } from "../../consensus/paxos/messages.ts";
-import type { CallFences } from "../../model/ring/bucket-move.ts";
+import type { CallFences } from "../../model/ring/changes/bucket-move.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 

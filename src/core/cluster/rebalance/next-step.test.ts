@@ -1,11 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
-import { startChange, revertChange, withPause, withVoters } from "../../model/ring/change-steps.ts";
-import { DRAINING, TRANSFERRING, WAITING } from "../../model/ring/layout-change.ts";
+import { balancedPlacement } from "../../model/ring/placement/balanced-placement.ts";
+import {
+  startChange,
+  revertChange,
+  withPause,
+  withVoters,
+} from "../../model/ring/changes/change-steps.ts";
+import { DRAINING, TRANSFERRING, WAITING } from "../../model/ring/changes/layout-change.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import { nodeId, type NodeId } from "../../model/ring/node-id.ts";
-import { planLayout } from "../../model/ring/placement.ts";
+import { planLayout } from "../../model/ring/placement/placement.ts";
 import { type MemberProgressView, nextStep } from "./next-step.ts";
 
 const [A, B] = ["a", "b"].map(nodeId) as [NodeId, NodeId];

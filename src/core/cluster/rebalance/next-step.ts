@@ -10,14 +10,22 @@
  * All partitions that can advance do so together, in one epoch and one consensus round. Those
  * with the fewest live owners start first.
  */
-import type { MoveStage } from "../../model/ring/layout-change.ts";
-import { TRANSFERRING, MOVED, WAITING } from "../../model/ring/layout-change.ts";
-import { completeChange, completeChangeExcept, withStages } from "../../model/ring/change-steps.ts";
+import type { MoveStage } from "../../model/ring/changes/layout-change.ts";
+import { TRANSFERRING, MOVED, WAITING } from "../../model/ring/changes/layout-change.ts";
+import {
+  completeChange,
+  completeChangeExcept,
+  withStages,
+} from "../../model/ring/changes/change-steps.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
 import type { WAIT_REASONS } from "./admin.ts";
-import { checkRemoval, type RemovalWait, replacedMembers } from "./replacement-decision.ts";
-import { overlapOf, sourcesFor } from "./transfer-sources.ts";
+import {
+  checkRemoval,
+  type RemovalWait,
+  replacedMembers,
+} from "./replacement/replacement-decision.ts";
+import { overlapOf, sourcesFor } from "./transfers/transfer-sources.ts";
 
 /** A member's latest progress report. */
 export interface MemberProgress {

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { OnCompleted } from "../../protocol/completions.ts";
-import { balancedPlacement } from "../../model/ring/balanced-placement.ts";
-import { withVoters } from "../../model/ring/change-steps.ts";
+import { balancedPlacement } from "../../model/ring/placement/balanced-placement.ts";
+import { withVoters } from "../../model/ring/changes/change-steps.ts";
 import { Layout } from "../../model/ring/layout.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
-import { planLayout } from "../../model/ring/placement.ts";
+import { planLayout } from "../../model/ring/placement/placement.ts";
 import { PersistedLayout } from "./persisted-layout.ts";
 import { SystemRows } from "./system-rows.ts";
 import type { RowStore } from "./row-store.ts";

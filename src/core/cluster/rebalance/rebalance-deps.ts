@@ -1,7 +1,7 @@
 /** The dependencies that refills, transfers and partition cleanup have in common. */
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import type { DowntimeTracker } from "./downtime-tracker.ts";
+import type { DowntimeTracker } from "./replacement/downtime-tracker.ts";
 import type { LayoutEvent } from "./events.ts";
 import type { LayoutConfig } from "./layout-config.ts";
 import type { LayoutMessage } from "./messages.ts";

@@ -6,12 +6,12 @@
  *     progress reports ──▶ next-step.ts ──▶ LayoutRegister ──agreed──▶ sent to all members
  */
 import type { Instant } from "../../base/instant.ts";
-import { withVoters } from "../../model/ring/change-steps.ts";
+import { withVoters } from "../../model/ring/changes/change-steps.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { nextVoters } from "../../model/ring/voters.ts";
-import { BucketMoveLeader } from "./bucket-move-leader.ts";
-import type { DowntimeTracker } from "./downtime-tracker.ts";
+import { BucketMoveLeader } from "./bucket-moves/bucket-move-leader.ts";
+import type { DowntimeTracker } from "./replacement/downtime-tracker.ts";
 import type { LayoutConfig } from "./layout-config.ts";
 import type { LayoutAgreement, LayoutRegister } from "./layout-register.ts";
 import type { MoveReport, ProgressMessage } from "./messages.ts";
@@ -21,8 +21,8 @@ import {
   type RebalanceWait,
   type StepDecision,
 } from "./next-step.ts";
-import { describeRemoval } from "./replacement-decision.ts";
-import type { Replacer } from "./replacer.ts";
+import { describeRemoval } from "./replacement/replacement-decision.ts";
+import type { Replacer } from "./replacement/replacer.ts";
 
 export interface RebalanceLeaderDeps {
   readonly self: NodeId;

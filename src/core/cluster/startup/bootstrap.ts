@@ -14,7 +14,7 @@
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { NodeSpec } from "../../model/ring/node-layout.ts";
-import { type PlacementStrategy, planLayout } from "../../model/ring/placement.ts";
+import { type PlacementStrategy, planLayout } from "../../model/ring/placement/placement.ts";
 import {
   checkRegions,
   checkRegionSizes,

@@ -10,7 +10,7 @@
  * `autoJoin` if the cluster replaced it by itself. A node that waits for the command is a standby,
  * unless an operator has removed it.
  */
-import { type TargetLayout, targetLayoutOf } from "../../model/ring/desired-layout.ts";
+import { type TargetLayout, targetLayoutOf } from "../../model/ring/placement/desired-layout.ts";
 import { Layout, type LayoutNode } from "../../model/ring/layout.ts";
 import { type NodeId, memberName, nodeOf, workerOf } from "../../model/ring/node-id.ts";
 import type { NodeSpec } from "../../model/ring/node-layout.ts";

@@ -1,5 +1,5 @@
 /** The commands that add, count and remove the entries of a stream. */
-import { hash32OfString } from "../../base/hash.ts";
+import { hash32OfString } from "../../base/hashes/hash.ts";
 import { bytesToBinary } from "../../base/utf8.ts";
 import type { KeyView } from "../../model/crdt/key-view.ts";
 import {

@@ -28,7 +28,7 @@
  */
 import { ByteReader, ByteWriter, allocTransient, varintBytes } from "../../base/bytes.ts";
 import { readDecimal, writeDecimal } from "../../base/decimal.ts";
-import { hash64 } from "../../base/hash.ts";
+import { hash64 } from "../../base/hashes/hash.ts";
 import { EPOCH_MAX, compareActors, type Actor } from "./actor.ts";
 import {
   type CausalContext,

@@ -23,7 +23,7 @@
  */
 import { ByteReader, ByteWriter, bytesEqual, allocTransient, partOf } from "../../base/bytes.ts";
 import { addDecimals, decimalText, parseDecimal } from "../../base/decimal.ts";
-import { hash32 } from "../../base/hash.ts";
+import { hash32 } from "../../base/hashes/hash.ts";
 import { utf8Encode } from "../../base/utf8.ts";
 import { type CausalContext, contains, contextOf, joinContexts } from "./context.ts";
 import { counterValueAt } from "./counter.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
-import { parseSipKey } from "../../base/siphash.ts";
+import { parseSipKey } from "../../base/hashes/siphash.ts";
 import type { CausalContext } from "./context.ts";
 import { EMPTY_CONTEXT, createEntry } from "./context.ts";
 import { openContext, sealContext } from "./sealed-context.ts";

@@ -10,8 +10,8 @@
  * do the same by accident. A token that fails verification is therefore rejected.
  */
 import { ByteReader, ByteWriter, allocTransient } from "../../base/bytes.ts";
-import type { SipKey } from "../../base/siphash.ts";
-import { sipHash } from "../../base/siphash.ts";
+import type { SipKey } from "../../base/hashes/siphash.ts";
+import { sipHash } from "../../base/hashes/siphash.ts";
 import type { CausalContext } from "./context.ts";
 import { entriesBytes, readContext, writeEntries } from "./record-codec.ts";
 

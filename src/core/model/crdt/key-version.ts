@@ -11,7 +11,7 @@
  * digest changes.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
-import { hash32OfWords } from "../../base/hash.ts";
+import { hash32OfWords } from "../../base/hashes/hash.ts";
 import type { Actor } from "../causality/actor.ts";
 import { contextOf } from "../causality/context.ts";
 import { TIME_ZERO } from "../causality/hybrid-time.ts";

@@ -12,7 +12,7 @@
  * appended to its position. It is hidden until the deadline. If the node that was moving it dies,
  * it then reappears in its old place.
  */
-import { hash32OfString } from "../../base/hash.ts";
+import { hash32OfString } from "../../base/hashes/hash.ts";
 
 const NUMBER_BYTES = 6;
 const MIDDLE = 2 ** 47;

@@ -9,7 +9,7 @@
  * differs between partitions, so the hints for a dead node are spread over the cluster. Only one
  * worker per node is eligible, so a sloppy quorum never counts a machine twice.
  */
-import { hash32OfString } from "../../base/hash.ts";
+import { hash32OfString } from "../../base/hashes/hash.ts";
 import type { Layout } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 

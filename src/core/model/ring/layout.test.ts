@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { balanceOf } from "./balance.ts";
-import { type LayoutChange, MOVED } from "./layout-change.ts";
+import { balanceOf } from "./placement/balance.ts";
+import { type LayoutChange, MOVED } from "./changes/layout-change.ts";
 import { keyOf } from "./key.ts";
 import { Layout, layoutFrom, type LayoutData, type LayoutNode } from "./layout.ts";
 import { nodeId, type NodeId } from "./node-id.ts";

@@ -17,7 +17,7 @@
  * Layouts also arrive from peers and from disk. `layoutFrom` validates such data before using it.
  */
 import { assert } from "../../base/assert.ts";
-import { hash32, hash32OfString } from "../../base/hash.ts";
+import { hash32, hash32OfString } from "../../base/hashes/hash.ts";
 import { Catalogue, checkPlacements, REPLICAS_MAX } from "./catalogue.ts";
 import type { Key } from "./key.ts";
 import {
@@ -29,7 +29,7 @@ import {
   MOVED,
   survivorsOf,
   WAITING,
-} from "./layout-change.ts";
+} from "./changes/layout-change.ts";
 import {
   checkNodeId,
   memberName,

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
-import { balanceOf } from "./balance.ts";
-import { stepTowards, targetLayoutOf } from "./desired-layout.ts";
+import { balanceOf } from "./placement/balance.ts";
+import { stepTowards, targetLayoutOf } from "./placement/desired-layout.ts";
 import { Layout, type LayoutNode } from "./layout.ts";
 import { nodeId } from "./node-id.ts";
-import { movement, planLayout } from "./placement.ts";
+import { movement, planLayout } from "./placement/placement.ts";
 import { positionsIn } from "./positions.ts";
-import { xorPlacement } from "./token-placement.ts";
+import { xorPlacement } from "./placement/token-placement.ts";
 
 const SPEC = { epoch: 1, clusterId: "test", replicas: 3, partitionCount: 256 };
 

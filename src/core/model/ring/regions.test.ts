@@ -2,14 +2,19 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { readLayout, writeLayout } from "../../protocol/layout-codec.ts";
-import { balanceOf } from "./balance.ts";
-import { balancedPlacement } from "./balanced-placement.ts";
-import { revertChange, startChange } from "./change-steps.ts";
-import { planChange, stepTowards, type TargetLayout, targetLayoutOf } from "./desired-layout.ts";
+import { balanceOf } from "./placement/balance.ts";
+import { balancedPlacement } from "./placement/balanced-placement.ts";
+import { revertChange, startChange } from "./changes/change-steps.ts";
+import {
+  planChange,
+  stepTowards,
+  type TargetLayout,
+  targetLayoutOf,
+} from "./placement/desired-layout.ts";
 import { type Layout, layoutFrom } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 import type { NodeSpec } from "./node-layout.ts";
-import { planLayout } from "./placement.ts";
+import { planLayout } from "./placement/placement.ts";
 import type { RegionReplicas } from "./regions.ts";
 
 function nodesIn(region: string, count: number, more: Partial<NodeSpec> = {}): NodeSpec[] {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { crc16OfString } from "../../base/crc16.ts";
+import { crc16OfString } from "../../base/hashes/crc16.ts";
 import { keyOf } from "./key.ts";
 import { checkPartitionCount, Partitioner, SLOT_COUNT, slotOf } from "./slot.ts";
 

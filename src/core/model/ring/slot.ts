@@ -17,7 +17,7 @@
  * tables and Merkle segments use separate hashes.
  */
 import { assert } from "../../base/assert.ts";
-import { crc16, crc16OfString } from "../../base/crc16.ts";
+import { crc16, crc16OfString } from "../../base/hashes/crc16.ts";
 import { Catalogue, databaseOf, DATABASES } from "./catalogue.ts";
 import type { Key } from "./key.ts";
 import { bucketOf, isOrderedMark, partitionKeyOf, keyspaceOf } from "./key.ts";

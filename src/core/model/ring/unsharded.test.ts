@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { balancedPlacement } from "./balanced-placement.ts";
-import { startChange, withBucketSettings } from "./change-steps.ts";
+import { balancedPlacement } from "./placement/balanced-placement.ts";
+import { startChange, withBucketSettings } from "./changes/change-steps.ts";
 import { chunkKeyOf, keyOf } from "./key.ts";
 import type { Layout } from "./layout.ts";
 import { nodeId } from "./node-id.ts";
-import { planLayout } from "./placement.ts";
+import { planLayout } from "./placement/placement.ts";
 import { tupleKeyOf } from "./tuple.ts";
-import { withMoveSwitched } from "./bucket-move.ts";
+import { withMoveSwitched } from "./changes/bucket-move.ts";
 import { declaredUnsharded } from "./unsharded.ts";
 
 const UNSHARDED = { sharded: false };

@@ -2,7 +2,7 @@
  * The placement of unsharded buckets, whose keys all have one partition. The buckets of a group
  * have the same one. `bucket-move.ts` has the steps with which a placement changes.
  */
-import { hash32OfString } from "../../base/hash.ts";
+import { hash32OfString } from "../../base/hashes/hash.ts";
 import { type Catalogue, DATABASES, databaseBucket, databaseOf } from "./catalogue.ts";
 import { keyspace } from "./key.ts";
 import type { Layout } from "./layout.ts";

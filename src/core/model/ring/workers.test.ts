@@ -1,15 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { balanceOf } from "./balance.ts";
-import { planChange, stepTowards, targetLayoutOf } from "./desired-layout.ts";
+import { balanceOf } from "./placement/balance.ts";
+import { planChange, stepTowards, targetLayoutOf } from "./placement/desired-layout.ts";
 import { Fallbacks } from "./fallbacks.ts";
 import { Layout, layoutFrom } from "./layout.ts";
 import { memberName, nodeId, nodeName, nodeOf } from "./node-id.ts";
 import { nodeLayoutOf, type NodeSpec } from "./node-layout.ts";
-import { planLayout } from "./placement.ts";
-import { createStrategy } from "./create-strategy.ts";
-import { STRATEGIES, type StrategyName } from "./strategies.ts";
+import { planLayout } from "./placement/placement.ts";
+import { createStrategy } from "./placement/create-strategy.ts";
+import { STRATEGIES, type StrategyName } from "./placement/strategies.ts";
 
 function node(index: number, workers: number, zone = ""): NodeSpec {
   return { id: nodeId(`n${index}`), address: `db${index}:7400`, weight: 1, zone, workers };

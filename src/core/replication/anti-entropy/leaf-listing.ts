@@ -8,7 +8,7 @@
  * and `covered` is the number of shares, counted from the first, that are listed completely. A
  * key's share depends on the round, so that later rounds reach the other keys of a large leaf.
  */
-import { Chaskey } from "../../base/chaskey.ts";
+import { Chaskey } from "../../base/hashes/chaskey.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { DAMAGED, type DigestRead, type ScanPosition } from "../../storage/engine.ts";
 import { isAbsentDigest, keyHash, leafOf } from "../../storage/merkle-tree.ts";

@@ -13,7 +13,7 @@ import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import { RatioBudget } from "../../base/ratio-budget.ts";
-import type { SipKey } from "../../base/siphash.ts";
+import type { SipKey } from "../../base/hashes/siphash.ts";
 import type { WallTime } from "../../base/wall-time.ts";
 import { type CommandCall, NAMED_PARTS_MAX } from "../../commands/command.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
@@ -48,10 +48,10 @@ import {
 } from "../../protocol/requests.ts";
 import { checkBody } from "../../protocol/request-body.ts";
 import { excessValueBytes, inputSizeOf, payloadBytes } from "../../protocol/request-size.ts";
-import { checkMoveFence } from "./calls.ts";
-import { BatchPlan } from "./batch-plan.ts";
+import { checkMoveFence } from "./writes/calls.ts";
+import { BatchPlan } from "./plans/batch-plan.ts";
 import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
-import { CollectionRead } from "./collection-read.ts";
+import { CollectionRead } from "./reads/collection-read.ts";
 import type {
   RequestSpan,
   CoordinatorEnv,
@@ -66,12 +66,12 @@ import type {
   RequestChanges,
 } from "./env.ts";
 import { isCollectionQuery, isLarge } from "./local-rows.ts";
-import { CommandGroups, Follower } from "./command-group.ts";
-import { CommandPlan } from "./command-plan.ts";
+import { CommandGroups, Follower } from "./plans/command-group.ts";
+import { CommandPlan } from "./plans/command-plan.ts";
 import { OpenKeys } from "./open-keys.ts";
-import type { Plan } from "./plan.ts";
-import { RUN_AGAIN, ProgramPlan } from "./program-plan.ts";
-import { PlanQueues } from "./plan-queues.ts";
+import type { Plan } from "./plans/plan.ts";
+import { RUN_AGAIN, ProgramPlan } from "./plans/program-plan.ts";
+import { PlanQueues } from "./plans/plan-queues.ts";
 import { timeoutMsOf } from "./request-timeout.ts";
 import { DeferredRequest } from "./deferred-request.ts";
 import { CoordinatorFastPath, FastRequest } from "./fast-path.ts";
@@ -89,11 +89,11 @@ import { type AdmittedRequest, type CoordinatorOperation, failureFor } from "./o
 import { resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
 import { bucketOf, isKeyspace, type Key, kindOf } from "../../model/ring/key.ts";
 import { checkRangePrefix } from "../../protocol/range.ts";
-import { AgreedRange, RangeOperation } from "./range.ts";
+import { AgreedRange, RangeOperation } from "./reads/range.ts";
 import { RequestTimer } from "./request-timer.ts";
-import { GetOperation } from "./get.ts";
+import { GetOperation } from "./reads/get.ts";
 import { SilentPeers } from "./silence.ts";
-import { StalledWrite } from "./stalled-write.ts";
+import { StalledWrite } from "./writes/stalled-write.ts";
 import type {
   ListedKeys,
   ListQuery,
@@ -102,22 +102,22 @@ import type {
 } from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
 import { Turns } from "./turns.ts";
-import { UniquePlan } from "./unique-plan.ts";
-import { ValuePlan } from "./value-plan.ts";
-import { WriteOperation } from "./write.ts";
+import { UniquePlan } from "./plans/unique-plan.ts";
+import { ValuePlan } from "./plans/value-plan.ts";
+import { WriteOperation } from "./writes/write.ts";
 import type { LocalLogs } from "../../protocol/log-term.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { PendingRows } from "../../protocol/pending-rows.ts";
 import { checkLinearizable, LinearizableOperation } from "./linearizable.ts";
 import { type CallId, LOW_DEFAULT, SLOPPY_DEFAULT } from "../../protocol/call-id.ts";
-import { changesOf, type WriteProposal, Proposals } from "./proposals.ts";
-import { SettleOperation } from "./settle.ts";
-import type { Votes } from "./votes.ts";
-import { Agreements } from "./agreements.ts";
-import { shouldCompareRoots } from "./root-read.ts";
-import { WaitingRead } from "./waiting-read.ts";
+import { changesOf, type WriteProposal, Proposals } from "./writes/proposals.ts";
+import { SettleOperation } from "./writes/settle.ts";
+import type { Votes } from "./writes/votes.ts";
+import { Agreements } from "./reads/agreements.ts";
+import { shouldCompareRoots } from "./reads/root-read.ts";
+import { WaitingRead } from "./reads/waiting-read.ts";
 import { NO_READS } from "./prepare.ts";
-import { ReadPlan } from "./read-plan.ts";
+import { ReadPlan } from "./plans/read-plan.ts";
 
 /** The members of `CoordinatorEnv` that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<

@@ -52,7 +52,7 @@ import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
 import type { CoordinatorEnv, RequestSpan, RowId } from "./env.ts";
 import { roleOf } from "../../protocol/coordinator-role.ts";
 import { hasLocalRole } from "./handover-wait.ts";
-import { GetOperation } from "./get.ts";
+import { GetOperation } from "./reads/get.ts";
 import {
   type AdmittedRequest,
   contextFor,
@@ -60,17 +60,17 @@ import {
   fullReceipt,
 } from "./operation.ts";
 import { bitCount } from "../../base/bit-count.ts";
-import { hedgeDelayMs } from "./read-operation.ts";
-import { valueOutcome } from "./read-outcomes.ts";
-import { relayWrite } from "./relay.ts";
+import { hedgeDelayMs } from "./reads/read-operation.ts";
+import { valueOutcome } from "./reads/read-outcomes.ts";
+import { relayWrite } from "./writes/relay.ts";
 import { type ReplicaSet, resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
 import { RequestTimer } from "./request-timer.ts";
 import { recordBytesOf } from "../../storage/row.ts";
-import { encodeReply, mayPropose } from "./calls.ts";
-import { addressedTo, ProposalRound } from "./proposal-round.ts";
-import { WriteProposal, type ProposalOwner } from "./proposals.ts";
-import { areTwoEnough, putCommit, valueDelta } from "./value-plan.ts";
-import { WriteOperation } from "./write.ts";
+import { encodeReply, mayPropose } from "./writes/calls.ts";
+import { addressedTo, ProposalRound } from "./writes/proposal-round.ts";
+import { WriteProposal, type ProposalOwner } from "./writes/proposals.ts";
+import { areTwoEnough, putCommit, valueDelta } from "./plans/value-plan.ts";
+import { WriteOperation } from "./writes/write.ts";
 import { type KeyVersion, versionOfDots } from "../../model/crdt/key-version.ts";
 
 /** The coordinator's table of open requests, which holds fast requests and operations alike. */

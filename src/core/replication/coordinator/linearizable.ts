@@ -29,7 +29,7 @@ import {
   STORED_IN_PART,
   unknownCall,
   withReceipt,
-} from "./calls.ts";
+} from "./writes/calls.ts";
 import { type CallReply, NO_REPLIES } from "../../protocol/call-id.ts";
 import type { LogProposal, LogRow, LogTerm, ProposalFate } from "../../protocol/log-term.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
@@ -37,14 +37,14 @@ import type { ClientRequest } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { encodeResult } from "../journal/written-row.ts";
-import { Draft, entryBytesMax, entryRowsOf } from "./draft.ts";
+import { Draft, entryBytesMax, entryRowsOf } from "./plans/draft.ts";
 import { loadRow, mixedModes } from "./local-rows.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
-import { type Commit, type Plan, type PlannedWrite } from "./plan.ts";
+import { type Commit, type Plan, type PlannedWrite } from "./plans/plan.ts";
 import { NO_READS, PreparedKeys, type Reads } from "./prepare.ts";
 import { bitCount } from "../../base/bit-count.ts";
-import { QuorumWrite } from "./quorum-write.ts";
+import { QuorumWrite } from "./writes/quorum-write.ts";
 import type { CausalRecord } from "../../model/causality/record.ts";
 
 /** How long a request waits for an election across regions before it is routed again. */

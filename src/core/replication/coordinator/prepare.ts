@@ -33,11 +33,11 @@ import {
 import type { IndexLookup } from "../../protocol/messages.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED } from "../../storage/engine.ts";
-import { CollectionRead } from "./collection-read.ts";
+import { CollectionRead } from "./reads/collection-read.ts";
 import type { LocalRow, LocalCollection, CoordinatorEnv } from "./env.ts";
 import { isLarge, loadRow } from "./local-rows.ts";
 import { roleOfRequest } from "./handover-wait.ts";
-import { HoldersRead } from "./holders-read.ts";
+import { HoldersRead } from "./reads/holders-read.ts";
 import { entryId, type OpenEntry, type OpenKey, OpenRange } from "./open-keys.ts";
 import { isOrderedMode } from "../../protocol/requests.ts";
 import { type AdmittedRequest, readTracker, writeTracker } from "./operation.ts";
@@ -47,11 +47,11 @@ import {
   RangePageRead,
   type RangeTotals,
 } from "./prepared-range.ts";
-import { NO_PROPOSALS, type WriteProposal } from "./proposals.ts";
-import { mayUseFallbacks } from "./quorum-write.ts";
-import { ReadOperation } from "./read-operation.ts";
-import { RecordRead } from "./record-read.ts";
-import { RootRead, shouldCompareRoots } from "./root-read.ts";
+import { NO_PROPOSALS, type WriteProposal } from "./writes/proposals.ts";
+import { mayUseFallbacks } from "./writes/quorum-write.ts";
+import { ReadOperation } from "./reads/read-operation.ts";
+import { RecordRead } from "./reads/record-read.ts";
+import { RootRead, shouldCompareRoots } from "./reads/root-read.ts";
 import type { LogTerm } from "../../protocol/log-term.ts";
 import { RangePage } from "../../protocol/range-page.ts";
 import type { RangeQuery } from "../../protocol/range.ts";

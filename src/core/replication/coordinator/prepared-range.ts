@@ -13,8 +13,8 @@ import { DAMAGED } from "../../storage/engine.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { OpenRange } from "./open-keys.ts";
 import type { AdmittedRequest } from "./operation.ts";
-import { PageRead } from "./range.ts";
-import { ReadOperation } from "./read-operation.ts";
+import { PageRead } from "./reads/range.ts";
+import { ReadOperation } from "./reads/read-operation.ts";
 import { damagedRow } from "./local-rows.ts";
 
 /** The most rows in all ranges of one write, including tombstones. Its plan reads them at once. */

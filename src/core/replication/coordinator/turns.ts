@@ -13,7 +13,7 @@ import type { Instant } from "../../base/instant.ts";
 import { bucketOf, type Key, keyspace, kindOf } from "../../model/ring/key.ts";
 import { type AtomicCheck, TURN_MS_MAX, type TurnRequest } from "../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
-import { PlanQueues, QueuedPlan } from "./plan-queues.ts";
+import { PlanQueues, QueuedPlan } from "./plans/plan-queues.ts";
 
 interface TurnEnv {
   readonly turns: Turns;

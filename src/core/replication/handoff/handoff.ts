@@ -21,7 +21,7 @@ import { Deadline, type DeadlineWheel, type DeadlineTarget } from "../../base/de
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { Key } from "../../model/ring/key.ts";
-import { MOVED } from "../../model/ring/layout-change.ts";
+import { MOVED } from "../../model/ring/changes/layout-change.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Completions } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";

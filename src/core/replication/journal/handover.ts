@@ -13,7 +13,7 @@
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
-import { MOVED } from "../../model/ring/layout-change.ts";
+import { MOVED } from "../../model/ring/changes/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
 import type { Journal } from "./journal.ts";

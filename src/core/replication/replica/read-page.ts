@@ -4,7 +4,7 @@
  * requests instead of a long pause.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
-import { hash32OfString } from "../../base/hash.ts";
+import { hash32OfString } from "../../base/hashes/hash.ts";
 import { ABSENT_DIGEST, type RecordDigest } from "../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../model/causality/record.ts";
 import { isDead } from "../../model/causality/register.ts";

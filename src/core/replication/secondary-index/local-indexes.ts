@@ -12,7 +12,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
 import { decodeRecord } from "../../model/causality/record-codec.ts";
 import { onlyValueOf } from "../../model/causality/simple-overwrite.ts";
-import { targetOf } from "../../model/ring/bucket-move.ts";
+import { targetOf } from "../../model/ring/changes/bucket-move.ts";
 import type { IndexDefinitions } from "../../model/ring/index-definition.ts";
 import { objectOf } from "../../base/json-fields.ts";
 import {

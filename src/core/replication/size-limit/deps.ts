@@ -1,7 +1,7 @@
 /** The interface through which size limits use the rest of the node. */
 import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
-import type { HashSecret } from "../../base/half-siphash.ts";
+import type { HashSecret } from "../../base/hashes/half-siphash.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import type { IndexDefinitions } from "../../model/ring/index-definition.ts";

@@ -7,7 +7,7 @@
  *
  * Every operation is O(1). An entry takes its key and about 50 bytes, outside the JavaScript heap.
  */
-import type { HashSecret } from "../../base/half-siphash.ts";
+import type { HashSecret } from "../../base/hashes/half-siphash.ts";
 import type { Instant } from "../../base/instant.ts";
 import { PagedUint32Array } from "../../base/paged-array.ts";
 import { type Key, kindOf, headerKeyOf } from "../../model/ring/key.ts";

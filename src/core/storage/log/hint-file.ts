@@ -5,7 +5,7 @@
  * `docs/internals/formats/log.md`.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
-import { crc32c } from "../../base/crc32c.ts";
+import { crc32c } from "../../base/hashes/crc32c.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { RowSummary } from "../row-index.ts";
 import { LOG_VERSION } from "./segment.ts";

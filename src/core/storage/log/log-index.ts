@@ -10,7 +10,7 @@
  * the keys removed after the loss.
  */
 import { PagedUint32Array } from "../../base/paged-array.ts";
-import type { HashSecret } from "../../base/half-siphash.ts";
+import type { HashSecret } from "../../base/hashes/half-siphash.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { FIRST_POSITION, KeyTable, NO_KEY_ID } from "../key-table.ts";
 import { PartitionTable } from "../partition-table.ts";

@@ -1,5 +1,5 @@
 /** The options of the log engine and their defaults. */
-import type { HashSecret } from "../../base/half-siphash.ts";
+import type { HashSecret } from "../../base/hashes/half-siphash.ts";
 
 /**
  * When a write completes: after a sync (`always`), or once the operating system has it (`later`).

@@ -6,7 +6,7 @@
  * record's position, so a valid record left at the wrong position by a lost or misdirected write
  * fails verification.
  */
-import { crc32c } from "../../base/crc32c.ts";
+import { crc32c } from "../../base/hashes/crc32c.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { KEY_BYTES_MAX } from "../../model/ring/key.ts";
 

@@ -5,7 +5,7 @@ import type { Key } from "../../model/ring/key.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { DAMAGED } from "../engine.ts";
 import { acceptLosses } from "./accept-losses.ts";
-import { crc32c } from "../../base/crc32c.ts";
+import { crc32c } from "../../base/hashes/crc32c.ts";
 import { RECORD_HEADER_BYTES, writeRecord } from "./log-record.ts";
 import { MANIFEST_FILES } from "./manifest-file.ts";
 import { OpenedEngine, PlainDisk, recover, recovered } from "./plain-disk.test.ts";

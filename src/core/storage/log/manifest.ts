@@ -3,7 +3,7 @@
  * missing segment and ignore an orphan. See `docs/internals/formats/log.md`.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
-import { crc32c } from "../../base/crc32c.ts";
+import { crc32c } from "../../base/hashes/crc32c.ts";
 import { type LogPosition, LOG_VERSION, LOG_STORE_ID_BYTES } from "./segment.ts";
 
 export interface ManifestSegment {

@@ -4,7 +4,7 @@
  * `docs/internals/formats/log.md`.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
-import { crc32c } from "../../base/crc32c.ts";
+import { crc32c } from "../../base/hashes/crc32c.ts";
 
 export const SEGMENT_HEADER_BYTES = 30;
 export const LOG_STORE_ID_BYTES = 8;

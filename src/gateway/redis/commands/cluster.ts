@@ -5,7 +5,7 @@
  */
 import { BUCKET_DEFAULT } from "../../../client/api/buckets.ts";
 import { redisKey } from "../session/redis-key.ts";
-import { sha256 } from "../../../core/base/sha256.ts";
+import { sha256 } from "../../../core/base/hashes/sha256.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
 import { SLOT_COUNT, slotOf } from "../../../core/model/ring/slot.ts";
 import { formatAddress } from "../../../net/tcp/address.ts";

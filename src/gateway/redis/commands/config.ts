@@ -5,7 +5,7 @@
  * only be set to the value that is already in effect.
  */
 import type { BucketSettingsChange, LimitPolicy } from "../../../core/model/ring/catalogue.ts";
-import { TOP_ENTRIES_MAX } from "../../../core/node/top-report.ts";
+import { TOP_ENTRIES_MAX } from "../../../core/node/reports/top-report.ts";
 import { textOf } from "../../../core/commands/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";

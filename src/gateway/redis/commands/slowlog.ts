@@ -14,7 +14,7 @@ import {
   TOP_ENTRIES_DEFAULT,
   TOP_ENTRIES_MAX,
   type TopReport,
-} from "../../../core/node/top-report.ts";
+} from "../../../core/node/reports/top-report.ts";
 import { parseCount } from "../../../core/commands/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";

@@ -1,4 +1,6 @@
-/** Tests the sandbox and the limits. test/redis/lua-against-redis.test.ts tests the language. */
+/**
+ * Tests the sandbox and the limits. test/long/redis/lua-against-redis.test.ts tests the language.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";

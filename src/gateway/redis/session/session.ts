@@ -39,7 +39,7 @@ import { DEFAULT_SESSION_OPTIONS, type SessionOptions } from "./session-options.
 import type { ResolvedSettings } from "../../../server/config/node-settings.ts";
 import type { TokenAccess } from "../../../net/auth/token-access.ts";
 import type { AdminBackend, CatalogueClient } from "../../../client/api/catalogue-client.ts";
-import type { MemoryStatus } from "../../../core/node/status.ts";
+import type { MemoryStatus } from "../../../core/node/reports/status.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import { ReplySize } from "../resp/reply-size.ts";

@@ -12,7 +12,7 @@
 import { assert } from "../../../core/base/assert.ts";
 import type { KeyBounds } from "../../../core/model/ring/key.ts";
 import type { DiskWriteResult, EngineEvents } from "../../../core/storage/engine.ts";
-import { errorMessage } from "../directory-error.ts";
+import { errorMessage } from "../directory/directory-error.ts";
 import { type DatabaseEntry, REMOVED } from "./database.ts";
 import { Compactor } from "./compactor.ts";
 import type { OrderedStore } from "./ordered-store.ts";

@@ -11,7 +11,7 @@
  * node, because the keys in it are unknown. `database-keys.ts` has the layout.
  */
 import { assert } from "../../../core/base/assert.ts";
-import { hash32OfString } from "../../../core/base/hash.ts";
+import { hash32OfString } from "../../../core/base/hashes/hash.ts";
 import { ABSENT_DIGEST, type RecordDigest } from "../../../core/model/causality/record-codec.ts";
 import {
   boundAfter,
@@ -40,7 +40,7 @@ import { keyHash, leafOf, type MerkleTree } from "../../../core/storage/merkle-t
 import { KEYS_END, scanOrdered } from "../../../core/storage/ordered-keys.ts";
 import { type RowLoad, NOT_CACHED, RowCache } from "../../../core/storage/row-cache.ts";
 import { isIndexed, summaryOf, willBeDue } from "../../../core/storage/row-index.ts";
-import { errorMessage } from "../directory-error.ts";
+import { errorMessage } from "../directory/directory-error.ts";
 import type { DiskReads } from "../disk-reads.ts";
 import {
   DUE_BOUNDS,

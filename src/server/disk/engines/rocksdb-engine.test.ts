@@ -1,4 +1,4 @@
-/** The tests that need the RocksDB package are in test/conformance. */
+/** The tests that need the RocksDB package are in test/long/conformance. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { open } from "../../../index.ts";

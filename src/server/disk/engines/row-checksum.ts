@@ -6,7 +6,7 @@
  * The checksum of a row starts from a hash of its key, so it also detects a corrupt key. It does
  * not cover the tree pages that lead to a row. See `OrderedEngine.mayHideRows`.
  */
-import { crc32c } from "../../../core/base/crc32c.ts";
+import { crc32c } from "../../../core/base/hashes/crc32c.ts";
 import { DAMAGED, type RowRead } from "../../../core/storage/engine.ts";
 
 const CHECKSUM_BYTES = 4;

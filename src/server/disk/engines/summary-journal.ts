@@ -16,7 +16,7 @@
  */
 import { randomBytes } from "node:crypto";
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
-import type { ChaskeyHash } from "../../../core/base/chaskey.ts";
+import type { ChaskeyHash } from "../../../core/base/hashes/chaskey.ts";
 import type { RecordDigest } from "../../../core/model/causality/record-codec.ts";
 import type { EngineStats } from "../../../core/storage/engine.ts";
 import { type KeyspaceTotal, KeyspaceTotals } from "../../../core/storage/keyspace-totals.ts";

@@ -1,0 +1,120 @@
+/**
+ * Decides the next step of each bucket move from the reports of the members, for the leader of
+ * layout changes. A step needs every member, unless all others report that the bucket is empty.
+ * A move that cannot go on is canceled, so that no fault keeps a bucket closed.
+ */
+import type { Instant } from "../../../base/instant.ts";
+import {
+  type CallFences,
+  withMoveCanceled,
+  withMoveStage,
+  withMoveSwitched,
+} from "../../../model/ring/changes/bucket-move.ts";
+import type { BucketMove, MoveFailure } from "../../../model/ring/catalogue.ts";
+import type { Layout } from "../../../model/ring/layout.ts";
+import type { NodeId } from "../../../model/ring/node-id.ts";
+import { STALL_MS } from "./bucket-mover.ts";
+import type { MoveReport } from "../messages.ts";
+import type { RebalanceDeps } from "../rebalance-deps.ts";
+
+/** This is less than the time for which a client retries a write by default. */
+const CLOSED_MS_MAX = 8_000;
+
+export class BucketMoveLeader {
+  readonly #deps: Pick<RebalanceDeps, "isUp" | "downtime">;
+  /** By `stageAt`, which is distinct for each stage of each move. */
+  readonly #reports: Map<number, Map<NodeId, MoveReport>> = new Map();
+  /** Both are by `startedAt`. */
+  #knownSince: ReadonlyMap<number, Instant> = new Map();
+  #closedSince: ReadonlyMap<number, Instant> = new Map();
+
+  constructor(deps: Pick<RebalanceDeps, "isUp" | "downtime">) {
+    this.#deps = deps;
+  }
+
+  onLayout(now: Instant, { catalogue, epoch }: Layout): void {
+    const moves = [...catalogue.moves.values()];
+    const all = moves.map(({ startedAt }) => startedAt);
+    this.#knownSince = new Map(all.map((at) => [at, this.#knownSince.get(at) ?? now]));
+    const closed = moves.filter(({ stage }) => stage !== "copying").map((each) => each.startedAt);
+    this.#closedSince = new Map(closed.map((at) => [at, this.#closedSince.get(at) ?? now]));
+    for (const at of this.#reports.keys()) {
+      if (at <= epoch && !moves.some(({ stageAt }) => stageAt === at)) this.#reports.delete(at);
+    }
+  }
+
+  onReport(from: NodeId, report: MoveReport): void {
+    const reports = this.#reports.get(report.stageAt) ?? new Map<NodeId, MoveReport>();
+    this.#reports.set(report.stageAt, reports.set(from, report));
+  }
+
+  /** Closed buckets go first, because their writes are waiting. */
+  next(now: Instant, layout: Layout): Layout | undefined {
+    const moves = [...layout.catalogue.moves];
+    const closed = moves.filter(([, { stage }]) => stage !== "copying");
+    for (const [bucket, move] of new Set([...closed, ...moves])) {
+      if (layout.change !== undefined) return withMoveCanceled(layout, bucket);
+      const next = this.#step(now, layout, bucket, move);
+      if (next !== undefined) return next;
+    }
+    return undefined;
+  }
+
+  #step(now: Instant, layout: Layout, bucket: string, move: BucketMove): Layout | undefined {
+    const ready: MoveReport[] = [];
+    const absent = this.#absentOf(now, layout, move);
+    for (const { id: node } of layout.nodes) {
+      if (absent.includes(node)) continue;
+      const report = this.#reports.get(move.stageAt)?.get(node);
+      const reason = this.#failureOf(now, move, node, report);
+      if (reason !== undefined) return withMoveCanceled(layout, bucket, { node, reason });
+      if (report && report.state !== "working" && this.#deps.isUp(node)) ready.push(report);
+    }
+    if (ready.length + absent.length < layout.nodes.length) return undefined;
+    if (move.stage === "copying") return withMoveStage(layout, bucket, "closed");
+    if (move.stage === "closed" || ready.some(({ state }) => state === "needs-fence")) {
+      return withMoveStage(layout, bucket, "fenced");
+    }
+    const all: readonly CallFences[] = [layout.catalogue.placementOf(bucket), ...ready];
+    return withMoveSwitched(
+      layout,
+      bucket,
+      {
+        voteFenceMs: Math.max(...all.map(({ voteFenceMs }) => voteFenceMs)),
+        logFenceMs: Math.max(...all.map(({ logFenceMs }) => logFenceMs)),
+      },
+      absent.length > 0,
+    );
+  }
+
+  /** Returns the members that have been down for long, and that no report so far needs. */
+  #absentOf(now: Instant, { nodes }: Layout, { stageAt }: BucketMove): readonly NodeId[] {
+    const { isUp, downtime } = this.#deps;
+    const ids = nodes.map(({ id }) => id);
+    const reports = ids.flatMap((id) =>
+      isUp(id) ? (this.#reports.get(stageAt)?.get(id) ?? []) : [],
+    );
+    return ids.filter((id) => {
+      return downtime.isLongDown(now, id) && reports.every(({ absent }) => absent.includes(id));
+    });
+  }
+
+  #failureOf(
+    now: Instant,
+    { startedAt }: BucketMove,
+    node: NodeId,
+    report: MoveReport | undefined,
+  ): MoveFailure["reason"] | undefined {
+    const { isUp, downtime } = this.#deps;
+    const closedSince = this.#closedSince.get(startedAt);
+    if (closedSince === undefined ? downtime.isLongDown(now, node) : !isUp(node)) return "down";
+    const state = report?.state ?? "working";
+    if (state === "ready") return undefined;
+    if (state !== "working" && state !== "needs-fence") return state;
+    const isLate =
+      closedSince === undefined
+        ? report === undefined && now >= this.#knownSince.get(startedAt)! + STALL_MS
+        : now >= closedSince + CLOSED_MS_MAX;
+    return isLate ? "slow" : undefined;
+  }
+}

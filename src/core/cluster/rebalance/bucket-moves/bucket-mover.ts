@@ -1,0 +1,247 @@
+/**
+ * A member's part in the moves of buckets. It sends its rows, stores the copies that it receives,
+ * and tells the voters when it is ready for the next stage. See docs/internals/bucket-moves.md.
+ *
+ *     copying   ready when few rows are unsent, and none is in a hint or a stale partition
+ *     closed    ready when no write is open, and every write is in the rows
+ *     fenced    ready when all rows are sent, if every write was in the rows at the fence
+ */
+import type { Instant } from "../../../base/instant.ts";
+import { allVoters } from "../../../consensus/paxos/joint-quorum.ts";
+import { type CallFences, targetOf } from "../../../model/ring/changes/bucket-move.ts";
+import type { BucketMove } from "../../../model/ring/catalogue.ts";
+import { bucketOf, type Key } from "../../../model/ring/key.ts";
+import type { NodeId } from "../../../model/ring/node-id.ts";
+import type { RowAddress } from "../../../storage/engine.ts";
+import type { PushJob } from "../../../stream/push.ts";
+import type { PushSink } from "../../../stream/pushes.ts";
+import { BucketCopy, type BucketCopyDeps } from "./bucket-copy.ts";
+import { BucketWalk } from "./bucket-walk.ts";
+import type { MoveState } from "../messages.ts";
+import type { RebalanceDeps } from "../rebalance-deps.ts";
+import type { SystemRows } from "../system-rows.ts";
+
+/** What the other subsystems of the node know about the writes of a bucket. */
+export interface BucketWrites {
+  hasHints(bucket: string): boolean;
+  /** Whether a write is being coordinated, or is in a commit log. */
+  hasOpenWrites(bucket: string): boolean;
+  hasLostKeys(): boolean;
+  callFences(): CallFences;
+  /** Whether the other members have every write that has met the level of the bucket. */
+  canMoveWithout(bucket: string, absent: readonly NodeId[]): boolean;
+  /** See `CommitLogs.complete`. */
+  completeLog(now: Instant, partition: number): boolean;
+}
+
+export interface BucketMoverDeps
+  extends BucketCopyDeps, Pick<RebalanceDeps, "config" | "send" | "isUp"> {
+  readonly systemRows: SystemRows;
+  readonly writes: BucketWrites;
+  readonly hasStaleRows: (bucket: string) => boolean;
+}
+
+interface LocalMove {
+  move: BucketMove;
+  copy: BucketCopy;
+  /** Whether every write was in the rows when this member adopted the stage. */
+  wasDrained: boolean;
+  isFull: boolean;
+  restarts: number;
+  /** The partitions whose commit logs this member has completed in this stage. */
+  readonly completedLogs: Set<number>;
+  reported: string | undefined;
+  reportAt: Instant;
+  /** When this member was last ready. */
+  readyAt: Instant;
+}
+
+const CHECK_MS = 20;
+/** A member gives up after this long without progress. */
+export const STALL_MS = 60_000;
+const RESTARTS_PER_MEMBER = 4;
+
+export class BucketMover {
+  readonly #deps: BucketMoverDeps;
+  #moves: ReadonlyMap<string, LocalMove> = new Map();
+  #checkAt: Instant = Infinity;
+
+  constructor(deps: BucketMoverDeps) {
+    this.#deps = deps;
+    deps.pushes.register("bucket", (_now, _from, startedAt) => this.#sinkFor(startedAt));
+  }
+
+  get nextDeadline(): Instant {
+    if (this.#moves.size === 0) return Infinity;
+    let at = this.#checkAt;
+    for (const { copy } of this.#moves.values()) at = Math.min(at, copy.dueAt);
+    return at;
+  }
+
+  /** Returns how much of its rows this member has sent, from 0 to 1. */
+  shareOf(bucket: string): number {
+    return this.#moves.get(bucket)?.copy.share ?? 1;
+  }
+
+  /** An earlier boot may have passed a write on after the fence. */
+  start(now: Instant): void {
+    this.onLayout(now);
+    for (const local of this.#moves.values()) local.wasDrained = false;
+  }
+
+  onLayout(now: Instant): void {
+    const moves = new Map<string, LocalMove>();
+    for (const [bucket, move] of this.#deps.layout().catalogue.moves) {
+      const known = this.#moves.get(bucket);
+      const { copy, isFull, restarts } =
+        known?.move.startedAt === move.startedAt
+          ? known
+          : { copy: this.#startCopy(now, bucket), isFull: false, restarts: 0 };
+      const wasDrained =
+        known?.move.stageAt === move.stageAt ? known.wasDrained : this.isDrained(bucket);
+      const report = { reported: undefined, reportAt: now, readyAt: now };
+      moves.set(bucket, {
+        move,
+        copy,
+        wasDrained,
+        isFull,
+        restarts,
+        completedLogs: new Set(),
+        ...report,
+      });
+    }
+    for (const [bucket, { copy }] of this.#moves) {
+      if (moves.get(bucket)?.copy !== copy) copy.close(now);
+    }
+    this.#moves = moves;
+    this.#checkAt = now;
+  }
+
+  /** The peer may have lost its disk, and with it the copies that it has acknowledged. */
+  onConnected(now: Instant): void {
+    for (const [bucket, local] of this.#moves) {
+      local.copy.close(now);
+      local.copy = this.#startCopy(now, bucket);
+      local.restarts++;
+    }
+  }
+
+  onWritten(now: Instant, row: RowAddress): void {
+    if (this.#moves.size > 0) this.#moves.get(bucketOf(row.key))?.copy.add(now, row);
+  }
+
+  advance(now: Instant): void {
+    for (const { copy } of this.#moves.values()) if (now >= copy.dueAt) copy.advance(now);
+    if (now < this.#checkAt) return;
+    this.#checkAt = now + CHECK_MS;
+    for (const [bucket, local] of this.#moves) this.#report(now, bucket, local);
+  }
+
+  /** Merges a misplaced row if a move needs it. Returns false if that is not possible right now. */
+  store(partition: number, key: Key, record: Uint8Array): boolean {
+    const { layout, rows } = this.#deps;
+    if (targetOf(layout(), key) !== partition) return true;
+    const result = rows.storeCopy(partition, key, record);
+    const local = this.#moves.get(bucketOf(key));
+    if (local !== undefined && result === "full") local.isFull = true;
+    return result === "stored";
+  }
+
+  /** Whether the rows have every write of the bucket that this member knows. */
+  isDrained(bucket: string): boolean {
+    const { writes } = this.#deps;
+    return !writes.hasOpenWrites(bucket) && !writes.hasHints(bucket);
+  }
+
+  #startCopy(now: Instant, bucket: string): BucketCopy {
+    return new BucketCopy(now, { ...this.#deps, job: this.#jobOf(bucket) }, bucket);
+  }
+
+  /** Writes wait while the bucket is closed, so its rows do not wait for the scheduler then. */
+  #jobOf(bucket: string): PushJob {
+    const { job, layout } = this.#deps;
+    return {
+      get readyAt() {
+        return layout().catalogue.moves.get(bucket)?.stage === "copying" ? job.readyAt : 0;
+      },
+      charge: (now, rows, bytes) => job.charge(now, rows, bytes),
+    };
+  }
+
+  #sinkFor(startedAt: number): PushSink | undefined {
+    const { layout, systemRows } = this.#deps;
+    const [bucket] = [...this.#moves].find(([, { move }]) => move.startedAt === startedAt) ?? [];
+    if (bucket === undefined) return undefined;
+    return {
+      job: this.#jobOf(bucket),
+      store: (now, rows, done) => {
+        for (const { key, record } of rows) {
+          if (layout().catalogue.moveOf(key)?.startedAt !== startedAt) return done(now, false);
+          if (!this.store(targetOf(layout(), key)!, key, record)) return done(now, false);
+        }
+        systemRows.putVital("taken", new Uint8Array(1), (at, result) => {
+          done(at, result === "durable");
+        });
+      },
+    };
+  }
+
+  #report(now: Instant, bucket: string, local: LocalMove): void {
+    const { self, config, layout, writes, send, isUp } = this.#deps;
+    const down = layout().nodes.flatMap(({ id }) => (id === self || isUp(id) ? [] : id));
+    const absent =
+      down.length > 0 && this.#isEmpty(bucket) && writes.canMoveWithout(bucket, down) ? down : [];
+    const own = this.#stateOf(now, bucket, local);
+    const state = own === "ready" && !this.#completeLogs(now, local, absent) ? "working" : own;
+    const summary = [state, ...absent].join();
+    if (summary === local.reported && now < local.reportAt) return;
+    local.reported = summary;
+    local.reportAt = now + config.repeatMs;
+    const report = { stageAt: local.move.stageAt, state, absent, ...writes.callFences() };
+    for (const voter of allVoters(layout().voters)) send(voter, { kind: "move-report", ...report });
+  }
+
+  #isEmpty(bucket: string): boolean {
+    const { rows, layout, writes } = this.#deps;
+    if (writes.hasHints(bucket)) return false;
+    return new BucketWalk(rows, bucket, layout().partitionCount, () => true).isDone;
+  }
+
+  /**
+   * An absent member may have a log entry of the bucket that could be chosen after the switch. A
+   * term that begins after the fence rules that out. Returns true once each shared log has had one.
+   */
+  #completeLogs(
+    now: Instant,
+    { move, completedLogs }: LocalMove,
+    absent: readonly NodeId[],
+  ): boolean {
+    if (move.stage !== "fenced" || absent.length === 0) return true;
+    const { self, writes } = this.#deps;
+    const layout = this.#deps.layout();
+    const open = [...layout.epochs.keys()].filter((each) => {
+      const isShared = layout.isOwner(self, each) && absent.some((id) => layout.isOwner(id, each));
+      return isShared && !completedLogs.has(each);
+    });
+    for (const each of open) if (writes.completeLog(now, each)) completedLogs.add(each);
+    return open.every((each) => completedLogs.has(each));
+  }
+
+  #stateOf(now: Instant, bucket: string, local: LocalMove): MoveState {
+    const { writes, hasStaleRows } = this.#deps;
+    const { move, copy, isFull, wasDrained } = local;
+    if (isFull) return "full";
+    if (local.restarts > RESTARTS_PER_MEMBER * this.#deps.layout().nodes.length) return "slow";
+    const isDamaged = copy.hasDamagedRows || writes.hasLostKeys();
+    const isReady =
+      move.stage === "copying"
+        ? copy.isNearlyDone && !writes.hasHints(bucket)
+        : copy.isDone && this.isDrained(bucket);
+    if (isReady && !isDamaged && !hasStaleRows(bucket)) {
+      local.readyAt = now;
+      return move.stage === "fenced" && !wasDrained ? "needs-fence" : "ready";
+    }
+    if (now < Math.max(local.readyAt, copy.progressAt) + STALL_MS) return "working";
+    return isDamaged ? "damaged" : "slow";
+  }
+}

@@ -1,0 +1,63 @@
+/** The subject of a transfer's stream: a partition, and the part of it that the receiver wants. */
+import { ByteReader, ByteWriter } from "../../../base/bytes.ts";
+import { LEAVES } from "../../../storage/merkle-shape.ts";
+import type { MerkleTree } from "../../../storage/merkle-tree.ts";
+import type { StreamSubject } from "../../../stream/messages.ts";
+
+const PARTS = ["all", "differences", "leaves"] as const;
+
+export interface PartitionSubject {
+  readonly partition: number;
+  readonly epoch: number;
+  /**
+   * `all`: every row. `differences`: the metadata of the rows in the Merkle leaves that differ from
+   * the receiver's. `leaves`: the rows of some leaves.
+   */
+  readonly part: (typeof PARTS)[number];
+  /** The receiver's `summarize` for `differences`, or the numbers of the leaves. */
+  readonly numbers: readonly number[];
+}
+
+export function encodeSubject(subject: PartitionSubject): StreamSubject {
+  const writer = new ByteWriter();
+  writer.u16(subject.partition);
+  writer.varint(subject.epoch);
+  writer.u8(PARTS.indexOf(subject.part));
+  for (const number of subject.numbers) writer.u32(number);
+  return { subjectKind: "partition", subject: writer.view() };
+}
+
+export function decodeSubject(bytes: Uint8Array): PartitionSubject | undefined {
+  const reader = new ByteReader(bytes);
+  const [partition, epoch, part] = [reader.u16(), reader.varint(), PARTS[reader.u8()]];
+  const numbers: number[] = [];
+  while (reader.remaining > 0 && numbers.length < 2 * LEAVES) numbers.push(reader.u32());
+  if (part === "differences" && (numbers.length === 0 || numbers.length % 2 > 0)) return undefined;
+  return reader.finished && part !== undefined ? { partition, epoch, part, numbers } : undefined;
+}
+
+/**
+ * Adds up the leaves whose numbers are equal modulo `count`, so that a small partition has a small
+ * summary. Returns the sums of their high and low halves, interleaved.
+ */
+export function summarize({ leaves }: MerkleTree, count: number): number[] {
+  const sums = new Uint32Array(2 * count);
+  for (const leaf of leaves.used()) {
+    sums[2 * (leaf % count)]! += leaves.high(leaf);
+    sums[2 * (leaf % count) + 1]! += leaves.low(leaf);
+  }
+  return Array.from(sums);
+}
+
+/** Returns the leaves in which the tree may have something that the summarized one lacks. */
+export function differingLeaves(tree: MerkleTree, theirs: readonly number[]): number[] {
+  const own = summarize(tree, theirs.length / 2);
+  const differs = (leaf: number): boolean => {
+    const at = (2 * leaf) % own.length;
+    return own[at] !== theirs[at] || own[at + 1] !== theirs[at + 1];
+  };
+  return tree.leaves
+    .used()
+    .filter(differs)
+    .sort((one, other) => one - other);
+}

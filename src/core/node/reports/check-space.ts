@@ -1,0 +1,44 @@
+/**
+ * Refuses a write that adds data if too few of its replicas have space. Without this check, some
+ * replicas would store the write, and the client would get OUTCOME_UNKNOWN. A single full node
+ * fails no write, not even one that it receives itself.
+ */
+import type { Layout } from "../../model/ring/layout.ts";
+import { formatNames, type NodeId } from "../../model/ring/node-id.ts";
+import { type Failed, failed } from "../../protocol/outcomes.ts";
+import type { ClientRequest } from "../../protocol/requests.ts";
+import { withBucketDefaults } from "../../replication/coordinator/bucket-defaults.ts";
+import { resolveReplicaSet } from "../../replication/coordinator/replica-set.ts";
+import type { Shortage } from "../condition.ts";
+
+export function checkSpace(
+  layout: Layout,
+  request: ClientRequest,
+  resolver: Parameters<typeof resolveReplicaSet>[3],
+  full: ReadonlyMap<NodeId, Shortage>,
+): Failed | undefined {
+  const settings = layout.catalogue.of(request.key);
+  const resolved = settings === undefined ? request : withBucketDefaults(request, settings);
+  const set = resolveReplicaSet(layout, layout.partitioner.of(request.key), resolved, resolver);
+  // The coordinator reports an invalid request.
+  if ("kind" in set) return undefined;
+  const { writeReplicas, quorumSets, writeNeeded, writePrimaries } = set;
+  // In a sloppy quorum, a fallback can stand in for a replica that is down.
+  const hasFallbacks = writePrimaries < writeNeeded && layout.workers.size > writeReplicas.length;
+  const isUp = (id: NodeId): boolean => id === resolver.self || resolver.liveness.isConnected(id);
+  for (const { mask, needed } of quorumSets ?? [{ mask: -1, needed: writeNeeded }]) {
+    const replicas = writeReplicas.filter((_, at) => (mask & (1 << at)) !== 0);
+    const reachable = replicas.filter((id) => isUp(id) || hasFallbacks);
+    const blocked = reachable.filter((id) => isUp(id) && full.has(id)).sort();
+    if (reachable.length < needed || reachable.length - blocked.length >= needed) continue;
+    const isDisk = blocked.some((id) => full.get(id) === "disk");
+    const names = formatNames(blocked.filter((id) => (full.get(id) === "disk") === isDisk));
+    return isDisk
+      ? failed("DISK_FULL", `there is no disk space left on ${names}; nothing was written`)
+      : failed(
+          "OUT_OF_MEMORY",
+          `stored rows fill their share of the memory on ${names}; nothing was written`,
+        );
+  }
+  return undefined;
+}

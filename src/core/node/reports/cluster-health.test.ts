@@ -1,0 +1,193 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { balancedPlacement } from "../../model/ring/placement/balanced-placement.ts";
+import { holdersOf, MOVED, TRANSFERRING } from "../../model/ring/changes/layout-change.ts";
+import { Layout } from "../../model/ring/layout.ts";
+import { nodeId } from "../../model/ring/node-id.ts";
+import { planLayout } from "../../model/ring/placement/placement.ts";
+import { assessCluster, type ClusterHealth } from "./cluster-health.ts";
+import { type DefaultLevel, HEALTHY, type NodeCondition } from "../condition.ts";
+import { lacksQuorum } from "../quorums.ts";
+
+type State = Partial<NodeCondition> | null;
+
+const ALL = Array.from({ length: 16 }, (_, partition) => partition);
+
+/** Each of the 16 partitions has three replicas. Null stands for a node that is down. */
+function assess(states: readonly State[], regions: readonly string[] = []): ClusterHealth {
+  const nodes = states.map((_, at) => {
+    const region = regions[at];
+    return { id: nodeId(`n${at}`), address: "", weight: 1, zone: "", ...(region && { region }) };
+  });
+  const head = { epoch: 1, clusterId: "test", replicas: 3, partitionCount: 16, nodes };
+  const disconnected = nodes.flatMap(({ id }, at) => (states[at] === null ? [id] : []));
+  return assessCluster(
+    planLayout(balancedPlacement, head) as Layout,
+    states.flatMap((state, at) =>
+      state ? { ...HEALTHY, id: `n${at}`, disconnected, ...state } : [],
+    ),
+  );
+}
+
+/** Returns the level, followed by the ID of each problem. */
+function judge(...states: readonly State[]): string {
+  return summarize(assess(states));
+}
+
+function summarize({ verdict, problems }: ClusterHealth): string {
+  return [verdict.level, ...problems.map(({ id }) => id)].join(", ");
+}
+
+test("cluster health: a partition needs a quorum of replicas that are up and refilled", () => {
+  const counts = [{}, { state: "waiting" }, { refilling: ALL }].map(
+    (state) => assess([{}, {}, state as State, null]).unavailablePartitions.length,
+  );
+  assert.deepEqual(counts, [0, 8, 8]);
+  const { verdict, problems } = assess([{}, { refilling: [3] }, null]);
+  assert.match(verdict.headline, /fail for some keys, .* This affects 6\.2 % of the keys/);
+  assert.deepEqual(
+    problems.map(({ code, nodes, share }) => [code, nodes.join(), share]),
+    [
+      ["quorum-lost", "n1,n2", 1 / 16],
+      ["node-down", "n2", 1],
+      ["refilling", "n1", 1],
+    ],
+  );
+});
+
+test("cluster health: cut links degrade the cluster, although every node responds", () => {
+  const cut = (...disconnected: string[]): State => ({ disconnected });
+  assert.equal(judge({}, {}, {}), "healthy");
+  assert.equal(judge({}, {}, cut("n0")), "degraded, link-down n0 and n2");
+  assert.match(assess([{}, {}, cut("n0", "n1")]).verdict.headline, /except through n2/);
+  assert.match(judge({}, cut("n0"), cut("n0", "n1")), /^unavailable, quorum-lost, link-down n0,/);
+});
+
+test("cluster health: full nodes do not count toward the write quorum", () => {
+  assert.equal(judge({}, {}, { full: "disk" }), "degraded, disk-full n2");
+  assert.equal(
+    judge({}, { full: "memory" }, { full: "disk" }),
+    "unavailable, writes-blocked, disk-full n2, memory-full n1",
+  );
+  assert.match(judge({}, null, { full: "disk" }), /^unavailable, writes-blocked/);
+});
+
+test("cluster health: votes count only where linearizable buckets are in use", () => {
+  const recovering = { recoveringLogs: [0] };
+  assert.equal(judge({}, recovering, recovering), "healthy");
+  assert.match(judge({ usesLogs: true }, recovering, null), /^unavailable, votes-lost/);
+  const lost = { ...recovering, usesLogs: true, hasLostLogs: true };
+  assert.match(judge({}, lost, lost), /^unavailable, logs-lost, logs-recovering n1/);
+});
+
+test("cluster health: a key is unreadable only if the same key is damaged on most replicas", () => {
+  const damaged = (keyHash: number): State => ({ damaged: [[0, keyHash]] });
+  assert.equal(judge({}, damaged(1), damaged(2)), "degraded, rows-damaged n1, rows-damaged n2");
+  assert.match(judge({}, damaged(1), damaged(1)), /^unavailable, keys-damaged/);
+});
+
+test("cluster health: a moving partition also needs a quorum of its co-owners", () => {
+  const ids = ["n0", "n1", "n2", "n3", "n4"].map(nodeId);
+  const layout = { holders: () => holdersOf(ids.slice(0, 3), ids.slice(2), TRANSFERRING) };
+  const lacks = (up: number): boolean =>
+    lacksQuorum(layout as unknown as Layout, 0, { level: 2, counts: (id) => id < `n${up}` });
+  assert.deepEqual([lacks(3), lacks(4)], [true, false]);
+});
+
+test("cluster health: only warnings degrade the cluster", () => {
+  const certificate = (hasExpired: boolean): State => ({
+    certificate: { expiresAt: "", hasExpired },
+  });
+  assert.equal(judge({ stalledBy: ["storage"] }, {}, {}), "degraded, write-stall n0");
+  assert.equal(judge({ hintBacklogs: [["n1", 1]] }, {}, {}), "degraded, hints-waiting n1");
+  assert.equal(judge(certificate(true), {}, {}), "degraded, certificate-expired n0");
+  assert.equal(judge(certificate(false), {}, {}), "healthy, certificate-expiring n0");
+  assert.equal(judge({ startsAlone: true }, {}, {}), "healthy, join-missing n0");
+  assert.equal(judge({ isMemoryLow: true }, {}, {}), "healthy, memory-low n0");
+  assert.equal(judge({ isMemoryLow: true, full: "memory" }, {}, {}), "degraded, memory-full n0");
+});
+
+test("cluster health: a silent node that has connections is not reported as down", () => {
+  const { problems } = assess([{ disconnected: [] }, {}, null]);
+  assert.equal(problems[0]?.message, "n2 is connected, but not responding.");
+});
+
+test("cluster health: each region has its own quorum", () => {
+  const regions = ["eu", "eu", "eu", "us", "us", "us"];
+  const inRegions = (up: string, level: DefaultLevel, isCut = false): string => {
+    const states = regions.map((region, at) => {
+      const far = regions.flatMap((other, peer) => (other === region ? [] : [`n${peer}`]));
+      return up.includes(`${at}`)
+        ? { r: level, w: level, ...(isCut && { disconnected: far }) }
+        : null;
+    });
+    const health = assess(states, regions);
+    return `${[...health.withoutLocalQuorum.values()].join()} ${summarize(health)}`;
+  };
+  assert.equal(inRegions("0134", "quorum"), "0,0 degraded, node-down n2, node-down n5");
+  assert.match(inRegions("0123", "quorum"), /^0,16 unavailable, quorum-lost us,/);
+  assert.match(inRegions("012", "local-quorum"), /^0,16 degraded, region-down us,/);
+  assert.match(inRegions("012", "quorum"), /^0,16 unavailable, quorum-lost, region-down us,/);
+  assert.equal(
+    inRegions("012345", "local-quorum", true),
+    "0,0 degraded, link-down the regions eu and us",
+  );
+});
+
+test("cluster health: each-quorum needs every region, however many replicas the others have", () => {
+  const regions = ["ap", "eu", "us"].flatMap((name) => [name, name, name]);
+  const states = regions.map((name): State => (name === "us" ? null : { w: "each-quorum" }));
+  assert.match(summarize(assess(states, regions)), /^unavailable, quorum-lost, region-down us,/);
+});
+
+test("cluster health: reads need only R replicas, and writes only W", () => {
+  const levels = (r: DefaultLevel, w: DefaultLevel, third: Partial<NodeCondition>): string =>
+    judge({ r, w }, { r, w }, { r, w, ...third });
+  assert.equal(levels("all", "one", { full: "disk" }), "degraded, disk-full n2");
+  assert.match(levels("all", "one", { refilling: ALL }), /^unavailable, quorum-lost/);
+  assert.equal(levels("one", "all", { refilling: ALL }), "degraded, refilling n2");
+  assert.match(levels("one", "all", { full: "disk" }), /^unavailable, writes-blocked/);
+  assert.match(levels("one", "all", { state: "stopping" }), /^unavailable, quorum-lost/);
+});
+
+test("cluster health: a partition that has moved to fewer replicas needs a smaller quorum", () => {
+  const nodes = ["n0", "n1", "n2"]
+    .map(nodeId)
+    .map((id) => ({ id, address: "", weight: 1, zone: "" }));
+  const head = { epoch: 1, clusterId: "test", partitionCount: 16, nodes };
+  const plan = (replicas: number): Layout =>
+    planLayout(balancedPlacement, { ...head, replicas }) as Layout;
+  const { strategy, replicas, regionReplicas, ownerIndexes } = plan(1);
+  const stages = new Uint8Array(16).fill(MOVED);
+  const members = { joining: [], leaving: [], lost: [] };
+  const change = {
+    strategy,
+    replicas,
+    regionReplicas,
+    ownerIndexes,
+    stages,
+    id: 1,
+    amendedMoves: new Map(),
+    isPaused: false,
+    ...members,
+  };
+  const conditions = nodes.map(({ id }) => ({ ...HEALTHY, id }));
+  const health = assessCluster(new Layout({ ...plan(3).data, change }), conditions);
+  assert.equal(summarize(health), "healthy");
+});
+
+test("cluster health: a problem on every node does not multiply the passes over the partitions", (t) => {
+  const holders = t.mock.method(Layout.prototype, "holders");
+  const countLookups = (state: State): number => {
+    holders.mock.resetCalls();
+    assess(Array.from({ length: 30 }, () => state));
+    return holders.mock.callCount();
+  };
+  assert.ok(countLookups({ gcDelay: "is behind" }) <= countLookups({}) + ALL.length);
+});
+
+test("cluster health: all running nodes must have the same kind of quorums", () => {
+  const sloppy = { sloppyQuorums: true };
+  assert.equal(judge(sloppy, {}, {}), "degraded, quorums-differ");
+  assert.equal(judge(sloppy, sloppy, null), "degraded, node-down n2");
+});

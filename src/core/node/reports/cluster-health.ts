@@ -1,0 +1,471 @@
+/**
+ * Judges the health of a cluster from the conditions of its members. Healthy means that reads and
+ * writes succeed, so a replica counts only for what it can really do. Everything that reports
+ * health renders the result of `assessCluster`.
+ */
+import type { DataSize } from "../../model/ring/changes/plan-report.ts";
+import { formatCount } from "../../base/format-count.ts";
+import { copysetsOf, copysetsOfAll, neededMembers } from "../../model/ring/copysets.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
+import { ALL_BUCKETS } from "../../replication/journal/entry.ts";
+import type { ClusterVerdict, MemberPresence } from "./cluster-view.ts";
+import type { DefaultLevel, NodeCondition } from "../condition.ts";
+import {
+  formatShare,
+  type Problem,
+  PROBLEM_CODES,
+  PROBLEM_KINDS,
+  type ProblemCode,
+} from "./problems.ts";
+import {
+  defaultQuorum,
+  lacksQuorum,
+  levelsOf,
+  partitionsWhere,
+  type QuorumRule,
+  Replicas,
+} from "../quorums.ts";
+import { adviseRemoval, type RemovalAdvice } from "./removal-advice.ts";
+
+export interface ClusterHealth {
+  readonly verdict: ClusterVerdict;
+  /** The most severe first. */
+  readonly problems: readonly Problem[];
+  /** The highest number of replicas that a request with the default R or W needs. */
+  readonly quorum: number;
+  /** The partitions in which some requests fail, in ascending order. */
+  readonly unavailablePartitions: readonly number[];
+  /** By region, the number of partitions in which a request with `local-quorum` fails. */
+  readonly withoutLocalQuorum: ReadonlyMap<string, number>;
+  /** By node. A node with several workers has the state of the one that is worst off. */
+  readonly states: ReadonlyMap<string, MemberPresence>;
+  readonly linksDown: readonly (readonly [string, string])[];
+  /** Set if members are unreachable. Its text ends the next step of their problems. */
+  readonly removal: RemovalAdvice | undefined;
+}
+
+/** From the best to the worst. */
+const STATES = ["up", "refilling", "waiting", "stopping", "unreachable", "down"] as const;
+const ABSENCES: Partial<Record<MemberPresence, string>> = {
+  stopping: "is shutting down",
+  unreachable: "is connected, but not responding",
+  down: "is down or cut off",
+};
+const CAUSED_BY_ABSENCE: readonly ProblemCode[] = [
+  "quorum-lost",
+  "votes-lost",
+  "region-down",
+  "node-down",
+];
+const LINK_PROBLEMS_MAX = 10;
+
+/**
+ * `conditions` holds the members that responded. No other member counts as usable. `sizes` has the
+ * size of each partition, and only the shares of keys depend on it.
+ */
+export function assessCluster(
+  layout: Layout,
+  conditions: readonly NodeCondition[],
+  sizes: readonly DataSize[] = [],
+): ClusterHealth {
+  const members = new Set<string>(layout.nodes.map(({ id }) => id));
+  const known = conditions.filter(({ id }) => members.has(id));
+  return new Assessment(layout, new Replicas(known), sizes).result();
+}
+
+export interface DamagedKey {
+  readonly partition: number;
+  readonly keyHash: number;
+  /** The members whose copy is damaged. */
+  readonly ids: readonly string[];
+}
+
+/** Groups the damaged rows that the members have reported by their key. */
+export function damagedKeys(
+  layout: Layout,
+  conditions: readonly NodeCondition[],
+): readonly DamagedKey[] {
+  const keys = new Map<string, DamagedKey>();
+  for (const { id, damaged } of conditions) {
+    for (const [partition, keyHash] of damaged.filter(([each]) => each < layout.partitionCount)) {
+      const name = `${partition} ${keyHash}`;
+      keys.set(name, { partition, keyHash, ids: [...(keys.get(name)?.ids ?? []), id] });
+    }
+  }
+  return [...keys.values()];
+}
+
+/** A partition must meet all of these rules. */
+type Rules = readonly QuorumRule[];
+
+function rulesOf(levels: readonly DefaultLevel[], counts: QuorumRule["counts"]): Rules {
+  return [...new Set(levels)].map((level) => ({ level, counts }));
+}
+
+class Assessment {
+  readonly #layout: Layout;
+  readonly #sizes: readonly DataSize[];
+  readonly #replicas: Replicas;
+  readonly #states: Map<string, MemberPresence> = new Map();
+  readonly #problems: Map<string, Problem> = new Map();
+  readonly #unavailable: Set<number> = new Set();
+  readonly #withoutLocalQuorum: Map<string, number> = new Map();
+  /** The partitions of each member. It is filled on first use. */
+  readonly #owned: Map<string, number[]> = new Map();
+
+  constructor(layout: Layout, replicas: Replicas, sizes: readonly DataSize[]) {
+    this.#sizes = sizes;
+    this.#layout = layout;
+    this.#replicas = replicas;
+    for (const { id } of layout.nodes) {
+      const ranks = [this.#stateOf(id), this.#states.get(nodeOf(id)) ?? "up"];
+      this.#states.set(
+        nodeOf(id),
+        STATES.findLast((state) => ranks.includes(state))!,
+      );
+    }
+  }
+
+  result(): ClusterHealth {
+    this.#checkQuorums();
+    this.#checkRegions();
+    this.#checkDamage();
+    this.#checkLinks();
+    this.#checkJournals();
+    this.#checkHints();
+    this.#checkQuorumKinds();
+    for (const { id } of this.#layout.nodes) this.#checkMember(id);
+    const rank = ({ code }: Problem): number => PROBLEM_CODES.indexOf(code);
+    const removal = this.#adviseRemoval();
+    const problems = [...this.#problems.values()]
+      .map((problem) => {
+        if (removal === undefined || !CAUSED_BY_ABSENCE.includes(problem.code)) return problem;
+        return { ...problem, nextStep: `${problem.nextStep} ${removal.text}` };
+      })
+      .sort((one, other) => rank(one) - rank(other));
+    return {
+      removal,
+      verdict: this.#verdict(problems[0]),
+      problems,
+      quorum: Math.max(1, ...this.#replicas.all.map((each) => defaultQuorum(this.#layout, each))),
+      unavailablePartitions: [...this.#unavailable].sort((one, other) => one - other),
+      withoutLocalQuorum: this.#withoutLocalQuorum,
+      states: this.#states,
+      linksDown: this.#replicas.links.down,
+    };
+  }
+
+  #adviseRemoval(): RemovalAdvice | undefined {
+    const down = [...this.#layout.workers.keys()].filter((id) => this.#states.get(id) === "down");
+    const { running, reads, votes } = this.#replicas;
+    if (down.length === 0 || running.length === 0) return undefined;
+    const kept = running.flatMap(({ replacements }) => replacements.map(([node]) => node));
+    return adviseRemoval(this.#layout, down, kept, {
+      isIntact: running.some((each) => each.usesLogs) ? votes : reads,
+      hasVote: (id) => this.#replicas.get(id)?.hasVote === true,
+    });
+  }
+
+  #stateOf(id: string): MemberPresence {
+    const member = this.#replicas.get(id);
+    if (member === undefined) {
+      const isConnected = this.#replicas.running.some((each) => !each.disconnected.includes(id));
+      return isConnected ? "unreachable" : "down";
+    }
+    if (member.state === "running") return member.refilling.length > 0 ? "refilling" : "up";
+    return member.state === "waiting" ? "waiting" : "stopping";
+  }
+
+  /** Each partition is reported with the first rule that it fails. */
+  #checkQuorums(): void {
+    const { all, runs, reads, writes, votes, running } = this.#replicas;
+    const report = (code: ProblemCode, rules: Rules, text: (keys: string) => string): void => {
+      const partitions = this.#lacking(rules).filter((each) => !this.#unavailable.has(each));
+      for (const partition of partitions) this.#unavailable.add(partition);
+      this.#addShortage(code, "", rules[0]!, partitions, text);
+    };
+    const [r, w] = [levelsOf(all, "r"), levelsOf(all, "w")];
+    // Every replica that counts for reads is running, so a level of reads needs no second rule.
+    const storing = rulesOf(
+      w.filter((level) => !r.includes(level)),
+      runs,
+    );
+    report("quorum-lost", [...rulesOf(r, reads), ...storing], (keys) => {
+      return `Requests fail for ${keys}, because too few replicas are usable.`;
+    });
+    const usesLogs =
+      running.some((each) => each.usesLogs) ||
+      this.#layout.catalogue.entries.some(([, { mode }]) => mode === "linearizable");
+    if (usesLogs) {
+      const isLost = running.some(({ hasLostLogs }) => hasLostLogs);
+      report(isLost ? "logs-lost" : "votes-lost", rulesOf(["quorum"], votes), (keys) => {
+        const cause = isLost ? "most replicas have lost their logs" : "too few replicas can vote";
+        return `Requests to linearizable buckets fail for ${keys}, because ${cause}.`;
+      });
+    }
+    if (running.every(({ full }) => full === null)) return;
+    report("writes-blocked", rulesOf(usesLogs ? [...w, "quorum"] : w, writes), (keys) => {
+      return `Writes fail for ${keys}, because too few replicas have space.`;
+    });
+  }
+
+  #checkRegions(): void {
+    const layout = this.#layout;
+    const { reads, writes, running } = this.#replicas;
+    const counts: QuorumRule["counts"] = (id, partition) => reads(id, partition) && writes(id);
+    for (const region of layout.regions) {
+      const rule = { level: "quorum", region, counts } as const;
+      const partitions = this.#lacking([rule]);
+      this.#withoutLocalQuorum.set(region, partitions.length);
+      if (layout.regions.length < 2 || !stays(layout, region)) continue;
+      // Clients leave a region that is down as a whole, so only a partial failure affects requests.
+      if (running.some(({ id }) => layout.regionOf(id as NodeId) === region)) {
+        this.#addShortage("quorum-lost", region, rule, partitions, (keys) => {
+          return `Region ${region} has no local quorum for ${keys}.`;
+        });
+      } else {
+        const nodes = layout.nodes.filter((node) => node.region === region).map(({ id }) => id);
+        this.#add("region-down", region, nodes, `Region ${region} is down or cut off.`, 1);
+      }
+    }
+  }
+
+  /** A key is unreadable if its partition has no quorum without the damaged copies. */
+  #checkDamage(): void {
+    const { all, reads, running, links } = this.#replicas;
+    const levels = levelsOf(all, "r");
+    const unreadable = damagedKeys(this.#layout, running).filter(({ partition, ids }) => {
+      const counts = (id: string): boolean => reads(id, partition) && !ids.includes(id);
+      const lacks = (rule: QuorumRule["counts"]): boolean =>
+        levels.some((level) =>
+          lacksQuorum(this.#layout, partition, { level, counts: rule, links }),
+        );
+      return lacks(counts) && !lacks(reads);
+    });
+    if (unreadable.length === 0) return;
+    const nodes = unreadable.flatMap(({ ids }) => ids).sort();
+    // While a link is down, that depends on the coordinator, and so on the mode of the request.
+    const verb = links.down.length > 0 ? "can fail" : "fail";
+    const message =
+      `Reads of ${formatCount(unreadable.length, "key")} ${verb}, because the copies on ` +
+      `${formatNames(nodes)} are damaged.`;
+    this.#add("keys-damaged", "", nodes, message, 0);
+  }
+
+  #checkLinks(): void {
+    const { links, running } = this.#replicas;
+    for (const id of links.isolated) {
+      const message = `${nodeName(id)} is running, but cut off from all other nodes.`;
+      this.#add("link-down", id, [id], message);
+    }
+    const regionsOf = (ids: readonly string[]): string =>
+      ids
+        .map((id) => this.#layout.regionOf(id as NodeId))
+        .sort()
+        .join(" and ");
+    const down = links.down.filter((link) => !link.some((id) => links.isolated.has(id)));
+    const connected = new Set<string>();
+    for (const { id } of this.#layout.regions.length > 1 && down.length > 0 ? running : []) {
+      for (const peer of running) {
+        if (links.connects(id, peer.id)) connected.add(regionsOf([id, peer.id]));
+      }
+    }
+    // If all links between two regions are down, they are listed as one.
+    const groups = new Map<string, string[]>();
+    for (const link of down) {
+      const isCut = connected.size > 0 && !connected.has(regionsOf(link));
+      const name = isCut ? `the regions ${regionsOf(link)}` : formatNames(link);
+      groups.set(name, [...(groups.get(name) ?? []), ...link]);
+    }
+    if (groups.size > LINK_PROBLEMS_MAX) {
+      const message = `${formatCount(down.length, "link")} between running nodes are down.`;
+      return this.#add("link-down", "", down.flat(), message);
+    }
+    for (const [name, nodes] of groups) {
+      this.#add("link-down", name, nodes, `The link between ${name} is down.`);
+    }
+  }
+
+  #checkJournals(): void {
+    const layout = this.#layout;
+    const { running, runs } = this.#replicas;
+    const missing = layout.nodes.map(({ id }) => id).filter((id) => !runs(id));
+    if (missing.length === 0) return;
+    const journals = new Map<string, boolean>();
+    for (const [name, isSloppy] of running.flatMap((each) => each.journals)) {
+      journals.set(name, isSloppy || journals.get(name) === true);
+    }
+    const waitFor = (ids: readonly string[]): string =>
+      `wait for ${formatNames(ids.toSorted())}, which may have the only copies of a write.`;
+    const feeds = new Map<string, readonly string[]>();
+    for (const [name, isSloppy] of journals) {
+      const sets = levelsOf(running, "w").flatMap((w) => {
+        if (name !== ALL_BUCKETS) return copysetsOf(layout, name, w);
+        // A base backup reads a majority, so half of an even number of owners is too few.
+        return copysetsOfAll(layout, w).map((set) => {
+          return set.isSloppy
+            ? set
+            : { ...set, copies: Math.min(set.copies, set.members.length / 2) };
+        });
+      });
+      const needed = neededMembers(sets, missing, isSloppy);
+      if (needed.length === 0) continue;
+      if (name !== ALL_BUCKETS) feeds.set(name, needed);
+      else this.#add("backups-waiting", "", needed, `Backups ${waitFor(needed)}`);
+    }
+    if (feeds.size === 0) return;
+    const nodes = [...feeds.values()].flat();
+    const message = `The change feeds of ${formatCount(feeds.size, "bucket")} ${waitFor(nodes)}`;
+    this.#add("feeds-waiting", "", nodes, message);
+  }
+
+  #checkHints(): void {
+    const counts = new Map<string, number>();
+    for (const [target, count] of this.#replicas.running.flatMap((each) => each.hintBacklogs)) {
+      counts.set(nodeOf(target), (counts.get(nodeOf(target)) ?? 0) + count);
+    }
+    for (const target of [...counts.keys()].sort()) {
+      const count = counts.get(target)!;
+      const message = `${nodeName(target)} has yet to receive ${formatCount(count, "hint")}.`;
+      this.#add("hints-waiting", target, [target], message);
+    }
+  }
+
+  #checkQuorumKinds(): void {
+    const { running } = this.#replicas;
+    const sloppy = running.filter((each) => each.sloppyQuorums).map(({ id }) => nodeOf(id));
+    if (sloppy.length === 0 || sloppy.length === running.length) return;
+    const message = `--sloppy-quorums is set only on ${formatNames([...new Set(sloppy)].sort())}.`;
+    this.#add("quorums-differ", "", sloppy, message);
+  }
+
+  #checkMember(id: string): void {
+    const node = nodeOf(id);
+    const add = (code: ProblemCode, predicate: string, share?: number): void =>
+      this.#add(code, node, [node], `${nodeName(node)} ${predicate}.`, share);
+    const absence = ABSENCES[this.#stateOf(id)];
+    if (absence !== undefined) return add("node-down", absence);
+    const member = this.#replicas.get(id)!;
+    const { full, refillBlockers, damaged, stalledBy, certificate, gcDelay } = member;
+    const waits = member.waitsFor.join("; ");
+    if (member.state === "waiting") return add("restore-check", `is waiting: ${waits}`);
+    if (full === "disk") add("disk-full", "has a full disk, and stores no more data");
+    if (full === "memory") add("memory-full", "is out of memory, and stores no new keys");
+    else if (member.isMemoryLow) add("memory-low", "is running out of memory for its keys");
+    if (refillBlockers.length > 0) {
+      add("refill-blocked", `cannot complete its refill from ${formatNames(refillBlockers)}`);
+    }
+    const progress = `is not ready: ${waits || "refilling"}`;
+    const isRecovering = member.usesLogs && member.recoveringLogs.length > 0;
+    if (member.refilling.length > 0) add("refilling", progress);
+    else if (waits !== "" && !isRecovering) add("node-starting", progress);
+    if (isRecovering) add("logs-recovering", "cannot vote on the logs of linearizable buckets yet");
+    if (damaged.length > 0) {
+      add("rows-damaged", `has ${formatCount(damaged.length, "damaged row")}`, 0);
+    }
+    if (member.clockProblem !== "") add("clock-wrong", member.clockProblem);
+    if (member.isSlow) add("node-slow", "responds slowly");
+    if (member.isDiskSlow) add("disk-slow", "has a slow disk");
+    if (member.isOverloaded) add("overloaded", "is overloaded, and refuses some requests");
+    if (stalledBy.length > 0) {
+      add("write-stall", `slows down writes, because its ${stalledBy[0]} backlog keeps growing`);
+    }
+    if (certificate?.hasExpired === true) add("certificate-expired", "has an expired certificate");
+    else if (certificate !== null) {
+      add("certificate-expiring", `has a certificate that expires at ${certificate.expiresAt}`);
+    }
+    if (member.startsAlone && this.#layout.workers.size > 1) {
+      add("join-missing", "would start a second cluster if it lost its data");
+    }
+    if (gcDelay !== "") add("tombstones-waiting", gcDelay);
+  }
+
+  #lacking(rules: Rules): number[] {
+    const linked = rules.map((rule) => ({ ...rule, links: this.#replicas.links }));
+    return partitionsWhere(this.#layout, (partition) =>
+      linked.some((rule) => lacksQuorum(this.#layout, partition, rule)),
+    );
+  }
+
+  /** Adds a problem of these partitions, and blames their holders that do not count. */
+  #addShortage(
+    code: ProblemCode,
+    subject: string,
+    { counts }: QuorumRule,
+    partitions: readonly number[],
+    text: (keys: string) => string,
+  ): void {
+    if (partitions.length === 0) return;
+    const { partitionCount } = this.#layout;
+    const nodes = partitions.flatMap((partition) =>
+      this.#layout.holders(partition).all.filter((id) => !counts(id, partition)),
+    );
+    const message = text(partitions.length === partitionCount ? "all keys" : "some keys");
+    this.#add(code, subject, nodes, message, this.#shareOf(partitions));
+  }
+
+  /** The default `share` is that of the keys which have a replica on one of the members. */
+  #add(
+    code: ProblemCode,
+    subject: string,
+    members: readonly string[],
+    message: string,
+    share?: number,
+  ): void {
+    const id = subject === "" ? code : `${code} ${subject}`;
+    if (this.#problems.has(id)) return;
+    const nodes = new Set<string>([...new Set(members)].map(nodeOf));
+    share ??= this.#shareOf(this.#partitionsOn(nodes));
+    const { level, nextStep, alert } = PROBLEM_KINDS[code];
+    const problem = { id, code, level, message, nodes: [...nodes].sort(), share, nextStep, alert };
+    const known = code === "node-down" ? this.#replicas.running : [];
+    const [, replacement] =
+      known.flatMap((each) => each.replacements).find(([node]) => node === subject) ?? [];
+    this.#problems.set(id, replacement === undefined ? problem : { ...problem, replacement });
+  }
+
+  /** Every node may have a problem at once, so one pass over the partitions serves them all. */
+  #partitionsOn(nodes: ReadonlySet<string>): readonly number[] {
+    const layout = this.#layout;
+    if (this.#owned.size === 0) {
+      for (const { id } of layout.nodes) this.#owned.set(id, []);
+      for (let partition = 0; partition < layout.partitionCount; partition++) {
+        for (const owner of layout.owners(partition)) this.#owned.get(owner)!.push(partition);
+      }
+    }
+    const members = layout.nodes.filter(({ id }) => nodes.has(nodeOf(id)));
+    return [...new Set(members.flatMap(({ id }) => this.#owned.get(id)!))];
+  }
+
+  /** The next new key counts too, so that a problem of empty partitions has a share above 0. */
+  #shareOf(partitions: readonly number[]): number {
+    const affected = partitions.reduce((sum, each) => sum + (this.#sizes[each]?.keys ?? 0), 0);
+    const all = this.#sizes.reduce((sum, { keys }) => sum + keys, 0);
+    return (affected + partitions.length / this.#layout.partitionCount) / (all + 1);
+  }
+
+  #verdict(worst: Problem | undefined): ClusterVerdict {
+    if (worst?.level === "critical") {
+      const { message, share } = worst;
+      const extent = share > 0 && share < 1 ? ` This affects ${formatShare(share)}.` : "";
+      return { level: "unavailable", headline: message + extent };
+    }
+    if (worst?.level === "warning") {
+      const { isolated } = this.#replicas.links;
+      const except = isolated.size === 0 ? "" : `, except through ${formatNames([...isolated])}`;
+      return { level: "degraded", headline: `Every key can be read and written${except}.` };
+    }
+    const { size } = this.#states;
+    const up = size === 1 ? "The only node is up" : `All ${size} nodes are up and connected`;
+    const change = this.#layout.change === undefined ? "" : ", and a layout change is in progress";
+    return { level: "healthy", headline: `${up}${change}.` };
+  }
+}
+
+/** A region that is joining or leaving lacks some partitions, which is not a failure. */
+function stays({ nodes, change }: Layout, name: string): boolean {
+  const members = nodes.filter(({ region }) => region === name);
+  const sides = [change?.joining ?? [], change?.leaving ?? []];
+  return sides.every((side) => members.some(({ id }) => !side.includes(id)));
+}

@@ -1,0 +1,323 @@
+/**
+ * The plan of a mutation, of a delete without a context, and of any put or delete that replaces a
+ * large collection. It runs a command on the view of one key: `CLEAR` for a delete, and `REPLACE`
+ * for a put. The followers of a mutation (`command-group.ts`) run on the same view.
+ *
+ * A large collection is stored as a header, which is the row of its own key and has its TTL, and
+ * further rows called chunks. A removal of more chunks than fit in one write takes several commits,
+ * and clears the header in the last one. Other requests for the key wait meanwhile. If a commit
+ * fails, the outcome is unknown.
+ *
+ * A replica that stored the last commit without an earlier one would show the removed parts again,
+ * because they have lost their TTL. The earlier commits must therefore reach as many replicas as a
+ * read. The index no longer shows the parts of one that failed, so the next request repeats it.
+ */
+import { assert } from "../../../base/assert.ts";
+import type { Instant } from "../../../base/instant.ts";
+import type { CommandRun } from "../../../commands/command-run.ts";
+import { callOf, type CommandCall } from "../../../commands/command.ts";
+import { CHECK_MARKER, CLEAR, REPLACE } from "../../../commands/keys.ts";
+import type { CausalRecord } from "../../../model/causality/record.ts";
+import { recordBytes } from "../../../model/causality/record-codec.ts";
+import type { Collection } from "../../../model/crdt/collection.ts";
+import {
+  type RowSteps,
+  reconcileMarker,
+  routeChanges,
+  clearChunks,
+} from "../../../model/crdt/row-router.ts";
+import type { Key } from "../../../model/ring/key.ts";
+import type { AtomicItem } from "../../../protocol/atomic-batch.ts";
+import {
+  type CoreReceipt,
+  type Outcome,
+  type Failed,
+  failed,
+  type ReplyOutcome,
+} from "../../../protocol/outcomes.ts";
+import { type ClientRequest, isOrderedMode } from "../../../protocol/requests.ts";
+import type { RowChange } from "../../../protocol/row-change.ts";
+import { mayShareWrite } from "./command-group.ts";
+import { type DraftKey, removalRowsOf, Draft, entryRowsOf } from "./draft.ts";
+import type { LocalCollection, CoordinatorEnv } from "../env.ts";
+import {
+  type AdmittedRequest,
+  emptyReceipt,
+  contextFor,
+  type Followers,
+  fullReceipt,
+} from "../operation.ts";
+import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts";
+import { type Reads, NO_READS } from "../prepare.ts";
+import { withReceipt } from "../writes/calls.ts";
+import { bitCount } from "../../../base/bit-count.ts";
+import { commandRunOf, replyOutcome, runOnView } from "../reads/read-outcomes.ts";
+import { versionOfDots } from "../../../model/crdt/key-version.ts";
+import { commandOf } from "../../../commands/table.ts";
+
+/** The share of `request.recordBytesMax` that the rows and replies of a group may have. */
+const GROUP_BYTES_RATIO = 1 / 8;
+/** About the size of a stored reply, besides its data. */
+const REPLY_OVERHEAD_BYTES = 128;
+
+export class CommandPlan implements Plan {
+  readonly #reads: Reads;
+  readonly #call: CommandCall;
+  /** Whether other commands have joined. It is set when the prepare begins. */
+  #hasFollowers: boolean | undefined = undefined;
+  #run: CommandRun | undefined = undefined;
+  /**
+   * The view on which the command has cleared the key, while its chunks are being removed. It shows
+   * no stored part, so it stays valid.
+   */
+  #cleared: DraftKey | undefined = undefined;
+  /** The collection that a removal in several commits has locked, and its index. */
+  #locked: { readonly collection: LocalCollection; readonly index: Collection } | undefined;
+  /** The chunks that the latest commit empties, if it is not the last one. */
+  #removed: readonly RowChange[] | undefined = undefined;
+
+  constructor({ request, rowId, readNeeded, writePrimaries }: AdmittedRequest) {
+    const call = (this.#call = callOfWrite(request));
+    // A refilling replica would acknowledge the commit, although the reply may repeat a number.
+    const isStrict = isOrderedMode(request.mode) && readNeeded > 1 && writePrimaries >= readNeeded;
+    const needsQuorum = isStrict || commandOf(call).onlyAdds?.(call.input) !== true;
+    this.#reads = { keys: [rowId.key], needsQuorum };
+  }
+
+  reads(_now: Instant, { admitted, keys }: PlannedWrite): Reads {
+    if (this.#hasFollowers === undefined) {
+      this.#hasFollowers = admitted.followers?.close() === true;
+      if (this.#hasFollowers) keys.ignoreEarlierResponses();
+    }
+    return this.#locked === undefined ? this.#reads : NO_READS;
+  }
+
+  writes({ admitted }: PlannedWrite): readonly Key[] {
+    return [admitted.rowId.key];
+  }
+
+  run(now: Instant, write: PlannedWrite): Commit | Outcome {
+    const { env, admitted } = write;
+    const { key } = admitted.rowId;
+    if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
+    if (this.#hasFollowers) {
+      this.#hasFollowers = false;
+      const result = this.#runGroup(now, write, admitted.followers!);
+      if (result !== undefined) return result;
+      admitted.followers!.dissolve(false);
+    }
+    const draft = new Draft(write, this.#cleared?.view.wallMs ?? planTimeOf(env, admitted));
+    const locked = this.#locked;
+    const opened = locked
+      ? (this.#cleared ?? draft.viewOf(key, locked.index, locked.collection))
+      : draft.open(now, key)!;
+    if ("kind" in opened) return opened;
+    const problem = locked ? undefined : this.#checkStart(write, opened);
+    if (problem !== undefined) return problem;
+    const unconfirmed = opened.collection?.unconfirmed ?? [];
+    if (unconfirmed.length > 0) return this.#partialCommit(admitted, opened, unconfirmed);
+
+    const rows = this.#apply(write, opened);
+    const isStale = locked === undefined && !write.keys.hasQuorum(key);
+    if ("kind" in rows) return isStale ? unconfirmedValue(admitted) : rows;
+    if (locked === undefined && draft.isExpiring(opened)) return expiredMeanwhile(env);
+    const changes = draft.changes(opened, rows);
+    if ("kind" in changes) return changes;
+    if (isStale && changes.length === 0) return unconfirmedValue(admitted);
+    const run = this.#run;
+    if (run === undefined || !run.isDone || this.#cleared !== undefined) {
+      assert(changes.length > 0, "a step of a large removal has changed nothing");
+      // A commit log applies a step everywhere or nowhere, so none has to be repeated.
+      const isLogged = admitted.request.mode === "linearizable";
+      if (isLogged) return this.#partialCommit(admitted, opened, changes);
+      // A delta with a dot could not be repeated safely after tombstone GC.
+      opened.collection!.unconfirmed = this.#removed = changes.filter(({ isMinted }) => !isMinted);
+      return this.#partialCommit(admitted, opened, changes);
+    }
+    const header = changes.at(-1)?.key === key ? changes.at(-1)!.delta : opened.view.stored.header;
+    const onQuorum = (receipt: CoreReceipt): Outcome => {
+      return outcomeOf(env, admitted.request, run, header, receipt);
+    };
+    return changes.length > 0
+      ? { kind: "commit", changes, onQuorum }
+      : onQuorum(emptyReceipt(env, admitted));
+  }
+
+  end(now: Instant, outcome: Outcome | undefined): void {
+    const collection = this.#locked?.collection;
+    if (collection === undefined) return;
+    this.#locked = undefined;
+    collection.unlock(now);
+    // A commit that was rejected before it was stored must not take effect later.
+    const isRejected = outcome?.kind === "failed" && outcome.code !== "OUTCOME_UNKNOWN";
+    if (isRejected && collection.unconfirmed === this.#removed) collection.unconfirmed = [];
+  }
+
+  /**
+   * Runs one command of a group. A view cannot undo a change, so this returns undefined if the
+   * command has failed after one, or needs a further commit.
+   */
+  runInGroup(
+    env: CoordinatorEnv,
+    admitted: AdmittedRequest,
+    { key, view }: DraftKey,
+  ): ReplyOutcome | Failed | undefined {
+    const { steps } = view;
+    const stepCount = steps.length;
+    const rowsMax = rowsMaxOf(env, admitted);
+    const run = commandRunOf(env, admitted, key, callOfWrite(admitted.request), rowsMax);
+    const failure = runOnView(env, run, view);
+    if (failure !== undefined) {
+      return view.steps === steps && steps.length === stepCount ? failure : undefined;
+    }
+    if (!run.isDone || (view.isCleared && view.stored.chunkCount > rowsMax)) return undefined;
+    return replyOutcome(run, fullReceipt(env, admitted));
+  }
+
+  /** Returns undefined, and discards the view, unless one commit can stand for all commands. */
+  #runGroup(now: Instant, write: PlannedWrite, followers: Followers): Commit | Outcome | undefined {
+    const { env, admitted, keys } = write;
+    const { key, w } = admitted.request;
+    if (!keys.hasQuorum(key) || !mayShareWrite(env, admitted)) return undefined;
+    const all = [admitted, ...followers.select(now, (each) => write.acceptsCall(now, each))];
+    const draft = new Draft(write, Math.max(...all.map((each) => planTimeOf(env, each))));
+    const opened = draft.open(now, key)!;
+    if (all.length === 1 || "kind" in opened || opened.collection?.unconfirmed.length) {
+      return undefined;
+    }
+    const outcomes: Outcome[] = [];
+    let bytesLeft = env.config.recordBytesMax * GROUP_BYTES_RATIO;
+    for (const each of all) {
+      const outcome = this.runInGroup(env, each, opened);
+      if (outcome === undefined || (bytesLeft -= storedReplyBytes(outcome)) < 0) return undefined;
+      // The followers take a failure of the first command for one of the write.
+      if (outcome.kind === "failed" && each === admitted) return undefined;
+      outcomes.push(outcome);
+    }
+    const { isCleared, steps, writtenBytes } = opened.view;
+    // A clear leaves no trace of the writes before it, which `WATCH` must notice.
+    if (isCleared && steps.length === 1 && writtenBytes > 0) return undefined;
+    // A value that is too large must fail even if a later command has removed it.
+    if (writtenBytes > bytesLeft || draft.isExpiring(opened)) return undefined;
+    const changes = draft.allChanges([opened]);
+    if ("kind" in changes) return undefined;
+    for (const change of changes) {
+      bytesLeft -= change.key.length + recordBytes(change.delta);
+      // A new TTL needs the write level of the bucket, which the other commands do not.
+      if (bytesLeft < 0 || (change.changesTtl && w !== "default")) return undefined;
+    }
+    followers.onRun(outcomes.slice(1), changes.length > 0);
+    const onQuorum = (receipt: CoreReceipt): Outcome => withReceipt(outcomes[0]!, receipt);
+    return changes.length > 0
+      ? { kind: "commit", changes, onQuorum }
+      : onQuorum(emptyReceipt(env, admitted));
+  }
+
+  #checkStart({ admitted, keys }: PlannedWrite, { key, view }: DraftKey): Failed | undefined {
+    // An eviction spares a collection that has changed, or that is about to.
+    if (admitted.isWanted !== undefined && (!admitted.isWanted() || keys.isShared(key))) {
+      return failed("CONFLICT", "the collection has changed");
+    }
+    return keys.hasQuorum(key) || !view.hasObsoleteData ? undefined : unconfirmedValue(admitted);
+  }
+
+  /** Runs the command, and returns the steps of as many rows as fit in one write. */
+  #apply({ env, admitted }: PlannedWrite, opened: DraftKey): readonly RowSteps[] | Failed {
+    const { view } = opened;
+    const rowsMax = rowsMaxOf(env, admitted);
+    // From a client, a marker check only reads.
+    const isMarkerCheck = this.#call.command === CHECK_MARKER && admitted.onOutcome !== undefined;
+    const isExpired = view.stored.isExpired(view.wallMs);
+    const hasRun = this.#cleared !== undefined;
+    if (!hasRun) {
+      this.#run ??= commandRunOf(env, admitted, opened.key, this.#call, rowsMax);
+      const failure = runOnView(env, this.#run, view);
+      if (failure !== undefined) return failure;
+      if (isMarkerCheck && isExpired) view.clear();
+    }
+    const isPartial = view.isCleared && view.stored.chunkCount > rowsMax;
+    // The command starts over after each such commit. Another coordinator may have replaced the
+    // expired collection by then, and its new parts must stay.
+    if (isPartial && isExpired && !hasRun) this.#run = undefined;
+    else this.#cleared = isPartial ? opened : undefined;
+    if (isPartial) return clearChunks(view.stored, rowsMax);
+    return isMarkerCheck && !isExpired ? reconcileMarker(view.stored, rowsMax) : routeChanges(view);
+  }
+
+  /** Returns a commit after which the mutation goes on, and keeps other requests out until then. */
+  #partialCommit(
+    admitted: AdmittedRequest,
+    opened: DraftKey,
+    changes: readonly RowChange[],
+  ): Commit {
+    const collection = opened.collection!;
+    this.#locked = { collection, index: opened.view.stored };
+    collection.lock(admitted.deadlineAt + 1);
+    const onQuorum: Commit["onQuorum"] = (receipt, acks) => {
+      if (!isReadable(acks.admitted, ~acks.failed)) {
+        return failed(
+          "OUTCOME_UNKNOWN",
+          "too few replicas stored a step of the removal; repeat it",
+        );
+      }
+      if (!isReadable(acks.admitted, receipt.stored)) return undefined;
+      collection.unconfirmed = [];
+      return "again";
+    };
+    return { kind: "commit", changes, isPartial: true, onQuorum };
+  }
+}
+
+/** Returns the command that performs a put, a delete or a mutation on a view. */
+export function callOfWrite(write: ClientRequest | AtomicItem): CommandCall {
+  if (write.operation === "mutate") return write.body;
+  if (write.operation !== "put") return callOf(CLEAR, undefined);
+  return callOf(REPLACE, { value: write.value, ttlMs: write.ttlMs || Infinity });
+}
+
+/** In a linearizable bucket, no request may see a part of a removal. */
+function rowsMaxOf(env: CoordinatorEnv, { request }: AdmittedRequest): number {
+  return request.mode === "linearizable" ? entryRowsOf(env, request.key) : removalRowsOf(env);
+}
+
+function storedReplyBytes(outcome: ReplyOutcome | Failed): number {
+  const bytes =
+    outcome.kind === "failed" ? outcome.detail.length : outcome.command.replyBytes?.(outcome.reply);
+  return REPLY_OVERHEAD_BYTES + (bytes ?? 0);
+}
+
+function outcomeOf(
+  env: CoordinatorEnv,
+  request: ClientRequest,
+  run: CommandRun,
+  header: CausalRecord,
+  receipt: CoreReceipt,
+): Outcome {
+  if (request.operation === "mutate") return replyOutcome(run, receipt);
+  const context = contextFor(env, request, header.context);
+  return request.operation === "put"
+    ? { kind: "stored", context, receipt, version: versionOfDots(header) }
+    : { kind: "deleted", existed: run.existed, context, receipt: { ...receipt, siblings: 0 } };
+}
+
+/** Whether these replicas are R, or a majority, of each replica set that can serve reads. */
+function isReadable(admitted: AdmittedRequest, stored: number): boolean {
+  const { quorumSets, regions, replicas, readNeeded } = admitted;
+  const sets = quorumSets ?? [{ mask: (1 << replicas.length) - 1 }];
+  return [...sets, ...(regions?.readSets ?? [])].every(({ mask }) => {
+    return bitCount(stored & mask) >= Math.min(readNeeded, (bitCount(mask) >> 1) + 1);
+  });
+}
+
+/** Without a read quorum, the local rows cannot show that a key has expired or a command fails. */
+function unconfirmedValue({ readNeeded }: AdmittedRequest): Failed {
+  const detail = "too few replicas responded to confirm the key's value; nothing was written";
+  return failed("QUORUM_NOT_MET", detail, { needed: readNeeded });
+}
+
+export function expiredMeanwhile({ self }: CoordinatorEnv): Failed {
+  const detail =
+    `the key expired on node ${self} while the mutation was waiting; nothing was written, so ` +
+    "retry it, and check the clocks of the nodes if this persists";
+  return failed("OVERLOADED", detail, { retryAfterMs: 1 });
+}

@@ -1,0 +1,121 @@
+/**
+ * The part of a write that depends on its request. `write.ts` runs every plan in the same way.
+ *
+ *     value-plan.ts      puts, and deletes with a context: they replace versions
+ *     command-plan.ts    mutations, and other deletes: commands on the view of one key
+ *     batch-plan.ts      atomic batches: checks of keys and ranges, and writes of several keys
+ *     program-plan.ts    transactions: a program on the views of the keys that it uses
+ *     unique-plan.ts     any of those, with the check of a bucket's unique indexes
+ */
+import type { Instant } from "../../../base/instant.ts";
+import type { Key } from "../../../model/ring/key.ts";
+import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
+import type { RowChange } from "../../../protocol/row-change.ts";
+import type { CoordinatorEnv } from "../env.ts";
+import type { AdmittedRequest } from "../operation.ts";
+import type { PreparedKeys, Reads } from "../prepare.ts";
+import { bitCount } from "../../../base/bit-count.ts";
+import { isDead, isExpired } from "../../../model/causality/register.ts";
+import type { CausalRecord } from "../../../model/causality/record.ts";
+
+/** A plan declares what it reads and writes before it runs, and uses no other rows. */
+export interface Plan {
+  /** Whether a second coordinator must not run the request while this one is merely overloaded. */
+  readonly isIsolated?: boolean;
+  /** The operation calls this again after each read, because the result may depend on the rows. */
+  reads(now: Instant, write: PlannedWrite): Reads;
+  /**
+   * The keys that the next run may change, with their chunks. The run also uses the local rows of
+   * those that `reads` omits, to assign dots. A program declares its keys once it has ended.
+   */
+  writes(write: PlannedWrite): readonly Key[];
+  /**
+   * Returns the changes to commit, or the outcome if nothing is written. A plan that returns
+   * undefined calls `write.proceed` or restarts the request when it can go on.
+   */
+  run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined;
+  /** Called when the rows of a commit are visible to the next plan. */
+  onCommitted?(now: Instant): void;
+  /** Called when the request has its outcome, or leaves this node. */
+  end?(now: Instant, outcome: Outcome | undefined): void;
+}
+
+/** The operation, as its plan sees it. */
+export interface PlannedWrite {
+  readonly env: CoordinatorEnv;
+  readonly admitted: AdmittedRequest;
+  readonly keys: PreparedKeys;
+  /** Prepares the keys that the plan needs now, and then runs it. */
+  proceed(now: Instant): void;
+  /** Whether a commit may include the call of this follower now. */
+  acceptsCall(now: Instant, follower: AdmittedRequest): boolean;
+}
+
+/** One atomic write of one or more rows with distinct keys. */
+export interface Commit {
+  readonly kind: "commit";
+  readonly changes: readonly RowChange[];
+  /** Asks the replicas to refuse the only change if it does not replace all live dots. */
+  readonly isOverwrite?: boolean;
+  /** Set if the response must wait until the next plan of this node is sure to see the commit. */
+  readonly isIsolated?: boolean;
+  /** Set if `onQuorum` has the plan run again, for a further part of the write. */
+  readonly isPartial?: boolean;
+  /** The keys that the request writes, if it can write others than its own. */
+  readonly keys?: readonly Key[];
+  /**
+   * Called once W nodes have stored the rows, and for each further response until it returns a
+   * result. With "again", the plan runs once more, and its next commit follows this one.
+   */
+  onQuorum(receipt: CoreReceipt, acks: Acknowledgments): Outcome | "again" | undefined;
+}
+
+export interface Acknowledgments {
+  readonly admitted: AdmittedRequest;
+  /** A bitmask of the write replicas that will not store the rows. */
+  readonly failed: number;
+}
+
+/**
+ * The time as of which a plan sees values as expired. It is the earlier of two readings, because a
+ * clock that has just run ahead would make the plan replace live values.
+ */
+export function planTimeOf(env: CoordinatorEnv, admitted: AdmittedRequest): number {
+  return Math.min(env.wall.ms, writeTimeOf(env, admitted));
+}
+
+/** The time from which the timestamp and the TTL of a put are computed. */
+export function writeTimeOf({ wall }: CoordinatorEnv, admitted: AdmittedRequest): number {
+  return wall.revise(admitted.startedAt, admitted.request.wallMs);
+}
+
+/** Fails a write that would remove data which has expired only by an unconfirmed clock. */
+export function checkExpiryConfirmed(
+  { wall, self }: CoordinatorEnv,
+  record: CausalRecord,
+  wallMs: number,
+): Failed | undefined {
+  const { confirmedMs } = wall;
+  if (wallMs <= confirmedMs) return undefined;
+  const isInDoubt =
+    isDead(record, wallMs) !== isDead(record, confirmedMs) ||
+    record.dots.some((dot) => isExpired(dot, wallMs) && !isExpired(dot, confirmedMs));
+  if (!isInDoubt) return undefined;
+  return failed(
+    "UNAVAILABLE",
+    `the key has expired by the clock of node ${self}, which the other nodes have not confirmed; ` +
+      "retry, or see gramme status",
+  );
+}
+
+/** Whether the next transaction of this node must see the rows that these replicas have stored. */
+export function isVisible(
+  { self }: CoordinatorEnv,
+  admitted: AdmittedRequest,
+  stored: number,
+): boolean {
+  const { writeReplicas, replicas, readNeeded, regions } = admitted;
+  if (writeReplicas.some((node, at) => node === self && (stored & (1 << at)) !== 0)) return true;
+  const sets = regions?.readSets ?? [{ mask: (1 << replicas.length) - 1, needed: readNeeded }];
+  return sets.some(({ mask, needed }) => bitCount(mask & ~stored) < needed);
+}

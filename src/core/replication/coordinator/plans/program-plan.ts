@@ -1,0 +1,297 @@
+/**
+ * The plan of a transaction: a program that reads and writes the keys of one slot or of one
+ * unsharded bucket, in isolation and with one atomic write. It runs on their preferred coordinator,
+ * after the earlier programs that use one of its keys (`plan-queues.ts`).
+ *
+ *     queued ──▶ running ──▶ prepare ──no used key has changed──▶ commit
+ *                   ▲           └─ a used key has changed ─┐
+ *                   └──────────────────────────────────────┘
+ *
+ * The keys of a program are not known in advance, so it first runs on views of the local rows, and
+ * the keys that it used are prepared afterwards. If that or any other write changes one of them,
+ * the program runs again. A key is read only once, so a repeated run normally commits at once. See
+ * docs/internals/decisions/0059-transactions.md.
+ */
+import { EMPTY_BYTES } from "../../../base/bytes.ts";
+import type { Instant } from "../../../base/instant.ts";
+import { CommandRun, type CommandSettings } from "../../../commands/command-run.ts";
+import type { CommandCall } from "../../../commands/command.ts";
+import { type Key, kindOf } from "../../../model/ring/key.ts";
+import { type CoreReceipt, type Outcome, type Failed, failed } from "../../../protocol/outcomes.ts";
+import { commandRequest } from "../../../protocol/requests.ts";
+import {
+  type ListedKeys,
+  type ListQuery,
+  type ProgramEnd,
+  type ProgramReply,
+  abortsProgram,
+} from "../../../protocol/transaction.ts";
+import { COMMIT_ROWS_MAX, commitTooLarge, type DraftKey, Draft } from "./draft.ts";
+import { emptyReceipt } from "../operation.ts";
+import { type PlannedWrite, type Commit, type Plan } from "./plan.ts";
+import { type Reads, NO_READS } from "../prepare.ts";
+import type { PlanQueues, QueuedPlan } from "./plan-queues.ts";
+import type { DeclaredRange } from "../prepared-range.ts";
+import { ProgramListings } from "./program-listings.ts";
+import { commandSettingsOf, runOnView } from "../reads/read-outcomes.ts";
+
+/** The failure of every command after the run has become useless. The program then runs again. */
+export const RUN_AGAIN: Failed = failed("CONFLICT", "the transaction has to run again");
+
+/** The prepare compares each listed range with each used key, without yielding. */
+const RANGE_KEY_PAIRS_MAX = 4_000_000;
+
+interface UsedKey extends DraftKey {
+  /** The version of the key when the view was opened. */
+  readonly version: number;
+  /** Whether a command has tried to change the key. */
+  isMutated: boolean;
+  readonly settings: CommandSettings;
+}
+
+/** One run of the program. */
+class Run {
+  /** Created at the first command, which has the time of the run. */
+  draft: Draft | undefined = undefined;
+  readonly opened: Map<Key, UsedKey> = new Map();
+  listings: ProgramListings | undefined = undefined;
+  /** The key that could not be opened. Its prepare loads the index, or repairs the row. */
+  blockedKey: Key | undefined = undefined;
+  /** Whether the run has stopped because an earlier program uses one of its keys. */
+  isInterrupted = false;
+  /** Why the run cannot commit. */
+  failure: Failed | undefined = undefined;
+  end: ProgramEnd | Failed | undefined = undefined;
+}
+
+export class ProgramPlan implements Plan {
+  readonly isIsolated = true;
+  readonly #queues: PlanQueues;
+  /** These two are set from the first call of `run` until the program commits or ends. */
+  #write: PlannedWrite | undefined = undefined;
+  #queued: QueuedPlan | undefined = undefined;
+  #run: Run | undefined = undefined;
+  #listed: DeclaredRange[] | undefined = undefined;
+  /**
+   * The time of the last run, if that has listed expired keys. The next run keeps it, or it would
+   * wait for the removal of further keys for as long as some expire.
+   */
+  #keptWallMs = Infinity;
+
+  constructor(queues: PlanQueues) {
+    this.#queues = queues;
+  }
+
+  reads(): Reads {
+    const run = this.#run;
+    if (run?.end === undefined || run.isInterrupted) return NO_READS;
+    const { opened, blockedKey, listings } = run;
+    if (blockedKey !== undefined) {
+      return { keys: [...opened.keys(), blockedKey], needsQuorum: true };
+    }
+    // A run that has failed needs no validation, unless it is going to be repeated.
+    const isAborted = run.failure !== undefined || "kind" in run.end;
+    if (listings !== undefined && !isAborted) {
+      const keys = [...new Set([...opened.keys(), ...listings.expired])];
+      return { keys, listed: listings.ranges(), listedAtMs: run.draft!.wallMs, needsQuorum: true };
+    }
+    return isAborted && !this.#isOutdated(run)
+      ? NO_READS
+      : { keys: [...opened.keys()], needsQuorum: true };
+  }
+
+  writes(): readonly Key[] {
+    const used = this.#run?.end === undefined ? [] : [...this.#run.opened.values()];
+    return used.filter(({ isMutated }) => isMutated).map(({ key }) => key);
+  }
+
+  run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
+    if (this.#write === undefined) {
+      this.#write = write;
+      this.#queued = this.#queues.arrive((at) => write.proceed(at));
+      this.#queues.join(this.#queued, write.admitted.rowId.key);
+    }
+    if (now >= write.keys.deadlineAt) return write.keys.timeoutFailure();
+    this.#queued!.isWaiting = this.#queued!.blockers > 0;
+    if (this.#queued!.isWaiting) return undefined;
+    const run = this.#run;
+    if (run?.end !== undefined && run.blockedKey === undefined && !this.#isOutdated(run)) {
+      const isAborted = run.failure !== undefined || "kind" in run.end;
+      if (isAborted || run.listings?.isCurrent() !== false) return this.#finish(run, run.end);
+    }
+    this.#keptWallMs = run !== undefined && keepsTime(run) ? run.draft!.wallMs : Infinity;
+    this.#run = new Run();
+    const { id, request, timer } = write.admitted;
+    timer.begin(now, "script");
+    write.env.effects.emit({
+      kind: "program-due",
+      run: id,
+      key: request.key,
+      program: request.value,
+    });
+    return undefined;
+  }
+
+  /** Runs a command of the program on the view of its key. */
+  call(now: Instant, wallMs: number, key: Key, call: CommandCall): ProgramReply | Failed {
+    const run = this.#run!;
+    if (run.failure !== undefined) return run.failure;
+    const { keys } = this.#write!;
+    run.draft ??= this.#newDraft(wallMs);
+    const opened = run.opened.get(key) ?? this.#open(now, run, key);
+    const outcome =
+      "kind" in opened
+        ? opened
+        : opened.version === keys.versionOf(opened.key)
+          ? this.#runCommand(now, run, opened, call)
+          : RUN_AGAIN;
+    if (outcome.kind === "failed" && abortsProgram(outcome)) run.failure ??= outcome;
+    return outcome;
+  }
+
+  /** Returns a page of keys, with the changes of the run. A failure ends the run. */
+  listKeys(wallMs: number, query: ListQuery): ListedKeys | Failed {
+    const run = this.#run!;
+    if (run.failure !== undefined) return run.failure;
+    const write = this.#write!;
+    run.draft ??= this.#newDraft(wallMs);
+    run.listings ??= new ProgramListings(write, (this.#listed ??= []), run.draft.wallMs);
+    const page = run.listings.list(query, run.opened.values());
+    if (!("kind" in page)) return page;
+    const { damagedKey } = run.listings;
+    if (damagedKey !== undefined && !write.keys.hasQuorum(damagedKey)) run.blockedKey = damagedKey;
+    return (run.failure = page);
+  }
+
+  endProgram(now: Instant, end: ProgramEnd | Failed): void {
+    const run = this.#run!;
+    run.end = end;
+    if ((run.listings?.rangeCount ?? 0) * run.opened.size > RANGE_KEY_PAIRS_MAX) {
+      const detail =
+        "the transaction uses too many ranges and keys; nothing was written, so split it";
+      run.failure ??= failed("VALUE_TOO_LARGE", detail);
+    }
+    this.#write!.proceed(now);
+  }
+
+  /** The next transaction of its keys starts before this one is acknowledged. */
+  onCommitted(now: Instant): void {
+    this.end(now);
+  }
+
+  end(now: Instant): void {
+    if (this.#write === undefined) return;
+    this.#write = undefined;
+    this.#run = undefined;
+    this.#queues.leave(now, this.#queued!);
+  }
+
+  #newDraft(wallMs: number): Draft {
+    return new Draft(this.#write!, Math.min(wallMs, this.#keptWallMs));
+  }
+
+  /** Whether the run is incomplete, or the keys that it has opened no longer look the same. */
+  #isOutdated({ opened, draft, isInterrupted }: Run): boolean {
+    if (isInterrupted || draft?.isAheadOfClock === true) return true;
+    const { keys } = this.#write!;
+    for (const used of opened.values()) {
+      if (used.version !== keys.versionOf(used.key) || draft!.isExpiring(used)) return true;
+    }
+    return false;
+  }
+
+  #open(now: Instant, run: Run, key: Key): UsedKey | Failed {
+    const { env, admitted, keys } = this.#write!;
+    if (kindOf(key) !== "plain" || !env.layout().partitioner.areTogether(admitted.rowId.key, key)) {
+      const detail = "a transaction can use only plain keys of one slot or one unsharded bucket";
+      return failed("INVALID_REQUEST", detail);
+    }
+    this.#queues.join(this.#queued!, key);
+    if (this.#queued!.blockers > 0) {
+      run.isInterrupted = true;
+      return RUN_AGAIN;
+    }
+    const opened = run.draft!.open(now, key);
+    if (opened === undefined || ("kind" in opened && !keys.hasQuorum(key))) run.blockedKey = key;
+    if (opened === undefined || "kind" in opened) return opened ?? RUN_AGAIN;
+    const { view, collection } = opened;
+    const settings = commandSettingsOf(env, admitted, key, COMMIT_ROWS_MAX);
+    const used = {
+      key,
+      view,
+      collection,
+      version: keys.versionOf(key),
+      isMutated: false,
+      settings,
+    };
+    run.opened.set(key, used);
+    return used;
+  }
+
+  #runCommand(now: Instant, run: Run, opened: UsedKey, call: CommandCall): ProgramReply | Failed {
+    const { env, admitted } = this.#write!;
+    const { key, view } = opened;
+    const { effect } = call.command;
+    env.sizeLimits.onUse(now, key);
+    opened.isMutated ||= effect !== "read";
+    const excess = effect === "write" ? this.#checkQuota(run, opened, call) : undefined;
+    if (excess !== undefined) return excess;
+    const { changeCount, writtenBytes } = view;
+    const commandRun = new CommandRun(call, opened.settings);
+    const failure = runOnView(env, commandRun, view);
+    if (failure !== undefined) {
+      // A view cannot undo a change, so half of a command would be committed.
+      if (view.changeCount !== changeCount) run.failure = failure;
+      return failure;
+    }
+    if (!commandRun.isDone) return (run.failure = commitTooLarge(env));
+    return {
+      kind: "reply",
+      command: call.command,
+      reply: commandRun.reply,
+      events: commandRun.events,
+      existed: commandRun.existed,
+      context: EMPTY_BYTES,
+      receipt: emptyReceipt(env, admitted),
+      writtenBytes: view.writtenBytes - writtenBytes,
+    };
+  }
+
+  /** The keys and bytes that earlier commands have added count toward the bucket's limit. */
+  #checkQuota({ opened }: Run, own: UsedKey, call: CommandCall): Failed | undefined {
+    const { env, admitted } = this.#write!;
+    const limit = env.sizeLimits.of(own.key);
+    if (limit === undefined) return undefined;
+    let [otherKeys, bytes] = [0, 0];
+    for (const { view } of opened.values()) {
+      bytes += view.addedBytes;
+      if (view === own.view || view.steps.length === 0) continue;
+      otherKeys += Number(view.dataType !== undefined) - Number(!view.stored.header.isTombstone);
+    }
+    return limit.check(commandRequest(own.key, call), admitted.rowId.partition, otherKeys, bytes);
+  }
+
+  #finish(run: Run, end: ProgramEnd | Failed): Commit | Outcome {
+    const { env, admitted } = this.#write!;
+    if (run.failure !== undefined) return run.failure;
+    if ("kind" in end) return end;
+    const resultOf = (receipt: CoreReceipt): Outcome => {
+      return { kind: "result", result: end.result, context: EMPTY_BYTES, receipt };
+    };
+    const mutated = end.commits ? [...run.opened.values()].filter((used) => used.isMutated) : [];
+    const changes = run.draft?.allChanges(mutated) ?? [];
+    if ("kind" in changes) return changes;
+    if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
+    const keys = mutated.filter(isWritten).map(({ key }) => key);
+    return { kind: "commit", changes, keys, isIsolated: true, onQuorum: resultOf };
+  }
+}
+
+function keepsTime({ listings, opened, draft }: Run): boolean {
+  if (listings === undefined || listings.expired.size === 0) return false;
+  return ![...opened.values()].some((used) => draft!.isExpiring(used));
+}
+
+function isWritten({ view }: DraftKey): boolean {
+  return view.steps.length > 0;
+}

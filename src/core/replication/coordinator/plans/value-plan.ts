@@ -1,0 +1,309 @@
+/**
+ * The plan of a put, and of a delete with a context. Unlike a mutation, these replace versions of a
+ * key: each delta covers a causal context. `coveredBy` says which one.
+ *
+ * A single overwrite skips prepare, and is validated by the replica that accepts its proposal
+ * instead. If the replicas refuse it because of other live dots, it runs again with a prepare.
+ */
+import type { Instant } from "../../../base/instant.ts";
+import {
+  EMPTY_CONTEXT,
+  type CausalContext,
+  contains,
+  joinContexts,
+} from "../../../model/causality/context.ts";
+import { resetsFor, resetsForOtherActors } from "../../../model/causality/counter.ts";
+import { type HybridTime } from "../../../model/causality/hybrid-time.ts";
+import {
+  putDelta,
+  EXPIRING,
+  MARKER,
+  deleteDelta,
+  COUNT,
+  REGISTER,
+  EMPTY_RECORD,
+  CausalRecord,
+} from "../../../model/causality/record.ts";
+import {
+  nextTime,
+  registerPayload,
+  isDead,
+  keyExpiryOf,
+  survivingSiblings,
+  withExpired,
+  expiringPayload,
+} from "../../../model/causality/register.ts";
+import { sealContext } from "../../../model/causality/sealed-context.ts";
+import { clientContextOf } from "../../../model/crdt/client-context.ts";
+import { hasMarker } from "../../../model/crdt/data-type.ts";
+import type { Key } from "../../../model/ring/key.ts";
+import { type AtomicItem } from "../../../protocol/atomic-batch.ts";
+import { type Outcome, type Failed, failed } from "../../../protocol/outcomes.ts";
+import type { ClientRequest, BucketMode } from "../../../protocol/requests.ts";
+import { DAMAGED } from "../../../storage/engine.ts";
+import type { CoordinatorEnv } from "../env.ts";
+import { damagedRow, nextDotOf, type NewDot } from "../local-rows.ts";
+import { CommandPlan } from "./command-plan.ts";
+import { type AdmittedRequest, contextFor } from "../operation.ts";
+import { type Reads, NO_READS, type PreparedRow } from "../prepare.ts";
+import {
+  type PlannedWrite,
+  checkExpiryConfirmed,
+  planTimeOf,
+  writeTimeOf,
+  type Commit,
+  type Plan,
+} from "./plan.ts";
+import { readsNewest } from "../../../protocol/requests.ts";
+import { versionOfDots } from "../../../model/crdt/key-version.ts";
+
+export interface ValueItem extends Omit<AtomicItem, "context"> {
+  readonly context: CausalContext | undefined;
+}
+
+type Put = Pick<ClientRequest, "key" | "value" | "ttlMs">;
+
+export class ValuePlan implements Plan {
+  readonly #item: ValueItem;
+  /** Set if the request covers the marker of a large collection, and so must clear its chunks. */
+  #clearing: CommandPlan | undefined = undefined;
+  #hasRead = false;
+
+  constructor({ request: { operation, key, value, ttlMs }, context }: AdmittedRequest) {
+    this.#item = { operation: operation === "put" ? "put" : "delete", key, value, ttlMs, context };
+  }
+
+  reads(now: Instant, write: PlannedWrite): Reads {
+    if (this.#clearing !== undefined) return this.#clearing.reads(now, write);
+    const { env, admitted } = write;
+    const item = this.#item;
+    const row = write.keys.row(item.key);
+    if (row !== DAMAGED && clearsChunks(write, item, row.record)) {
+      return this.#mustForward(write) ? NO_READS : { keys: [item.key], needsQuorum: true };
+    }
+    const isExpired = row !== DAMAGED && isPutOnExpired(write, item, row.record);
+    this.#hasRead ||= isOverwrite(admitted.request.mode, item) && mustReadFirst(env, admitted);
+    if (!isExpired && !this.#hasRead) return NO_READS;
+    // Only a read quorum is sure to have the dots that an overwrite has failed to replace.
+    return { keys: [item.key], needsQuorum: isExpired || admitted.hasConflict === true };
+  }
+
+  writes(): readonly Key[] {
+    return [this.#item.key];
+  }
+
+  run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
+    const { env, admitted, keys } = write;
+    if (this.#clearing !== undefined) return this.#clearing.run(now, write);
+    const item = this.#item;
+    const row = keys.row(item.key);
+    if (item.operation === "put" && row === DAMAGED) return damagedRow(env);
+    if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
+    const record = row === DAMAGED ? EMPTY_RECORD : row.record;
+    if (clearsChunks(write, item, record)) {
+      if (!this.#mustForward(write)) {
+        return (this.#clearing = new CommandPlan(admitted)).run(now, write);
+      }
+      env.restart(now, admitted.id, { needsIndex: true });
+      return undefined;
+    }
+    if (row === DAMAGED || item.operation === "delete") return planDelete(write, item, record);
+    const delta = putDeltaOf(write, item, row, nextTime(record, writeTimeOf(env, admitted)));
+    if ("kind" in delta) return delta;
+    const isValidated = isOverwrite(admitted.request.mode, item) && !this.#hasRead;
+    return putCommit(env, admitted.request, delta, isValidated);
+  }
+
+  end(now: Instant, outcome: Outcome | undefined): void {
+    this.#clearing?.end(now, outcome);
+  }
+
+  /** Only the preferred coordinator should load the index, so the put is routed again first. */
+  #mustForward({ admitted: { request, needsIndex } }: PlannedWrite): boolean {
+    if (request.mode === "linearizable") return false;
+    return request.operation === "put" && needsIndex !== true;
+  }
+}
+
+export function putCommit(
+  env: CoordinatorEnv,
+  request: ClientRequest,
+  delta: CausalRecord,
+  isValidated: boolean,
+): Commit {
+  return {
+    kind: "commit",
+    changes: [{ key: request.key, delta, isMinted: true }],
+    isOverwrite: isValidated,
+    onQuorum: (receipt) => {
+      const context = contextFor(env, request, delta.context);
+      if (request.ignoresContext) return { kind: "stored", context, receipt };
+      return { kind: "stored", context, receipt, version: versionOfDots(delta) };
+    },
+  };
+}
+
+/** Whether the coordinator and one other replica have every earlier write with the same quorum. */
+export function areTwoEnough({
+  replicas,
+  writeNeeded,
+}: Pick<AdmittedRequest, "replicas" | "writeNeeded">): boolean {
+  return writeNeeded <= 2 || replicas.length <= 3;
+}
+
+function mustReadFirst(env: CoordinatorEnv, admitted: AdmittedRequest): boolean {
+  const { hasConflict = false, rowId } = admitted;
+  return hasConflict || env.isRefilling(rowId.partition) || !areTwoEnough(admitted);
+}
+
+/** Whether the item replaces the key's current state, and not only the versions of its context. */
+export function isOverwrite(mode: BucketMode, { operation, context }: ValueItem): boolean {
+  return (
+    operation === "put" && (readsNewest(mode) || (mode === "overwrite" && context === undefined))
+  );
+}
+
+/** Whether the put would remove values because of a TTL that another replica may have extended. */
+export function isPutOnExpired(
+  { env, admitted }: PlannedWrite,
+  item: ValueItem,
+  record: CausalRecord,
+): boolean {
+  if (item.operation !== "put" || isOverwrite(admitted.request.mode, item)) return false;
+  return keyExpiryOf(record) <= planTimeOf(env, admitted);
+}
+
+/** Whether the item covers the marker of a large collection, and so must clear its chunks. */
+export function clearsChunks(
+  { env, admitted, keys }: PlannedWrite,
+  item: ValueItem,
+  header: CausalRecord,
+): boolean {
+  if (!hasMarker(header)) {
+    return isOverwrite(admitted.request.mode, item) && keys.hasUnmarkedChunks(item.key);
+  }
+  const covered =
+    item.operation === "put"
+      ? coveredBy(admitted.request.mode, header, item.context, planTimeOf(env, admitted))
+      : item.context!;
+  return header.dots.some((dot) => dot.kind === MARKER && contains(covered, dot, dot.n));
+}
+
+/** Returns the context that a put replaces, both in `current` and on other replicas. */
+function coveredBy(
+  mode: BucketMode,
+  current: CausalRecord,
+  context: CausalContext | undefined,
+  wallMs: number,
+): CausalContext {
+  const replacesAll = readsNewest(mode) || (mode === "overwrite" && context === undefined);
+  const covered = joinContexts(
+    replacesAll ? current.context : EMPTY_CONTEXT,
+    context ?? EMPTY_CONTEXT,
+  );
+  return withExpired(covered, current, wallMs);
+}
+
+function planDelete(
+  { env, admitted }: PlannedWrite,
+  item: ValueItem,
+  record: CausalRecord,
+): Commit | Failed {
+  // An eviction that spared the later writes would leave a part of a counter or a collection.
+  const isWholeKey = admitted.isWanted !== undefined && admitted.request.mode === "linearizable";
+  if (isWholeKey && record.dots.some((dot) => !contains(item.context!, dot, dot.n))) {
+    return failed("CONFLICT", "the key was written after it was chosen for eviction");
+  }
+  const { delta, existed } = tombstoneOf(record, item.context!, env.wall.ms);
+  const context = contextFor(env, admitted.request, delta.context);
+  return {
+    kind: "commit",
+    changes: [{ key: item.key, delta, isMinted: false }],
+    onQuorum: (receipt) => ({
+      kind: "deleted",
+      existed,
+      context,
+      receipt: { ...receipt, siblings: 0 },
+    }),
+  };
+}
+
+/** Returns the delta that puts a value into a row under a new dot. */
+export function putDeltaOf(
+  { env, admitted }: PlannedWrite,
+  put: ValueItem,
+  { stored, record }: PreparedRow,
+  time: HybridTime,
+): CausalRecord | Failed {
+  const { mode } = admitted.request;
+  const wallMs = writeTimeOf(env, admitted);
+  const planMs = planTimeOf(env, admitted);
+  const covered = coveredBy(mode, record, put.context, Math.min(planMs, env.wall.confirmedMs));
+  // A new value can stand beside expired siblings, but the expired TTL of its key would hide it.
+  const needsExpiry = !isOverwrite(mode, put) && keyExpiryOf(record) <= planMs;
+  const next =
+    (needsExpiry ? checkExpiryConfirmed(env, record, planMs) : undefined) ??
+    checkSiblingLimits(env, put, record, covered) ??
+    // A full disk can leave siblings in the stored row that this node knows to be replaced.
+    (record === stored.record ? undefined : checkSiblingLimits(env, put, stored.record, covered)) ??
+    nextDotOf(env, put.key, stored, joinContexts(record.context, covered));
+  return "kind" in next ? next : valueDelta(put, wallMs, record, covered, next, time);
+}
+
+/** Returns the delta that replaces the covered dots of `current` with a value under a new dot. */
+export function valueDelta(
+  { value, ttlMs }: Put,
+  wallMs: number,
+  current: CausalRecord,
+  covered: CausalContext,
+  next: NewDot,
+  time: HybridTime,
+): CausalRecord {
+  // Copied field by field, because a spread took a tenth of the coordinator's CPU time.
+  const { high, low, epoch, n } = next;
+  const kind = ttlMs === 0 ? REGISTER : EXPIRING;
+  const payload =
+    ttlMs === 0 ? registerPayload(time, value) : expiringPayload(time, wallMs + ttlMs, value);
+  const dot = { high, low, epoch, n, kind, path: "", payload };
+  if (!current.dots.some((each) => each.kind === COUNT)) return putDelta(covered, dot);
+  const replaced = current.dots.filter((each) => contains(covered, each, each.n));
+  return putDelta(covered, dot, resetsForOtherActors(current, replaced, next));
+}
+
+/**
+ * Checks the number and size of the siblings that the put would leave. Replicas never reject a
+ * write for these limits, so the coordinator has to.
+ */
+function checkSiblingLimits(
+  env: CoordinatorEnv,
+  put: Put,
+  current: CausalRecord,
+  covered: CausalContext,
+): Failed | undefined {
+  const { siblingsMax, recordBytesMax } = env.config;
+  const left = survivingSiblings(current, covered);
+  const count = left.count + 1;
+  const bytes = left.bytes + put.value.length;
+  if (count <= siblingsMax && bytes <= recordBytesMax) return undefined;
+  const [unit, got, setting, needed] =
+    count > siblingsMax
+      ? (["siblings", count, "request.siblingsMax", siblingsMax] as const)
+      : (["bytes of siblings", bytes, "request.recordBytesMax", recordBytesMax] as const);
+  return failed(
+    "TOO_MANY_SIBLINGS",
+    `the put would leave ${got} ${unit}, but ${setting} is ${needed}; read the key, ` +
+      "merge its siblings, and put the result with the context",
+    { needed, got, context: sealContext(env.secret, put.key, clientContextOf(current)) },
+  );
+}
+
+/** Returns the delta that deletes the covered dots, and whether a live value is among them. */
+export function tombstoneOf(
+  observed: CausalRecord,
+  covered: CausalContext,
+  wallMs: number,
+): { readonly delta: CausalRecord; readonly existed: boolean } {
+  const deleted = observed.dots.filter((dot) => contains(covered, dot, dot.n));
+  const existed = deleted.length > 0 && !isDead(new CausalRecord(covered, deleted), wallMs);
+  return { delta: deleteDelta(covered, resetsFor(deleted)), existed };
+}

@@ -1,0 +1,341 @@
+/** Runs `gramme backup --follow` and `gramme restore --at` as real processes. */
+import assert from "node:assert/strict";
+import { randomInt } from "node:crypto";
+import { readdirSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Archive } from "#src/cli/backup/archive/archive.ts";
+import { lostRows } from "#src/cli/backup/archive/manifest.ts";
+import { followBackup } from "#src/cli/backup/archive/take-backup.ts";
+import { DirectoryStore } from "#src/cli/backup/storage/directory-store.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { type Bucket, connect } from "gramme/client";
+import { newDirectory } from "../../support/backups.ts";
+import { Dev, gramme, grammeJson, RunningProcess } from "../../support/clusters/cli.ts";
+import { copyBackend } from "../../support/copy-backend.ts";
+import { eventually } from "../../support/eventually.ts";
+import { LocalCluster, put } from "../../support/clusters/local-cluster.ts";
+import { freeBasePort } from "../../support/ports.ts";
+import { RawRedisClient } from "../../support/redis/raw-redis-client.ts";
+import { withRows } from "../../support/partition-rows.ts";
+
+const ACCOUNTS = Array.from({ length: 20 }, (_, at) => `account ${at}`);
+const ELEMENTS = Array.from({ length: 8_000 }, (_, at) => `e${at}`);
+const TELLERS = ["teller 0", "teller 1"];
+const WITHIN_MS = 120_000;
+/** GC aborts a request that lasts for two epochs, so an epoch is as long as the default timeout. */
+const QUICK_GC = { partitions: 16, tombstones: { gcEpochMs: 1_000, gcIntervalMs: 50 } };
+
+interface Period {
+  readonly from: string;
+  readonly to: string;
+}
+
+async function follow(t: TestContext, ...args: string[]): Promise<RunningProcess> {
+  const running = await RunningProcess.start(["backup", "--follow", ...args]);
+  t.after(() => running.kill("SIGKILL"));
+  return running;
+}
+
+async function periodsOf(dir: string): Promise<readonly Period[]> {
+  return (await grammeJson(["verify", dir]))["periods"] as Period[];
+}
+
+/** Runs an operation again and again, and records when each run began and was acknowledged. */
+class Loop {
+  readonly runs: { readonly beganAt: number; acknowledgedAt: number }[] = [];
+  readonly ended: Promise<void>;
+
+  constructor(signal: AbortSignal, run: (number: number) => Promise<unknown>) {
+    this.ended = (async () => {
+      while (!signal.aborted) {
+        const timing = { beganAt: Date.now(), acknowledgedAt: Infinity };
+        await run(this.runs.push(timing));
+        timing.acknowledgedAt = Date.now();
+        await sleep(2);
+      }
+    })();
+  }
+
+  /** Returns the least and the greatest number of runs that a restore of this moment may have. */
+  boundsAt(ms: number): readonly [number, number] {
+    return [
+      this.runs.filter(({ acknowledgedAt }) => acknowledgedAt < ms - 1_000).length,
+      this.runs.filter(({ beganAt }) => beganAt <= ms + 1_000).length,
+    ];
+  }
+}
+
+function transfer(bank: Bucket<number>, teller: string, number: number): Promise<void> {
+  const first = randomInt(ACCOUNTS.length - 1);
+  const [from, to, amount] = [ACCOUNTS[first]!, ACCOUNTS[first + 1]!, randomInt(-9, 10)];
+  return bank.transaction(async (tx) => {
+    const [left, right] = [await tx.get(from), await tx.get(to)];
+    tx.put(from, left! - amount);
+    tx.put(to, right! + amount);
+    tx.put(teller, number);
+  });
+}
+
+test("follow: restores of random moments under load are consistent and on time", async (t) => {
+  const [sourcePort, targetPort] = [await freeBasePort(3), await freeBasePort(1)];
+  const source = await Dev.start(["--redis-port", `${sourcePort}`]);
+  t.after(() => source.stop());
+  await using db = await connect(source.addresses, { requestTimeoutMs: 20_000 });
+  using redis = new RawRedisClient(sourcePort);
+  const bank = db.bucket<number>("bank");
+  await bank.configure({ sharded: false });
+  for (const account of ACCOUNTS) await bank.put(account, 100);
+  assert.match(await redis.send(`RPUSH list ${ELEMENTS.join(" ")}`), /8000/);
+
+  const load = new AbortController();
+  t.after(() => load.abort());
+  const tellers = TELLERS.map((name) => new Loop(load.signal, (n) => transfer(bank, name, n)));
+  const moves = new Loop(load.signal, async () => {
+    assert.match(await redis.send("LMOVE list list LEFT RIGHT"), /e\d+/);
+  });
+  const [dir, plain] = [newDirectory(), newDirectory()];
+  const args = [dir, "--base-interval", "3s", ...source.nodeFlags];
+  const killed = await follow(t, ...args);
+  const { moment } = await source.json(["backup", plain]);
+  await killed.stop("SIGKILL");
+  const resumed = await follow(t, ...args);
+  assert.match(resumed.stdout, /^continuing the base backup/);
+  const hasBases = async (): Promise<void> => assert.match(resumed.stdout, /finished[^]*finished/);
+  await eventually("two more base backups", hasBases, WITHIN_MS);
+  assert.equal(await resumed.stop(), 0, resumed.stderr);
+  load.abort();
+  await Promise.all([moves, ...tellers].map(({ ended }) => ended));
+  await source.stop();
+
+  const [period, ...others] = await periodsOf(dir);
+  assert.deepEqual(others, []);
+  const target = await Dev.start(["--memory", "--redis-port", `${targetPort}`], 1);
+  t.after(() => target.stop());
+  await using restored = await connect(target.addresses, { requestTimeoutMs: 20_000 });
+  using restoredRedis = new RawRedisClient(targetPort);
+  const check = async (location: string, ms: number): Promise<void> => {
+    const at = new Date(ms).toISOString();
+    await target.json(["restore", location, "--at", at, "--exact"]);
+    const get = (key: string): Promise<number | undefined> =>
+      restored.bucket<number>("bank").get(key);
+    const balances = await Promise.all(ACCOUNTS.map(get));
+    assert.equal(
+      balances.reduce((sum: number, each) => sum + each!, 0),
+      2_000,
+      at,
+    );
+    for (const [index, teller] of TELLERS.entries()) {
+      const [[least, most], count = 0] = [tellers[index]!.boundsAt(ms), await get(teller)];
+      assert.ok(least <= count && count <= most, `${at}: ${count} transfers, not ${least}-${most}`);
+    }
+    const list = (await restoredRedis.send("LRANGE list 0 -1")).match(/e\d+/g)!;
+    const turn = ELEMENTS.indexOf(list[0]);
+    assert.deepEqual([...list], [...ELEMENTS.slice(turn), ...ELEMENTS.slice(0, turn)], at);
+    const [least, most] = moves.boundsAt(ms);
+    const count = least + ((turn - (least % list.length) + list.length) % list.length);
+    assert.ok(count <= most, `${at}: ${count} moves, not ${least}-${most}`);
+  };
+  await check(plain, Date.parse(String(moment)));
+  for (let round = 0; round < 20; round++) {
+    await check(dir, randomInt(Date.parse(period!.from), Date.parse(period!.to) + 1));
+  }
+  t.diagnostic(`${tellers[0]!.runs.length} transfers per teller, ${moves.runs.length} moves`);
+});
+
+test("follow: a gap ends a period, and the retention prunes old periods", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
+  t.after(() => cluster.stop());
+  const [dir, node] = [newDirectory(), ["--node", cluster.addresses[0]!]];
+  const cli = (...args: string[]) => grammeJson([...args, ...node]);
+  await cli("put", "a", "1");
+  const first = await follow(t, dir, ...node);
+  await cli("bucket", "set", "default", "--ttl", "1h");
+  const early = await eventually("the settings are archived", async () => {
+    const { moment, settings } = await cli("restore", dir, "--dry-run");
+    assert.deepEqual(settings, [{ bucket: "default", result: "present" }]);
+    return String(moment);
+  });
+  await cli("put", "b", "2");
+  await cli("bucket", "set", "default", "--ttl", "2h");
+  assert.equal(await first.stop(), 0, first.stderr);
+  assert.equal((await grammeJson(["verify", dir]))["keys"], 2);
+
+  // The node keeps its data in memory, so the restart loses its journal.
+  await cluster.nodes[0]!.stop();
+  const during = new Date().toISOString();
+  await cluster.startNode(0);
+  const second = await follow(t, dir, ...node);
+  assert.equal(await second.stop(), 0, second.stderr);
+  assert.match(second.stderr, /the journal has a gap/);
+  const periods = (await periodsOf(dir)).map(({ from, to }) => `${from} to ${to}`);
+  assert.equal(periods.length, 2);
+  for (const at of [during, "2020-01-01T00:00Z", "2200-01-01 00:00+01:00"]) {
+    const { code, stderr } = await gramme(["restore", dir, "--at", at, ...node]);
+    assert.equal(code, 2, stderr);
+    assert.ok(stderr.includes(`recoverable period: ${periods.join(", ")}`), stderr);
+  }
+  const newest = await gramme(["restore", dir, ...node]);
+  assert.match(newest.stderr, /has 1 keys before its last gap, and 0 after it.*--at/s);
+  for (const at of ["2026-03-01T14:30:00", "2026-02-30T00:00Z", "yesterday"]) {
+    assert.match((await gramme(["verify", dir, "--at", at])).stderr, /a time with a zone/);
+  }
+  assert.equal((await grammeJson(["verify", dir, "--at", early]))["keys"], 1);
+  assert.equal((await cli("restore", dir, "--at", early))["restored"], 1);
+  assert.deepEqual((await cli("bucket", "show", "default"))["settings"], { ttlMs: 3_600_000 });
+
+  // Only verify reads a period other than the one that is restored.
+  rmSync(join(dir, "00000001-journal-00000001"));
+  assert.match((await gramme(["verify", dir])).stdout, /00000001-journal-00000001 is missing/);
+
+  const third = await follow(t, dir, "--base-interval", "1s", "--retention", "1s", ...node);
+  await eventually("the pruning of a base in the current chain", async () => {
+    const names = readdirSync(dir);
+    assert.ok(!names.some((name) => /^00000001|^00000002-journal-00000001/.test(name)));
+  });
+  assert.equal(await third.stop(), 0, third.stderr);
+  const { keys, periods: kept } = await grammeJson(["verify", dir]);
+  assert.deepEqual([keys, (kept as Period[]).length], [1, 1]);
+  assert.equal((await gramme(["backup", newDirectory(), "--retention", "1d", ...node])).code, 2);
+});
+
+test("follow: waits while a quorum is down, and continues without a gap", async (t) => {
+  const dev = await Dev.start(["--memory"]);
+  const paused = (await dev.pids()).get("n1")!;
+  t.after(() => {
+    process.kill(paused, "SIGCONT");
+    return dev.stop();
+  });
+  const [dir, node] = [newDirectory(), ["--node", dev.addresses[0]!]];
+  await dev.killNode("n2");
+  const running = await follow(t, dir, "--base-interval", "1s", ...node);
+  await grammeJson(["put", "before", "1", ...node]);
+  process.kill(paused, "SIGSTOP");
+  const logs = (message: RegExp): Promise<void> =>
+    eventually(`${message}`, async () => assert.match(running.stderr, message), WITHIN_MS);
+  await logs(/the journal waits for unreachable members/);
+  process.kill(paused, "SIGCONT");
+  await logs(/the journal advances again/);
+  await eventually("a write", () => grammeJson(["put", "after", "1", ...node]));
+  assert.equal(await running.stop(), 0, running.stderr);
+  const { keys, periods } = await grammeJson(["verify", dir]);
+  assert.deepEqual([keys, (periods as Period[]).length], [2, 1]);
+});
+
+test("follow: an unreadable key does not discard a base backup", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
+  const client = await RemoteClient.connect(cluster.addresses);
+  t.after(() => client.close().then(() => cluster.stop()));
+  for (const name of ["good", "bad"]) await put(client, name, Uint8Array.of(1));
+  const gateway = copyBackend(client, async (node, request, timeoutMs) => {
+    const response = await client.copy(node, request, timeoutMs);
+    if (response.kind !== "blocks-response") return response;
+    const bad = { key: keyOf("test", "bad"), record: new Uint8Array() };
+    return withRows(response, (row) => (row.key === bad.key ? bad : row));
+  });
+  const [dir, stop, lost] = [newDirectory(), new AbortController(), new Array<string>()];
+  const archive = await Archive.openOrCreate(new DirectoryStore(dir), { clusterId: "test" });
+  await followBackup(gateway, archive, {
+    timeoutMs: 10_000,
+    baseIntervalMs: WITHIN_MS,
+    retentionMs: WITHIN_MS,
+    signal: stop.signal,
+    onBase: (manifest) => {
+      lost.push(...lostRows(manifest).map(({ key }) => key));
+      stop.abort();
+    },
+  });
+  assert.deepEqual(lost, ["bad"]);
+  const { code, stdout } = await gramme(["verify", dir]);
+  assert.equal(code, 0);
+  assert.match(stdout, /recoverable from [^]*1 key,[^]*lacks 1 row that no replica could read/);
+});
+
+test("follow: archives a key that is restored after its tombstone is gone", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: QUICK_GC });
+  t.after(() => cluster.stop());
+  const [dir, node] = [newDirectory(), ["--node", cluster.addresses[0]!]];
+  await using db = await connect(cluster.addresses);
+  await db.configure({ journal: { retentionMs: WITHIN_MS } });
+  await db.put("ada", 1);
+  const running = await follow(t, dir, ...node);
+  const [{ to: at }] = (await periodsOf(dir)) as [Period];
+  await db.delete("ada");
+  using feed = db.changes({ consumer: "indexer" });
+  await feed.start();
+  await eventually("tombstone GC", async () => {
+    assert.equal(cluster.nodes[0]!.host.row(keyOf("default", "ada")), undefined);
+  });
+  const restored = await grammeJson(["restore", dir, "--at", at, ...node]);
+  assert.equal(restored["restored"], 1);
+  assert.equal(await running.stop(), 0, running.stderr);
+  assert.equal((await grammeJson(["verify", dir]))["keys"], 1);
+
+  await grammeJson(["restore", dir, "--at", at, "--exact", ...node]);
+  assert.equal(await db.removeConsumer("indexer"), true, "the restore has kept the consumer");
+});
+
+test("follow: a new cluster gets the dead letters, but not the cursor, of a consumer", async (t) => {
+  const [lost, spare] = [
+    await LocalCluster.start({ count: 1 }),
+    await LocalCluster.start({ count: 1 }),
+  ];
+  t.after(() => Promise.all([lost.stop(), spare.stop()]));
+  await using db = await connect(lost.addresses);
+  await db.configure({ journal: { retentionMs: WITHIN_MS } });
+  const options = { untilCaughtUp: true, retries: 0, onError: () => {} };
+  const failAt = async (key: string, length: number): Promise<void> => {
+    await db.put(key, "x".repeat(length));
+    await db.consume("worker", () => assert.fail(), { ...options, snapshot: true });
+  };
+  const dir = newDirectory();
+  await failAt("in the base", 1);
+  const running = await follow(t, dir, "--node", lost.addresses[0]!);
+  await failAt("in the journal", 300_000);
+  assert.equal(await running.stop(), 0, running.stderr);
+  await grammeJson(["restore", dir, "--node", spare.addresses[0]!]);
+
+  await using restored = await connect(spare.addresses);
+  const letters = restored.deadLetters("worker");
+  for await (const { id } of letters) await letters.replay(id);
+  const lengths = new Set<number>();
+  await restored.consume("worker", ({ value }) => lengths.add((value as string).length), options);
+  assert.deepEqual([lengths, await letters.toArray()], [new Set([1, 300_000]), []]);
+});
+
+test("follow: starts over after a damaged manifest or last segment", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
+  t.after(() => cluster.stop());
+  const [dir, node] = [newDirectory(), ["--node", cluster.addresses[0]!]];
+  await grammeJson(["put", "a", "1", ...node]);
+  assert.equal(await (await follow(t, dir, ...node)).stop(), 0);
+  for (const kind of ["manifest", "journal"]) {
+    const name = readdirSync(dir)
+      .toSorted()
+      .findLast((each) => each.includes(kind))!;
+    writeFileSync(join(dir, name), "damaged");
+    const next = await follow(t, dir, ...node);
+    assert.equal(await next.stop(), 0, next.stderr);
+    assert.ok(next.stderr.includes(`${name} is unreadable`), next.stderr);
+    assert.equal((await grammeJson(["restore", dir, "--dry-run", ...node]))["present"], 1);
+  }
+  assert.equal((await gramme(["verify", dir])).code, 6);
+});
+
+test("follow: a damaged segment does not block the moments before it", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
+  t.after(() => cluster.stop());
+  const [dir, node] = [newDirectory(), ["--node", cluster.addresses[0]!]];
+  const running = await follow(t, dir, ...node);
+  const segments = (): string[] => readdirSync(dir).filter((name) => /journal-\d+$/.test(name));
+  const [at, count] = [new Date().toISOString(), segments().length];
+  await eventually("three more segments", async () => {
+    await grammeJson(["put", "a", "1", ...node]);
+    assert.ok(segments().length >= count + 3);
+  });
+  assert.equal(await running.stop(), 0, running.stderr);
+  writeFileSync(join(dir, segments().toSorted().at(-1)!), "damaged");
+  assert.equal((await grammeJson(["restore", dir, "--at", at, ...node]))["restored"], 0);
+});

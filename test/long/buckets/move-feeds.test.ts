@@ -1,0 +1,139 @@
+/** Tests change feeds and handlers while the bucket that they read or write moves. */
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { after, test } from "node:test";
+import { type Bucket, type Changes, connect, GrammeError, json } from "gramme";
+import { LocalCluster } from "../../support/clusters/local-cluster.ts";
+
+const JOURNAL = { journal: { retentionMs: 600_000 } };
+const LINEARIZABLE = { mode: "linearizable" } as const;
+const KEYS = 8;
+
+const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
+/** The moves have their own client, so that the other one learns of them late. */
+const [db, operator] = [await connect(cluster.addresses), await connect(cluster.addresses)];
+after(async () => {
+  await Promise.all([db.close(), operator.close()]);
+  await cluster.stop();
+});
+
+function move({ name }: Bucket<number>, sharded: boolean): Promise<unknown> {
+  return operator.bucket(name).configure({ sharded });
+}
+
+/** A source whose values count up, and a consumer that copies each of them to a new key. */
+class Fixture {
+  readonly source: Bucket<number> = db.bucket<number>(randomUUID());
+  readonly target: Bucket<number> = db.bucket<number>(randomUUID());
+  readonly written: number[] = [];
+  /** Leaves the consumer as if its process had died before it committed a cursor. */
+  rewind!: () => Promise<unknown>;
+
+  static async create(mode: "linearizable" | "overwrite", snapshot = false): Promise<Fixture> {
+    const it = new Fixture();
+    await it.source.configure({ mode, ...JOURNAL });
+    await it.target.configure(LINEARIZABLE);
+    using feed = it.source.changes({ consumer: "worker", snapshot });
+    await feed.start();
+    const records = db.bucket("_consumers", json(), LINEARIZABLE);
+    const state = await records.get(`${it.source.name}/worker`);
+    it.rewind = () => records.put(`${it.source.name}/worker`, state);
+    return it;
+  }
+
+  /** Writes each key once. */
+  async write(): Promise<void> {
+    for (const end = this.written.length + KEYS; this.written.length < end;) {
+      const value = this.written.length;
+      try {
+        await this.source.put(`key-${value % KEYS}`, value);
+        this.written.push(value);
+      } catch (error) {
+        if (!GrammeError.is(error) || !error.retryable) throw error;
+      }
+    }
+  }
+
+  /** Fails at any error that counts toward a dead letter. */
+  async expectCopies(during?: (value: number) => Promise<unknown>): Promise<void> {
+    await this.source.consume(
+      "worker",
+      async ({ value }, tx) => {
+        await tx.outside(async () => during?.(value!));
+        tx.in(this.target).put(randomUUID(), value!);
+      },
+      {
+        untilCaughtUp: true,
+        onError: ({ type, error }) => type === "outage" || assert.ifError(error),
+      },
+    );
+    const copies = (await this.target.scan().toArray()).map(({ value }) => value);
+    assert.deepEqual(
+      copies.sort((left, right) => left - right),
+      this.written,
+    );
+  }
+}
+
+/** Returns the values of each key in the order of their arrival, once each key has had `rounds`. */
+async function valuesOf(feed: Changes<number>, rounds: number): Promise<number[]> {
+  const values: number[] = [];
+  for await (const change of feed) {
+    assert.ok(change.type === "put");
+    if (values.push(change.value) === rounds * KEYS) break;
+  }
+  return values.sort(byKey);
+}
+
+function byKey(left: number, right: number): number {
+  return (left % KEYS) - (right % KEYS);
+}
+
+for (const mode of ["linearizable", "overwrite"] as const) {
+  test(`bucket move: feeds and handlers get each write once, in mode ${mode}`, async () => {
+    const it = await Fixture.create(mode);
+    using feed = it.source.changes();
+    const cursor = await feed.start();
+    const running = valuesOf(feed, 5);
+    await it.write();
+    await it.expectCopies();
+    for (const sharded of [false, true]) {
+      await Promise.all([move(it.source, sharded), it.write()]);
+      await it.write();
+      await it.rewind();
+      await it.expectCopies();
+    }
+    const resumed = valuesOf(it.source.changes({ cursor, untilCaughtUp: true }), Infinity);
+    const expected = it.written.toSorted(byKey);
+    assert.deepEqual([await running, await resumed], [expected, expected]);
+  });
+}
+
+test("bucket move: a handler skips exactly the writes that its snapshot includes", async () => {
+  const it = await Fixture.create("linearizable", true);
+  // The keys return to commit logs whose last entries are older than their writes.
+  for (let key = 0; key < KEYS; key++) await it.source.get(`key-${key}`);
+  await move(it.source, false);
+  await it.write();
+  await move(it.source, true);
+  await it.expectCopies();
+  await move(it.source, false);
+  await it.write();
+  await it.rewind();
+  await it.expectCopies();
+});
+
+test("bucket move: a handler writes once while the written bucket moves", async () => {
+  const it = await Fixture.create("linearizable");
+  await it.write();
+  let first: Promise<unknown> | undefined;
+  await it.expectCopies(async (value) => value === 3 && (first ??= move(it.target, false)));
+  await it.write();
+  await it.rewind();
+  let second: Promise<unknown> | undefined;
+  // This handler does not wait for the move, so it writes while the bucket is closed.
+  await it.expectCopies(async (value) => {
+    second ??= move(it.target, true);
+    if (value === it.written.at(-1)) await second;
+  });
+});

@@ -1,0 +1,118 @@
+/** Tests real nodes on the log engine whose keys fill their memory. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { connect, text } from "#src/index.ts";
+import { resolveSettings } from "#src/server/config/node-settings.ts";
+import { LocalCluster, put, until } from "../../support/clusters/local-cluster.ts";
+
+const MIB = 1024 * 1024;
+/** Long keys fill the memory with few writes. */
+const FILLER = "k".repeat(4_000);
+const CLIENT = { requestTimeoutMs: 10_000 };
+
+/** Nodes on the log engine, with one replica of each key. */
+class LogCluster {
+  readonly cluster: LocalCluster;
+  readonly #dir: string;
+  #keys = 0;
+
+  private constructor(cluster: LocalCluster, dir: string) {
+    this.cluster = cluster;
+    this.#dir = dir;
+  }
+
+  static async start(t: TestContext, count: number): Promise<LogCluster> {
+    const dir = mkdtempSync(join(tmpdir(), "gramme-full-memory-"));
+    const cluster = await LocalCluster.start({ count, settings: { replicas: 1, partitions: 16 } });
+    t.after(async () => {
+      await cluster.stop();
+      rmSync(dir, { recursive: true });
+    });
+    await cluster.stop();
+    for (let index = 0; index < count; index++) {
+      await cluster.startNode(index, { dataDir: join(dir, `${index}`) });
+    }
+    await cluster.connected();
+    for (const node of cluster.nodes) assert.ok(await node.readiness.wait(20_000));
+    return new LogCluster(cluster, dir);
+  }
+
+  /** Returns `count` new keys of a bucket, of which the first node has the replica. */
+  keysOfFirst(bucket: string, count: number, prefix = ""): string[] {
+    const { host } = this.cluster.nodes[0]!;
+    const layout = host.layout();
+    const keys: string[] = [];
+    while (keys.length < count) {
+      const key = `${prefix}${this.#keys++}`;
+      if (layout.isHolder(host.id, layout.partitioner.of(keyOf(bucket, key)))) keys.push(key);
+    }
+    return keys;
+  }
+
+  /** Stores keys on the first node until they take this much of its memory. */
+  async fill(bytes: number): Promise<void> {
+    const node = this.cluster.nodes[0]!;
+    while (node.status().memory.rowBytes < bytes) {
+      const keys = this.keysOfFirst("test", 50, FILLER);
+      await Promise.all(keys.map((key) => put(node.host, key, Uint8Array.of(1))));
+    }
+  }
+
+  limitFirst(maxMemory: number): void {
+    const settings = { ...this.cluster.settings(0), dataDir: join(this.#dir, "0"), maxMemory };
+    this.cluster.nodes[0]!.reload(resolveSettings(settings));
+  }
+}
+
+for (const [through, count] of [
+  ["alone", 1],
+  ["through a node without a replica", 2],
+] as const) {
+  test(`full memory: a node accepts overwrites but no new keys, ${through}`, async (t) => {
+    const nodes = await LogCluster.start(t, count);
+    const entry = nodes.cluster.nodes.at(-1)!;
+    await using store = await connect([entry.address], CLIENT);
+    const [plain, lock] = [nodes.keysOfFirst("plain", 2), nodes.keysOfFirst("locks", 2)];
+    const cases = [
+      [store.bucket("plain", text), plain],
+      [store.bucket("locks", text, { mode: "linearizable" }), lock],
+    ] as const;
+    for (const [bucket, [key]] of cases) await bucket.put(key!, "1");
+    // This also exceeds the higher limit, which applies to the writes of other nodes.
+    await nodes.fill(8.5 * MIB);
+    nodes.limitFirst(16 * MIB);
+    await until("the first node is known to be full", () =>
+      entry.host.health.assess().problems.some(({ code }) => code === "memory-full"),
+    );
+    for (const [bucket, [key, newKey]] of cases) {
+      for (const value of ["2", "3".repeat(10_000)]) {
+        await bucket.put(key!, value);
+        assert.equal(await bucket.get(key!), value);
+      }
+      const error = { code: "OUT_OF_MEMORY", message: /gramme convert --engine rocksdb/ };
+      await assert.rejects(bucket.put(newKey!, "1"), error);
+      assert.equal(await bucket.get(newKey!), undefined);
+    }
+  });
+}
+
+test("full memory: a node reports low memory once, with the next step", async (t) => {
+  const nodes = await LogCluster.start(t, 1);
+  const { cluster } = nodes;
+  nodes.limitFirst(16 * MIB);
+  const { rowBytesMax } = cluster.nodes[0]!.status().memory;
+  await nodes.fill(0.82 * rowBytesMax);
+  await until("the problem is logged", () => cluster.eventsOf(0, "problem-started").length > 0);
+  const codes = (): unknown => cluster.nodes[0]!.host.health.assess().problems.map((p) => p.code);
+  nodes.limitFirst(18 * MIB);
+  assert.deepEqual(codes(), ["memory-low"]);
+  nodes.limitFirst(32 * MIB);
+  assert.deepEqual(codes(), []);
+  const [started, ...others] = cluster.eventsOf(0, "problem-started");
+  assert.deepEqual([started!.code, started!.severity, others], ["memory-low", "notice", []]);
+  assert.match(started!.nextStep, /--max-memory.*gramme convert --engine rocksdb/);
+});

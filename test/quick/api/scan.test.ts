@@ -1,0 +1,93 @@
+/**
+ * Tests scans while nodes stop and restart. Every acknowledged key must be returned exactly once.
+ */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { open, text, type Store } from "gramme";
+import { LocalCluster } from "../../support/clusters/local-cluster.ts";
+
+const COUNT = 150;
+const DELETED = 50;
+
+async function started(
+  t: TestContext,
+  count: number,
+): Promise<{ readonly cluster: LocalCluster; readonly db: Store }> {
+  const settings = { partitions: 16, hints: { deliveryDelayMs: 600_000 } };
+  const cluster = await LocalCluster.start({ count, settings });
+  t.after(() => cluster.stop());
+  const db = await open({ cluster: cluster.addresses });
+  t.after(() => db.close());
+  return { cluster, db };
+}
+
+/** Writes keys with the prefix, deletes some, and returns the remaining keys. */
+async function fill(db: Store, prefix: string): Promise<readonly string[]> {
+  const texts = db.bucket("texts", text);
+  const keys = Array.from({ length: COUNT }, (_, index) => `${prefix} ${index}`);
+  const puts = await texts.batch(keys.map((key) => ({ type: "put", key, value: `of ${key}` })));
+  assert.ok(puts.every(({ ok }) => ok));
+  const deleted = keys.slice(0, DELETED).map((key) => ({ type: "delete", key }) as const);
+  assert.ok((await texts.batch(deleted)).every(({ ok }) => ok));
+  return keys.slice(DELETED);
+}
+
+test("scan: writes that a restarted replica missed are found when another replica stops", async (t) => {
+  const { cluster, db } = await started(t, 4);
+  const texts = db.bucket("texts", text);
+  // The node needs a disk, because an empty replica serves no scan until it has been refilled.
+  const dataDir = mkdtempSync(join(tmpdir(), "gramme-scan-"));
+  t.after(() => rmSync(dataDir, { recursive: true, force: true }));
+  const restart = async (): Promise<void> => {
+    const node = await cluster.startNode(3, { dataDir, storage: { reserveBytes: 65_536 } });
+    assert.ok(await node.readiness.wait(10_000), node.readiness.reasons.join(", "));
+  };
+  await cluster.nodes[3]!.stop();
+  await restart();
+  const before = await fill(db, "before");
+  await cluster.nodes[3]!.stop();
+  const during = await fill(db, "during");
+  const keys = [...before, ...during].toSorted();
+  assert.deepEqual((await texts.keys().toArray()).map(String).toSorted(), keys);
+  // The hints with the writes that the node missed are not delivered yet.
+  await restart();
+  await cluster.nodes[0]!.stop();
+  const entries = await texts.scan().toArray();
+  assert.deepEqual(entries.map(({ key }) => String(key)).toSorted(), keys);
+  for (const { key, value } of entries) assert.equal(value, `of ${String(key)}`);
+});
+
+test("scan: an empty replica does not count toward the quorum", async (t) => {
+  const { cluster, db } = await started(t, 3);
+  await fill(db, "key");
+  await cluster.nodes[0]!.stop();
+  await cluster.nodes[2]!.stop();
+  await cluster.startNode(2);
+  await assert.rejects(db.bucket("texts", text).keys().toArray(), {
+    code: "QUORUM_NOT_MET",
+    message: /n3 rejected the request: refilling/,
+  });
+});
+
+test("scan: losing one node mid-scan loses no key, and losing two of three fails a quorum scan", async (t) => {
+  const { cluster, db } = await started(t, 3);
+  const keys = await fill(db, "key");
+  const found: string[] = [];
+  for await (const key of db.bucket("texts", text).keys()) {
+    found.push(String(key));
+    if (found.length === 1) await cluster.nodes[1]!.stop();
+  }
+  assert.deepEqual(found.toSorted(), keys.toSorted());
+  await cluster.nodes[2]!.stop();
+  await assert.rejects(db.bucket("texts", text).keys().toArray(), {
+    code: "QUORUM_NOT_MET",
+    retryable: true,
+    needed: 2,
+    got: 1,
+  });
+  const result = await db.bucket("texts", text).keys({ r: "one" }).toArray();
+  assert.deepEqual(result.map(String).toSorted(), keys.toSorted());
+});

@@ -1,0 +1,48 @@
+/**
+ * Checks with the unmodified OpenTelemetry SDK that node spans are children of the application's
+ * span.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { context, SpanStatusCode, trace } from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import {
+  BasicTracerProvider,
+  InMemorySpanExporter,
+  SimpleSpanProcessor,
+} from "@opentelemetry/sdk-trace-base";
+import { connect } from "gramme";
+import { startCluster } from "../../support/clusters/api-cluster.ts";
+
+test("tracing: the active span propagates to the receiving node and on to the owner", async (t) => {
+  const spans = new InMemorySpanExporter();
+  const spanProcessors = [new SimpleSpanProcessor(spans)];
+  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors }));
+  context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+  const cluster = await startCluster({ replicas: 1, partitions: 16 });
+  t.after(() => cluster.close());
+  await using client = await connect(cluster.addresses);
+  const [owner] = client.ownersOf("cart");
+  const other = owner === "n1" ? 1 : 0;
+  await client.put("cart", "in no trace");
+  const checkout = await trace.getTracer("shop").startActiveSpan("checkout", async (span) => {
+    await cluster.stores[other]!.put("cart", "book");
+    await assert.rejects(client.get("cart", { r: 3 }));
+    return span.spanContext();
+  });
+  const finished = spans
+    .getFinishedSpans()
+    .map(({ name, attributes, status, parentSpanContext }) => {
+      assert.deepEqual(
+        [parentSpanContext?.traceId, parentSpanContext?.spanId],
+        [checkout.traceId, checkout.spanId],
+      );
+      return [name, attributes["gramme.node"], attributes["gramme.forwarded"], status.code];
+    });
+  assert.deepEqual(finished, [
+    ["gramme put", owner, false, SpanStatusCode.UNSET],
+    ["gramme put", `n${other + 1}`, true, SpanStatusCode.UNSET],
+    ["gramme get", owner, false, SpanStatusCode.ERROR],
+  ]);
+  await assert.rejects(client.get("cart", { traceparent: "7" }), { code: "INVALID_ARGUMENT" });
+});

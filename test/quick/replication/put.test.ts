@@ -1,0 +1,324 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Outcome } from "#src/core/protocol/outcomes.ts";
+import type { BucketMode } from "#src/core/protocol/requests.ts";
+import {
+  bytesOf,
+  KEY,
+  SmallCluster,
+  valuesOf,
+  kindOrCode,
+} from "../../support/scenarios/small-cluster.ts";
+
+const MODES: readonly BucketMode[] = ["overwrite", "siblings", "lww", "merge"];
+
+test("put: a stored value is readable through every replica, in every mode", () => {
+  for (const mode of MODES) {
+    const cluster = new SmallCluster();
+    assert.equal(kindOrCode(cluster.put("a", "one", { mode })), "stored");
+    for (const name of ["a", "b", "c"]) {
+      assert.deepEqual(valuesOf(cluster.get(name, { mode })), ["one"]);
+      assert.deepEqual(cluster.at(name).values(), ["one"]);
+    }
+    cluster.finish();
+  }
+});
+
+test("put: works with every replica count and level", () => {
+  for (let owners = 1; owners <= 5; owners++) {
+    for (let level = 1; level <= owners; level++) {
+      const cluster = new SmallCluster({ owners });
+      const stored = cluster.put("a", "one", { w: level });
+      assert.equal(stored.kind === "stored" && stored.receipt.needed, level);
+      const last = "abcde"[owners - 1]!;
+      assert.deepEqual(valuesOf(cluster.get(last, { r: owners + 1 - level })), ["one"]);
+      cluster.finish();
+    }
+  }
+});
+
+test("put: 200 blind puts leave one value, through one coordinator or several", () => {
+  for (const mode of ["overwrite", "lww"] as const) {
+    for (const coordinators of ["a", "abc"]) {
+      const cluster = new SmallCluster();
+      for (let count = 0; count < 200; count++) {
+        const at = coordinators[count % coordinators.length]!;
+        assert.equal(kindOrCode(cluster.put(at, `value ${count}`, { mode })), "stored");
+      }
+      assert.deepEqual(valuesOf(cluster.get("b", { mode })), ["value 199"]);
+      assert.equal(cluster.at("c").record().dots.length, 1);
+      cluster.finish();
+    }
+  }
+});
+
+test("put: a replica that misses blind puts holds at most one value per coordinator", () => {
+  const cluster = new SmallCluster();
+  for (let count = 0; count < 100; count++) {
+    const at = "abc"[count % 3]!;
+    cluster.submit(at, { operation: "put", value: bytesOf(`${count}`) });
+    cluster.complete();
+    // One of the three replicas misses each write.
+    cluster.drop({ kind: "write", to: "abc"[(count + 2) % 3]! });
+    cluster.run();
+    for (const name of "abc") assert.ok(cluster.at(name).values().length <= 3);
+  }
+  assert.ok(valuesOf(cluster.get("a", { r: "all" })).includes("99"));
+  cluster.finish();
+});
+
+test("put: blind puts in a siblings bucket are concurrent, and none is lost", () => {
+  for (const mode of ["siblings", "merge"] as const) {
+    const cluster = new SmallCluster();
+    for (let count = 0; count < 10; count++) cluster.put("abc"[count % 3]!, `${count}`, { mode });
+    const expected = Array.from({ length: 10 }, (_, index) => `${index}`);
+    assert.deepEqual(valuesOf(cluster.get("b", { mode })).sort(), expected);
+    cluster.finish();
+  }
+});
+
+test("put: two puts with the same context become siblings, and a put that saw both replaces them", () => {
+  for (const mode of ["overwrite", "siblings", "merge"] as const) {
+    const cluster = new SmallCluster();
+    const first = contextOf(cluster.put("a", "first", { mode }));
+    cluster.put("a", "left", { mode, context: first });
+    cluster.put("b", "right", { mode, context: first });
+    const both = cluster.get("c", { mode });
+    assert.deepEqual(valuesOf(both).sort(), ["left", "right"]);
+    cluster.put("c", "both", { mode, context: contextOf(both) });
+    for (const name of "abc") assert.deepEqual(cluster.at(name).values(), ["both"]);
+    cluster.finish();
+  }
+});
+
+test("put: in an lww bucket, every replica returns only the newest of two concurrent values", () => {
+  const cluster = new SmallCluster();
+  for (const [at, text, wallMs] of [
+    ["a", "late", 9000],
+    ["b", "early", 8000],
+  ] as const) {
+    cluster.submit(at, { operation: "put", mode: "lww", value: bytesOf(text), wallMs, w: 1 });
+  }
+  cluster.run();
+  for (const name of "abc") {
+    assert.equal(cluster.at(name).record().dots.length, 2);
+    assert.deepEqual(valuesOf(cluster.get(name, { mode: "lww" })), ["late"]);
+  }
+  cluster.put("b", "next", { mode: "lww", wallMs: 10 });
+  assert.deepEqual(valuesOf(cluster.get("a", { mode: "lww" })), ["next"], "both are replaced");
+  assert.equal(cluster.at("c").record().dots.length, 1);
+  cluster.finish();
+});
+
+test("put: in an lww bucket, a stale context does not reduce the set of replaced values", () => {
+  const cluster = new SmallCluster();
+  const { context } = cluster.put("a", "first", { mode: "lww" });
+  cluster.put("b", "second", { mode: "lww" });
+  cluster.put("c", "third", { mode: "lww", context });
+  assert.deepEqual(cluster.at("a").values(), ["third"]);
+  cluster.finish();
+});
+
+test("put: a value with a timestamp far in the future can still be overwritten", () => {
+  for (const mode of MODES) {
+    const cluster = new SmallCluster();
+    const stored = cluster.put("a", "from the future", { mode, wallMs: 2 ** 47 });
+    cluster.put("b", "now", { mode, wallMs: 1000, context: contextOf(stored) });
+    assert.deepEqual(valuesOf(cluster.get("c", { mode })), ["now"]);
+    cluster.finish();
+  }
+});
+
+test("put: the returned context is sufficient for the client's next put", () => {
+  const cluster = new SmallCluster();
+  let context = contextOf(cluster.put("a", "0"));
+  for (let count = 1; count < 20; count++) {
+    context = contextOf(cluster.put("abc"[count % 3]!, `${count}`, { context }));
+  }
+  assert.deepEqual(valuesOf(cluster.get("a")), ["19"]);
+  cluster.finish();
+});
+
+test("put: the context of a blind put in a siblings bucket covers only that put", () => {
+  const cluster = new SmallCluster();
+  cluster.put("a", "theirs", { mode: "siblings" });
+  const mine = contextOf(cluster.put("a", "mine", { mode: "siblings" }));
+  cluster.put("b", "mine again", { mode: "siblings", context: mine });
+  assert.deepEqual(valuesOf(cluster.get("c")).sort(), ["mine again", "theirs"]);
+  cluster.finish();
+});
+
+test("put: an empty value is stored and returned", () => {
+  const cluster = new SmallCluster();
+  cluster.put("a", "");
+  assert.deepEqual(valuesOf(cluster.get("b")), [""]);
+  cluster.finish();
+});
+
+test("put: is acknowledged only when W distinct replicas have stored it durably", () => {
+  const cluster = new SmallCluster();
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: 2 });
+  const [toB] = cluster.drop({ kind: "write", to: "b" });
+  cluster.drop({ kind: "write", to: "c" });
+  for (const member of cluster.members.values()) member.isDiskHeld = true;
+  cluster.run();
+  cluster.transit.push(toB!);
+  cluster.run();
+  assert.deepEqual(cluster.at("a").values(), [], "the coordinator stores last");
+  cluster.at("b").isDiskHeld = false;
+  cluster.run();
+  assert.ok(!cluster.replies.has(id), "the coordinator's disk write has not completed");
+  cluster.at("a").isDiskHeld = false;
+  cluster.complete();
+  const stored = cluster.reply(id);
+  assert.equal(stored.kind, "stored");
+  assert.deepEqual(stored.kind === "stored" && stored.receipt, {
+    coordinator: "a",
+    epoch: 1,
+    needed: 2,
+    answered: 0b011,
+    stored: 0b011,
+    hinted: 0,
+    siblings: 1,
+  });
+  cluster.finish();
+});
+
+test("put: duplicate acknowledgments count as one replica", () => {
+  const cluster = new SmallCluster();
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: 3 });
+  cluster.drop({ kind: "write", to: "c" });
+  cluster.deliver();
+  cluster.complete();
+  const [written] = cluster.drop({ kind: "write-ack", from: "b" });
+  for (let copy = 0; copy < 5; copy++) cluster.receive("b", "a", written!.message);
+  assert.ok(!cluster.replies.has(id));
+  cluster.advance(2000);
+  assert.equal(kindOrCode(cluster.reply(id)), "OUTCOME_UNKNOWN");
+  cluster.finish();
+});
+
+test("put: a duplicated write is stored once", () => {
+  const cluster = new SmallCluster();
+  cluster.submit("a", { operation: "put", value: bytesOf("x") });
+  const [write] = cluster.waiting({ kind: "write", to: "b" });
+  cluster.transit.push(write!, write!);
+  cluster.run();
+  assert.equal(cluster.at("b").record().dots.length, 1);
+  assert.deepEqual(valuesOf(cluster.get("b")), ["x"]);
+  cluster.finish();
+});
+
+test("put: stores nothing when too few replicas are reachable", () => {
+  const cluster = new SmallCluster();
+  cluster.disconnect("a", "b");
+  cluster.disconnect("a", "c");
+  const rejected = cluster.put("a", "x");
+  assert.deepEqual(numbersOf(rejected), ["QUORUM_NOT_MET", 2, 1]);
+  for (const name of "abc") assert.equal(cluster.at(name).record().context.length, 0);
+  assert.equal(kindOrCode(cluster.put("a", "x", { w: 1 })), "stored");
+  cluster.finish();
+});
+
+test("put: a timeout after sending is OUTCOME_UNKNOWN, and the write may have taken effect", () => {
+  const cluster = new SmallCluster();
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), timeoutMs: 300 });
+  cluster.deliver({ kind: "write", to: "b" });
+  cluster.complete();
+  cluster.drop({});
+  cluster.advance(299);
+  assert.ok(!cluster.replies.has(id));
+  cluster.advance(1);
+  assert.deepEqual(numbersOf(cluster.reply(id)), ["OUTCOME_UNKNOWN", 2, 0]);
+  cluster.advance(1_000);
+  assert.deepEqual(valuesOf(cluster.get("b")), ["x"]);
+  cluster.finish();
+});
+
+test("put: fails immediately when a required replica disconnects", () => {
+  const cluster = new SmallCluster();
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: "all" });
+  cluster.acceptProposals("b");
+  cluster.disconnect("a", "c");
+  assert.deepEqual(numbersOf(cluster.reply(id)), ["OUTCOME_UNKNOWN", 3, 1]);
+  cluster.finish();
+});
+
+test("put: an acknowledgment from a replica considered disconnected counts only as a vote", () => {
+  const cluster = new SmallCluster();
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: 2 });
+  cluster.deliver({ kind: "write" });
+  cluster.at("b").complete();
+  const [written] = cluster.drop({ kind: "write-ack", from: "b" });
+  cluster.disconnect("a", "b");
+  cluster.receive("b", "a", written!.message);
+  assert.ok(!cluster.replies.has(id));
+  cluster.at("a").complete();
+  assert.deepEqual(cluster.at("a").values(), ["x"]);
+  assert.ok(!cluster.replies.has(id), "the replica may have lost its disk since");
+  cluster.run();
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
+  cluster.finish();
+});
+
+test("put: a local or remote replica with a full disk does not count toward W", () => {
+  for (const [full, w, expected] of [
+    ["a", 2, "stored"],
+    ["a", 3, "OUTCOME_UNKNOWN"],
+    ["b", 2, "stored"],
+    ["b", 3, "OUTCOME_UNKNOWN"],
+  ] as const) {
+    const cluster = new SmallCluster();
+    cluster.at(full).disk = "full";
+    assert.equal(kindOrCode(cluster.put("a", "x", { w })), expected, `${full} ${w}`);
+    assert.deepEqual(cluster.at(full).values(), []);
+    cluster.finish();
+  }
+});
+
+test("put: a coordinator with an unreadable row rejects the put, and another replica accepts it", () => {
+  const cluster = new SmallCluster();
+  cluster.put("a", "old");
+  cluster.at("a").damage(KEY);
+  assert.equal(kindOrCode(cluster.put("a", "new")), "DAMAGED");
+  assert.equal(kindOrCode(cluster.put("b", "new")), "stored");
+  assert.equal(kindOrCode(cluster.put("b", "newer", { w: "all" })), "OUTCOME_UNKNOWN");
+  cluster.finish();
+});
+
+function contextOf(outcome: Outcome): Uint8Array {
+  assert.ok(outcome.kind !== "failed", kindOrCode(outcome));
+  return outcome.context;
+}
+
+function numbersOf(outcome: Outcome): [code: string, needed: number, got: number] {
+  assert.ok(outcome.kind === "failed");
+  return [outcome.code, outcome.needed, outcome.got];
+}
+
+test("put: a coordinator whose disk was full never reuses a dot", () => {
+  const cluster = new SmallCluster();
+  assert.equal(kindOrCode(cluster.put("a", "before")), "stored");
+  cluster.at("a").disk = "full";
+  assert.equal(kindOrCode(cluster.put("a", "while full")), "stored");
+  cluster.at("a").disk = "durable";
+  assert.equal(kindOrCode(cluster.put("a", "after", { w: "all" })), "stored");
+  const dots = cluster.at("a").eventsOf("dot-minted");
+  const names = dots.map(({ high, low, epoch, n }) => `${high} ${low} ${epoch} ${n}`);
+  // The row on a never saw the second write, so the third one is refused until it has read.
+  assert.deepEqual([names.length, new Set(names).size], [3, 3]);
+  assert.deepEqual(valuesOf(cluster.get("a", { r: "all" })), ["after"]);
+  cluster.finish();
+});
+
+test("put: overwrites of two coordinators that have read the same rows remain as siblings", () => {
+  const cluster = new SmallCluster({ owners: 4 });
+  cluster.failOver();
+  const ids = ["a", "b"].map((at) => cluster.submit(at, { operation: "put", value: bytesOf(at) }));
+  cluster.deliver({ from: "b", to: "d" });
+  cluster.run();
+  for (const id of ids) assert.equal(kindOrCode(cluster.reply(id)), "stored");
+  for (const at of "ab") assert.equal(cluster.at(at).eventsOf("dot-minted").length, 1);
+  assert.deepEqual(valuesOf(cluster.get("c")).toSorted(), ["a", "b"]);
+  cluster.finish();
+});

@@ -1,0 +1,174 @@
+/** The situations in which equal roots replace quorum reads, and those in which they must not. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { utf8Encode } from "#src/core/base/utf8.ts";
+import { type BucketMode, clientRequest } from "#src/core/protocol/requests.ts";
+import { keyHash, leafOf } from "#src/core/storage/merkle-tree.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
+import type { SimulatedCommand, Reply } from "#src/sim/cluster/commands.ts";
+import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
+import { dropMessages } from "../../support/scenarios/drop-messages.ts";
+
+const READS = new Set(["read", "range-read", "index-read", "collection"]);
+const RANGE: SimulatedCommand = { kind: "range", key: '["a"]', reverse: false, limit: 3 };
+
+const tuple = (index: number): string => `["a",${index}]`;
+const put = (key: string, value: string) => ({ kind: "put", key, value }) as const;
+
+/** Three nodes without hints, in the order in which they coordinate the keys of slot `a`. */
+function started(mode: BucketMode) {
+  const config = { hintedHandoff: false };
+  const network = { ...RELIABLE_NETWORK, inOrder: true };
+  const sim = new Simulation({ seed: 7, nodes: 3, network, config });
+  sim.runFor(1_000);
+  const client = new CommandClient(sim, mode);
+  const [first, second] = sim.replicas(client.keyOf(tuple(0)));
+  const sent: string[] = [];
+  sim.observe({ onSend: (_from, _to, { kind }) => void sent.push(kind) });
+  const run = (command: SimulatedCommand, node = first!): Reply => {
+    const entry = client.run(command, node)!;
+    assert.equal(entry.status, "ok");
+    return entry.reply!;
+  };
+  const write = (key: string): void => client.send(put(key, "busy"), first!, {}, () => write(key));
+  return {
+    sim,
+    client,
+    first: first!,
+    second: second!,
+    sent,
+    run,
+    writeForever: write,
+    values: () => run(RANGE).parts!.map(([, value]) => value),
+    /** Returns the number of reads of rows that were sent since the last call. */
+    takeReads: () => sent.splice(0).filter((kind) => READS.has(kind)).length,
+    /** The first node misses these writes. Nothing repairs it until the result is called. */
+    missWrites: (commands: readonly SimulatedCommand[]) => {
+      const repair = dropMessages(sim, ({ kind }) => kind === "anti-entropy");
+      sim.node(first!).crash();
+      for (const command of commands) run(command, second);
+      sim.runFor(1_000);
+      sim.node(first!).restart();
+      sim.runFor(5_000);
+      return repair;
+    },
+  };
+}
+
+function scriptOf(...names: readonly string[]): SimulatedCommand {
+  const commands = names.map((name) => ({ kind: "get", key: `{a}${name}` }) as const);
+  return { kind: "script", commands, commits: true };
+}
+
+test("agreement: a busy leader reads no new key, range or large collection from a quorum", () => {
+  const { sim, run, values, writeForever, takeReads } = started("linearizable");
+  for (const name of ["x", "y", "z"]) writeForever(`{a}${name}`);
+  sim.runFor(100);
+  assert.ok(takeReads() > 0);
+  run(put(tuple(0), "new"));
+  assert.deepEqual(values(), ["new"]);
+  run(scriptOf("absent"));
+  for (let at = 0; at < 40; at++) {
+    const steps = [{ kind: "put", name: `${at}`, value: "v", when: "always" }] as const;
+    run({ kind: "mutate", key: "{a}hash", type: "hash", steps });
+  }
+  assert.equal(takeReads(), 0);
+});
+
+test("agreement: a leader that only reads gets one too", () => {
+  const { values, takeReads } = started("linearizable");
+  values();
+  assert.ok(takeReads() > 0);
+  values();
+  assert.equal(takeReads(), 0);
+});
+
+test("agreement: a leader that has missed a write gets one by a repair of a busy leaf", () => {
+  const { sim, client, run, missWrites, takeReads } = started("linearizable");
+  const leaf = (name: string): number => leafOf(keyHash(client.keyOf(name)));
+  let neighbor = 0;
+  while (leaf(`{a}${neighbor}`) !== leaf("{a}missed")) neighbor++;
+  const repair = missWrites([put("{a}missed", "1")]);
+  const readsOfNewKey = (count: number): number => {
+    run(put(`{a}${neighbor}`, "busy"));
+    sim.runFor(500);
+    takeReads();
+    run(scriptOf(`new ${count}`));
+    return takeReads();
+  };
+  assert.ok(readsOfNewKey(0) > 0);
+  repair();
+  for (let count = 1; readsOfNewKey(count) > 0; count++) assert.ok(count < 60);
+  assert.deepEqual(run({ kind: "get", key: "{a}missed" }).values, ["1"]);
+});
+
+test("agreement: a leader repairs a row that is damaged afterwards", () => {
+  const { sim, client, first, run, values } = started("linearizable");
+  for (const index of [0, 1]) run(put(tuple(index), `v${index}`));
+  sim.runFor(1_000);
+  sim.node(first).damage(client.keyOf(tuple(1)));
+  assert.deepEqual(values(), ["v0", "v1"]);
+});
+
+for (const mode of ["linearizable", "overwrite"] as const) {
+  test(`agreement (${mode}): a coordinator that has missed writes returns them`, () => {
+    const { sim, run, values, missWrites } = started(mode);
+    run(put(tuple(0), "old"));
+    assert.deepEqual(values(), ["old"]);
+    missWrites([put(tuple(0), "new"), put(tuple(1), "added"), put("{a}x", "added")]);
+    run(put("{a}other", "1"));
+    assert.deepEqual(values(), ["new", "added"]);
+    sim.runFor(100);
+    assert.deepEqual(run(scriptOf("x", "y", "z")).replies![0]!.values, ["added"]);
+  });
+}
+
+for (const mode of ["linearizable", "overwrite"] as const) {
+  test(`agreement (${mode}): none covers the available writes that a cut-off node has missed`, () => {
+    const { sim, client, first, second, run } = started(mode);
+    for (const name of ["a", "b"]) run(scriptOf(name, "y", "z"));
+    dropMessages(sim, ({ kind }) => kind === "anti-entropy");
+    sim.network.partition([first]);
+    sim.runFor(20_000);
+    const key = client.keyOf("{a}x");
+    const request = clientRequest({ operation: "put", key, value: utf8Encode("added") });
+    const { entry } = sim.client("c1").send(request, second);
+    sim.runFor(2_000);
+    assert.equal(entry.status, "ok");
+    sim.network.heal();
+    sim.runFor(20_000);
+    assert.equal(sim.row(first, key), undefined);
+    assert.deepEqual(run(scriptOf("x", "y", "z")).replies![0]!.values, ["added"]);
+  });
+}
+
+test("agreement: ranges and scripts of a busy available partition read no other replica", () => {
+  const { sim, run, values, writeForever, takeReads } = started("overwrite");
+  run(put(tuple(0), "v"));
+  for (const index of [1, 2, 3]) writeForever(tuple(index));
+  sim.runFor(100);
+  takeReads();
+  for (let count = 0; count < 10; count++) {
+    assert.deepEqual(values(), ["v", "busy", "busy"]);
+    run(scriptOf("x", "y", "z"));
+  }
+  assert.equal(takeReads(), 0);
+});
+
+test("agreement: different roots are rarely compared again", () => {
+  const { sent, values, missWrites } = started("overwrite");
+  missWrites([put("{a}missed", "1")]);
+  for (let count = 0; count < 100; count++) values();
+  const { length } = sent.filter((kind) => kind === "root-read");
+  assert.ok(length > 0 && length < 10, `${length} comparisons`);
+});
+
+test("agreement: requests succeed if no root arrives", () => {
+  const { sim, run, values } = started("overwrite");
+  run(put(tuple(0), "v"));
+  dropMessages(sim, ({ kind }) => kind === "root-read");
+  assert.deepEqual(values(), ["v"]);
+  sim.runFor(100);
+  run(scriptOf("x", "y", "z"));
+});

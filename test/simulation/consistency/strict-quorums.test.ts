@@ -1,0 +1,77 @@
+/** Which buckets count fallbacks toward their quorums, on five nodes with three replicas. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { bucketOf } from "#src/core/model/ring/key.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
+import { Simulation } from "#src/sim/index.ts";
+import { answered } from "../../support/scenarios/answered.ts";
+
+function cluster(sloppyQuorums = false): Simulation {
+  const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3, config: { sloppyQuorums } });
+  sim.runFor(200);
+  return sim;
+}
+
+test("quorums: the bucket's setting decides, then the node's flag, then the mode", () => {
+  for (const [mode, flag, quorums, isSloppy] of [
+    ["overwrite", false, undefined, false],
+    ["lww", false, undefined, false],
+    ["siblings", false, undefined, true],
+    ["merge", false, undefined, true],
+    ["overwrite", true, undefined, true],
+    ["lww", false, "sloppy", true],
+    ["overwrite", true, "strict", false],
+    ["siblings", false, "strict", false],
+  ] as const) {
+    const sim = cluster(flag);
+    const key = keyIn(mode, "k");
+    if (quorums !== undefined) sim.changeBucket(bucketOf(key), { quorums }, "n1");
+    sim.runFor(2_000);
+    const [node, ...down] = sim.replicas(key);
+    for (const each of down) sim.node(each).crash();
+    sim.runFor(500);
+    const client = sim.client("c", { mode, node: node! });
+    const put = answered(sim, client.put("k", "v")).entry;
+    const get = answered(sim, client.get("k")).entry;
+    const code = isSloppy ? undefined : "QUORUM_NOT_MET";
+    const label = `${mode}, ${flag}, ${quorums}`;
+    assert.deepEqual([put.code, get.code], [code, code], label);
+    assert.equal(sim.eventCount("fallback-requested") > 0, isSloppy, label);
+  }
+});
+
+test("quorums: a strict write stores a hint for a replica that is down, which receives it later", () => {
+  const sim = cluster();
+  const [node, , down] = sim.replicas(keyIn("overwrite", "k"));
+  sim.node(down!).crash();
+  sim.runFor(500);
+  const put = answered(sim, sim.client("c").put("k", "v", { node: node! }));
+  assert.equal(put.entry.receipt?.stored, 0b011);
+  sim.runFor(100);
+  assert.equal(sim.hints.length, 1);
+  sim.node(down!).restart();
+  assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: 30_000 }));
+  assert.ok(sim.converged);
+});
+
+test("quorums: an increment fails while one replica refills and another is down", () => {
+  const sim = cluster();
+  const client = new CommandClient(sim);
+  const [stale, emptied, down] = sim.replicas(client.keyOf("k"));
+  const increment = {
+    kind: "mutate",
+    key: "k",
+    type: "text",
+    steps: [{ kind: "add", name: "", amount: 1, arithmetic: "integer" }],
+  } as const;
+  sim.runFor(2_000);
+  sim.node(stale!).crash();
+  sim.runFor(500);
+  assert.equal(client.run(increment, emptied!)?.status, "ok");
+  for (const node of [emptied!, down!]) sim.node(node).crash();
+  sim.node(stale!).restart();
+  sim.node(emptied!).restart("lost");
+  sim.runFor(1_000);
+  assert.equal(client.run(increment, stale!)?.status, "fail");
+});

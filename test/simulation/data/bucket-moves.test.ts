@@ -1,0 +1,278 @@
+/** Moves of a bucket with data, on five nodes with the default settings and slow links. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type BucketPlacement, MOVE_STAGES } from "#src/core/model/ring/catalogue.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
+import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
+import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
+import { answered, done } from "../../support/scenarios/answered.ts";
+import { dropMessages } from "../../support/scenarios/drop-messages.ts";
+
+const STEP = { kind: "add", name: "", amount: 1, arithmetic: "integer" } as const;
+const KEYS = Array.from({ length: 8 }, (_, at) => `k${at}`);
+
+/** Increments each key without a pause. The model is one count for each key. */
+class Counters {
+  readonly sim: Simulation;
+  readonly client: CommandClient;
+  readonly #bucket: string;
+  readonly #counts = KEYS.map(() => 0);
+  readonly #failures: string[] = [];
+  #running = KEYS.length;
+  #isStopped = false;
+  longestMs = 0;
+
+  constructor(mode: "overwrite" | "linearizable") {
+    const network = { ...RELIABLE_NETWORK, delayMs: 15, delayMsMean: 1, inOrder: true };
+    this.sim = new Simulation({ seed: 1, nodes: 5, network, wire: true });
+    this.sim.runFor(3_000);
+    this.client = new CommandClient(this.sim, mode, true);
+    this.#bucket = mode;
+    for (const at of KEYS.keys()) this.#increment(at);
+    this.sim.runFor(500);
+  }
+
+  get placement(): BucketPlacement {
+    return this.sim.layout.catalogue.placementOf(this.#bucket);
+  }
+
+  moveUntil(stage: string, sharded = false): void {
+    this.sim.changeBucket(this.#bucket, { sharded }, "n5");
+    this.until(() => this.placement.move?.stage === stage);
+  }
+
+  awaitEnd(): BucketPlacement {
+    this.until(() => this.placement.move === undefined);
+    return this.placement;
+  }
+
+  until(condition: () => boolean): void {
+    assert.ok(this.sim.runUntil(condition, { within: 90_000 }));
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.until(() => this.#running === 0);
+  }
+
+  check(): void {
+    const { sim, client } = this;
+    sim.runFor(500);
+    this.stop();
+    assert.deepEqual(this.#failures, []);
+    const stored = KEYS.map((key) => Number(client.run({ kind: "get", key }, "n5")!.reply!.values));
+    assert.deepEqual(stored, this.#counts);
+    this.until(() => sim.isRebalanced);
+  }
+
+  #increment(at: number): void {
+    if (this.#isStopped) return void this.#running--;
+    const command = { kind: "mutate", key: KEYS[at]!, type: "text", steps: [STEP] } as const;
+    this.client.send(command, "n5", {}, ({ reply, call }) => {
+      if (reply === undefined) this.#failures.push(call.code!);
+      else this.#counts[at]!++;
+      this.longestMs = Math.max(this.longestMs, this.sim.now - call.invokedAt);
+      this.sim.after(200, () => this.#increment(at));
+    });
+  }
+}
+
+for (const mode of ["overwrite", "linearizable"] as const) {
+  test(`bucket move, ${mode}: every write acts once, and waits only briefly`, () => {
+    const counters = new Counters(mode);
+    for (const sharded of [false, true, false]) {
+      counters.moveUntil("copying", sharded);
+      assert.equal(counters.awaitEnd().partition === undefined, sharded);
+      counters.sim.runFor(1_000);
+    }
+    counters.check();
+    assert.ok(counters.longestMs < 2_500, `a write took ${counters.longestMs} ms`);
+  });
+
+  for (const stage of MOVE_STAGES) {
+    test(`bucket move, ${mode}: the death of its leader in stage ${stage} fails no write`, () => {
+      const counters = new Counters(mode);
+      const leader = counters.sim.node("n1");
+      counters.moveUntil(stage);
+      leader.crash({ silent: true });
+      assert.deepEqual(counters.awaitEnd().failure, { node: "n1", reason: "down" });
+      counters.sim.runFor(1_500);
+      leader.restart("new-identity");
+      counters.moveUntil("copying");
+      assert.notEqual(counters.awaitEnd().partition, undefined);
+      counters.check();
+    });
+  }
+}
+
+test("bucket move: a full disk cancels it", () => {
+  const counters = new Counters("overwrite");
+  const { sim } = counters;
+  counters.stop();
+  for (const node of ["n2", "n3", "n4"]) sim.node(node).fillDisk();
+  counters.moveUntil("copying");
+  assert.equal(counters.awaitEnd().failure?.reason, "full");
+  for (const node of sim.nodes) sim.node(node).freeDisk();
+  counters.check();
+});
+
+test("bucket move: a member that stops reporting cannot keep the bucket closed", () => {
+  const counters = new Counters("overwrite");
+  counters.moveUntil("closed");
+  dropMessages(counters.sim, ({ kind }, _to, from) => kind === "rebalance" && from === "n3");
+  assert.deepEqual(counters.awaitEnd().failure, { node: "n3", reason: "slow" });
+  counters.check();
+});
+
+test("bucket move: a member that never reports cancels it", () => {
+  const counters = new Counters("overwrite");
+  counters.stop();
+  dropMessages(counters.sim, ({ kind }, _to, from) => kind === "rebalance" && from === "n3");
+  counters.sim.changeBucket("empty", { sharded: false }, "n5");
+  counters.until(() => counters.sim.layout.catalogue.placementOf("empty").failure?.node === "n3");
+});
+
+test("bucket move: a key that is deleted after its copy stays deleted", () => {
+  const counters = new Counters("overwrite");
+  const { sim, client } = counters;
+  counters.stop();
+  const lost = ["move-report"];
+  const heal = dropMessages(sim, (message) => {
+    return "payload" in message && lost.includes(message.payload.kind);
+  });
+  counters.moveUntil("copying");
+  sim.runFor(1_000);
+  // The copies have arrived, but no later block follows them.
+  lost.push("stream-block");
+  for (const key of KEYS) client.run({ kind: "delete", key }, "n5");
+  sim.runFor(30_000);
+  heal();
+  assert.notEqual(counters.awaitEnd().partition, undefined);
+  for (const key of KEYS) {
+    assert.deepEqual(client.run({ kind: "get", key }, "n5")!.reply!.values, []);
+  }
+  counters.until(() => sim.members.every((node) => sim.contents(node).length === 0));
+});
+
+test("bucket move: the fencing tokens of reads never decrease", () => {
+  const counters = new Counters("linearizable");
+  const { sim, client } = counters;
+  const tokens: number[] = [];
+  const read = (key: string): void => {
+    tokens.push(client.run({ kind: "get", key }, "n5")!.token!);
+  };
+  counters.stop();
+  for (const sharded of [false, true]) {
+    counters.moveUntil("copying", sharded);
+    counters.awaitEnd();
+    read("k0");
+  }
+  // The first read of this partition creates its log, after the members have reported.
+  counters.moveUntil("fenced");
+  const heal = dropMessages(sim, (message) => {
+    return message.kind === "rebalance" && message.payload.kind === "accept";
+  });
+  sim.after(900, heal);
+  sim.runFor(300);
+  read("unused");
+  counters.awaitEnd();
+  read("unused");
+  assert.deepEqual(
+    tokens,
+    tokens.toSorted((one, other) => one - other),
+  );
+});
+
+function startIdle(options: Partial<SimulationOptions> = {}): Simulation {
+  const sim = new Simulation({ seed: 1, nodes: 5, partitions: 16, wire: true, ...options });
+  sim.runFor(3_000);
+  return sim;
+}
+
+/** Runs until the move has ended, and returns why it was canceled. */
+function move(sim: Simulation, bucket: string, sharded = false): string | undefined {
+  const { epoch } = sim.layout;
+  const placement = (): BucketPlacement => sim.layout.catalogue.placementOf(bucket);
+  sim.changeBucket(
+    bucket,
+    { sharded },
+    sim.members.find((id) => sim.isUp(id))!,
+  );
+  assert.ok(sim.runUntil(() => placement().endedAt > epoch, { within: 30_000 }));
+  sim.runFor(500);
+  return placement().failure?.reason;
+}
+
+for (const meanwhile of ["nothing", "two more moves", "a layout change"]) {
+  test(`bucket move: a member that was left out sends its only copies, after ${meanwhile}`, () => {
+    const sim = startIdle();
+    const node = sim.members[4]!;
+    const names = Array.from({ length: 100 }, (_, at) => `k${at}`).filter((name) => {
+      return sim.replicas(keyIn("overwrite", name)).includes(node);
+    });
+    const heal = dropMessages(
+      sim,
+      ({ kind }, _to, from) => from === node && /^(write|hint|anti)/.test(kind),
+    );
+    for (const name of names) done(sim, sim.client("c").put(name, "v", { node, w: "one" }));
+    sim.node(node).crash();
+    heal();
+    for (const sharded of meanwhile === "two more moves" ? [false, true, false] : [false]) {
+      assert.equal(move(sim, "overwrite", sharded), undefined);
+    }
+    done(sim, sim.client("c").put("new", "v", { node: "n1" }));
+    if (meanwhile === "a layout change") {
+      sim.changeMembers(sim.members.slice(1), "n2", () => {});
+      sim.runFor(5_000);
+    }
+    sim.node(node).restart();
+    const count = (): number => sim.members.flatMap((id) => sim.contents(id)).length;
+    sim.runFor(60_000);
+    for (const key of [...names, "new"].map((name) => keyIn("overwrite", name))) {
+      for (const id of sim.replicas(key)) assert.ok(sim.row(id, key), `${id} lacks ${key}`);
+    }
+    assert.equal(count(), 3 * (names.length + 1));
+  });
+}
+
+test("bucket move: a log entry that only an absent member has is never chosen", () => {
+  const sim = startIdle({ nodes: 3 });
+  const key = keyIn("linearizable", "lock");
+  const partition = sim.layout.partitioner.of(key);
+  const node = sim.replicas(key)[0]!;
+  const client = sim.client("c", { mode: "linearizable", node, retries: 0 });
+  done(sim, client.get("lock"));
+  const heal = dropMessages(sim, (_message, _to, from) => from === node);
+  const put = client.put("lock", "v");
+  sim.runFor(50);
+  sim.node(node).crash();
+  answered(sim, put);
+  heal();
+  assert.equal(move(sim, "linearizable"), undefined);
+  assert.notEqual(sim.layout.partitioner.of(key), partition);
+  sim.node(node).restart();
+  sim.runFor(15_000);
+  assert.deepEqual(
+    sim.members.flatMap((id) => sim.contents(id)),
+    [],
+  );
+});
+
+test("bucket move: an empty bucket needs the members that could have a write at its level", () => {
+  const sim = startIdle({ buckets: { weak: { w: "one" } } });
+  sim.node("n5").crash();
+  assert.equal(move(sim, "weak"), "down");
+  sim.node("n4").crash();
+  assert.equal(move(sim, "overwrite"), "down");
+});
+
+test("bucket move: the elections for an absent member fail no write of another bucket", () => {
+  const counters = new Counters("linearizable");
+  counters.sim.node("n1").crash();
+  counters.sim.runFor(1_000);
+  assert.equal(move(counters.sim, "empty"), undefined);
+  counters.sim.node("n1").restart();
+  counters.check();
+});

@@ -1,0 +1,283 @@
+/** The journals have what a consumer needs for its copy to end with the values of the store. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Random } from "#src/core/base/random.ts";
+import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
+import { WallTime } from "#src/core/base/wall-time.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
+import { decodeEntries, NO_STAMP } from "#src/core/replication/journal/entry.ts";
+import { Journals } from "#src/core/replication/journal/journals.ts";
+import type { Step } from "#src/sim/cluster/commands.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
+import { FeedConsumer, SIMULATED_RETENTION_MS } from "#src/sim/cluster/journal-clients.ts";
+import { storedParts } from "#src/sim/cluster/stored-parts.ts";
+import { Simulation } from "#src/sim/index.ts";
+import { patchMethod } from "../../support/simulator/bugs/patch.ts";
+import { done } from "../../support/scenarios/answered.ts";
+import { dropMessages } from "../../support/scenarios/drop-messages.ts";
+import {
+  KEY,
+  mutate,
+  mutation,
+  puts,
+  send,
+  start,
+} from "../../support/scenarios/large-collection.ts";
+
+const PATH = "fmember";
+const ADD: Step = { kind: "add", name: "member", amount: 1, arithmetic: "integer" };
+const PUT: Step = { kind: "put", name: "member", value: "7", when: "always" };
+const REMOVE: Step = { kind: "remove", name: "member" };
+
+function expectCopy(sim: Simulation, { record }: FeedConsumer, expected: string): void {
+  sim.runFor(30_000);
+  const copies = record.writes.flatMap(({ changes }) => {
+    return changes.flatMap((change) => {
+      const hasMember = change.kind === "collection" && change.parts.has("member");
+      return hasMember ? [change.parts.get("member")] : [];
+    });
+  });
+  const values = [copies.at(-1), storedParts(sim, KEY, sim.nodes).get(PATH)?.[0]];
+  assert.deepEqual(
+    values.map((value) => value && utf8Decode(value)),
+    [expected, expected],
+  );
+}
+
+for (const [name, inMinority, inMajority, expected] of [
+  ["increments", [ADD], [ADD], 2],
+  ["a put and a removal", [PUT], [ADD, REMOVE], 7],
+] as const) {
+  for (const repair of ["late messages", "hints", "anti-entropy"] as const) {
+    test(`change feeds: ${name} in two rows of a collection are merged, after ${repair}`, () => {
+      const sim = start(100, {
+        buckets: { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } },
+        config: { hintedHandoff: repair === "hints" },
+      });
+      const consumer = new FeedConsumer(sim, new Random(1), "overwrite");
+      sim.runFor(10_000);
+      const [first, second, third] = sim.replicas(KEY);
+      for (const other of repair === "late messages" ? [second!, third!] : []) {
+        sim.network.clog(first!, other, 2_000);
+        sim.network.clog(other, first!, 2_000);
+      }
+      if (repair !== "late messages") sim.network.partition([first!]);
+      const write = (steps: readonly Step[], node: typeof first): void => {
+        send(sim, { ...mutation(steps), r: "one", w: "one", forwarded: true }, node);
+      };
+      // The other new members fill a row, so the two sides choose different rows.
+      write(puts(100, 140), first);
+      write(inMinority, first);
+      for (const step of inMajority) write([step], second);
+      sim.runFor(1_500);
+      sim.network.heal();
+      expectCopy(sim, consumer, `${expected}`);
+      mutate(sim, [ADD]);
+      expectCopy(sim, consumer, `${expected + 1}`);
+    });
+  }
+}
+
+test("change feeds: a member that joined later reports a hole after it has lost its disk", () => {
+  const buckets = { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, replicas: 3, buckets });
+  const node = sim.node("n4");
+  const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+  const read = { ...query, author: "", after: 1, bytesMax: 1 } as const;
+  sim.runFor(2_000);
+  sim.changeMembers(sim.nodes, "n1", () => {});
+  sim.runFor(20_000);
+  const before = node.readJournal(read)!;
+  assert.equal(before.from, 1);
+  node.crash();
+  // The node learns the time from its first connections, and the layout only later.
+  node.slowDisk(300);
+  node.restart("new-identity");
+  sim.runFor(5_000);
+  assert.ok(node.readJournal(read)!.from >= before.upTo);
+});
+
+test("change feeds: a new member has no hole, even if it does not know the time yet", () => {
+  const buckets = { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
+  const sim = new Simulation({ seed: 1, nodes: 4, members: 3, replicas: 3, buckets });
+  const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+  sim.runFor(2_000);
+  for (const node of sim.nodes) sim.node(node).stop();
+  const undo = patchMethod(WallTime.prototype, "agree", () => () => {});
+  try {
+    for (const node of sim.nodes) sim.node(node).restart();
+    sim.runFor(1_000);
+    sim.changeMembers(sim.nodes, "n1", () => {});
+    sim.runFor(20_000);
+  } finally {
+    undo();
+  }
+  sim.runFor(5_000);
+  const result = sim.node("n4").readJournal({ ...query, author: "", after: 1, bytesMax: 1 })!;
+  assert.deepEqual([result.isKept, result.from], [true, 1]);
+});
+
+test("change feeds: a settled put has a stamp in the journals of a quorum", () => {
+  const buckets = { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets });
+  const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+  const client = new CommandClient(sim, "overwrite");
+  const [first, second, third] = sim.replicas(client.keyOf("k"));
+  sim.runFor(3_000);
+  dropMessages(sim, ({ kind }, to, from) => {
+    return kind === "write"
+      ? from === first && to === second
+      : kind === "write-ack" && to === first;
+  });
+  sim.after(50, () => sim.node(first!).crash());
+  assert.equal(client.run({ kind: "put", key: "k", value: "1" }, third!)!.status, "ok");
+  for (const node of [second!, third!]) {
+    const read = () =>
+      sim.node(node).readJournal({ ...query, author: "", after: 1, bytesMax: 1e4 });
+    read();
+    sim.runFor(100);
+    assert.ok(
+      decodeEntries(read()!.entries)!.some(({ stamp }) => stamp !== NO_STAMP),
+      node,
+    );
+  }
+});
+
+test("change feeds: an acceptor that has missed commits journals the same rows as its leader", () => {
+  const mode = "linearizable";
+  const buckets = { [mode]: { mode, journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
+  const config = { hintedHandoff: false, antiEntropyIntervalMs: 600_000 };
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, wire: true, buckets, config });
+  const key = keyIn(mode, "map");
+  const [leader, , behind] = sim.replicas(key);
+  const write = (...steps: readonly Step[]): void => {
+    sim.client("c").send(clientRequest({ ...mutation(steps), key, mode }), leader!);
+    sim.runFor(900);
+  };
+  sim.runFor(3_000);
+  const heal = dropMessages(sim, ({ kind }, to) => kind === "commit-log" && to === behind);
+  write(PUT, ...puts(0, 1));
+  heal();
+  assert.equal(sim.row(behind!, key), undefined);
+  write(REMOVE);
+  const query = { journal: mode, prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+  const [ours, theirs] = [leader!, behind!].map((node) => {
+    const read = () =>
+      sim.node(node).readJournal({ ...query, author: "", after: 1, bytesMax: 1e4 });
+    read();
+    sim.runFor(100);
+    return { ...decodeEntries(read()!.entries)!.at(-1)!, time: 0 };
+  });
+  assert.deepEqual(theirs, ours);
+  assert.deepEqual(theirs!.rows[0]!.paths, [PATH]);
+});
+
+test("change feeds: each expiry in a linearizable bucket arrives once, with a position", () => {
+  const mode = "linearizable";
+  const buckets = { [mode]: { mode, journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
+  const config = { antiEntropyIntervalMs: 20_000 };
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets, config });
+  const { record } = new FeedConsumer(sim, new Random(1), mode);
+  sim.runFor(10_000);
+  // These are more keys than tombstone GC deletes at once.
+  const keys = Array.from({ length: 300 }, (_, at) => keyIn(mode, `{tag}${at}`));
+  const [leader, , behind] = sim.replicas(keys[0]!);
+  for (const key of keys) {
+    const put = { operation: "put", key, mode, value: utf8Encode("1"), ttlMs: 3_000 } as const;
+    sim.client("c").send(clientRequest(put), leader!);
+    sim.runFor(1);
+  }
+  sim.runFor(2_000);
+  // The first deletes fail, and one replica then gets the tombstones only from a repair.
+  const failsUntil = sim.now + 8_000;
+  const heal = dropMessages(sim, ({ kind }, to) => {
+    return kind === "commit-log" && (to === behind || sim.now < failsUntil);
+  });
+  sim.runFor(20_000);
+  heal();
+  sim.runFor(90_000);
+  const expired = record.writes.flatMap(({ commit, changes }) => {
+    assert.ok(commit);
+    return changes.flatMap((each) => (each.kind === "removal" && each.isExpiry ? each.key : []));
+  });
+  assert.deepEqual(expired.sort(), keys.sort());
+  assert.ok(keys.every((key) => sim.row(behind!, key) === undefined));
+});
+
+/** Returns a cluster with a linearizable bucket whose key "k" has the value "old". */
+function withCommitLog() {
+  const mode = "linearizable";
+  const buckets = { [mode]: { mode, journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, wire: true, buckets });
+  const replicas = sim.replicas(keyIn(mode, "k"));
+  const put = (value: string) => sim.client(value).put("k", value, { mode, node: replicas[0]! });
+  const open = (): FeedConsumer => new FeedConsumer(sim, new Random(1), mode);
+  sim.runFor(3_000);
+  // This feed keeps the journals readable, so that a later one opens at once.
+  open();
+  done(sim, put("old"));
+  sim.runFor(1_000);
+  return { sim, put, open };
+}
+
+function sequencesOf(sim: Simulation, { record }: FeedConsumer): readonly unknown[] {
+  sim.runFor(60_000);
+  return record.writes.map(({ commit }) => commit?.sequence);
+}
+
+test("change feeds: a commit that is in flight at the start arrives, even if it is replaced", () => {
+  const { sim, put, open } = withCommitLog();
+  // A range still returns the old value while the acceptors lack the entry.
+  const heal = dropMessages(sim, (message) => {
+    const messages = message.kind === "commit-log" ? message.messages : [];
+    return messages.some(({ kind }) => kind === "log-accept");
+  });
+  const first = put("first");
+  sim.runFor(20);
+  const consumer = open();
+  assert.equal(consumer.record.openedAt, sim.now);
+  const second = put("second");
+  heal();
+  const tokens = [first, second].map((each) => done(sim, each).entry.receipt!.sequence);
+  assert.deepEqual(sequencesOf(sim, consumer), tokens);
+});
+
+test("change feeds: a commit from before the start does not arrive with its late copies", () => {
+  const { sim, put, open } = withCommitLog();
+  done(sim, put("first"));
+  const consumer = open();
+  assert.equal(consumer.record.openedAt, sim.now);
+  assert.deepEqual(sequencesOf(sim, consumer), []);
+});
+
+test("change feeds: a settled put is in the journals of a quorum, even if it was replaced", () => {
+  const isInSecondJournal = (): boolean => {
+    const buckets = { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
+    const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets });
+    const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+    const client = new CommandClient(sim, "overwrite");
+    const [first, second, third] = sim.replicas(client.keyOf("k"));
+    sim.runFor(3_000);
+    dropMessages(sim, ({ kind }, to, from) => {
+      return kind === "write"
+        ? from === first && to === second
+        : kind === "write-ack" && to === first;
+    });
+    sim.after(15, () => client.send({ kind: "put", key: "k", value: "new" }, third!, {}, () => {}));
+    sim.after(50, () => sim.node(first!).crash());
+    assert.equal(client.run({ kind: "put", key: "k", value: "replaced" }, third!)!.status, "ok");
+    const read = () =>
+      sim.node(second!).readJournal({ ...query, author: "", after: 1, bytesMax: 1e4 });
+    read();
+    sim.runFor(100);
+    return Buffer.from(read()!.entries).includes("replaced");
+  };
+  assert.ok(isInSecondJournal());
+  const undo = patchMethod(Journals.prototype, "feedTime", () => () => 0);
+  try {
+    assert.ok(!isInSecondJournal());
+  } finally {
+    undo();
+  }
+});

@@ -1,0 +1,101 @@
+/**
+ * Mutation tests for the checkers. Each checker must find its injected bugs within a bounded number
+ * of seeds, and must report nothing for the same run without the bug.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { checkersFor } from "../../support/simulator/checks/all.ts";
+import { differencesBetween } from "../../support/simulator/runner/determinism.ts";
+import { INJECTED_BUGS, type InjectedBug } from "../../support/simulator/bugs/index.ts";
+import { runSeed } from "../../support/simulator/runner/run.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
+import { drawVariedRun, type RunOptions } from "../../support/simulator/runner/swarm.ts";
+
+type Findings = readonly { readonly checker: string; readonly detail: string }[];
+
+const SEEDS_MAX = 100;
+/** Short runs find most bugs as often as long ones. A bug can ask for more in `provoke`. */
+const SAFETY_MS = 10_000;
+const OPERATIONS_MAX = 1_000;
+
+for (const [name, bug] of INJECTED_BUGS) {
+  test(`${bug.checker} finds ${name}: ${bug.description}`, (t) => {
+    const seed = firstFound(bug);
+    assert.ok(seed !== undefined, `not found in ${SEEDS_MAX} seeds`);
+    t.diagnostic(`found by seed ${seed}`);
+    assert.deepEqual(findingsWithout(bug, seed), []);
+  });
+}
+
+test("every checker has an injected bug to find", () => {
+  const sim = new Simulation({ seed: 1 });
+  const others = [
+    "determinism",
+    "recovery",
+    "write-availability",
+    "wake-ups",
+    "replacement",
+    "region-isolation",
+    "region-loss",
+    "region-traffic",
+    "health-verdict",
+  ];
+  const features = {
+    hasCommands: true,
+    hasBlocking: true,
+    hasTuples: true,
+    hasEviction: true,
+    hasJournal: true,
+    hasIndexes: true,
+    hasSingleFaults: true,
+  };
+  const factories = [false, true].flatMap((isLinearizable) =>
+    checkersFor({ ...features, isLinearizable }),
+  );
+  const checkers = [...new Set(factories.map((factory) => factory(sim).id)), ...others];
+  const injected = new Set([...INJECTED_BUGS.values()].map(({ checker }) => checker));
+  assert.deepEqual([...injected].toSorted(), checkers.toSorted());
+});
+
+test("removing an injected bug restores the original behavior", () => {
+  const { traceHash } = runSeed(1);
+  for (const { apply } of INJECTED_BUGS.values()) apply()();
+  assert.equal(runSeed(1).traceHash, traceHash);
+});
+
+function firstFound(bug: InjectedBug): number | undefined {
+  const undo = bug.apply();
+  try {
+    for (let seed = 1; seed <= SEEDS_MAX; seed++) {
+      if (findingsOf(bug, seed).some(({ checker }) => checker === bug.checker)) return seed;
+    }
+    return undefined;
+  } finally {
+    undo();
+  }
+}
+
+const withoutBugs = new Map<string, Findings>();
+
+/** Caches the results, because most bugs use the same bug-free runs. */
+function findingsWithout(bug: InjectedBug, seed: number): Findings {
+  const name = JSON.stringify([seed, bug.checker === "determinism", optionsOf(bug, seed)]);
+  const findings = withoutBugs.get(name) ?? findingsOf(bug, seed);
+  withoutBugs.set(name, findings);
+  return findings;
+}
+
+function findingsOf(bug: InjectedBug, seed: number): Findings {
+  const first = runSeed(seed, optionsOf(bug, seed));
+  if (bug.checker !== "determinism") return first.findings;
+  const second = runSeed(seed, optionsOf(bug, seed));
+  const differences = differencesBetween(first, second);
+  return [...first.findings, ...differences.map((detail) => ({ checker: "determinism", detail }))];
+}
+
+function optionsOf({ provoke }: InjectedBug, seed: number): RunOptions {
+  const drawn = drawVariedRun(seed);
+  const workload = { ...drawn.workload, operationsMax: OPERATIONS_MAX };
+  const base = { ...drawn, workload, safetyMs: SAFETY_MS };
+  return provoke === undefined ? base : provoke(base);
+}

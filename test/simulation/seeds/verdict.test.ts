@@ -1,0 +1,24 @@
+/** Injects each fault, alone and in pairs, and compares the verdict with real requests. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Random } from "#src/core/base/random.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
+import {
+  checkVerdict,
+  verdictCluster,
+  VERDICT_FAULTS,
+} from "../../support/simulator/runner/verdict-check.ts";
+
+for (const [at, fault] of VERDICT_FAULTS.entries()) {
+  test(`verdict: predicts the requests after ${fault}, alone and with another fault`, () => {
+    const cases = [[fault], ...VERDICT_FAULTS.slice(at).map((other) => [fault, other])];
+    const findings = [3, 5].flatMap((nodes) =>
+      cases.flatMap((faults, seed) => {
+        const sim = new Simulation(verdictCluster(seed, nodes));
+        sim.runFor(1_000);
+        return checkVerdict(sim, new Random(seed), faults).slice(0, 2);
+      }),
+    );
+    assert.deepEqual(findings, []);
+  });
+}

@@ -1,0 +1,196 @@
+/** Injected bugs in rebalancing. Each omits or breaks one step of a layout change. */
+import { bitCount } from "#src/core/base/bit-count.ts";
+import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
+import { TransferReceiver } from "#src/core/cluster/rebalance/transfers/transfer-receiver.ts";
+import { TransferSender } from "#src/core/cluster/rebalance/transfers/transfer-sender.ts";
+import { PartitionCleanup } from "#src/core/cluster/rebalance/transfers/partition-cleanup.ts";
+import { ClusterLayout } from "#src/core/cluster/rebalance/cluster-layout.ts";
+import { Refill } from "#src/core/cluster/rebalance/transfers/refill.ts";
+import { ProgressReporter } from "#src/core/cluster/rebalance/progress-reporter.ts";
+import type { RunOptions } from "../runner/swarm.ts";
+import type { Undo } from "./patch.ts";
+import { patchGetter, patchMethod, undoAll } from "./patch.ts";
+import type { InjectedBug } from "./injected-bug.ts";
+import { onStaleReplicas, targetedRun } from "./targeted-run.ts";
+
+/** During a move, any W of the old and new replicas form a write quorum. */
+function jointQuorumIgnored(): Undo {
+  return patchGetter(QuorumTracker.prototype, "isMet", function (this: QuorumTracker) {
+    return bitCount(this.acked | this.hinted) >= this.needed;
+  });
+}
+
+/** A transfer ends after its first block. */
+function transferTruncated(): Undo {
+  return patchMethod(
+    TransferSender.prototype,
+    "open",
+    (original) =>
+      function (this: TransferSender, subject, cursor) {
+        const source = original.call(this, subject, cursor);
+        const read: typeof source.read = (now, limits) => {
+          const block = source.read(now, limits);
+          return typeof block === "string" ? block : { ...block, isLast: true };
+        };
+        return { ...source, read };
+      },
+  );
+}
+
+/** Stale partitions are never removed. */
+function cleanupSkipped(): Undo {
+  return undoAll([
+    patchMethod(PartitionCleanup.prototype, "advance", () => () => {}),
+    patchGetter(PartitionCleanup.prototype, "nextDeadline", () => Number.POSITIVE_INFINITY),
+    patchGetter(PartitionCleanup.prototype, "isScanned", () => true),
+  ]);
+}
+
+/** For one second in twenty, members repeat their progress reports continuously. */
+function progressFlood(): Undo {
+  return patchMethod(
+    ProgressReporter.prototype,
+    "onReported",
+    (original) =>
+      function (this: ProgressReporter, now, isRepeated) {
+        original.call(this, now, isRepeated);
+        if (now % 20_000 < 1_000) this.scheduleNow(now + 1);
+      },
+  );
+}
+
+/** A replica serves reads while it is being refilled. */
+function emptyReplicaCounts(): Undo {
+  return patchMethod(ClusterLayout.prototype, "isRefilling", () => () => false);
+}
+
+/** A partition counts as refilled as soon as its transfer starts. */
+function refillEndsEarly(): Undo {
+  let now = 0;
+  const undoStart = patchMethod(
+    TransferReceiver.prototype,
+    "startRefills",
+    (original) =>
+      function (this: TransferReceiver, at) {
+        now = at;
+        original.call(this, at);
+      },
+  );
+  const undoTake = patchMethod(
+    Refill.prototype,
+    "take",
+    (original) =>
+      function (this: Refill) {
+        const plan = original.call(this);
+        if (plan === undefined) return undefined;
+        this.onTransferred(now, plan, { rows: 0, damagedAt: new Set(), damagedKeys: new Set() });
+        return undefined;
+      },
+  );
+  return undoAll([undoStart, undoTake]);
+}
+
+/** Members join and leave frequently, and all operations use quorum. */
+export function frequentRebalances(base: RunOptions): RunOptions {
+  const { simulation, workload, nemesis } = base;
+  return {
+    ...base,
+    simulation: {
+      ...simulation,
+      nodes: 8,
+      members: 4,
+      replicas: 3,
+      rebalance: {
+        downTimeoutMs: 3_600_000,
+        blockBytes: 64,
+        cleanupDelayMsMax: 10,
+        stepEveryMs: 20,
+        repeatMs: 50,
+      },
+    },
+    workload: { ...workload, r: ["quorum"], w: ["quorum"], sessionRate: 0, deletes: 0, keys: 20 },
+    nemesis: {
+      ...nemesis,
+      dataLossNodes: 0,
+      damage: undefined,
+      fullDisks: undefined,
+      changes: { intervalMsMean: 300, durationMsMax: 0, waitsForDownNodes: true },
+    },
+  };
+}
+
+/** One of three replicas often loses its disk, and hints do not cover for missed writes. */
+function frequentDiskLosses(base: RunOptions): RunOptions {
+  const diskSwaps = { intervalMsMean: 2_000, durationMsMax: 100, kinds: ["new-identity"] } as const;
+  return onStaleReplicas(base, {
+    workload: { keys: 60, deletes: 0, modes: ["siblings"] },
+    nemesis: { dataLossNodes: 1, diskSwaps },
+  });
+}
+
+/** Keys are rarely written twice, and their only replica moves. */
+export function onMovingRows(base: RunOptions): RunOptions {
+  const { simulation, workload, ...others } = frequentRebalances(targetedRun(base));
+  return {
+    ...others,
+    simulation: { ...simulation, replicas: 1 },
+    workload: { ...workload, keys: 100, thinkMsMean: 100 },
+  };
+}
+
+export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
+  [
+    "empty-replica-counts",
+    {
+      description: "a replica counts toward read quorums before it is refilled",
+      checker: "regular-reads",
+      apply: emptyReplicaCounts,
+      provoke: frequentDiskLosses,
+    },
+  ],
+  [
+    "refill-ends-early",
+    {
+      description: "a partition counts as refilled before its rows have arrived",
+      checker: "regular-reads",
+      apply: refillEndsEarly,
+      provoke: frequentDiskLosses,
+    },
+  ],
+  [
+    "joint-quorum-ignored",
+    {
+      description: "during a move, any W of the old and new replicas form a write quorum",
+      checker: "ack-durability",
+      apply: jointQuorumIgnored,
+      provoke: frequentRebalances,
+    },
+  ],
+  [
+    "transfer-truncated",
+    {
+      description: "a new replica starts serving after a partial transfer",
+      checker: "regular-reads",
+      apply: transferTruncated,
+      provoke: onMovingRows,
+    },
+  ],
+  [
+    "cleanup-skipped",
+    {
+      description: "a node keeps the rows of partitions that it no longer owns",
+      checker: "recovery",
+      apply: cleanupSkipped,
+      provoke: frequentRebalances,
+    },
+  ],
+  [
+    "progress-flood",
+    {
+      description: "members repeat their progress reports without a delay",
+      checker: "layout-traffic",
+      apply: progressFlood,
+      provoke: frequentRebalances,
+    },
+  ],
+];

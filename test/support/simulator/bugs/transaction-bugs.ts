@@ -1,0 +1,101 @@
+/** Injected bugs in transactions. */
+import { PreparedKeys } from "#src/core/replication/coordinator/prepare.ts";
+import { Draft } from "#src/core/replication/coordinator/plans/draft.ts";
+import type { InjectedBug } from "./injected-bug.ts";
+import { onHealthyCluster, onLaggingCoordinators } from "./write-path-bugs.ts";
+import { patchMethod } from "./patch.ts";
+import { BatchPlan } from "#src/core/replication/coordinator/plans/batch-plan.ts";
+import { PreparedRange } from "#src/core/replication/coordinator/prepared-range.ts";
+import { bucketOf } from "#src/core/model/ring/key.ts";
+import { IndexChecks } from "#src/core/replication/coordinator/plans/index-checks.ts";
+import { Journals } from "#src/core/replication/journal/journals.ts";
+import { SECOND_BUCKET } from "#src/sim/cluster/commands.ts";
+import { withCommands, withLinearizable, withSecondBucket } from "../runner/command-run.ts";
+import { withJournal } from "../runner/journal-run.ts";
+import type { RunOptions } from "../runner/swarm.ts";
+
+export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
+  [
+    "script-ignores-conflicts",
+    {
+      description: "a script commits although another write has changed a key that it read",
+      checker: "script-isolation",
+      apply: () => patchMethod(PreparedKeys.prototype, "versionOf", () => () => 0),
+      provoke: (base) => withCommands(onHealthyCluster(base), { teams: [8], shapes: ["slot"] }),
+    },
+  ],
+  [
+    "batch-ignores-checks",
+    {
+      description: "an atomic batch commits although one of its checks has failed",
+      checker: "sequences",
+      apply: () => patchMethod(BatchPlan.prototype, "check", () => () => undefined),
+      provoke: onHealthyCluster,
+    },
+  ],
+  [
+    "range-check-trusts-local-rows",
+    {
+      description: "a range is checked against the rows of the coordinator alone",
+      checker: "sequences",
+      apply: () =>
+        patchMethod(PreparedRange.prototype, "records", (original) => {
+          return function (this: PreparedRange, partition) {
+            this.open.known.clear();
+            return original.call(this, partition);
+          };
+        }),
+      provoke: (base) => withCommands(onLaggingCoordinators(base), { shapes: ["tuples"] }),
+    },
+  ],
+  [
+    "script-commits-in-part",
+    {
+      description: "the write of a script lacks its first key",
+      checker: "script-atomicity",
+      apply: () =>
+        patchMethod(Draft.prototype, "allChanges", (original) => {
+          return function (this: Draft, written) {
+            return original.call(this, written.slice(1));
+          };
+        }),
+      provoke: onHealthyCluster,
+    },
+  ],
+  [
+    "index-check-ignores-pending",
+    {
+      description: "the check of an index query misses the matches that are still in the log",
+      checker: "serializability",
+      apply: () => patchMethod(IndexChecks.prototype, "pendingMatches", () => () => []),
+      provoke: (base) => onTwoBuckets(withLinearizable(onHealthyCluster(base))),
+    },
+  ],
+  [
+    "journal-splits-buckets",
+    {
+      description: "a transaction has one journal entry for each of its buckets",
+      checker: "restored-states",
+      apply: () =>
+        patchMethod(Journals.prototype, "append", (original) => {
+          return function (this: Journals, write, canUseReserve) {
+            return [true, false].every((isSecond) => {
+              const rows = write.rows.filter(({ key }) => {
+                return (bucketOf(key) === SECOND_BUCKET) === isSecond;
+              });
+              return rows.length === 0 || original.call(this, { ...write, rows }, canUseReserve);
+            });
+          };
+        }),
+      provoke: (base) => onTwoBuckets(withJournal(withLinearizable(onHealthyCluster(base)))),
+    },
+  ],
+]);
+
+function onTwoBuckets(run: RunOptions): RunOptions {
+  return withCommands(withSecondBucket(run), {
+    teams: [4, 4],
+    thinkMsMean: 50,
+    shapes: ["buckets"],
+  });
+}

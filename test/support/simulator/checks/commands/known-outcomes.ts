@@ -1,0 +1,30 @@
+/**
+ * Checker `known-outcomes`: while one node at a time fails, every command has a known outcome.
+ * `serializability`, `counters` and `sequences` check that it acts at most once.
+ */
+import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
+import type { CommandEntry } from "#src/sim/cluster/commands.ts";
+import { BaseChecker } from "../base-checker.ts";
+
+export function knownOutcomes(run: RunView): Checker {
+  return new KnownOutcomesChecker(run);
+}
+
+class KnownOutcomesChecker extends BaseChecker {
+  readonly id = "known-outcomes";
+  readonly rule = "no outcome is unknown under one fault";
+
+  constructor(run: RunView) {
+    super(run);
+    this.observe({
+      onCommand: (entry) => this.#check(entry),
+    });
+  }
+
+  #check({ command, status, call }: CommandEntry): void {
+    this.checked++;
+    if (status !== "info") return;
+    const attempts = call.attempts.map(({ node, failure }) => `${node} ${failure}`).join(", ");
+    this.violations.push(`the ${command.kind} at ${call.invokedAt} has no outcome: ${attempts}`);
+  }
+}

@@ -1,0 +1,38 @@
+/**
+ * Distributes seeds over worker threads. A worker takes the next seed when it finishes one, so a
+ * long run does not delay the others. Results arrive in no particular order.
+ */
+import { Worker } from "node:worker_threads";
+import type { RunResult } from "../runner/run.ts";
+import type { SimPlan } from "./plan.ts";
+
+export interface SeedRange {
+  readonly from: number;
+  readonly to: number;
+}
+
+export async function runSeeds(
+  { from, to }: SeedRange,
+  work: { readonly plan: SimPlan; readonly jobs: number },
+  onResult: (result: RunResult) => void,
+): Promise<void> {
+  let next = from;
+  const worker = (): Promise<void> =>
+    new Promise((resolve, reject) => {
+      const thread = new Worker(new URL("./worker.js", import.meta.url), {
+        workerData: work.plan,
+      });
+      const sendNext = (): void => {
+        if (next <= to) thread.postMessage(next++);
+        else void thread.terminate().then(() => resolve(), reject);
+      };
+      thread.on("message", (result: RunResult) => {
+        onResult(result);
+        sendNext();
+      });
+      thread.once("error", reject);
+      sendNext();
+    });
+  const count = Math.min(work.jobs, to - from + 1);
+  await Promise.all(Array.from({ length: count }, worker));
+}

@@ -1,0 +1,35 @@
+/**
+ * Runs in which every bucket is a small cache, for `npm run sim -- --cache`.
+ *
+ *     drawn from the seed   network, storage, clients, fault kinds and rates
+ *     overridden            each bucket has room for about a third of its keys; no data loss, so
+ *                           an eviction that one replica has stored must be permanent
+ */
+import type { RunOptions } from "./swarm.ts";
+
+const KEYS_PER_BUCKET = 9;
+/** The keys of the current groups of commands just fit. */
+const KEYS_WITH_COMMANDS = 12;
+/** About three rows of the workload. */
+const LIMITS = [{ maxKeys: 3 }, { maxBytes: 200 }] as const;
+
+export function withCache(drawn: RunOptions): RunOptions {
+  const { simulation, workload, nemesis } = drawn;
+  const buckets = workload.modes.map((mode, index) => {
+    const limit = LIMITS[(workload.keys + index) % LIMITS.length]!;
+    const room = drawn.commands === undefined ? limit : { maxKeys: KEYS_WITH_COMMANDS };
+    // A node evicts through the commit log only if the bucket declares its mode.
+    const declared = mode === "linearizable" && { mode };
+    return [mode, { ...simulation.buckets?.[mode], ...declared, ...room, policy: "lru" }] as const;
+  });
+  return {
+    ...drawn,
+    simulation: { ...simulation, buckets: Object.fromEntries(buckets) },
+    workload: { ...workload, keys: KEYS_PER_BUCKET * workload.modes.length },
+    nemesis: { ...nemesis, dataLossNodes: 0, diskSwaps: undefined, damage: undefined },
+  };
+}
+
+export function isCacheRun({ simulation }: RunOptions): boolean {
+  return Object.values(simulation.buckets ?? {}).some(({ policy }) => policy === "lru");
+}

@@ -1,0 +1,210 @@
+/** The options of runs with commands (`workload.ts`): their buckets and their faults. */
+import { Random } from "#src/core/base/random.ts";
+import { PARTITION_KEY_PATH } from "#src/core/model/ring/index-definition.ts";
+import { SECOND_BUCKET } from "#src/sim/cluster/commands.ts";
+import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
+import type { CommandOptions } from "./workload-options.ts";
+import { NO_FAULTS, OUTAGE_KINDS } from "./nemesis.ts";
+import { minWriteQuorum, type RunOptions, withDefaultSettings, withModel } from "./swarm.ts";
+
+const COMMANDS: CommandOptions = {
+  teams: [1, 4],
+  thinkMsMean: 250,
+  commandsMax: 500,
+  shapes: ["slot", "slot", "slot", "slot", "tuples", "nested"],
+  expiryRate: 0.3,
+  failoverRate: 0.2,
+  followerRate: 0.2,
+};
+const PLAIN_OPERATIONS_MAX = 100;
+const LINEARIZABLE_KEYS_MAX = 3;
+const LEASE_BLOCK_MIN = 32;
+/** No read repairs the chunk tombstones of a key that has become small. */
+const ANTI_ENTROPY_INTERVAL_MS = 30_000;
+const DELAY_MS_MEAN_MAX = 10;
+const SPARE_NODES = 2;
+
+/**
+ * Adds commands to a run. In three runs of four, rows, groups of rows and pages are tiny, so that a
+ * dozen parts span many chunks and a clear takes several writes.
+ */
+export function withCommands(drawn: RunOptions, changes: Partial<CommandOptions> = {}): RunOptions {
+  const { simulation, workload, nemesis } = drawn;
+  const commands = { ...COMMANDS, ...drawn.commands, ...changes };
+  if (drawn.commands !== undefined) return { ...drawn, commands };
+  const { seed, replicas = 3, leaseBlock = LEASE_BLOCK_MIN } = simulation;
+  const tiny = {
+    rowLimits: { parts: 1 + (seed % 3), bytes: 1_024, removalRows: 3 },
+    groupRows: 3,
+    pageRows: 2,
+    slicePages: 1,
+    pageBytes: 128,
+    idleMs: seed % 2 === 0 ? 300 : 60_000,
+    checkDelayMs: 300,
+  };
+  const w = [...workload.w, "default" as const];
+  const operationsMax = Math.min(workload.operationsMax, PLAIN_OPERATIONS_MAX);
+  const dataLossNodes = Math.min(nemesis.dataLossNodes, minWriteQuorum({ w }, replicas) - 1);
+  return {
+    ...drawn,
+    commands,
+    simulation: {
+      ...simulation,
+      leaseBlock: Math.max(leaseBlock, LEASE_BLOCK_MIN),
+      config: { ...simulation.config, antiEntropyIntervalMs: ANTI_ENTROPY_INTERVAL_MS },
+      collections: seed % 4 === 0 ? {} : tiny,
+      ...(seed % 5 === 0 && {
+        buckets: Object.fromEntries(workload.modes.map((mode) => [mode, { sharded: false }])),
+      }),
+    },
+    workload: { ...workload, w, operationsMax },
+    nemesis: { ...nemesis, dataLossNodes },
+  };
+}
+
+export function withBlocking(drawn: RunOptions): RunOptions {
+  return { ...withCommands(drawn), hasBlocking: true };
+}
+
+/**
+ * Uses a linearizable bucket. Any node may lose its data, but not while another is still
+ * recovering. If a majority lost its state at once, no protocol could recover it.
+ */
+export function withLinearizable(drawn: RunOptions): RunOptions {
+  const { nodes = 5, replicas = 3 } = drawn.simulation;
+  const workload = {
+    ...drawn.workload,
+    modes: ["linearizable"],
+    keys: Math.min(drawn.workload.keys, LINEARIZABLE_KEYS_MAX),
+    r: ["default"],
+    w: ["default"],
+    contextRate: 0,
+    sessionRate: 0,
+    updateRate: 0,
+  } as const;
+  const run = withCommands(withModel({ ...drawn, workload }), { teams: [3, 4], failoverRate: 0 });
+  // With fewer than three voters, a majority does not survive the loss of one.
+  const mayLoseData = Math.min(nodes, replicas) >= 3 && drawn.nemesis.dataLossNodes > 0;
+  const losses = { dataLossNodes: mayLoseData ? nodes : 0, oneLossAtATime: true };
+  return { ...run, nemesis: { ...run.nemesis, ...losses, diskSwaps: undefined } };
+}
+
+/**
+ * Adds transactions over two buckets to a linearizable run. Apply this last, because the second
+ * bucket takes its placement and its journal from the first.
+ */
+export function withSecondBucket(drawn: RunOptions): RunOptions {
+  const { simulation, commands } = drawn;
+  const first = simulation.buckets?.["linearizable"];
+  const placement = first?.sharded === false && { sharded: false, group: "both" };
+  const second = {
+    mode: "linearizable",
+    indexes: { byRank: { paths: [PARTITION_KEY_PATH, "rank"] } },
+    ...placement,
+    ...(first?.journal && { journal: first.journal }),
+  } as const;
+  const buckets = {
+    ...simulation.buckets,
+    ...(placement && { linearizable: { ...first, ...placement } }),
+    [SECOND_BUCKET]: second,
+  };
+  const shapes = [...commands!.shapes, "buckets", "buckets", "buckets"] as const;
+  return withCommands({ ...drawn, simulation: { ...simulation, buckets } }, { shapes });
+}
+
+/**
+ * Makes one node at a time fail, with the default settings and close clocks. Most commands then
+ * succeed, and late hints leave them a coordinator that has missed earlier ones.
+ */
+export function withOutages(drawn: RunOptions): RunOptions {
+  const random = new Random(drawn.simulation.seed).fork("outages");
+  const modes = ["overwrite", "overwrite", "lww"] as const;
+  const strict = withDefaultSettings({ ...drawn, workload: { ...drawn.workload, modes } });
+  const run = withCommands(strict, { teams: [1, 1, 1, 1, 2], thinkMsMean: 300, commandsMax: 700 });
+  const { config, network, disk } = run.simulation;
+  return {
+    ...run,
+    simulation: {
+      ...run.simulation,
+      config: {
+        ...config,
+        requestTimeoutMs: random.pick([250, 1_000]),
+        inFlightMax: 4_096,
+        hintDeliveryDelayMs: random.pick([1_000, 10_000, 30_000]),
+      },
+      network: {
+        ...network,
+        delayMsMean: Math.min(network?.delayMsMean ?? 0, DELAY_MS_MEAN_MAX),
+        lossRate: (network?.lossRate ?? 0) / 10,
+      },
+      disk: { ...disk, syncMsMean: Math.min(disk?.syncMsMean ?? 0, DELAY_MS_MEAN_MAX) },
+      wall: { offsetMsMax: random.pick([0, 50]), driftPpmMax: 0 },
+    },
+    nemesis: {
+      ...NO_FAULTS,
+      powerLossRate: drawn.nemesis.powerLossRate,
+      outages: {
+        intervalMsMean: random.pick([100, 500]),
+        durationMsMax: random.pick([500, 3_000, 6_000]),
+        kinds: random.chance(0.6) ? OUTAGE_KINDS : [random.pick(OUTAGE_KINDS)],
+      },
+    },
+  };
+}
+
+/** Like `withOutages`, but a linearizable run stays one. */
+export function withOutagesInMode(drawn: RunOptions): RunOptions {
+  const run = withOutages(drawn);
+  return drawn.workload.modes.includes("linearizable") ? withLinearizable(run) : run;
+}
+
+/**
+ * Makes the outages single faults, so that every command must have a known outcome. The network is
+ * sound, and the requests that one outage has hit time out and are resent before the next.
+ */
+export function withSingleFaults(drawn: RunOptions): RunOptions {
+  const { simulation, nemesis, ...run } = withOutagesInMode(drawn);
+  const network = { ...RELIABLE_NETWORK, delayMsMean: 2, inOrder: true };
+  const config = { ...simulation.config, requestTimeoutMs: 1_000 };
+  return {
+    ...run,
+    hasSingleFaults: true,
+    nemesis: {
+      ...nemesis,
+      outages: { ...nemesis.outages!, recoveryMs: 1.5 * config.requestTimeoutMs },
+    },
+    commands: { ...run.commands!, hasDefaultRetries: true },
+    simulation: { ...simulation, config, network, collections: {}, connections: {}, disk: {} },
+  };
+}
+
+/**
+ * Has only planned operations: one node at a time stops gracefully and returns, and in every second
+ * run, members join and leave. Overlapping commands must then act as on one server too.
+ */
+export function withPlannedOperations(drawn: RunOptions): RunOptions {
+  const busy = { teams: [3, 3], thinkMsMean: 20, commandsMax: 900, failoverRate: 0 };
+  const run = withCommands(withOutages(drawn), busy);
+  const { seed, nodes = 3, config } = run.simulation;
+  const isElastic = seed % 2 === 0;
+  const changes = { intervalMsMean: 700, durationMsMax: 0, waitsForDownNodes: true };
+  return {
+    ...run,
+    isPlanned: true,
+    safetyMs: 3_500,
+    simulation: {
+      ...run.simulation,
+      ...(isElastic && { members: nodes, nodes: nodes + SPARE_NODES }),
+      config: { ...config, requestTimeoutMs: 1_000 },
+      collections: {},
+      network: { ...RELIABLE_NETWORK, inOrder: true },
+      connections: {},
+      disk: {},
+    },
+    nemesis: {
+      ...NO_FAULTS,
+      outages: { intervalMsMean: 200, durationMsMax: 300, kinds: ["drain"] },
+      changes: isElastic ? changes : undefined,
+    },
+  };
+}
