@@ -19,7 +19,7 @@
  *     state     a plain mirror that applies the changes ends equal to the store
  *
  * The state check excuses a write whose only disks were lost. See
- * docs/reference/known-limitations.md.
+ * docs/how-to/follow-changes.md.
  *
  * `restored-states`, for the state that a backup restores at some moments after its scan:
  *
