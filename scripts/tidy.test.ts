@@ -222,6 +222,7 @@ test("shape: file names are kebab-case and specific", () => {
   rejects(rule, "src/core/key_queue.ts", "");
   accepts(rule, "src/core/ring/preference-list.ts", "");
   accepts(rule, "src/core/base/crc32c.test.ts", "");
+  accepts(rule, "src/core/wire/mutator.fixture.ts", "");
 });
 
 test("shape: comments must not mark unfinished work", () => {

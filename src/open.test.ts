@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import type { NodeEvent } from "./server/runtime/events.ts";
 import { join } from "node:path";
-import { temporaryDirectory } from "./server/disk/temporary-directory.test.ts";
+import { temporaryDirectory } from "./server/disk/temporary-directory.fixture.ts";
 import type { Context } from "./client/request/context.ts";
 import { open } from "./index.ts";
 

@@ -12,6 +12,7 @@ export function formatFinding(finding: Finding): string {
   return `${finding.path}:${finding.line}: ${finding.message}`;
 }
 
+/** Whether the file holds tests, or code that tests share. */
 export function isTest(path: string): boolean {
-  return path.endsWith(".test.ts");
+  return /\.(test|fixture)\.ts$/.test(path);
 }

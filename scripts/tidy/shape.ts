@@ -38,7 +38,7 @@ export function findDefaultExport(source: SourceText): Finding[] {
 }
 
 export function findBadName(source: SourceText): Finding[] {
-  const parts = source.path.replace(/(\.test)?\.tsx?$/, "").split("/");
+  const parts = source.path.replace(/(\.test|\.fixture)?\.tsx?$/, "").split("/");
   return parts.flatMap((part) => {
     if (!/^[a-z0-9]+(-[a-z0-9]+)*$/.test(part)) {
       return [{ path: source.path, line: 1, message: `"${part}" is not kebab-case` }];

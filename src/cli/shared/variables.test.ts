@@ -12,7 +12,7 @@ test("variables: a misspelled name gets a suggestion", () => {
 test("variables: every variable that a command reads is known", () => {
   const root = new URL("../", import.meta.url);
   const names = readdirSync(root, { recursive: true, encoding: "utf8" })
-    .filter((path) => /(?<!\.test)\.js$/.test(path))
+    .filter((path) => /(?<!\.test|\.fixture)\.js$/.test(path))
     .flatMap(
       (path) => readFileSync(new URL(path, root), "utf8").match(/(?<=")GRAMME_\w+(?=")/g) ?? [],
     );

@@ -21,7 +21,7 @@ import {
   ScriptedBackend,
   STORED,
   UNKNOWN,
-} from "../request/scripted-backend.test.ts";
+} from "../request/scripted-backend.fixture.ts";
 import { type CommandCall, callOf } from "../../core/commands/command.ts";
 import { REPLACE_SIGNATURE, CLEAR_SIGNATURE } from "../../core/commands/signatures.ts";
 

@@ -4,7 +4,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import type { AdminParams } from "../../net/admin-methods.ts";
 import type { AdminBackend } from "./catalogue-client.ts";
-import { FakeRows, OWNERS } from "../scan/fake-rows.test.ts";
+import { FakeRows, OWNERS } from "../scan/fake-rows.fixture.ts";
 import { listBuckets } from "./key-counts.ts";
 
 const layout = new FakeRows().layout();

@@ -7,7 +7,7 @@ import {
   NOT_FOUND,
   ScriptedBackend,
   STORED,
-} from "../request/scripted-backend.test.ts";
+} from "../request/scripted-backend.fixture.ts";
 import { Store } from "./store.ts";
 
 function createStore(backend: ScriptedBackend): Store {

@@ -11,7 +11,13 @@ import type { SuccessOutcome, CallScope } from "./call.ts";
 import { CallQueue } from "./call-queue.ts";
 import { Call } from "./call.ts";
 import type { GrammeError } from "./gramme-error.ts";
-import { ScriptedBackend, NOT_FOUND, NO_QUORUM, STORED, UNKNOWN } from "./scripted-backend.test.ts";
+import {
+  ScriptedBackend,
+  NOT_FOUND,
+  NO_QUORUM,
+  STORED,
+  UNKNOWN,
+} from "./scripted-backend.fixture.ts";
 
 const KEY = keyOf("bucket", "key");
 const GET = clientRequest({ operation: "get", key: KEY });

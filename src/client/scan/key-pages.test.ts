@@ -5,7 +5,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import { tupleKeyOf } from "../../core/model/ring/tuple.ts";
 import { Scan } from "../api/scan.ts";
 import { type KeyPage, KeyPages } from "./key-pages.ts";
-import { OWNERS, FakeRows } from "./fake-rows.test.ts";
+import { OWNERS, FakeRows } from "./fake-rows.fixture.ts";
 
 function rowsWith(count: number, bucket = "b"): { readonly rows: FakeRows; readonly keys: Key[] } {
   const rows = new FakeRows();

@@ -8,7 +8,7 @@ import { listingPosition, parseListingPosition } from "../../core/storage/key-li
 import { PartitionKeys } from "./partition-keys.ts";
 import { RetryingCalls } from "./retrying-calls.ts";
 import { ScanFailure } from "./scan-failure.ts";
-import { OTHERS, OWNERS, FakeRows } from "./fake-rows.test.ts";
+import { OTHERS, OWNERS, FakeRows } from "./fake-rows.fixture.ts";
 
 const [A, B, C] = OWNERS as [NodeId, NodeId, NodeId];
 const [D, E] = OTHERS as [NodeId, NodeId];

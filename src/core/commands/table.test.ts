@@ -5,7 +5,7 @@ import { Random } from "../base/random.ts";
 import { utf8Encode } from "../base/utf8.ts";
 import { EMPTY_RECORD } from "../model/causality/record.ts";
 import { DATA_TYPES, isPartPath, partPath } from "../model/crdt/data-type.ts";
-import { runOf, viewOfRow } from "../model/crdt/single-row.test.ts";
+import { runOf, viewOfRow } from "../model/crdt/single-row.fixture.ts";
 import type { CommandCall } from "./command.ts";
 import { REPLY, type RespReply } from "./reply.ts";
 import { ALL_COMMANDS, commandNamed, commandOf } from "./table.ts";

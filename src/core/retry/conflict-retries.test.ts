@@ -15,7 +15,7 @@ import {
   changing,
   expireAfter,
   viewOfRow,
-} from "../model/crdt/single-row.test.ts";
+} from "../model/crdt/single-row.fixture.ts";
 
 function turnsOf(retriesMax: number, runsMs: readonly number[]): number[] {
   const retries = new ConflictRetries(retriesMax, 0.5);

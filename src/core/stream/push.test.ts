@@ -5,7 +5,7 @@ import { Random } from "../base/random.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { nodeId } from "../model/ring/node-id.ts";
 import type { StreamEnvelope, StreamMessage } from "./messages.ts";
-import { type PushNode, pushNode } from "./pushes-fixture.test.ts";
+import { type PushNode, pushNode } from "./pushes.fixture.ts";
 
 const IDS = [nodeId("a"), nodeId("b")] as const;
 const ITEMS = [...Array(200).keys()];

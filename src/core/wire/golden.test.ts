@@ -54,7 +54,7 @@ import {
   PROTOCOL_MAX,
 } from "./handshake.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
-import { readFixtures } from "./payload-codec.test.ts";
+import { readFixtures } from "./payload-codec.fixture.ts";
 import { type ConnectionRejection, decodeRejection, encodeRejection } from "./rejection.ts";
 import { decodeFormatVersion, encodeFormatVersion } from "./format-version.ts";
 import { decodeRouting, encodeRouting } from "./routing-codec.ts";
@@ -413,6 +413,10 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   [
     "handover-claim",
     { kind: "handover", payload: { kind: "handover-claim", id: 7, roles: [4, 5] } },
+  ],
+  [
+    "handover-revoke",
+    { kind: "handover", payload: { kind: "handover-revoke", id: 7, roles: [5] } },
   ],
   ["handover-grant", { kind: "handover", payload: { kind: "handover-grant", id: 7, roles: [5] } }],
   [

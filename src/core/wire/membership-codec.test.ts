@@ -23,7 +23,7 @@ import {
 } from "../cluster/membership/messages.ts";
 import { nodeId } from "../model/ring/node-id.ts";
 import { readMembership, writeMembership } from "./membership-codec.ts";
-import { testPayloadCodec, written } from "./payload-codec.test.ts";
+import { testPayloadCodec, written } from "./payload-codec.fixture.ts";
 
 /** The length and kind of the frame. */
 const FRAME_HEAD_BYTES = 5;

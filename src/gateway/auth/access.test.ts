@@ -9,7 +9,7 @@ import { ABSENT_VERSION } from "../../core/model/crdt/key-version.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
-import { temporaryDirectory } from "../../server/disk/temporary-directory.test.ts";
+import { temporaryDirectory } from "../../server/disk/temporary-directory.fixture.ts";
 import { startStandaloneNode } from "../../server/lifecycle/standalone-node.ts";
 import { formatGrant, type Grant, parseGrant } from "../../net/auth/grant.ts";
 import { AuthorizedBackend } from "./authorized-backend.ts";

@@ -7,7 +7,7 @@ import { type AppendResult, type DiskError, UNREADABLE } from "../../core/storag
 import { DirectoryError } from "./directory/directory-error.ts";
 import type { FileSyscalls } from "./file-state.ts";
 import { FileDisk, type FileDiskOptions } from "./file-disk.ts";
-import { temporaryDirectory } from "./temporary-directory.test.ts";
+import { temporaryDirectory } from "./temporary-directory.fixture.ts";
 
 /** Returns the real system calls with some of them replaced. */
 function calls(replaced: Partial<FileSyscalls>): FileSyscalls {

@@ -9,7 +9,7 @@ import { openDataDirectory } from "./directory/data-directory.ts";
 import { Database } from "./engines/database.ts";
 import { NodeStorage } from "./node-storage.ts";
 import { STORAGE_DEFAULTS } from "./storage-settings.ts";
-import { temporaryDirectory } from "./temporary-directory.test.ts";
+import { temporaryDirectory } from "./temporary-directory.fixture.ts";
 
 const OWNER = { clusterId: "c", nodeId: "n1", layout: "1 replicas on n1" };
 const SIZES = { segmentBytes: 65_536, reserveBytes: 65_536, tailCacheBytes: 65_536 };

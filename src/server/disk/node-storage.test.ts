@@ -19,7 +19,7 @@ import { DirectoryError, DirectoryLockedError } from "./directory/directory-erro
 import { NodeStorage } from "./node-storage.ts";
 import { BootMarker } from "./directory/boot-marker.ts";
 import { STORAGE_DEFAULTS, type StorageSettings } from "./storage-settings.ts";
-import { temporaryDirectory } from "./temporary-directory.test.ts";
+import { temporaryDirectory } from "./temporary-directory.fixture.ts";
 
 const OWNER = { clusterId: "c", nodeId: "n1", layout: "1 replicas on n1" };
 const KEY = keyOf("b", "k");

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { openEngine } from "./open-engine.ts";
 import { STORAGE_DEFAULTS } from "./storage-settings.ts";
-import { temporaryDirectory } from "./temporary-directory.test.ts";
+import { temporaryDirectory } from "./temporary-directory.fixture.ts";
 
 const RESERVE_BYTES = 1024 * 1024;
 

@@ -9,7 +9,7 @@ import type { Readable, Writable } from "node:stream";
 import { test, type TestContext } from "node:test";
 import { Worker } from "node:worker_threads";
 import { open } from "#src/index.ts";
-import { temporaryDirectory } from "#src/server/disk/temporary-directory.test.ts";
+import { temporaryDirectory } from "#src/server/disk/temporary-directory.fixture.ts";
 import { eventually } from "../../support/eventually.ts";
 
 const BUNDLE = new URL("../../../bundle/index.js", import.meta.url).href;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect, json } from "gramme/client";
-import { temporaryDirectory } from "#src/server/disk/temporary-directory.test.ts";
+import { temporaryDirectory } from "#src/server/disk/temporary-directory.fixture.ts";
 import { RunningProcess } from "../../support/clusters/cli.ts";
 import { eventually } from "../../support/eventually.ts";
 import { at, freePorts } from "../../support/ports.ts";

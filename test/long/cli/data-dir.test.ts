@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { open } from "gramme";
-import { temporaryDirectory } from "#src/server/disk/temporary-directory.test.ts";
+import { temporaryDirectory } from "#src/server/disk/temporary-directory.fixture.ts";
 import { gramme, RunningProcess } from "../../support/clusters/cli.ts";
 import { eventually } from "../../support/eventually.ts";
 import { at, freePorts } from "../../support/ports.ts";

@@ -70,7 +70,7 @@ describe("the npm package", () => {
       /^(LICENSE|README\.md|package\.json|gramme\.example\.yaml|proto\/.*\.proto)$/,
       /^dist\/(gramme\.schema\.json|bin\/gramme\.js|bundle\/[^/]+\.js)$/,
       /^dist\/gramme-(console|playground)\/[^/]+\.(html|js|css|svg|json)$/,
-      /^dist\/types\/(?!test\/|bench\/|examples\/|scripts\/).*(?<!\.test)\.d\.ts$/,
+      /^dist\/types\/(?!test\/|bench\/|examples\/|scripts\/).*(?<!\.test|\.fixture)\.d\.ts$/,
     ];
     const listing = await run("tar", ["-tzf", tarball]);
     const paths = listing

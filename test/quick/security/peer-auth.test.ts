@@ -11,7 +11,7 @@ import { encodeHandshake } from "#src/core/wire/handshake.ts";
 import { encodeMessage } from "#src/core/wire/message-codec.ts";
 import { decodeRejection, encodeRejection, OLDER_BOOT } from "#src/core/wire/rejection.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
-import { temporaryDirectory } from "#src/server/disk/temporary-directory.test.ts";
+import { temporaryDirectory } from "#src/server/disk/temporary-directory.fixture.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { LAYOUT_QUERY, OneShotRequest } from "#src/server/transport/one-shot-request.ts";
 import { eventually } from "../../support/eventually.ts";

@@ -18,7 +18,7 @@ import { DAMAGED } from "#src/core/storage/engine.ts";
 import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
 import { Replica } from "#src/core/replication/replica/replica.ts";
 import { decodeRow, encodeRow } from "#src/core/storage/row.ts";
-import { NO_JOURNALS } from "#src/core/replication/journal/no-journals.test.ts";
+import { NO_JOURNALS } from "#src/core/replication/journal/no-journals.fixture.ts";
 
 const ROW_ID = { partition: 0, key: keyOf("b", "k") };
 const NO_TOKEN = { to: nodeId("nobody"), id: 0 };

@@ -13,16 +13,13 @@ import { pendingPairCount } from "#src/core/replication/anti-entropy/admin.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import { keyHash, leafOf } from "#src/core/storage/merkle-tree.ts";
-import type {
-  Bugs,
-  ClusterOptions,
-} from "#src/core/replication/anti-entropy/cluster-fixture.test.ts";
+import type { Bugs, ClusterOptions } from "#src/core/replication/anti-entropy/cluster.fixture.ts";
 import {
   RELIABLE,
   Cluster,
   LOSSY,
   taggedKey,
-} from "#src/core/replication/anti-entropy/cluster-fixture.test.ts";
+} from "#src/core/replication/anti-entropy/cluster.fixture.ts";
 
 const MINUTE_MS = 60_000;
 

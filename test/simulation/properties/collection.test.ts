@@ -33,7 +33,7 @@ import {
   remove,
   runOf,
   SINGLE_ROW,
-} from "#src/core/model/crdt/single-row.test.ts";
+} from "#src/core/model/crdt/single-row.fixture.ts";
 
 const REMOVAL_ROWS = 32;
 const TINY: RowLimits = { parts: 2, bytes: 1000 };

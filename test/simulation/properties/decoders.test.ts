@@ -13,7 +13,7 @@ import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-cod
 import { EMPTY_RECORD, type CausalRecord } from "#src/core/model/causality/record.ts";
 import { openContext, sealContext } from "#src/core/model/causality/sealed-context.ts";
 import { visibleParts } from "#src/core/model/crdt/stored-parts.ts";
-import { INPUTS, MARGIN, Mutator } from "#src/core/wire/mutator.test.ts";
+import { INPUTS, MARGIN, Mutator } from "#src/core/wire/mutator.fixture.ts";
 import { BATCH_BODY } from "#src/gateway/http/batch-route.ts";
 import { parseJsonBody } from "#src/gateway/http/json-body.ts";
 import { HttpError } from "#src/gateway/http/http-error.ts";
@@ -28,7 +28,7 @@ import {
   expireAfter,
   changing,
   runOf,
-} from "#src/core/model/crdt/single-row.test.ts";
+} from "#src/core/model/crdt/single-row.fixture.ts";
 import { ByteReader, ByteWriter } from "#src/core/base/bytes.ts";
 import { callOf, type CommandCall } from "#src/core/commands/command.ts";
 import { REPLACE, SET_TTL } from "#src/core/commands/keys.ts";

@@ -23,8 +23,8 @@ import { decodeBulkResponse, decodeBulkRequest, encodeBulk } from "#src/core/wir
 import { FRAME_KIND, FrameReader } from "#src/core/wire/frame.ts";
 import { decodeHandshake, encodeHandshake } from "#src/core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";
-import { INPUTS, MARGIN, Mutator } from "#src/core/wire/mutator.test.ts";
-import { readFixtures } from "#src/core/wire/payload-codec.test.ts";
+import { INPUTS, MARGIN, Mutator } from "#src/core/wire/mutator.fixture.ts";
+import { readFixtures } from "#src/core/wire/payload-codec.fixture.ts";
 import { decodeRejection, encodeRejection } from "#src/core/wire/rejection.ts";
 import { decodeFormatVersion, encodeFormatVersion } from "#src/core/wire/format-version.ts";
 import { decodeRouting, encodeRouting } from "#src/core/wire/routing-codec.ts";

@@ -13,7 +13,7 @@ import {
   expireAfter,
   put,
   remove,
-} from "../../../core/model/crdt/single-row.test.ts";
+} from "../../../core/model/crdt/single-row.fixture.ts";
 
 const NOW = 1_000;
 

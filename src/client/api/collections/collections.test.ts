@@ -7,7 +7,7 @@ import { callOf } from "../../../core/commands/command.ts";
 import { open } from "../../../index.ts";
 import { bytes } from "../../request/codec.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
-import { ScriptedBackend, STORED } from "../../request/scripted-backend.test.ts";
+import { ScriptedBackend, STORED } from "../../request/scripted-backend.fixture.ts";
 import { Store } from "../store.ts";
 import { SET_TTL_SIGNATURE, READ_RANGE_SIGNATURE } from "../../../core/commands/signatures.ts";
 

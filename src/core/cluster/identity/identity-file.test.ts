@@ -5,7 +5,7 @@ import type { AppendResult } from "../../storage/disk.ts";
 import { encodeIdentity } from "./identity-codec.ts";
 import { LONE_COPY_EPOCH_SKIP, IDENTITY_FILES, IdentityFile } from "./identity-file.ts";
 import type { NodeIdentity } from "./identity.ts";
-import { ScriptedDisk } from "./scripted-disk.test.ts";
+import { ScriptedDisk } from "./scripted-disk.fixture.ts";
 
 function identity(leaseEnd: number): NodeIdentity {
   return {

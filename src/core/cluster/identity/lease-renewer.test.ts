@@ -7,7 +7,7 @@ import { decideBoot } from "./boot.ts";
 import { IdentityFile } from "./identity-file.ts";
 import type { NodeIdentity } from "./identity.ts";
 import { LeaseRenewer } from "./lease-renewer.ts";
-import { ScriptedDisk } from "./scripted-disk.test.ts";
+import { ScriptedDisk } from "./scripted-disk.fixture.ts";
 
 const ROWS = { store: new Uint8Array(8), writes: 5 };
 

@@ -20,7 +20,7 @@ import {
   expireAfter,
   put,
   remove,
-} from "./single-row.test.ts";
+} from "./single-row.fixture.ts";
 
 const NOW = 1_000_000;
 

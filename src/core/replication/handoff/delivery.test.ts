@@ -5,7 +5,7 @@ import { BACKLOG_URGENT } from "../../base/background-scheduler.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import { HINT_PARTITIONS } from "./hint-store.ts";
-import { HandoffFixture, joined, SELF, recordOf, type Sent } from "./handoff-fixture.test.ts";
+import { HandoffFixture, joined, SELF, recordOf, type Sent } from "./handoff.fixture.ts";
 
 const RECORD = recordOf(1, 10);
 const MORE = recordOf(2, 10);

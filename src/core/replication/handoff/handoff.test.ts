@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { keyOf } from "../../model/ring/key.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import type { JournalWriter } from "../journal/journals.ts";
-import { HandoffFixture, recordOf } from "./handoff-fixture.test.ts";
+import { HandoffFixture, recordOf } from "./handoff.fixture.ts";
 
 const RECORD = recordOf(1, 10);
 const HINT_WINDOW_MS = 60_000;

@@ -7,7 +7,7 @@ import { keyOf } from "../../model/ring/key.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import type { DiskWriteResult, RowWrite } from "../../storage/engine.ts";
 import { MemoryEngine } from "../../storage/memory-engine.ts";
-import { HandoffFixture, joined, PARTITIONS, recordOf } from "./handoff-fixture.test.ts";
+import { HandoffFixture, joined, PARTITIONS, recordOf } from "./handoff.fixture.ts";
 import { decodeHintRow, encodeHintRow, TARGETS_MAX } from "./hint-row.ts";
 import { HINT_PARTITIONS, HintStore } from "./hint-store.ts";
 

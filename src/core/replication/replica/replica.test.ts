@@ -20,7 +20,7 @@ import { EpochLease } from "../../model/causality/epoch-lease.ts";
 import { Replica } from "./replica.ts";
 import { type Row, decodeRow, encodeRow } from "../../storage/row.ts";
 import { UNPERSISTED_MAX } from "./unpersisted-dots.ts";
-import { NO_JOURNALS } from "../journal/no-journals.test.ts";
+import { NO_JOURNALS } from "../journal/no-journals.fixture.ts";
 
 const SELF = { high: -9, low: 4 };
 const PEER = { high: 1, low: 1, epoch: 1 };

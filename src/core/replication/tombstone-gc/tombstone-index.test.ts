@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { type Key, keyOf } from "../../model/ring/key.ts";
 import type { DueRow } from "../../storage/engine.ts";
 import { MemoryEngine } from "../../storage/memory-engine.ts";
-import { rowDueAt } from "../../storage/row-index.test.ts";
+import { rowDueAt } from "../../storage/due-row.fixture.ts";
 import { rowDeadFromMs } from "../../storage/row.ts";
 import { DEFAULT_TOMBSTONE_GC_CONFIG } from "./config.ts";
 import { TombstoneIndex, type TrackedRow } from "./tombstone-index.ts";

@@ -25,7 +25,7 @@ import { DAMAGED_LENGTH } from "./log-index.ts";
 import { KIND_DAMAGED, KIND_REMOVED, KIND_ROW, recordLength } from "./log-record.ts";
 import { LogWriter } from "./log-writer.ts";
 import { decodeManifest, encodeManifest, type LogManifest } from "./manifest.ts";
-import { OpenedEngine, OPTIONS, PlainDisk, recovered, STORE } from "./plain-disk.test.ts";
+import { OpenedEngine, OPTIONS, PlainDisk, recovered, STORE } from "./plain-disk.fixture.ts";
 import { TailCache } from "./tail-cache.ts";
 import { SegmentReader } from "./segment-reader.ts";
 

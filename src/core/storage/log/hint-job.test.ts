@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keyOf } from "../../model/ring/key.ts";
-import { OpenedEngine, PlainDisk } from "./plain-disk.test.ts";
+import { OpenedEngine, PlainDisk } from "./plain-disk.fixture.ts";
 
 const OLD = new Uint8Array(100).fill(1);
 const NEW = new Uint8Array(100).fill(2);

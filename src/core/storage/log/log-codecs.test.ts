@@ -12,7 +12,7 @@ import { DAMAGED_SUMMARY } from "../row-index.ts";
 import { HintWriter, readHints } from "./hint-file.ts";
 import { isRowIntact, readHeader, RecordHeader, recordLength, writeRecord } from "./log-record.ts";
 import { decodeManifest, encodeManifest } from "./manifest.ts";
-import { STORE } from "./plain-disk.test.ts";
+import { STORE } from "./plain-disk.fixture.ts";
 import { decodeSegmentHeader, encodeSegmentHeader, Segment, segmentNumberOf } from "./segment.ts";
 
 function bytesOf(hex: string): Uint8Array {

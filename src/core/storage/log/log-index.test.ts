@@ -4,10 +4,10 @@ import { type Key, keyOf } from "../../model/ring/key.ts";
 import type { LeafSlice, ScanPosition } from "../engine.ts";
 import { KeyArena } from "../key-arena.ts";
 import { keyHash, leafOf } from "../merkle-tree.ts";
-import { rowDueAt } from "../row-index.test.ts";
+import { rowDueAt } from "../due-row.fixture.ts";
 import { rowDigest } from "../row.ts";
 import { LogEngine } from "./log-engine.ts";
-import { OpenedEngine, OPTIONS, PlainDisk, recovered } from "./plain-disk.test.ts";
+import { OpenedEngine, OPTIONS, PlainDisk, recovered } from "./plain-disk.fixture.ts";
 import type { ScrubResult } from "./scrub.ts";
 import { SEGMENT_HEADER_BYTES } from "./segment.ts";
 

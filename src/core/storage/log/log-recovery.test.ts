@@ -8,7 +8,7 @@ import { acceptLosses } from "./accept-losses.ts";
 import { crc32c } from "../../base/hashes/crc32c.ts";
 import { RECORD_HEADER_BYTES, writeRecord } from "./log-record.ts";
 import { MANIFEST_FILES } from "./manifest-file.ts";
-import { OpenedEngine, PlainDisk, recover, recovered } from "./plain-disk.test.ts";
+import { OpenedEngine, PlainDisk, recover, recovered } from "./plain-disk.fixture.ts";
 import { SEGMENT_HEADER_BYTES } from "./segment.ts";
 
 const FIRST = "segment-0000000001.log";

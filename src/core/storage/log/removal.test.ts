@@ -11,7 +11,7 @@ import { DAMAGED } from "../engine.ts";
 import { acceptLosses } from "./accept-losses.ts";
 import { pickCompactionTarget } from "./compaction.ts";
 import { RECORD_HEADER_BYTES } from "./log-record.ts";
-import { OpenedEngine, PlainDisk, recovered } from "./plain-disk.test.ts";
+import { OpenedEngine, PlainDisk, recovered } from "./plain-disk.fixture.ts";
 import { Segment, SEGMENT_HEADER_BYTES } from "./segment.ts";
 import { Segments } from "./segments.ts";
 

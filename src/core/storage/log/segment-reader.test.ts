@@ -4,7 +4,7 @@ import { Random } from "../../base/random.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { KIND_ROW, RECORD_HEADER_BYTES, recordLength, writeRecord } from "./log-record.ts";
-import { PlainDisk } from "./plain-disk.test.ts";
+import { PlainDisk } from "./plain-disk.fixture.ts";
 import { encodeSegmentHeader, Segment, SEGMENT_HEADER_BYTES } from "./segment.ts";
 import { SegmentReader } from "./segment-reader.ts";
 

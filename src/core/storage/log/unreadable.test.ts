@@ -6,7 +6,7 @@ import { UNREADABLE } from "../disk.ts";
 import { DAMAGED } from "../engine.ts";
 import { decodeManifest } from "./manifest.ts";
 import { MANIFEST_FILES } from "./manifest-file.ts";
-import { OpenedEngine, PlainDisk } from "./plain-disk.test.ts";
+import { OpenedEngine, PlainDisk } from "./plain-disk.fixture.ts";
 
 const FIRST = "segment-0000000001.log";
 const SECOND = "segment-0000000002.log";

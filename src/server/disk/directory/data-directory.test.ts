@@ -7,7 +7,7 @@ import { decideBoot } from "../../../core/cluster/identity/boot.ts";
 import type { NodeIdentity } from "../../../core/cluster/identity/identity.ts";
 import { awaitDiskWrite, type DataDirectory, openDataDirectory } from "./data-directory.ts";
 import { DirectoryLockedError } from "./directory-error.ts";
-import { temporaryDirectory } from "../temporary-directory.test.ts";
+import { temporaryDirectory } from "../temporary-directory.fixture.ts";
 
 const BOOT: Omit<BootInput, "dirFingerprint"> = {
   clusterId: "c1",

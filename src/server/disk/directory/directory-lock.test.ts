@@ -8,7 +8,7 @@ import { createInterface } from "node:readline";
 import { test, type TestContext } from "node:test";
 import { DirectoryLockedError } from "./directory-error.ts";
 import { lockDirectory } from "./directory-lock.ts";
-import { temporaryDirectory } from "../temporary-directory.test.ts";
+import { temporaryDirectory } from "../temporary-directory.fixture.ts";
 
 /**
  * A child process that reads commands: `take AT` tries to acquire the lock at that time, and

@@ -6,7 +6,7 @@ import { FORMAT_INITIAL, FORMAT_MAX } from "../../../core/wire/format-version.ts
 import { openDataDirectory } from "./data-directory.ts";
 import { DirectoryError } from "./directory-error.ts";
 import { readFormatVersion, writeFormatVersion } from "./format-marker.ts";
-import { temporaryDirectory } from "../temporary-directory.test.ts";
+import { temporaryDirectory } from "../temporary-directory.fixture.ts";
 
 test("format marker: a directory without a marker has the initial version", (context) => {
   const path = temporaryDirectory(context);

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../../core/base/random.ts";
-import { temporaryDirectory } from "../temporary-directory.test.ts";
-import { MemoryDatabase } from "./database-fixture.test.ts";
+import { temporaryDirectory } from "../temporary-directory.fixture.ts";
+import { MemoryDatabase } from "./database.fixture.ts";
 import { Database, REMOVED } from "./database.ts";
 
 /** Keys are split after 1,800 and 3,600 bytes. These differ before, at and after those places. */

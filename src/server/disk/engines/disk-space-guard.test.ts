@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { temporaryDirectory } from "../temporary-directory.test.ts";
+import { temporaryDirectory } from "../temporary-directory.fixture.ts";
 import { DiskSpaceGuard } from "./disk-space-guard.ts";
 
 const MIB = 1024 * 1024;

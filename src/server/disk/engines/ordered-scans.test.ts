@@ -8,8 +8,8 @@ import { keyOf } from "../../../core/model/ring/key.ts";
 import { open } from "../../../index.ts";
 import { openEngine } from "../open-engine.ts";
 import { STORAGE_DEFAULTS } from "../storage-settings.ts";
-import { temporaryDirectory } from "../temporary-directory.test.ts";
-import { MemoryDatabase } from "./database-fixture.test.ts";
+import { temporaryDirectory } from "../temporary-directory.fixture.ts";
+import { MemoryDatabase } from "./database.fixture.ts";
 import { leafKeyOf, PARTITION_BOUNDS, parseKey, rowKey } from "./database-keys.ts";
 
 const PARTITIONS = 16;

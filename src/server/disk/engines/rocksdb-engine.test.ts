@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { open } from "../../../index.ts";
-import { temporaryDirectory } from "../temporary-directory.test.ts";
+import { temporaryDirectory } from "../temporary-directory.fixture.ts";
 
 test("rocksdb engine: the error on an unsupported Node.js names the required version", async (t) => {
   const { node } = process.versions;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ManualDisk, pattern } from "./manual-disk.test.ts";
+import { ManualDisk, pattern } from "./manual-disk.fixture.ts";
 
 const SEEDS = Array.from({ length: 200 }, (_, seed) => seed);
 

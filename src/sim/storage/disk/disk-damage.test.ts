@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { UNREADABLE } from "../../../core/storage/disk.ts";
-import { ManualDisk, pattern } from "./manual-disk.test.ts";
+import { ManualDisk, pattern } from "./manual-disk.fixture.ts";
 
 /** Returns the sectors in which two files differ. */
 function changed(left: Uint8Array, right: Uint8Array): number[] {

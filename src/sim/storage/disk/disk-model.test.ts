@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { hash32OfString } from "../../../core/base/hashes/hash.ts";
-import { ManualDisk, pattern } from "./manual-disk.test.ts";
+import { ManualDisk, pattern } from "./manual-disk.fixture.ts";
 import { DISK_FAULTS } from "./disk-faults.ts";
 import { FAST_LATENCY } from "./disk-latency.ts";
 

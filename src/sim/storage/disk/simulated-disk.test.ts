@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Decode, utf8Encode } from "../../../core/base/utf8.ts";
 import { UNREADABLE } from "../../../core/storage/disk.ts";
-import { ManualDisk, pattern } from "./manual-disk.test.ts";
+import { ManualDisk, pattern } from "./manual-disk.fixture.ts";
 import { FAST_LATENCY } from "./disk-latency.ts";
 
 test("simulated disk: an append becomes readable when it completes", () => {

@@ -3,7 +3,6 @@
  * until `settle`.
  */
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import type { Disk, FileEntry } from "../disk.ts";
 import { UNREADABLE } from "../disk.ts";
 import type { Key } from "../../model/ring/key.ts";
@@ -154,17 +153,3 @@ export class OpenedEngine {
     return this.engine.get(partition, key) === DAMAGED;
   }
 }
-
-test("plain disk: stores appended bytes and defers callbacks until settle", () => {
-  const disk = new PlainDisk();
-  let callbacks = 0;
-  disk.append("a", [Uint8Array.of(1), Uint8Array.of(2, 3)], () => callbacks++);
-  assert.deepEqual(disk.list(), [{ name: "a", bytes: 3 }]);
-  assert.equal(callbacks, 0);
-  disk.remove("a", 2, () => callbacks++);
-  disk.settle();
-  assert.equal(callbacks, 2);
-  assert.deepEqual(disk.read("a", 1, 9), Uint8Array.of(2));
-  disk.broken.add("a");
-  assert.equal(disk.read("a", 0, 1), UNREADABLE);
-});

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { test } from "node:test";
 import type { KeyBounds } from "../../../core/model/ring/key.ts";
 import type { EngineDatabase, StorageEngine } from "./storage-engine.ts";
 
@@ -70,10 +69,3 @@ export class MemoryDatabase implements StorageEngine {
 function textOf(key: Uint8Array): string {
   return Buffer.from(key).toString("latin1");
 }
-
-test("the database fixture corrupts a copy of a value", () => {
-  const [database, value] = [new MemoryDatabase(), Uint8Array.of(2)];
-  database.stored.set("k", value);
-  database.corrupt("k");
-  assert.deepEqual([value[0], database.stored.get("k")![0]], [2, 3]);
-});

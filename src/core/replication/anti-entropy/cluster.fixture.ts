@@ -3,7 +3,6 @@
  * their codec and a network that can lose, duplicate, delay and reorder them. Time is simulated.
  */
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { DeadlineWheel } from "../../base/deadlines.ts";
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { Heap } from "../../base/heap.ts";
@@ -34,7 +33,7 @@ import type { Loading } from "../../storage/row-cache.ts";
 import { leafFilter } from "../../storage/row-index.ts";
 import type { AddressedRecord } from "../../stream/block.ts";
 import type { StreamEnvelope, StreamMessage } from "../../stream/messages.ts";
-import { type PushNode, pushNode } from "../../stream/pushes-fixture.test.ts";
+import { type PushNode, pushNode } from "../../stream/pushes.fixture.ts";
 import { STREAM_MESSAGES } from "../../wire/stream-codec.ts";
 import { type AntiEntropyStore, isSameDigest } from "./store.ts";
 import type { AntiEntropyConfig } from "./config.ts";
@@ -391,14 +390,3 @@ function layoutOf(replicas: number, epoch: number): Layout {
     ownerIndexes: Uint16Array.from({ length: 16 * replicas }, (_, entry) => entry % replicas),
   });
 }
-
-test("cluster fixture: a replicated write reaches every replica", () => {
-  const cluster = new Cluster(1);
-  cluster.start();
-  const [first] = cluster.owners;
-  for (let n = 0; n < 20; n++) {
-    cluster.replicate(first!, taggedKey(n), first!.put(taggedKey(n), `${n}`));
-  }
-  cluster.run(10);
-  assert.ok(cluster.areEqual);
-});

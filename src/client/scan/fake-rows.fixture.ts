@@ -3,12 +3,11 @@
  * may be delivered between any two responses.
  */
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Random } from "../../core/base/random.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { EMPTY_CONTEXT } from "../../core/model/causality/context.ts";
-import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
+import { encodeRecord } from "../../core/model/causality/record-codec.ts";
 import {
   deleteDelta,
   putDelta,
@@ -147,24 +146,3 @@ export class FakeRows implements RowBackend {
     }
   }
 }
-
-test("fake rows: only the replica that stored a key lists it", async () => {
-  const rows = new FakeRows();
-  const key = "b/k" as Key;
-  rows.put(key, [OWNERS[0]!]);
-  const partition = rows.layout().partitioner.of(key);
-  const request = {
-    kind: "keys-request",
-    epoch: 1,
-    isHinted: false,
-    withTuples: true,
-    partitions: [partition],
-    limit: 10,
-  } as const;
-  for (const [index, owner] of OWNERS.entries()) {
-    const slice = await rows.copy(owner, { ...request, position: EMPTY_BYTES, prefix: "b/" });
-    assert.ok(slice.kind === "rows-response");
-    assert.equal(slice.records.length, index === 0 ? 1 : 0);
-    for (const { record } of slice.records) assert.notEqual(decodeRecord(record), undefined);
-  }
-});

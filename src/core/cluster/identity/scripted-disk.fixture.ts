@@ -3,7 +3,6 @@
  * unsynced data in a crash.
  */
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import type { AppendResult, Disk, DiskError, FileEntry } from "../../storage/disk.ts";
 import { UNREADABLE } from "../../storage/disk.ts";
 
@@ -79,14 +78,3 @@ export class ScriptedDisk implements Disk {
     this.#answers.push(() => answer(fault ?? "done"));
   }
 }
-
-test("the scripted disk loses unsynced data in a crash", () => {
-  const disk = new ScriptedDisk();
-  disk.append("a", [Uint8Array.of(1), Uint8Array.of(2)], () => {});
-  disk.run();
-  assert.deepEqual(disk.read("a", 1, 9), Uint8Array.of(2));
-  assert.deepEqual(disk.crash().list(), []);
-  disk.sync("a", () => {});
-  disk.run();
-  assert.deepEqual(disk.crash().list(), [{ name: "a", bytes: 2 }]);
-});

@@ -2,14 +2,11 @@
  * A test backend that records requests and responds from a script. Like a real backend, it never
  * responds synchronously from `submit`.
  */
-import assert from "node:assert/strict";
-import { test } from "node:test";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { type CallFailure, type CallOutcome, unavailable } from "../../core/retry/call-outcome.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
-import { type ClientRequest, clientRequest } from "../../core/protocol/requests.ts";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { type ClientRequest } from "../../core/protocol/requests.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { Backend, OutcomeCallback } from "./backend.ts";
@@ -117,15 +114,3 @@ export const NO_QUORUM: Outcome = failed("QUORUM_NOT_MET", "too few replicas", {
 export function deleted(existed: boolean): Outcome {
   return { kind: "deleted", existed, context: EMPTY_BYTES, receipt: RECEIPT };
 }
-
-test("scripted backend: settles asynchronously and records requests", async () => {
-  const backend = new ScriptedBackend(() => NOT_FOUND);
-  const request = clientRequest({ operation: "get", key: keyOf("b", "k") });
-  let isInside = true;
-  const settled = new Promise<boolean>((resolve) =>
-    backend.submit(request, () => resolve(isInside)),
-  );
-  isInside = false;
-  assert.equal(await settled, false);
-  assert.deepEqual(backend.requests, [request]);
-});

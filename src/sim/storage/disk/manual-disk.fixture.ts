@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import type { Instant } from "../../../core/base/instant.ts";
 import { Random } from "../../../core/base/random.ts";
 import { utf8Decode, utf8Encode } from "../../../core/base/utf8.ts";
@@ -96,12 +95,3 @@ export class ManualDisk {
 export function pattern(length: number, salt = 0): Uint8Array {
   return Uint8Array.from({ length }, (_, index) => 1 + ((index * 7 + salt * 31) % 255));
 }
-
-test("manual disk: completes tickets by due time, then in request order", () => {
-  const manual = new ManualDisk(1, { ...FAST_LATENCY, appendMsMean: 0, syncMsMean: 0 });
-  manual.sync("slow");
-  manual.append("quick", "x");
-  manual.append("other", "y");
-  manual.settle();
-  assert.deepEqual(manual.answers, ["append quick: done", "append other: done", "sync slow: done"]);
-});

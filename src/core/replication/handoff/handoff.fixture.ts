@@ -21,11 +21,11 @@ import { hint } from "../../protocol/messages.ts";
 import type { DiskWriteResult, RowWrite } from "../../storage/engine.ts";
 import { MemoryEngine } from "../../storage/memory-engine.ts";
 import type { StreamEnvelope } from "../../stream/messages.ts";
-import { type PushNode, pushNode } from "../../stream/pushes-fixture.test.ts";
+import { type PushNode, pushNode } from "../../stream/pushes.fixture.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
 import { Handoff } from "./handoff.ts";
 import type { JournalWriter } from "../journal/journals.ts";
-import { NO_JOURNALS } from "../journal/no-journals.test.ts";
+import { NO_JOURNALS } from "../journal/no-journals.fixture.ts";
 
 export const SELF: NodeId = nodeId("me");
 export const PARTITIONS = 16;
