@@ -11,7 +11,7 @@
  *     package.json         maps "gramme" to the unbundled modules, for tests and benchmarks
  *
  * A node consists of hundreds of modules, and loading them one by one dominates its startup time.
- * See docs/internals/decisions/0038-npm-package.md.
+ * See docs/internals/decisions.md#packaging-and-tools.
  *
  * Every npm script builds first, possibly while nodes or tests run from this folder. Each file is
  * therefore replaced atomically, and only if its content has changed.

@@ -1,6 +1,6 @@
 /**
  * The cluster of `gramme dev`, and the actions that the console performs on its processes. Actions
- * run one at a time. See docs/internals/decisions/0044-dev-controls.md.
+ * run one at a time. See docs/internals/decisions.md#packaging-and-tools.
  */
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";

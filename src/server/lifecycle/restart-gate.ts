@@ -8,7 +8,7 @@
  *     otherwise                          keep serving, for up to 30 minutes
  *
  * When all pods are deleted, each of them therefore finds that it is safe to stop, that another one
- * is waiting, or that it is the last one. See docs/internals/decisions/0035-statefulset-scaling.md.
+ * is waiting, or that it is the last one. See docs/internals/decisions.md#kubernetes.
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { isOtherNode, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";

@@ -11,7 +11,7 @@
  *
  * `‹name›` is a name after its length, and `entry` is an ID and a random suffix. If two
  * coordinators assign the same ID, the suffix keeps both entries. See
- * docs/internals/decisions/0061-streams.md.
+ * docs/internals/decisions.md#streams-and-blocking-commands.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { binaryToBytes, bytesToBinary } from "../../base/utf8.ts";

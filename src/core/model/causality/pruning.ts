@@ -3,7 +3,7 @@
  *
  * Such an entry only serves to reject copies of the actor's replaced values. It may be removed once
  * tombstone GC has established that no such copy exists. Pruning at any other time resurrects
- * replaced values. See docs/internals/decisions/0029-vector-pruning.md.
+ * replaced values. See docs/internals/tombstone-gc.md.
  *
  *     before   seen {a/1: 4, a/2: 1, b/1: 2, b/2: 7, c/1: 3}    live b/1 #2
  *     after    seen {b/1: 2, b/2: 7}                            live b/1 #2

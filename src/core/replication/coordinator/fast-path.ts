@@ -8,7 +8,7 @@
  * The requests of a batch share one deadline and one view of the peers. A request is promoted if a
  * replica rejects it, has other versions of the key or is slow, or if a peer or the layout changes.
  * The operation takes over its ID and its progress, so nothing is sent twice. See
- * docs/internals/decisions/0053-batched-requests.md.
+ * "Requests under load" in ARCHITECTURE.md.
  */
 import { assert } from "../../base/assert.ts";
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";

@@ -19,7 +19,7 @@
  * timeout leaves enough time.
  *
  * The limit starts at its maximum, because a burst on a healthy cluster is not an overload. See
- * `docs/internals/decisions/0013-in-flight-limit.md`.
+ * `docs/internals/overload.md#admission-control`.
  */
 import type { Instant } from "../../base/instant.ts";
 

@@ -1,7 +1,8 @@
 /**
  * Reads the WebAssembly build of Lua 5.4 from the `wasmoon` package, and patches it in memory. The
  * patches make numbers behave as in Lua 5.1, and make every loop call the first import now and
- * then, which bounds the time of library functions as well as of Lua code. See decision 60.
+ * then, which bounds the time of library functions as well as of Lua code. See
+ * docs/internals/decisions.md#lua.
  */
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";

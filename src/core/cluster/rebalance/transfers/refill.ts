@@ -7,7 +7,7 @@
  *
  * A write that the lost disk acknowledged may be on any one of the other replicas, so all of them
  * are read, including those that are refilling too. No refill therefore waits for another one. See
- * docs/internals/decisions/0023-refill.md for the rules about replicas that are down.
+ * docs/internals/rebalancing.md for the rules about replicas that are down.
  *
  * A partition stays incomplete while the only row of one of its keys is damaged. Otherwise this
  * node and a replica that missed the write would form a quorum that reports the key as not found.

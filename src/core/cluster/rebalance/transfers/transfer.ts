@@ -16,7 +16,7 @@
  * Only the first source of an empty partition sends all of its rows. Any other sends the metadata
  * of the Merkle leaves that differ, and then the leaves in which this node lacks something. At the
  * end, this node reads its copy back, and fetches the leaves of any damaged rows again. See
- * docs/internals/decisions/0017-transfer-verification.md.
+ * docs/internals/rebalancing.md#copying-and-verifying.
  */
 import type { BackgroundJob } from "../../../base/background-scheduler.ts";
 import type { Instant } from "../../../base/instant.ts";

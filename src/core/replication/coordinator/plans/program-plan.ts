@@ -10,7 +10,7 @@
  * The keys of a program are not known in advance, so it first runs on views of the local rows, and
  * the keys that it used are prepared afterwards. If that or any other write changes one of them,
  * the program runs again. A key is read only once, so a repeated run normally commits at once. See
- * docs/internals/decisions/0059-transactions.md.
+ * docs/internals/decisions.md#transactions-and-scripts.
  */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
