@@ -1,7 +1,4 @@
-/**
- * Scenarios that reproduce known failures of other data stores. `docs/internals/regressions.md` has
- * the full list, including those tested in other files.
- */
+/** Scenarios that reproduce known failures of other data stores. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ALL_CHECKERS } from "../../support/simulator/checks/all.ts";

@@ -80,7 +80,6 @@ export function copysetsDuring(
   return { sets, hasSloppyWrites: known.some((each) => each.hasSloppyWrites) };
 }
 
-/** See docs/internals/formats/wire.md. */
 export function encodeHistory({ steps, sets }: CopysetHistory): Uint8Array {
   const writer = new ByteWriter();
   const ids = [...new Set(sets.flatMap(({ members }) => members))];
