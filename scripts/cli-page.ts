@@ -1,101 +1,57 @@
 /**
- * Generates the flag tables of docs/reference/cli.md from the definitions of the commands. Run it
- * with `npm run docs`. A test fails if the page is out of date.
+ * Generates the tables of docs/reference/cli.md from the definitions of the commands. Run it with
+ * `npm run docs`. A test fails if the page is out of date.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";
-import type { Option } from "commander";
+import type { Command, Option } from "commander";
 import { capitalize, CONNECTION_GROUP } from "#src/cli/shared/flags.ts";
-import { choicesOf } from "#src/cli/shared/help.ts";
-import { FLAGS } from "./commands.ts";
+import { FLAGS, pathOf, PROGRAM } from "./commands.ts";
 
 export const PAGE = "docs/reference/cli.md";
 
-/** Flags, variables, quoted examples and file patterns. */
-const CODE = /(?<![\w-])--[a-z][a-z-]*|GRAMME_\w+|'\[.*?\]'|".*?"|\*\.\w+/g;
-const TABLES = /(<!-- flags: (.+?) -->\n).*?(<!-- \/flags -->)/gs;
+const TABLES = /(<!-- (commands|connection) -->\n).*?(<!-- \/\2 -->)/gs;
 
-/**
- * Replaces the text between markers such as `<!-- flags: put, get -->` and `<!-- /flags -->` with
- * the flags of these commands and their subcommands. The flags that most commands share are listed
- * only once, under the name `connection`.
- */
+/** Replaces the table between each pair of markers, such as `<!-- commands -->`. */
 export function withFlags(page: string): string {
-  return page.replace(TABLES, (_, begin: string, names: string, end: string) => {
-    return `${begin}\n${formatTables(flagsOf(names.split(", ")))}\n\n${end}`;
+  return page.replace(TABLES, (_, begin: string, name: string, end: string) => {
+    const lines = name === "commands" ? commandTable() : connectionTable();
+    return `${begin}\n${lines.join("\n")}\n\n${end}`;
   });
 }
 
-type CommandFlag = readonly [command: string, option: Option];
-
-function flagsOf(names: readonly string[]): readonly CommandFlag[] {
-  const isShared = ({ long, helpGroupHeading }: Option): boolean =>
-    long === "--json" || helpGroupHeading === CONNECTION_GROUP;
-  return names.flatMap((name) => {
-    if (name === "connection") {
-      return FLAGS.get("put")!
-        .filter(isShared)
-        .map((option): CommandFlag => [name, option]);
-    }
-    if (!FLAGS.has(name)) throw new Error(`${PAGE} lists the flags of the unknown command ${name}`);
-    return [...FLAGS]
-      .filter(([path]) => `${path} `.startsWith(`${name} `))
-      .flatMap(([path, options]) =>
-        options
-          .filter((option) => !isShared(option))
-          .map((option): CommandFlag => [path.split(" ").at(-1)!, option]),
-      );
+function commandTable(): string[] {
+  const rows = PROGRAM.commands.map((command) => {
+    const visible = command.createHelp().visibleCommands(command);
+    const subcommands = command.commands
+      .filter((each) => visible.includes(each))
+      .map((each) => code(each.name()))
+      .join(", ");
+    const purpose = [command.summary(), subcommands].filter(Boolean).join(": ");
+    return `| ${code(command.name())} | ${purpose} | ${ownFlags(command)} |`;
   });
+  return ["| Command | Purpose and subcommands | Flags |", "|---|---|---|", ...rows];
 }
 
-/** Returns one table for each group of flags in the help. */
-function formatTables(flags: readonly CommandFlag[]): string {
-  const headingOf = ([, option]: CommandFlag): string =>
-    option.long === "--json" ? CONNECTION_GROUP : (option.helpGroupHeading ?? "");
-  const tables = [...new Set(flags.map(headingOf))].map((heading, at) => {
-    const table = formatTable(flags.filter((flag) => headingOf(flag) === heading));
-    return at === 0 ? table : `**${heading || "Other flags:"}**\n\n${table}`;
-  });
-  return tables.join("\n\n");
+/** Lists the flags of a command and its subcommands, without those that most commands share. */
+function ownFlags(command: Command): string {
+  if (command.name() === "config") return "Those of `start`";
+  const options = [command, ...command.commands].flatMap((each) => FLAGS.get(pathOf(each))!);
+  const names = options.filter((option) => !isShared(option)).map(({ long }) => code(long!));
+  return [...new Set(names)].join(", ");
 }
 
-/** Commands that define a flag in the same way share its row. */
-function formatTable(flags: readonly CommandFlag[]): string {
-  const rows = new Map<string, { option: Option; commands: string[] }>();
-  for (const [command, option] of flags) {
-    const key = `${option.flags} ${describe(option)}`;
-    rows.set(key, { option, commands: [...(rows.get(key)?.commands ?? []), command] });
-  }
-  const hasCommands = new Set(flags.map(([command]) => command)).size > 1;
-  const line = (flag: string, commands: string, description: string): string =>
-    `| ${[flag, ...(hasCommands ? [commands] : []), description].join(" | ")} |`;
-  return [
-    line("Flag", "Commands", "Description"),
-    line("---", "---", "---").replaceAll(" ", ""),
-    ...[...rows.values()].map(({ option, commands }) => {
-      const flag = option.flags.replace(/[<[].*/, (value) =>
-        value.replace(/[<>]/g, "").toUpperCase(),
-      );
-      return line(code(flag), commands.map(code).join(", "), describe(option));
-    }),
-  ].join("\n");
+function connectionTable(): string[] {
+  const rows = FLAGS.get("put")!
+    .filter(isShared)
+    .map(({ flags, description, envVar }) => {
+      return `| ${code(flags)} | ${capitalize(description)} | ${envVar ? code(envVar) : ""} |`;
+    });
+  return ["| Flag | Description | Variable |", "|---|---|---|", ...rows];
 }
 
-function describe(option: Option): string {
-  const { description, defaultValue, defaultValueDescription, envVar, mandatory } = option;
-  const choices = choicesOf(option);
-  const fallback = defaultValueDescription ?? (defaultValue as string | number | undefined);
-  const sentences = [
-    capitalize(description)
-      .replace("GRPC", "gRPC")
-      .replace(/ \(default: (.*)\)$/, ". Default: $1"),
-    choices && `One of ${choices.map(code).join(", ")}`,
-    mandatory && "Required",
-    fallback !== undefined && `Default: ${fallback}`,
-    envVar && `Variable: ${envVar}`,
-  ];
-  const text = `${sentences.filter(Boolean).join(". ")}.`;
-  return text.replace(CODE, code);
+function isShared({ long, helpGroupHeading }: Option): boolean {
+  return long === "--json" || helpGroupHeading === CONNECTION_GROUP;
 }
 
 function code(text: string): string {

@@ -12,28 +12,43 @@ export const PAGE = "docs/reference/redis.md";
 const HEADING = "\n## Commands\n";
 
 const INTRO = `
-These tables are generated from the command definitions by \`npm run docs\`. The last column
-describes the result when other clients write the same key at the same time, through any node. Its
-remarks on merges and network partitions apply only to [available databases](#available-databases).
+Every command of Redis 7.2 is either served, or refused with an error that gives the reason.
+\`COMMAND DOCS\` describes each one.
 `;
 
+const CONCURRENT_WRITES = `
+### Concurrent writes
+
+The remarks on merges and network partitions apply only to
+[available databases](#available-databases).
+
+| Commands | When other clients write the same key |
+|---|---|`;
+
 export function withCommands(page: string): string {
-  const groups = COMMAND_GROUPS.flatMap(({ name, commands }) => [
-    `\n### ${name[0]!.toUpperCase()}${name.slice(1)}\n`,
-    "| Command | Description | Concurrent writes |\n|---|---|---|",
-    ...commands.map(({ name: command, summary, concurrencyNote = "" }) => {
-      return `| ${shown(command)} | ${summary} | ${concurrencyNote} |`.replace("|  |", "| |");
-    }),
-  ]);
+  const groups = COMMAND_GROUPS.map(({ name, commands }) => {
+    return `| ${name[0]!.toUpperCase()}${name.slice(1)} | ${listed(commands)} |`;
+  });
+  const all = COMMAND_GROUPS.flatMap(({ commands }) => commands);
+  const notes = [...new Set(all.flatMap((each) => each.concurrencyNote ?? []))].map((note) => {
+    return `| ${listed(all.filter((each) => each.concurrencyNote === note))} | ${note} |`;
+  });
   const unsupported = UNSUPPORTED_COMMANDS.map(
     ([names, why]) => `| ${names.split(" ").map(shown).join(" ")} | ${why} |`,
   );
   const lines = [
+    "\n| Group | Commands |\n|---|---|",
     ...groups,
+    CONCURRENT_WRITES,
+    ...notes,
     "\n### Unsupported commands\n\n| Commands | Reason |\n|---|---|",
     ...unsupported,
   ];
   return `${page.slice(0, page.indexOf(HEADING))}${HEADING}${INTRO}${lines.join("\n")}\n`;
+}
+
+function listed(commands: readonly { readonly name: string }[]): string {
+  return commands.map(({ name }) => shown(name)).join(", ");
 }
 
 function shown(name: string): string {

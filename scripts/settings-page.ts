@@ -9,35 +9,25 @@ import { formatDefault, type Setting } from "#src/server/config/setting.ts";
 
 export const PAGE = "docs/reference/configuration.md";
 
-const HEAD = [
-  "| Key | Description | Default | Allowed values | Flag and variable |",
-  "|---|---|---|---|---|",
-];
+const HEAD = ["| Key | Description | Default | Flag and variable |", "|---|---|---|---|"];
+
+/** Matches allowed values that are names, such as "log, rocksdb or lmdb". */
+const CHOICES = /^(?!true )[a-z-]+(, | or )/;
 
 /** Replaces the table between each pair of markers, such as `<!-- tls -->` and `<!-- /tls -->`. */
 export function withSettings(page: string): string {
   return page.replace(/(<!-- (\w+) -->\n).*?(<!-- \/\2 -->)/gs, (_, begin, name, end) => {
-    if (name === "reloadable") return `${begin}${listReloadable()}\n${end}`;
     const rows = SETTINGS.filter(({ section }) => (section || "node") === name).map(formatRow);
     return `${begin}${[...HEAD, ...rows].join("\n")}\n${end}`;
   });
-}
-
-/** Returns one list item per section. */
-function listReloadable(): string {
-  const settings = SETTINGS.filter(({ isReloadable }) => isReloadable);
-  const items = [...new Set(settings.map(({ section }) => section))].map((name) => {
-    const names = settings.filter(({ section }) => section === name).map((each) => each.name);
-    return `- \`${names.join("`, `")}\``;
-  });
-  return items.join("\n");
 }
 
 function formatRow(setting: Setting): string {
   const { allowed, description, flag, howToChange, name, variable } = setting;
   const sentences = [
     `${description}.`,
-    setting.isClusterWide && "Use the same value on all nodes.",
+    CHOICES.test(allowed) && `One of ${allowed}.`,
+    setting.isClusterWide && "[Cluster-wide](#changing-a-setting).",
     setting.isReloadable && "[Reloadable](#changing-a-setting).",
     setting.isFlagOnly && "Applies to one start, so it cannot be set in a file.",
     howToChange && `To change it: ${howToChange}.`,
@@ -47,7 +37,6 @@ function formatRow(setting: Setting): string {
     `\`${name}\``,
     sentences.filter(Boolean).join(" "),
     formatDefault(setting) ?? "none",
-    allowed.replace(/, as a number of .*/, "").replace(/srv:[^\s,]+|\S+\*\d/g, "`$&`"),
     sources.map((source) => `\`${source}\``).join(", "),
   ];
   return `| ${cells.join(" | ")} |`;
