@@ -3,14 +3,15 @@
  * `N passed, N failed` line.
  *
  *     npm test                       the quick suite
- *     npm run test:all               the quick, long and simulation suites
+ *     npm run test:all               the quick, long, simulation and nightly suites
  *     npm test -- --suite long       one suite
  *     npm test -- model/ring handoff tests from any suite whose path contains an argument
  *
  * Randomized tests start at seed 1, so a commit always gets the same runs. `--first-seed N` or
  * `--first-seed random` selects others, and `--seeds N` sets the length of the sweeps. `--verbose`
  * also prints passing tests and their diagnostics. The exit code is 1 if a test fails, no test
- * runs, or a test is skipped without a reason.
+ * runs, or a test is skipped without a reason. The duration of each process is written to
+ * dist/test-times-SUITE.txt.
  *
  * Unit tests and scripted simulations share one process per folder, because starting a process
  * costs more than most of them. Every other file gets its own process. The runner lists tests from
@@ -19,18 +20,15 @@
 import { randomInt } from "node:crypto";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { basename, isAbsolute, join, resolve } from "node:path";
+import { basename, isAbsolute, join, resolve, sep } from "node:path";
 import { run } from "node:test";
 import { pathToFileURL } from "node:url";
 import { inspect, parseArgs } from "node:util";
 
 /** These take minutes. They start first so that they do not run alone at the end. */
-const SLOWEST = [
-  /^test\/long\/(backup|docs|package)\//,
-  /^test\/simulation\/(injected-bugs|seeds)\//,
-];
+const SLOWEST = [/^test\/long\/docs\//, /^test\/simulation\/(injected-bugs|seeds)\//];
 /** These run one by one at the end, because a node that other tests stall counts as failed. */
-const EXCLUSIVE = /^test\/long\/linearizability\/(exactly-once|racing-writes|rolling-restart)\b/;
+const EXCLUSIVE = /^test\/\w+\/linearizability\/(exactly-once|racing-writes|rolling-restart)\b/;
 /** The files that share one process with the rest of their folder. */
 const SHARED = /^(src|scripts|test\/quick\/(replication|simulator)|test\/simulation)\//;
 
@@ -42,8 +40,9 @@ const FAILED_FILE_IDLE_MS = 90_000;
 const SEED_TIMEOUT_MS = 2_500;
 /** A sweep that starts below this seed ends within the 31 bits that `npm run sim` accepts. */
 const RANDOM_SEED_MAX = 2 ** 30;
-/** Tests of real processes spend about half of their time waiting, so three fit on two cores. */
 const CONCURRENCY = 3;
+/** The tests of the long suite wait for more than half of their time, so four fit on two cores. */
+const LONG_CONCURRENCY = 4;
 /** How often a progress line is printed when the output is not a terminal. */
 const PROGRESS_INTERVAL_MS = 20_000;
 const CAUSE_LENGTH_MAX = 400;
@@ -65,8 +64,8 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
 });
 const suite = values.suite ?? (positionals.length === 0 ? "quick" : "all");
-if (!["quick", "long", "simulation", "all"].includes(suite)) {
-  console.error(`--suite must be quick, long, simulation or all, got "${suite}"`);
+if (!["quick", "long", "simulation", "nightly", "all"].includes(suite)) {
+  console.error(`--suite must be quick, long, simulation, nightly or all, got "${suite}"`);
   process.exit(2);
 }
 const firstSeed =
@@ -109,7 +108,7 @@ if (positionals.length > 0) process.execArgv.push("--enable-source-maps");
 
 const queue = jobs.filter(({ name }) => !EXCLUSIVE.test(name)).values();
 await Promise.all(
-  Array.from({ length: CONCURRENCY }, async () => {
+  Array.from({ length: suite === "long" ? LONG_CONCURRENCY : CONCURRENCY }, async () => {
     for (const job of queue) await runJob(job);
   }),
 );
@@ -208,10 +207,11 @@ function showProgress(): void {
 }
 
 function showSlowest(): void {
-  const slowest = durations.toSorted((one, other) => other.ms - one.ms);
-  for (const { name, ms } of values.verbose ? slowest : slowest.slice(0, SLOWEST_SHOWN)) {
-    print(`${name} took ${seconds(ms)}`);
-  }
+  const lines = durations
+    .toSorted((one, other) => other.ms - one.ms)
+    .map(({ name, ms }) => `${name} took ${seconds(ms)}`);
+  writeFileSync(`dist/test-times-${suite}.txt`, `${lines.join("\n")}\n`);
+  for (const line of lines.slice(0, SLOWEST_SHOWN)) print(line);
 }
 
 function print(text: string): void {
@@ -225,7 +225,7 @@ function seconds(ms: number): string {
 function listTests(folder: string): string[] {
   return readdirSync(folder, { recursive: true, encoding: "utf8" })
     .filter((path) => path.endsWith(".test.ts"))
-    .map((path) => `${folder}/${path}`)
+    .map((path) => `${folder}/${path.replaceAll(sep, "/")}`)
     .toSorted();
 }
 

@@ -1,6 +1,6 @@
 /**
  * Lists the flags and settings that no test has used, and exits with 1 if there are any. It reads
- * what `test/support/usage.ts` has recorded, so all suites must have run:
+ * what `test/support/usage.ts` has recorded, so all suites of CI must have run:
  *
  *     export GRAMME_TEST_USAGE=$(mktemp)
  *     npm run test:all && node dist/scripts/untested.js

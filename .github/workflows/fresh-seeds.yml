@@ -25,4 +25,4 @@ jobs:
         run: npm run test:sweep
       - name: Property tests, the request fuzzer and faults of real processes
         if: ${{ !cancelled() }}
-        run: npm test -- src/ chaos/chaos durable-kills fuzz/requests --first-seed random
+        run: npm test -- src/ simulation/properties faults/chaos durability/kills fuzz/requests --first-seed random

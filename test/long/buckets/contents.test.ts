@@ -42,8 +42,9 @@ for (const engine of ["log", "lmdb", "rocksdb"] as const) {
     `contents: ${engine} lists, counts and drops one bucket after a restart`,
     enginePackage(engine),
     async () => {
-      // The first write to RocksDB preallocates its log, which is slow on a file system in memory.
-      const options = { dataDir: join(dir, engine), engine, request: { timeoutMs: 10_000 } };
+      // The first write to RocksDB preallocates a log, whose size follows the memory budget.
+      const limits = { maxMemory: 128 * 2 ** 20, request: { timeoutMs: 60_000 } };
+      const options = { dataDir: join(dir, engine), engine, ...limits };
       const keys = Array.from({ length: 30 }, (_, i) => (i % 3 === 0 ? `k${i}` : [`k${i % 3}`, i]));
       {
         await using store = await open(options);

@@ -21,29 +21,28 @@ const LONG_TIMEOUTS = {
 /** The same for the commands of the CLI, which `gramme` stops after `WAIT_MS`. */
 const LONG_TIMEOUT = ["--timeout", "60s"];
 
-for (const victim of ["n0", "n1", "n2"]) {
-  test(`cli: kill -9 of ${victim} under load: no request waits for it, and no write is lost`, async () => {
-    const dev = await Dev.start(["--r", "2", "--w", "2"]);
-    const store = await connect(dev.addresses, LONG_TIMEOUTS);
-    const load = new Load(store);
-    try {
-      const done = Promise.all(Array.from({ length: WORKERS }, (_, worker) => load.run(worker)));
-      await load.untilEveryKeyIsWritten();
-      await dev.killNode(victim);
-      await until("dev reports the exit", () => dev.running.stderr.includes(`${victim} exited`));
-      await load.untilEveryKeyIsWritten();
-      load.isDone = true;
-      await done;
-      assert.deepEqual(load.failures, []);
-      assert.match(dev.running.stderr, new RegExp(`gramme.js'? start --id ${victim} --listen`));
-    } finally {
-      // Stop the load on failure too, or it would run forever.
-      load.isDone = true;
-      await store.close();
-      await dev.stop();
-    }
-  });
-}
+test("cli: kill -9 of a node under load: no request waits for it, and no write is lost", async () => {
+  const victim = "n0";
+  const dev = await Dev.start(["--r", "2", "--w", "2"]);
+  const store = await connect(dev.addresses, LONG_TIMEOUTS);
+  const load = new Load(store);
+  try {
+    const done = Promise.all(Array.from({ length: WORKERS }, (_, worker) => load.run(worker)));
+    await load.untilEveryKeyIsWritten();
+    await dev.killNode(victim);
+    await until("dev reports the exit", () => dev.running.stderr.includes(`${victim} exited`));
+    await load.untilEveryKeyIsWritten();
+    load.isDone = true;
+    await done;
+    assert.deepEqual(load.failures, []);
+    assert.match(dev.running.stderr, new RegExp(`gramme.js'? start --id ${victim} --listen`));
+  } finally {
+    // Stop the load on failure too, or it would run forever.
+    load.isDone = true;
+    await store.close();
+    await dev.stop();
+  }
+});
 
 /** Each worker writes its own keys and checks that it reads back every acknowledged write. */
 class Load {

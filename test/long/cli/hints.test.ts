@@ -1,53 +1,21 @@
 /** Tests `gramme hints` with three node processes, one of which is killed under load. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, text, type Store } from "gramme/client";
-import { Dev, RunningProcess } from "../../support/clusters/cli.ts";
+import { connect, text } from "gramme/client";
+import { Dev, type RunningProcess } from "../../support/clusters/cli.ts";
 import { eventually } from "../../support/eventually.ts";
-import { until } from "../../support/clusters/local-cluster.ts";
-
-interface TargetDocument {
-  readonly target: string;
-  readonly keys: number;
-  readonly bytes: number;
-  readonly state: string;
-  readonly downMs: number | null;
-  readonly rowsPerSecond: number;
-}
-
-interface NodeDocument {
-  readonly id: string;
-  readonly state: "up" | "down";
-  readonly isCounted: boolean;
-  readonly keys: number;
-  readonly targets: readonly TargetDocument[];
-}
-
-interface HintsDocument {
-  readonly keys: number;
-  readonly bytes: number;
-  readonly nodes: readonly NodeDocument[];
-}
-
-const QUORUM = ["--r", "2", "--w", "2"];
-const KEYS = 300;
-const GONE_WITHIN_MS = 30_000;
-
-async function hintsOf(dev: Dev): Promise<HintsDocument> {
-  return (await dev.json(["hints"])) as unknown as HintsDocument;
-}
-
-async function hintsBecome(dev: Dev, predicate: (hints: HintsDocument) => boolean): Promise<void> {
-  const end = performance.now() + GONE_WITHIN_MS;
-  for (;;) {
-    const hints = await hintsOf(dev);
-    if (predicate(hints)) return;
-    assert.ok(
-      performance.now() < end,
-      `hints did not reach the expected state: ${JSON.stringify(hints)}`,
-    );
-  }
-}
+import {
+  hintsBecome,
+  type HintsDocument,
+  hintsOf,
+  KEYS,
+  kill,
+  type NodeDocument,
+  QUORUM,
+  startAgain,
+  type TargetDocument,
+  writeAll,
+} from "./hinted-cluster.ts";
 
 /** Returns a node's hints for n2. It may also have hints for a node that was only slow. */
 function forN2({ targets }: NodeDocument): TargetDocument | undefined {
@@ -56,32 +24,6 @@ function forN2({ targets }: NodeDocument): TargetDocument | undefined {
 
 function keysForN2({ nodes }: HintsDocument): number {
   return nodes.reduce((sum, node) => sum + (forN2(node)?.keys ?? 0), 0);
-}
-
-function startWrites(store: Store, round: string, keys = KEYS): readonly Promise<unknown>[] {
-  const bucket = store.bucket("load", text);
-  return Array.from({ length: keys }, (_, n) =>
-    bucket.put(`k${n}`, `${round} ${n}`, { timeoutMs: 10_000 }),
-  );
-}
-
-async function writeAll(store: Store, round: string, keys = KEYS): Promise<void> {
-  await Promise.all(startWrites(store, round, keys));
-}
-
-/** Kills a node and waits until the others notice. */
-async function kill(dev: Dev, id: string): Promise<void> {
-  await dev.killNode(id);
-  await until(`the loss of ${id} is logged`, () => {
-    const { stderr } = dev.running;
-    return ["n0", "n1"].every((node) => stderr.includes(`${node} lost its connection to ${id}`));
-  });
-}
-
-async function startAgain(dev: Dev, id: string): Promise<RunningProcess> {
-  const hint = new RegExp(`^ +node .* (start --id ${id} .*)$`, "m");
-  await until("dev prints the restart command", () => hint.test(dev.running.stderr));
-  return RunningProcess.start(hint.exec(dev.running.stderr)![1]!.split(" "));
 }
 
 test("hints: a node killed under load receives every missed write when it returns", async () => {
@@ -175,32 +117,6 @@ test("hints: deliver skips the delivery delay and reports unreachable targets", 
     assert.equal(done.code, 0, done.stderr);
     assert.match(done.stdout, /^delivered \d{3} hints in .*, 0 remaining\n$/);
     assert.equal((await hintsOf(dev)).keys, 0);
-  } finally {
-    await store.close();
-    if (again !== undefined) await again.stop();
-    await dev.stop();
-  }
-});
-
-test("hints: delivery continues after the command is interrupted", async () => {
-  const slow = ["hints.deliveryDelayMs=600000", "background.percentMax=1"];
-  const dev = await Dev.start([...QUORUM, ...slow.flatMap((each) => ["--set", each])]);
-  const store = await connect(dev.addresses);
-  let again: RunningProcess | undefined = undefined;
-  try {
-    await kill(dev, "n2");
-    await writeAll(store, "while", 5 * KEYS);
-    again = await startAgain(dev, "n2");
-    await hintsBecome(dev, ({ nodes }) =>
-      nodes.every(({ targets }) => targets.every(({ downMs }) => downMs === null)),
-    );
-    const watcher = RunningProcess.watch(["hints", "deliver", ...dev.nodeFlags]);
-    await hintsBecome(dev, ({ nodes }) =>
-      nodes.some(({ targets }) => targets.some(({ state }) => state === "delivering")),
-    );
-    assert.equal(await watcher.stop("SIGINT"), 0);
-    assert.match(watcher.stderr, /delivery continues in the background/);
-    await hintsBecome(dev, ({ keys }) => keys === 0);
   } finally {
     await store.close();
     if (again !== undefined) await again.stop();

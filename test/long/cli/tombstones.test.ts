@@ -33,15 +33,12 @@ async function become(
   dev: Dev,
   predicate: (nodes: readonly NodeDocument[]) => boolean,
 ): Promise<void> {
-  const end = performance.now() + WITHIN_MS;
-  for (;;) {
-    const nodes = await nodesOf(dev);
-    if (predicate(nodes)) return;
-    assert.ok(
-      performance.now() < end,
-      `nodes did not reach the expected state: ${JSON.stringify(nodes)}`,
-    );
-  }
+  await using store = await connect(dev.addresses);
+  const check = async (): Promise<void> => {
+    const nodes = await store.status();
+    assert.ok(nodes.length === dev.addresses.length && predicate(nodes), JSON.stringify(nodes));
+  };
+  await eventually("the expected status", check, WITHIN_MS);
 }
 
 test("tombstones: are collected on all nodes, and deleted keys do not reappear", async () => {

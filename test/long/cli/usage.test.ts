@@ -1,7 +1,12 @@
 /** Tests usage errors: each exits with code 2 and names the flag or setting and its value. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { gramme, helpPages } from "../../support/clusters/cli.ts";
+import { CommanderError } from "commander";
+import { createProgram } from "#src/cli/program.ts";
+import { reportFailure } from "#src/cli/shared/failure.ts";
+import { FLAGS } from "../../../scripts/commands.ts";
+import { gramme } from "../../support/clusters/cli.ts";
+import { recordCommand } from "../../support/usage.ts";
 
 const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["gett key", /unknown command 'gett'\n\(Did you mean get\?\)/],
@@ -73,14 +78,26 @@ const REFUSED: readonly (readonly [words: string, complaint: RegExp])[] = [
   ["bench --operation scan", /--operation.*'scan' is invalid/],
 ];
 
-for (const [args, expectedError] of REFUSED) {
-  test(`cli: rejects gramme ${args}`, async () => {
-    const { code, stdout, stderr } = await gramme(args.split(" "));
-    assert.match(stderr, expectedError);
-    assert.equal(code, 2);
-    assert.equal(stdout, "");
+for (const [line, expectedError] of REFUSED) {
+  test(`cli: rejects gramme ${line}`, { timeout: 60_000 }, async (t) => {
+    const args = line.split(" ");
+    recordCommand(args);
+    const write = t.mock.method(process.stderr, "write", () => true);
+    const program = await createProgram((name) => name === args[0]);
+    await assert.rejects(program.parseAsync(args, { from: "user" }), (error) => {
+      return error instanceof CommanderError || reportFailure(error, false) === 2;
+    });
+    assert.match(write.mock.calls.map((call) => String(call.arguments[0])).join(""), expectedError);
   });
 }
+
+test("cli: each kind of usage error exits with 2, and prints only to stderr", async () => {
+  for (const line of ["gett key", "get key --replica n0 -r 1", "start --id a/b"]) {
+    const { code, stdout, stderr } = await gramme(line.split(" "));
+    assert.deepEqual([code, stdout], [2, ""], line);
+    assert.match(stderr, /^error: /m);
+  }
+});
 
 test("cli: an invalid environment variable is rejected like a flag", async () => {
   const { code, stderr } = await gramme(["start"], {
@@ -113,13 +130,34 @@ test("cli: an unreachable cluster exits with 3, also with --json", async () => {
   assert.equal(error["retryable"], true);
 });
 
-let cachedPages: Promise<Map<string, string>> | undefined;
+/** Returns the full help of a command. It runs in this process, because there are dozens. */
+async function helpOf(path: string, flags: readonly string[] = []): Promise<string> {
+  const names = path.split(" ");
+  const program = await createProgram((name) => name === names[0]);
+  const command = names.reduce((parent, name) => {
+    return parent.commands.find((each) => each.name() === name)!;
+  }, program);
+  let page = "";
+  command.configureOutput({ writeOut: (text) => void (page += text) });
+  const help = command.options.some(({ long }) => long === "--help-all") ? "--help-all" : "--help";
+  const parsed = program.parseAsync([...names, ...flags, help], { from: "user" });
+  await assert.rejects(parsed, { code: /^commander\.help/ }, path);
+  return page;
+}
+
+async function helpPages(): Promise<Map<string, string>> {
+  const pages = new Map<string, string>();
+  for (const path of FLAGS.keys()) pages.set(path, await helpOf(path));
+  // Only the completion scripts call this hidden command.
+  pages.delete("completion words");
+  return pages;
+}
 
 test("cli: every duration flag of every command takes a unit", async () => {
   const unitless = /<(ms|seconds|minutes|hours|days)>|-(ms|seconds|minutes|hours|days) </;
   const duration = /(timeout|ttl|wait|interval|duration|delay|warm-up|period|age|window) </;
   let count = 0;
-  for (const [command, page] of await (cachedPages ??= helpPages())) {
+  for (const [command, page] of await helpPages()) {
     const flags = page.match(/(?<=^ {2}(?:-\w, )?)--[a-z-]+ <.*?>/gm) ?? [];
     for (const flag of flags) {
       assert.doesNotMatch(flag, unitless, command);
@@ -130,14 +168,13 @@ test("cli: every duration flag of every command takes a unit", async () => {
     count += times.length;
     // Flags are parsed before the help is printed.
     const args = times.flatMap((flag) => [flag.split(" ")[0]!, "2min"]);
-    const { code, stderr } = await gramme([...command.split(" "), ...args, "--help"]);
-    assert.deepEqual([code, stderr], [0, ""], command);
+    await helpOf(command, args);
   }
   assert.ok(count > 40, `only ${count} flags were found`);
 });
 
 test("cli: every command has help with examples", async () => {
-  const pages = await (cachedPages ??= helpPages());
+  const pages = await helpPages();
   for (const command of ["dev", "start", "put", "log-recovery force", "layout revert"]) {
     assert.ok(pages.has(command), command);
   }
@@ -173,7 +210,7 @@ test("cli: an empty path or a missing value is a usage error", async () => {
 });
 
 test("cli: the help of every command fits in 80 columns", async () => {
-  for (const [command, page] of await (cachedPages ??= helpPages())) {
+  for (const [command, page] of await helpPages()) {
     assert.deepEqual(page.match(/^.{81,}/gm), null, command);
   }
 });

@@ -1,141 +1,16 @@
 /** Scales real processes up and down like the pods of a StatefulSet, with TLS and under load. */
 import assert from "node:assert/strict";
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { get } from "node:https";
-import { tmpdir } from "node:os";
+import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
-import { connect, type Store, text } from "gramme/client";
-import { nodeOf } from "#src/core/model/ring/node-id.ts";
+import { text } from "gramme/client";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
-import { Certificates } from "../../support/certificates.ts";
-import { gramme, RunningProcess, SMALL_RING } from "../../support/clusters/cli.ts";
-import { SMALL_RESERVE } from "../../support/clusters/durable-cluster.ts";
+import { gramme } from "../../support/clusters/cli.ts";
 import { eventually } from "../../support/eventually.ts";
 import { FakeKubernetes } from "../../support/fake-kubernetes.ts";
 import { output } from "../../support/clusters/growing-cluster.ts";
-import { at, freeBasePort, freePorts } from "../../support/ports.ts";
-
-const PODS = 5;
-const WITHIN_MS = 60_000;
-const INITIAL = ["db-0", "db-1", "db-2"];
-
-interface LayoutDocument {
-  readonly nodes: readonly { readonly id: string }[];
-  readonly epoch: number;
-}
-
-class StatefulSet {
-  readonly #root: string = mkdtempSync(join(tmpdir(), "gramme-statefulset-"));
-  readonly #certificates: Certificates = new Certificates();
-  readonly #pods: Map<number, RunningProcess> = new Map();
-  readonly #api: FakeKubernetes;
-  /** The native addresses of all pods, followed by their HTTP addresses. */
-  readonly #addresses: readonly string[];
-
-  readonly #workers: number;
-
-  constructor(api: FakeKubernetes, ports: readonly number[], workers = 1) {
-    this.#workers = workers;
-    this.#api = api;
-    this.#addresses = ports.map(at);
-  }
-
-  start(ordinal: number): RunningProcess {
-    const { cert, key, ca } = this.#certificates.make("node", `db-${ordinal}`);
-    const args = [
-      ["start", "--id", `db-${ordinal}`, "--listen", this.#addresses[ordinal]!],
-      ["--http", this.#addresses[PODS + ordinal]!, "--data-dir", this.volume(ordinal)],
-      ["--tls-cert", cert, "--tls-key", key, "--tls-ca", ca, ...SMALL_RESERVE, ...SMALL_RING],
-      ["--bootstrap-expect", "3", "--seeds", this.#addresses.slice(0, PODS).join(",")],
-      ["--workers", `${this.#workers}`],
-      ["--statefulset", "db", "--service-account-dir", this.#api.serviceAccountDir],
-    ];
-    const pod = RunningProcess.watch(args.flat(), this.#api.env);
-    this.#pods.set(ordinal, pod);
-    return pod;
-  }
-
-  pod(ordinal: number): RunningProcess {
-    return this.#pods.get(ordinal)!;
-  }
-
-  volume(ordinal: number): string {
-    return join(this.#root, `db-${ordinal}`);
-  }
-
-  connect(): Promise<Store> {
-    return connect(this.#addresses.slice(0, 3), { tls: this.#certificates.make("client", "app") });
-  }
-
-  get(ordinal: number, path: string): Promise<{ status: number; body: string }> {
-    const url = `https://${this.#addresses[PODS + ordinal]}${path}`;
-    return new Promise((resolve, reject) => {
-      get(url, { ca: readFileSync(this.#certificates.ca) }, (response) => {
-        let body = "";
-        response.on("data", (chunk) => (body += chunk));
-        response.on("end", () => resolve({ status: response.statusCode!, body }));
-      }).on("error", reject);
-    });
-  }
-
-  /** Waits until the cluster has exactly these members, and their pods are ready. */
-  async expectMembers(ids: readonly string[]): Promise<void> {
-    const check = async (): Promise<void> => {
-      const { nodes } = JSON.parse((await this.get(0, "/v1/layout")).body) as LayoutDocument;
-      assert.deepEqual(
-        nodes.map(({ id }) => id),
-        ids,
-      );
-      for (const [ordinal, id] of ids.entries()) {
-        assert.equal((await this.get(ordinal, "/readyz")).status, 200);
-        assert.equal(
-          nodeOf((JSON.parse((await this.get(ordinal, "/v1/status")).body) as NodeStatus).id),
-          id,
-        );
-      }
-      // This fails while a layout change is in progress.
-      assert.equal((await this.get(0, "/v1/safe-to-stop")).status, 200);
-    };
-    await eventually(`the members are ${ids.join(" ")}`, check, WITHIN_MS);
-  }
-
-  async expectAliveButUnready(ordinal: number): Promise<void> {
-    assert.equal((await this.get(ordinal, "/healthz")).status, 200);
-    assert.equal((await this.get(ordinal, "/readyz")).status, 503);
-  }
-
-  async end(): Promise<void> {
-    await Promise.all([...this.#pods.values()].map((pod) => pod.stop("SIGKILL")));
-    rmSync(this.#root, { recursive: true, force: true });
-    this.#certificates.remove();
-  }
-}
-
-/** Writes new keys and reads earlier ones. The result lists all failures. */
-function startLoad(store: Store): () => Promise<{ keys: number; failures: readonly unknown[] }> {
-  const bucket = store.bucket("load", text);
-  const failures: unknown[] = [];
-  const state = { keys: 0, isRunning: true };
-  const done = (async () => {
-    for (; state.isRunning; await sleep(40)) {
-      try {
-        await bucket.put(`k${state.keys}`, `v${state.keys}`);
-        const earlier = Math.floor(Math.random() * ++state.keys);
-        assert.equal(await bucket.get(`k${earlier}`), `v${earlier}`);
-      } catch (error) {
-        failures.push(error);
-      }
-    }
-  })();
-  return async () => {
-    state.isRunning = false;
-    await done;
-    await store.close();
-    return { keys: state.keys, failures };
-  };
-}
+import { freePorts } from "../../support/ports.ts";
+import { INITIAL, PODS, startLoad, StatefulSet } from "./statefulset.ts";
 
 test("statefulset: the cluster follows the replica count", async (context) => {
   const api = await FakeKubernetes.start("db");
@@ -288,44 +163,6 @@ test("statefulset: a restart waits while the cluster needs the pod", async (cont
     await blockRollout([0, 1, 2]);
     api.replicas = 0;
     assert.equal(await set.pod(2).ended(), 0);
-  });
-});
-
-test("statefulset: pods with workers scale and restart as whole nodes", async (context) => {
-  const api = await FakeKubernetes.start("db");
-  const base = await freeBasePort(3 * PODS);
-  const native = Array.from({ length: PODS }, (_, ordinal) => base + 2 * ordinal);
-  const http = Array.from({ length: PODS }, (_, ordinal) => base + 2 * PODS + ordinal);
-  const set = new StatefulSet(api, [...native, ...http], 2);
-  context.after(async () => {
-    await set.end();
-    api.stop();
-  });
-  api.replicas = 4;
-  for (const ordinal of [0, 1, 2, 3]) set.start(ordinal);
-  await set.expectMembers([...INITIAL, "db-3"]);
-  const stopLoad = startLoad(await set.connect());
-  context.after(stopLoad);
-
-  await context.test("all workers hand over their data before the pod stops", async () => {
-    api.replicas = 3;
-    set.pod(3).kill("SIGTERM");
-    await set.expectMembers(INITIAL);
-    assert.equal(await set.pod(3).ended(), 0);
-    api.replicas = 4;
-    set.start(3);
-    await set.expectMembers([...INITIAL, "db-3~2"]);
-    assert.equal(set.pod(3).log.match(/^removed-data-deleted /gm)?.length, 2);
-    assert.deepEqual((await stopLoad()).failures, []);
-  });
-
-  await context.test("a restart waits for other pods, and not for its own workers", async () => {
-    await set.pod(0).stop("SIGKILL");
-    set.pod(3).kill("SIGTERM");
-    await output(set.pod(3), /db-3 waits for up to 30 min/);
-    assert.doesNotMatch(set.pod(3).log, /^stopping /m);
-    await Promise.all([1, 2].map((ordinal) => set.pod(ordinal).stop("SIGKILL")));
-    assert.equal(await set.pod(3).ended(), 0);
   });
 });
 

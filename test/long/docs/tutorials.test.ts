@@ -32,10 +32,13 @@ import { redisProgram } from "../../support/programs.ts";
 
 const TUTORIALS = readdirSync("docs/tutorial").map((file) => `docs/tutorial/${file}`);
 
-/** The only commands that do not run as written. The checkout is already installed and built. */
+/** This command skips its first steps, because the checkout is already installed and built. */
 const START_COMMAND = "npm ci && npm start";
 /** test/long/package/ covers packing and installing. */
 const SKIPPED_COMMAND = /^npm (?:ci && npm (?:test|pack)|install \/path\/to\/\S+\.tgz)$/;
+
+/** npx takes more CPU time than most commands, so the other pages start its programs directly. */
+const NPX_PAGE = "docs/tutorial/redis-client.md";
 
 /** The native, HTTP and Redis ports of five nodes of `gramme dev`, and its console port. */
 const DEFAULT_PORTS = [
@@ -183,7 +186,7 @@ for (const page of ["README.md", ...TUTORIALS]) {
     const files = steps.filter((step) => step.kind === "file");
     for (const step of steps) {
       if (step.kind === "file") await sandbox.save(step);
-      else await sandbox.run(step);
+      else await sandbox.run(page === NPX_PAGE ? step : withoutNpx(step));
     }
     for (const { name } of files) {
       const command = `node ${name.replace(/\.ts$/, ".js")}`;
@@ -222,6 +225,14 @@ test("output must match exactly, except for wildcards and spacing", () => {
   assert.ok(!matchesOutput("a", "a\nb"));
   assert.ok(!matchesOutput("", "a"));
 });
+
+/** The pages assume the pace of a reader, so a pause replaces the startup time of npx. */
+function withoutNpx(step: CommandStep): CommandStep {
+  const command = step.command
+    .replaceAll("npx gramme ", "dist/bin/gramme.js ")
+    .replaceAll("npx tsc ", "node_modules/.bin/tsc ");
+  return command === step.command ? step : { ...step, command: `sleep 1; ${command}` };
+}
 
 function assertOutput(command: string, expected: string, actual: string): void {
   const message = `$ ${command}\nThe page shows:\n${expected}\nThe command printed:\n${actual}`;

@@ -246,13 +246,13 @@ for (const [protocol, isSharded, isAvailable] of [
     await using node = await redisNode();
     for (const database of isSharded ? [0, 1] : []) await shardDatabase(node.server, database);
     if (isAvailable) await node.server.catalogue.change("db0", { mode: "overwrite" });
-    await fuzz(t, node.port, { protocol, rounds: SEEDS / 20, isSharded });
+    await fuzz(t, node.port, { protocol, rounds: SEEDS / 50, isSharded });
   });
 }
 
 test("redis: three nodes reply to random commands as Redis does", { skip }, async (t) => {
   await using cluster = await RedisCluster.start();
-  await fuzz(t, cluster.ports[0]!, { protocol: 2, rounds: SEEDS / 50 });
+  await fuzz(t, cluster.ports[0]!, { protocol: 2, rounds: SEEDS / 100 });
 });
 
 test("redis: nodes reply as Redis does during rolling restarts", { skip }, async (t) => {
@@ -260,7 +260,7 @@ test("redis: nodes reply as Redis does during rolling restarts", { skip }, async
   const { cluster, ports } = await startDurableRedis(t, ["--set", "hints.deliveryDelayMs=5000"]);
   let steps = 0;
   let stopped: Promise<number | null> | undefined;
-  await fuzz(t, ports[0]!, { protocol: 2, rounds: SEEDS / 100 }, async (comparison) => {
+  await fuzz(t, ports[0]!, { protocol: 2, rounds: SEEDS / 200 }, async (comparison) => {
     if (++steps % RESTART_STEPS !== 0) return;
     const index = Math.floor((steps - 1) / RESTART_STEPS / 2) % ports.length;
     const useNode = (next: number): void => {

@@ -64,17 +64,6 @@ export async function fullHelp(path: readonly string[]): Promise<string> {
   return stdout.includes("--help-all") ? (await gramme([...path, "--help-all"])).stdout : stdout;
 }
 
-/** Returns the help of every command and subcommand, keyed by its path, such as "layout plan". */
-export async function helpPages(path: readonly string[] = []): Promise<Map<string, string>> {
-  const stdout = await fullHelp(path);
-  const pages = new Map(path.length === 0 ? [] : [[path.join(" "), stdout]]);
-  const listing = path.length === 0 ? stdout : (/^Commands:\n(?:.+\n)+/m.exec(stdout)?.[0] ?? "");
-  for (const [, name] of listing.matchAll(/^ {2}(?!help )([a-z][a-z-]*)[ |]/gm)) {
-    for (const [command, page] of await helpPages([...path, name!])) pages.set(command, page);
-  }
-  return pages;
-}
-
 export function entriesOf(stderr: string): readonly NodeLogEntry[] {
   return stderr.split("\n").flatMap((line) => parseLogLine(line) ?? []);
 }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { goProgram } from "../../support/programs.ts";
-import { runSchedule } from "./run-schedule.ts";
+import { runSchedule } from "../../long/linearizability/run-schedule.ts";
 
 /**
  * A busy machine can stall a node for the default timeout of a second, so only the full run counts

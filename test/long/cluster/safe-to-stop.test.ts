@@ -1,20 +1,11 @@
-/** Rolling restarts that lose each node's data, and the tools that make them safe. */
+/** Tests `gramme safe-to-stop` during a restart that loses the data of a node. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClusterView } from "#src/core/node/reports/cluster-view.ts";
 import type { StopVerdict } from "#src/core/node/reports/safe-to-stop.ts";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
-import { benchRefill } from "../../../bench/refill.ts";
 import { gramme, RunningProcess } from "../../support/clusters/cli.ts";
 import { at, freePorts } from "../../support/ports.ts";
-
-for (const engine of ["memory", "log"] as const) {
-  test(`refill: a rolling restart gated on /readyz keeps every key, ${engine} engine`, async () => {
-    const { acknowledged, lost } = await benchRefill(engine, 2_000);
-    assert.ok(acknowledged > 0);
-    assert.equal(lost, 0);
-  });
-}
 
 test("safe-to-stop: fails while a peer is down, and succeeds once it is refilled", async () => {
   const [http = 0, ...ports] = await freePorts(4);

@@ -2,8 +2,8 @@
 import { execFile } from "node:child_process";
 import { before } from "node:test";
 import { promisify } from "node:util";
-import { browserTest } from "./browser.ts";
-import { BASE_PATH, serveFolder } from "./static-server.ts";
+import { browserTest } from "../../long/browser/browser.ts";
+import { BASE_PATH, serveFolder } from "../../long/browser/static-server.ts";
 
 let url = "";
 

@@ -54,7 +54,7 @@ describe("the npm package in frameworks", () => {
   for (const { name, build, serve } of FRAMEWORKS) {
     test(`frameworks: ${name} keeps one store through an edit, a build and a start`, async () => {
       const cwd = join(root, name);
-      cpSync(`test/long/package/fixtures/${name}`, cwd, { recursive: true });
+      cpSync(`test/nightly/package/fixtures/${name}`, cwd, { recursive: true });
       await withServer(serve("dev"), cwd, async (get) => {
         assert.equal(await get("/add"), "original: 1 visits");
         assert.match(await get("/"), /original: 1 visits/);

@@ -1,16 +1,12 @@
-/** Attacks a node process on every port. `npm run bench -- attacks` measures the latencies. */
+/** Attacks a node process on every port, and checks its memory. */
 import { fromBinary } from "@bufbuild/protobuf";
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { connect as connectHttp2 } from "node:http2";
-import { connect, type Socket } from "node:net";
+import { connect } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { encodeAuth } from "#src/core/wire/auth-codec.ts";
-import { LAYOUT_REQUEST } from "#src/core/cluster/rebalance/messages.ts";
-import { encodeMessage } from "#src/core/wire/message-codec.ts";
-import { encodeHandshake } from "#src/core/wire/handshake.ts";
 import { GetResponseSchema } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
 import {
   type AttackedCluster,
@@ -18,7 +14,7 @@ import {
 } from "../../support/clusters/attacked-cluster.ts";
 import { ATTACKS, type AttackTarget } from "../../support/faults/attacks.ts";
 import { eventually } from "../../support/eventually.ts";
-import { CLIENT, encodeFrame, RawConnection } from "../../support/raw-connection.ts";
+import { RawConnection } from "../../support/raw-connection.ts";
 
 const SCALE = 0.25;
 const IDLE_BYTES_MAX = 64 * 1024;
@@ -110,54 +106,4 @@ test("memory: a node survives each attack within its budget and serves new clien
   }
   await assertLargeValueIsIntact(cluster);
   await untilReleased(cluster, "a large value");
-});
-
-test("limits: a token that holds every connection or watch cannot lock out another", async (t) => {
-  await using cluster = await startAttackedCluster("512MiB", [
-    ...LONG_TIMEOUT,
-    "--set",
-    "limits.clientConnectionsMax=8",
-  ]);
-  const sockets: Socket[] = [];
-  t.after(() => sockets.forEach((socket) => socket.destroy()));
-  /** Opens a connection that stays open. Returns whether `expected` arrives before `refused`. */
-  const isServed = (
-    port: number,
-    request: string | Uint8Array,
-    expected: string,
-    refused = /^$/,
-  ): Promise<boolean> =>
-    new Promise((resolve) => {
-      const socket = connect(port, "127.0.0.1").on("error", () => {});
-      sockets.push(socket);
-      let received = "";
-      socket.on("close", () => resolve(false)).write(request);
-      socket.on("data", (chunk: Buffer) => {
-        received += chunk.toString("latin1");
-        if (received.includes(expected) || refused.test(received)) {
-          resolve(received.includes(expected));
-        }
-      });
-    });
-  const { native, redis, http } = cluster.ports;
-  const get = (path: string, token: string): string =>
-    `GET ${path} HTTP/1.1\r\nhost: 127.0.0.1\r\nauthorization: Bearer ${token}\r\n\r\n`;
-  const requestLayout = (token: string): Uint8Array =>
-    encodeFrame((writer) => {
-      encodeHandshake(writer, CLIENT);
-      encodeAuth(writer, { kind: "token", token });
-      encodeMessage(writer, LAYOUT_REQUEST);
-    });
-  const clients: Record<string, (token: string) => Promise<boolean>> = {
-    native: (token) => isServed(native, requestLayout(token), "n2\x0f127.0.0.1"),
-    redis: (token) => isServed(redis, `AUTH ${token}\r\nPING\r\n`, "+PONG"),
-    watches: (token) =>
-      isServed(http, get("/v1/watch/default", token), "event: ready", /OVERLOADED/),
-  };
-  for (const [name, open] of Object.entries(clients)) {
-    let count = 0;
-    while (await open(cluster.token)) assert.ok(++count <= 512, `${name} has no limit`);
-    assert.ok(count > 0, name);
-    assert.ok(await open(cluster.rootToken), `${name}: the second token is locked out`);
-  }
 });

@@ -1,7 +1,7 @@
 /** Runs the engine acceptance tests on the `rocksdb` engine. */
 import { test } from "node:test";
 import { enginePackage } from "../../support/programs.ts";
-import { acceptEngine } from "./engine-acceptance.ts";
+import { acceptEngine } from "../../long/acceptance/engine-acceptance.ts";
 
 const { skip } = enginePackage("rocksdb");
 
