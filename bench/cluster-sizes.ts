@@ -3,15 +3,20 @@
  * requests, so each node of a larger cluster handles fewer of them in one batch.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { CLI, startNodes } from "./nodes.ts";
-import { PacedLoad } from "./paced-load.ts";
-import { type Measured, measuredOf } from "./record.ts";
-import { barChart } from "./stores/bar-chart.ts";
-import type { ComparisonPlan } from "./stores/comparison.ts";
+import { startCluster } from "../test/support/clusters/process-cluster.ts";
+import { startMixedLoad } from "./mixed-load.ts";
+import {
+  conditions,
+  type Measured,
+  measuredOf,
+  replaceResults,
+  rounded,
+  type RoundPlan,
+  table,
+} from "./report.ts";
 import { cpuMicroseconds } from "./stores/processes.ts";
-import { conditions, plot, replaceResults, rounded, table } from "./stores/report.ts";
 
-export interface SizePlan extends ComparisonPlan {
+export interface SizePlan extends RoundPlan {
   readonly perSecond: number;
 }
 
@@ -26,35 +31,22 @@ export interface SizeResult extends SizePlan {
 
 export async function benchSize(nodes: number, plan: SizePlan): Promise<SizeResult> {
   const { keys, rounds, seconds, perSecond } = plan;
-  const cluster = await startNodes(undefined, [], [], CLI, nodes);
-  const pids = cluster.processes.map(({ pid }) => pid);
-  const cpuOfRound = async (): Promise<number> => {
-    const before = cpuMicroseconds(pids);
-    await sleep(seconds * 1_000);
-    return cpuMicroseconds(pids) - before;
-  };
-  let load: PacedLoad | undefined;
-  try {
-    load = await PacedLoad.start({ addresses: cluster.addresses, keys, valueBytes: 100 });
-    // Each process must compile its code, so a larger cluster needs a longer warm-up.
-    await load.peak(64, (seconds * nodes) / 3);
-    await load.pace(perSecond);
-    await load.sample();
-    const costs: number[] = [];
-    let failed = 0;
-    while (costs.length < rounds) {
-      const cpu = await cpuOfRound();
-      const { done, failures } = await load.sample();
-      costs.push(cpu / done);
-      for (const count of Object.values(failures)) failed += count;
-    }
-    await load.pace(0);
-    const idlePercent = (await cpuOfRound()) / (seconds * 10_000 * nodes);
-    return { ...plan, nodes, microseconds: measuredOf(costs), idlePercent, failed };
-  } finally {
-    load?.stop();
-    await cluster.stop();
+  await using cluster = await startCluster({ count: nodes, isDurable: false });
+  await using load = await startMixedLoad(cluster.addresses, keys, 100);
+  // Each process must compile its code, so a larger cluster needs a longer warm-up.
+  await load.peak((seconds * nodes) / 3);
+  const costs: number[] = [];
+  let failed = 0;
+  while (costs.length < rounds) {
+    const before = cpuMicroseconds(cluster.pids);
+    const sample = await load.pace(perSecond, seconds);
+    costs.push((cpuMicroseconds(cluster.pids) - before) / sample.done);
+    failed += sample.failed;
   }
+  const busy = cpuMicroseconds(cluster.pids);
+  await sleep(seconds * 1_000);
+  const idlePercent = (cpuMicroseconds(cluster.pids) - busy) / (seconds * 10_000 * nodes);
+  return { ...plan, nodes, microseconds: measuredOf(costs), idlePercent, failed };
 }
 
 export function formatSizes(results: readonly SizeResult[]): string {
@@ -69,11 +61,5 @@ export function formatSizes(results: readonly SizeResult[]): string {
 }
 
 export function publishSizes(results: readonly SizeResult[]): void {
-  const bars = results.map(({ nodes, microseconds: value }) => {
-    const text = `${rounded(value.median)} µs`;
-    return { label: `${nodes} nodes`, value, text, isHighlighted: true };
-  });
-  const title = `CPU time of all nodes per operation, at ${results[0]!.perSecond} per second`;
-  const chart = plot("Cluster sizes", barChart(title, [{ title, bars }]));
-  replaceResults("sizes", [], [chart, formatSizes(results), conditions(results[0]!, [])]);
+  replaceResults("sizes", [formatSizes(results), conditions(results[0]!, [])]);
 }

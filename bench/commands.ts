@@ -12,16 +12,22 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Measured, measuredOf } from "./record.ts";
-import type { ComparisonPlan } from "./stores/comparison.ts";
 import { startGrammeRedis } from "./stores/gramme.ts";
 import { cpuMicroseconds, versionOf } from "./stores/processes.ts";
 import { startRedis } from "./stores/redis.ts";
-import { conditions, replaceResults, rounded, table } from "./stores/report.ts";
+import {
+  conditions,
+  replaceResults,
+  rounded,
+  table,
+  type Measured,
+  measuredOf,
+  type RoundPlan,
+} from "./report.ts";
 import type { Command, RedisStore } from "./stores/resp-client.ts";
 import { NODE_COUNT, VALUE, within } from "./stores/store.ts";
 
-export interface CommandsPlan extends ComparisonPlan {
+export interface CommandsPlan extends RoundPlan {
   /** Names from `COMMAND_NAMES`. The `SET` or `GET` that their ratios need is added. */
   readonly commands: readonly string[];
   readonly includesRedis: boolean;
@@ -240,10 +246,8 @@ export function formatCommands(results: readonly CommandsResult[]): string {
   return table(baseline === undefined ? titles : [...titles, "Gramme ÷ baseline"], rows, 1);
 }
 
-/** Replaces the table in the README and on the benchmarks page. */
 export function publishCommands(results: readonly CommandsResult[], plan: CommandsPlan): void {
-  const blocks = [formatCommands(results), conditions(plan, results)];
-  replaceResults("commands", blocks, blocks);
+  replaceResults("commands", [formatCommands(results), conditions(plan, results)]);
 }
 
 /** Runs the operations of one step, and may observe the servers meanwhile. */

@@ -6,11 +6,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { targetLayoutOf } from "#src/core/model/ring/placement/desired-layout.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
-import { CLI, startNodes } from "./nodes.ts";
-import { PacedLoad } from "./paced-load.ts";
-import { measuredOf } from "./record.ts";
-import { lineChart } from "./stores/line-chart.ts";
-import { duration, machineAndVersions, plot, replaceResults, table } from "./stores/report.ts";
+import { startCluster } from "../test/support/clusters/process-cluster.ts";
+import { drawLineChart } from "./line-chart.ts";
+import { type LoadSample, startMixedLoad } from "./mixed-load.ts";
+import { duration, machineAndVersions, measuredOf, replaceResults, table } from "./report.ts";
 
 export interface HealingPlan {
   readonly keys: number;
@@ -20,12 +19,9 @@ export interface HealingPlan {
 
 const PHASES = ["Healthy", "Node down", "Repair", "Repaired"] as const;
 
-interface HealingSample {
+interface HealingSample extends LoadSample {
   readonly phase: (typeof PHASES)[number];
   readonly ms: number;
-  readonly getP99Ms: number;
-  readonly putP99Ms: number;
-  readonly failed: number;
 }
 
 export interface HealingResult extends HealingPlan {
@@ -39,44 +35,42 @@ const VALUE_BYTES = 250;
 const SAMPLE_MS = 500;
 const PHASE_MS_MAX = 1_800_000;
 
-export async function benchHealing(plan: HealingPlan, dir: string): Promise<HealingResult> {
+export async function benchHealing(plan: HealingPlan): Promise<HealingResult> {
   const phaseMs = Math.round(plan.seconds * 1_000);
-  const cluster = await startNodes(dir, ["--replace-after", `${phaseMs}ms`], [], CLI, NODES);
-  const { addresses, processes } = cluster;
-  const samples: HealingSample[] = [];
-  let load: PacedLoad | undefined;
-  const observer = await RemoteClient.connect(addresses);
+  const args = ["--replace-after", `${phaseMs}ms`];
+  await using cluster = await startCluster({ count: NODES, args });
+  await using load = await startMixedLoad(cluster.addresses, plan.keys, VALUE_BYTES);
+  const perSecond = Math.round(LOAD_SHARE * (await load.peak(plan.seconds)));
+  const observer = await RemoteClient.connect(cluster.addresses);
+  const sample = async (phase: HealingSample["phase"]): Promise<HealingSample> => {
+    const [result] = await Promise.all([
+      load.pace(perSecond, SAMPLE_MS / 1_000),
+      // The response makes the client fetch a newer layout.
+      observer.admin(nodeId("n0"), "layout.status", {}, 5_000),
+    ]);
+    return { ...result, phase, ms: SAMPLE_MS };
+  };
+  const samples: Promise<HealingSample>[] = [];
+  const run = async (
+    phase: HealingSample["phase"],
+    isOver: (ms: number) => boolean,
+  ): Promise<void> => {
+    for (let ms = 0; ms === 0 || !isOver(ms); ms += SAMPLE_MS) {
+      if (ms > PHASE_MS_MAX) throw new Error(`the phase "${phase}" has not ended`);
+      // Late responses must not delay the requests of the next sample.
+      samples.push(sample(phase));
+      await sleep(SAMPLE_MS);
+    }
+  };
   try {
-    const run = async (
-      phase: HealingSample["phase"],
-      isOver: (ms: number) => boolean,
-    ): Promise<void> => {
-      let elapsedMs = 0;
-      do {
-        if (elapsedMs > PHASE_MS_MAX) throw new Error(`the phase "${phase}" has not ended`);
-        await sleep(SAMPLE_MS);
-        const { ms, getP99Ms, putP99Ms, failures } = await load!.sample();
-        const failed = Object.values(failures).reduce((sum, count) => sum + count, 0);
-        samples.push({ phase, ms: Math.round(ms), getP99Ms, putP99Ms, failed });
-        elapsedMs += ms;
-        // The response makes the client fetch a newer layout.
-        await observer.admin(nodeId("n0"), "layout.status", {}, 5_000);
-      } while (!isOver(elapsedMs));
-    };
-    load = await PacedLoad.start({ addresses, keys: plan.keys, valueBytes: VALUE_BYTES });
-    const perSecond = Math.round(LOAD_SHARE * (await load.peak(64, plan.seconds)));
-    await load.pace(perSecond);
-    await load.sample();
     await run("Healthy", (ms) => ms >= phaseMs);
-    await processes.at(-1)!.kill();
+    cluster.running(NODES - 1).kill("SIGKILL");
     await run("Node down", () => targetLayoutOf(observer.layout()).nodes.length < NODES);
     await run("Repair", () => observer.layout().nodes.length < NODES);
     await run("Repaired", (ms) => ms >= phaseMs);
-    return { ...plan, perSecond, samples };
+    return { ...plan, perSecond, samples: await Promise.all(samples) };
   } finally {
-    load?.stop();
     await observer.close();
-    await cluster.stop();
   }
 }
 
@@ -100,10 +94,11 @@ export function publishHealing(result: HealingResult): void {
   const steps = samples.map(({ phase, ms, getP99Ms, putP99Ms }) => {
     return { phase, ms, values: [getP99Ms, putP99Ms] };
   });
-  const svg = lineChart("The p99 latency of each half second", ["gets", "puts"], steps);
+  const title = "The p99 latency of each half second";
+  drawLineChart("benchmark-death-and-repair", title, ["gets", "puts"], steps);
   const conditions =
     `Measured on ${new Date().toISOString().slice(0, 10)} in one run, with ` +
     `${keys.toLocaleString("en-US")} keys and ${perSecond.toLocaleString("en-US")} requests per ` +
     `second.\n${machineAndVersions([])}`;
-  replaceResults("healing", [], [plot("Death and repair", svg), formatHealing(result), conditions]);
+  replaceResults("healing", [formatHealing(result), conditions]);
 }

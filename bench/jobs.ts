@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Queue, Worker } from "bullmq";
-import { columns, measuredOf } from "./record.ts";
+import { table, measuredOf } from "./report.ts";
 import { startGrammeRedis } from "./stores/gramme.ts";
 import { cpuMicroseconds } from "./stores/processes.ts";
 import { startRedis } from "./stores/redis.ts";
@@ -68,7 +68,7 @@ export function formatJobs(cells: readonly JobsCell[]): string {
     return [name, rate.toFixed(0), ...ratios, cpuUs.toFixed(0)];
   });
   const titles = others.map(({ name }) => `÷ ${name}`);
-  return columns([["", "jobs/s", ...titles, "server CPU per job, µs"], ...rows]);
+  return table(["Store", "Jobs/s", ...titles, "Server CPU per job, µs"], rows, 1);
 }
 
 async function runJobs(

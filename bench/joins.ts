@@ -5,23 +5,22 @@
  *
  * The time runs from the agreement on the change until all partitions have moved.
  */
-import { execFile } from "node:child_process";
+import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { pathToFileURL } from "node:url";
-import { promisify } from "node:util";
-import type * as Client from "#src/client/index.ts";
-import type * as Remote from "#src/client/remote/remote-client.ts";
+import { bytes, connect } from "#src/client/index.ts";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { MOVED } from "#src/core/model/ring/changes/layout-change.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { gramme } from "../test/support/clusters/cli.ts";
+import { ProcessCluster } from "../test/support/clusters/process-cluster.ts";
+import { at, freePorts } from "../test/support/ports.ts";
 import { TcpProxy } from "../test/support/faults/tcp-proxy.ts";
 import { inParallel } from "./large/data-set.ts";
-import { CLI, freePorts, NodeProcess } from "./nodes.ts";
-import { type LoadSample, PacedLoad } from "./paced-load.ts";
-import { columns } from "./record.ts";
+import { type LoadSample, startMixedLoad } from "./mixed-load.ts";
+import { table } from "./report.ts";
+import { cpuMicroseconds } from "./stores/processes.ts";
 
 interface Join {
   readonly seconds: number;
@@ -43,28 +42,20 @@ const ROW_BYTES = 250;
 const FILL = { keys: 500, callers: 4 };
 const ROUND_TRIP_MS = 30;
 const LOAD_SHARE = 0.3;
-const NORMAL_SAMPLE_MS = 20_000;
-const READY_WITHIN_MS = 3_600_000;
+const NORMAL_SAMPLE_SECONDS = 20;
+const CHANGE_SECONDS_MAX = 3_600;
+const MEMBERS = [0, 1, 2];
+const JOINS_MAX = 4;
 const POLL_INTERVAL_MS = 50;
 const QUIET_CPU_MS_PER_SECOND = 150;
 
-export async function benchJoins(
-  engine: string,
-  keys: number,
-  baseline: string | undefined,
-): Promise<readonly JoinResult[]> {
+export async function benchJoins(engine: string, keys: number): Promise<readonly JoinResult[]> {
   const results: JoinResult[] = [];
   const add = (name: string, result: Join): void => {
     results.push({ engine, name, ...result });
     console.error(`${engine}, ${name}: ${result.seconds.toFixed(1)} s`);
   };
-  if (baseline !== undefined) {
-    await withCluster(engine, join(baseline, "dist/bin/gramme.js"), async (cluster) => {
-      await cluster.fill(keys, true);
-      add("baseline, idle", await cluster.join());
-    });
-  }
-  await withCluster(engine, CLI, async (cluster) => {
+  await withCluster(engine, async (cluster) => {
     await cluster.fill(Math.min(keys, 1_000), true);
     add("nearly empty", await cluster.join());
     await cluster.removeLast();
@@ -76,7 +67,7 @@ export async function benchJoins(
     await cluster.delayLinks();
     add(`${ROUND_TRIP_MS} ms round trip`, await cluster.join());
   });
-  await withCluster(engine, CLI, async (cluster) => {
+  await withCluster(engine, async (cluster) => {
     await cluster.fill(keys, false);
     add("unsharded", await cluster.join({ replaces: "n2" }));
   });
@@ -95,86 +86,54 @@ export function formatJoins(results: readonly JoinResult[]): string {
       ...pairs.map((pair) => pair.join(", ")),
     ];
   });
-  return columns([
+  return table(
     ["engine", "case", "s", "MB/s", "of idle", "µs per row: old, new", "p99 ms: before, during"],
-    ...rows,
-  ]);
+    rows,
+  );
 }
 
-async function joinUnderLoad(cluster: Cluster): Promise<Join> {
-  const load = await PacedLoad.start({
-    addresses: cluster.addresses,
-    keys: 5_000,
-    valueBytes: VALUE_BYTES,
-  });
-  const p99Of = ({ getP99Ms, putP99Ms }: LoadSample): number => Math.max(getP99Ms, putP99Ms);
-  let beforeMs = 0;
+async function joinUnderLoad(cluster: JoinedCluster): Promise<Join> {
+  await using load = await startMixedLoad([cluster.addresses[0]!], 5_000, VALUE_BYTES);
+  const joined = new AbortController();
+  const samples: Promise<LoadSample>[] = [];
+  let perSecond = 0;
   const prepare = async (): Promise<void> => {
-    await load.peak(64, 3);
-    await load.pace(LOAD_SHARE * (await load.peak(64, 2)));
-    await sleep(2_000);
-    await load.sample();
-    await sleep(NORMAL_SAMPLE_MS);
-    beforeMs = p99Of(await load.sample());
+    await load.peak(3);
+    perSecond = LOAD_SHARE * (await load.peak(2));
+    await load.pace(perSecond, 2);
+    samples.push(load.pace(perSecond, NORMAL_SAMPLE_SECONDS));
+    await samples[0];
   };
-  try {
-    const result = await cluster.join({ prepare, onStarted: () => load.sample() });
-    return { ...result, p99Ms: [beforeMs, p99Of(await load.sample())] };
-  } finally {
-    load.stop();
-  }
+  const onStarted = (): void => {
+    samples.push(load.pace(perSecond, CHANGE_SECONDS_MAX, joined.signal));
+  };
+  const result = await cluster.join({ prepare, onStarted }).finally(() => joined.abort());
+  const p99Of = ({ getP99Ms, putP99Ms }: LoadSample): number => Math.max(getP99Ms, putP99Ms);
+  return { ...result, p99Ms: (await Promise.all(samples)).map(p99Of) };
 }
 
 async function withCluster(
   engine: string,
-  cli: string,
-  use: (cluster: Cluster) => Promise<void>,
+  use: (cluster: JoinedCluster) => Promise<void>,
 ): Promise<void> {
-  const cluster = new Cluster(engine, cli, await freePorts(3));
-  try {
-    await cluster.start();
-    await use(cluster);
-  } finally {
-    await cluster.end();
-  }
+  const options = { initialMembers: MEMBERS.length, args: ["--engine", engine] };
+  await using cluster = new JoinedCluster(await freePorts(MEMBERS.length + JOINS_MAX), options);
+  await cluster.startAll();
+  await use(cluster);
 }
 
 interface JoinOptions {
   readonly replaces?: string;
   readonly prepare?: () => Promise<unknown>;
-  readonly onStarted?: () => Promise<unknown>;
+  readonly onStarted?: () => void;
 }
 
-class Cluster {
-  readonly addresses: readonly string[];
-  readonly #engine: string;
-  readonly #cli: string;
-  readonly #ports: readonly number[];
-  readonly #directory: string = mkdtempSync(join(tmpdir(), "gramme-joins-"));
-  readonly #nodes: NodeProcess[] = [];
+class JoinedCluster extends ProcessCluster {
   readonly #proxies: TcpProxy[] = [];
-  #isDelayed = false;
-  #nextIndex = 3;
+  #last: number = MEMBERS.length - 1;
 
-  constructor(engine: string, cli: string, ports: readonly number[]) {
-    this.addresses = ports.map(at);
-    this.#engine = engine;
-    this.#cli = cli;
-    this.#ports = ports;
-  }
-
-  async start(): Promise<void> {
-    const peers = this.addresses.map((address, index) => `n${index}=${address}`).join(",");
-    for (const [index, port] of this.#ports.entries()) {
-      await this.#create(`n${index}`, port, ["--peers", peers]);
-    }
-    await Promise.all(this.#nodes.map((node) => node.start()));
-  }
-
-  /** Uses the client of the nodes' build, which may have another protocol. */
   async fill(count: number, sharded: boolean): Promise<void> {
-    const { connect, bytes } = await this.#import<typeof Client>("client/index.js");
-    const store = await connect(this.addresses);
+    const store = await connect([this.addresses[0]!]);
     const bucket = store.bucket("rows", bytes);
     if (!sharded) await bucket.configure({ sharded });
     await inParallel(Math.ceil(count / FILL.keys), FILL.callers, async (batch) => {
@@ -188,14 +147,13 @@ class Cluster {
   }
 
   async join({ replaces, prepare, onStarted }: JoinOptions = {}): Promise<Join> {
-    const [port, http] = (await freePorts(2)) as [number, number];
-    const id = `n${this.#nextIndex++}`;
-    const node = await this.#create(id, port, ["--join", this.addresses[0]!, "--http", at(http)]);
-    // The node is not ready until the change adds it.
-    node.start().catch(() => {});
+    const [http] = (await freePorts(1)) as [number];
+    const node = ++this.#last;
+    const link = this.#proxies.length > 0 ? await this.#startProxy(node) : [];
+    this.launch(node, ["--http", at(http), ...link]);
     await this.#untilQuiet();
     await prepare?.();
-    const member = `${id}=${at(port)}`;
+    const member = `n${node}=${this.addresses[node]}`;
     const change = replaces ? ["--replace", `${replaces}=${member}`] : ["--add", member];
     const cpuBefore = this.#cpuMs();
     const [seconds] = await Promise.all([
@@ -204,50 +162,43 @@ class Cluster {
     ]);
     const cpuMs = this.#cpuMs().map((ms, index) => ms - cpuBefore[index]!);
     const page = await (await fetch(`http://${at(http)}/metrics`)).text();
-    const bytes = Number(/^gramme_partition_received_bytes_total (.*)/m.exec(page)?.[1]);
+    const received = Number(/^gramme_partition_received_bytes_total (.*)/m.exec(page)?.[1]);
     const cpuUsPerRow = [sum(cpuMs.slice(0, 3)), cpuMs[3]!].map(
-      (ms) => (1_000 * ms * ROW_BYTES) / bytes,
+      (ms) => (1_000 * ms * ROW_BYTES) / received,
     );
-    return { seconds, megabytesPerSecond: bytes / seconds / 1e6, cpuUsPerRow };
+    return { seconds, megabytesPerSecond: received / seconds / 1e6, cpuUsPerRow };
   }
 
   async removeLast(): Promise<void> {
-    const { id } = this.#nodes.at(-1)!;
     await this.#untilQuiet();
-    await this.#apply(["--remove", id]);
-    await this.#nodes.pop()!.kill();
-    rmSync(join(this.#directory, id), { recursive: true, force: true });
+    await this.#apply(["--remove", `n${this.#last}`]);
+    await this.kill(this.#last);
+    rmSync(this.directory(this.#last), { recursive: true });
   }
 
   /** Restarts the nodes behind proxies. */
   async delayLinks(): Promise<void> {
-    await Promise.all(this.#nodes.splice(0).map((node) => node.stop()));
-    this.#isDelayed = true;
-    await this.start();
+    await Promise.all(MEMBERS.map((index) => this.stop(index)));
+    await Promise.all(
+      MEMBERS.map(async (index) => this.start(index, await this.#startProxy(index))),
+    );
   }
 
-  async end(): Promise<void> {
-    await Promise.all(this.#nodes.map((node) => node.kill()));
+  override async end(): Promise<void> {
+    await super.end();
     for (const proxy of this.#proxies) proxy.close();
-    rmSync(this.#directory, { recursive: true, force: true });
   }
 
-  async #create(id: string, port: number, more: readonly string[]): Promise<NodeProcess> {
-    const listenPort = this.#isDelayed ? (await freePorts(1))[0]! : port;
-    if (this.#isDelayed) {
-      const proxy = await TcpProxy.start(port, listenPort);
-      proxy.delayMs = ROUND_TRIP_MS / 2;
-      this.#proxies.push(proxy);
-    }
-    const args = ["--id", id, "--listen", at(listenPort), "--advertise", at(port), ...more];
-    args.push("--data-dir", join(this.#directory, id), "--engine", this.#engine);
-    const node = new NodeProcess(id, args, READY_WITHIN_MS, [], this.#cli);
-    this.#nodes.push(node);
-    return node;
+  /** Starts a slow proxy at the address of a node, and returns the flags that the node needs. */
+  async #startProxy(index: number): Promise<readonly string[]> {
+    const [port] = (await freePorts(1)) as [number];
+    const proxy = await TcpProxy.start(this.ports[index]!, port);
+    proxy.delayMs = ROUND_TRIP_MS / 2;
+    this.#proxies.push(proxy);
+    return ["--listen", at(port), "--advertise", this.addresses[index]!];
   }
 
   async #timeChange(onStarted: JoinOptions["onStarted"]): Promise<number> {
-    const { RemoteClient } = await this.#import<typeof Remote>("client/remote/remote-client.js");
     const client = await RemoteClient.connect([this.addresses[0]!]);
     const untilMoving = async (isMoving: boolean): Promise<number> => {
       for (; ; await sleep(POLL_INTERVAL_MS)) {
@@ -257,19 +208,16 @@ class Cluster {
       }
     };
     const startedAt = await untilMoving(true);
-    await onStarted?.();
+    onStarted?.();
     const endedAt = await untilMoving(false);
     await client.close();
     return (endedAt - startedAt) / 1_000;
   }
 
-  #import<Module>(path: string): Promise<Module> {
-    return import(pathToFileURL(join(this.#cli, "../..", path)).href) as Promise<Module>;
-  }
-
   async #apply(change: readonly string[]): Promise<void> {
-    const args = [this.#cli, "layout", "apply", ...change, "--node", this.addresses[0]!];
-    await promisify(execFile)(process.execPath, args);
+    const args = ["layout", "apply", ...change, "--node", this.addresses[0]!];
+    const { code, stderr } = await gramme(args, { withinMs: CHANGE_SECONDS_MAX * 1_000 });
+    assert.equal(code, 0, stderr);
   }
 
   /** Waits for up to two minutes for the end of compactions and cleanups. */
@@ -282,15 +230,8 @@ class Cluster {
   }
 
   #cpuMs(): readonly number[] {
-    return this.#nodes.map((node) => {
-      const fields = readFileSync(`/proc/${node.pid}/stat`, "utf8").split(") ")[1]!.split(" ");
-      return 10 * (Number(fields[11]) + Number(fields[12]));
-    });
+    return this.pids.map((pid) => cpuMicroseconds([pid]) / 1_000);
   }
-}
-
-function at(port: number): string {
-  return `127.0.0.1:${port}`;
 }
 
 function sum(numbers: readonly number[]): number {

@@ -1,6 +1,6 @@
 /**
  * Microbenchmarks for the steps of a request, without sockets: record join, codec, digest, quorum
- * tracking, replica lookup and context sealing. Check these first when `cluster.ts` regresses.
+ * tracking, replica lookup and context sealing. Check these first when `stores` regresses.
  */
 import { assert } from "#src/core/base/assert.ts";
 import { parseSipKey } from "#src/core/base/hashes/siphash.ts";

@@ -1,8 +1,12 @@
 /** Gramme nodes on RocksDB, each in its own cgroup. Their data directories outlast the run. */
+import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Bucket, bytes, connect, type Store } from "#src/client/index.ts";
-import { freePorts, NodeProcess } from "../nodes.ts";
+import { CLI } from "../../test/support/clusters/cli.ts";
+import { ProcessCluster } from "../../test/support/clusters/process-cluster.ts";
+import { at, freePorts } from "../../test/support/ports.ts";
+import { eventually } from "../../test/support/eventually.ts";
 import { cpuMicroseconds } from "../stores/processes.ts";
 import { Cgroup } from "./cgroup.ts";
 
@@ -13,80 +17,64 @@ const NODE_FLAGS = ["--max-semi-space-size=16"];
 /** The nodes are idle once they use less than this share of a core. */
 const IDLE_CPU_SHARE = 0.15;
 
-export class LimitedNode {
-  readonly process: NodeProcess;
+export interface LimitedNode {
+  readonly pid: number;
   readonly dir: string;
-  readonly #http: string;
-  readonly #cgroup: Cgroup;
-
-  constructor(id: string, dir: string, http: string, args: readonly string[]) {
-    this.dir = join(dir, id);
-    this.#http = http;
-    this.#cgroup = new Cgroup(id);
-    const storage = ["--data-dir", this.dir, "--engine", "rocksdb"];
-    const redis = ["--redis", "127.0.0.1:0"];
-    const all = ["--id", id, "--http", http, ...storage, ...redis, ...args];
-    this.process = new NodeProcess(id, all, READY_WITHIN_MS, NODE_FLAGS);
-  }
-
-  get pid(): number {
-    return this.process.pid;
-  }
-
+  readonly redisPort: number;
   /** Resolves when `/readyz` succeeds. */
-  async start(): Promise<void> {
-    await this.process.start(this.#cgroup.wrapper);
-    while ((await get(this.#http, "readyz")) === undefined) await sleep(20);
-  }
-
-  metric(start: string): Promise<number> {
-    return metricOf(this.#http, start);
-  }
-
-  async stop(): Promise<void> {
-    await this.process.stop();
-    this.#cgroup.remove();
-  }
+  start(): Promise<void>;
+  stop(signal?: NodeJS.Signals): Promise<unknown>;
+  metric(start: string): Promise<number>;
 }
 
-export class Cluster {
-  readonly nodes: LimitedNode[];
-  readonly addresses: readonly string[];
-  readonly store: Store;
-  readonly bucket: Bucket<Uint8Array>;
-  readonly #dir: string;
+export class LimitedCluster extends ProcessCluster {
+  readonly nodes: LimitedNode[] = [];
+  store!: Store;
+  bucket!: Bucket<Uint8Array>;
+  readonly #cgroups: readonly Cgroup[];
 
-  private constructor(dir: string, nodes: LimitedNode[], addresses: string[], store: Store) {
-    this.#dir = dir;
-    this.nodes = nodes;
-    this.addresses = addresses;
-    this.store = store;
-    this.bucket = store.bucket(BUCKET, bytes);
-  }
-
-  static async start(dir: string, more: readonly string[] = []): Promise<Cluster> {
-    const all = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
-    const addresses = all.slice(0, 3);
-    const peers = addresses.map((address, at) => `n${at}=${address}`).join(",");
-    const nodes = addresses.map((address, at) => {
-      const args = ["--listen", address, "--peers", peers, ...more];
-      return new LimitedNode(`n${at}`, dir, all[3 + at]!, args);
+  private constructor(ports: readonly number[], dir: string, memberArgs: readonly string[]) {
+    const cgroups = ports.map((port) => new Cgroup(`${port}`));
+    super(ports, {
+      initialMembers: 3,
+      memberArgs,
+      args: ["--engine", "rocksdb"],
+      dirOf: (index) => join(dir, `n${index}`),
+      programOf: (index) => [...cgroups[index]!.wrapper, process.execPath, ...NODE_FLAGS, CLI],
     });
-    await Promise.all(nodes.map((node) => node.start()));
-    return new Cluster(dir, nodes, addresses, await connect(addresses));
+    this.#cgroups = cgroups;
   }
 
-  get pids(): readonly number[] {
-    return this.nodes.map(({ pid }) => pid);
+  static async start(dir: string, args: readonly string[] = []): Promise<LimitedCluster> {
+    const cluster = new LimitedCluster(await freePorts(4), dir, args);
+    await Promise.all([0, 1, 2].map((index) => cluster.#add(index)));
+    cluster.store = await connect(cluster.addresses.slice(0, 3));
+    cluster.bucket = cluster.store.bucket(BUCKET, bytes);
+    return cluster;
   }
 
-  async join(): Promise<LimitedNode> {
-    const [address, http] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
-    const args = ["--listen", address!, "--join", this.addresses[0]!, "--auto-join"];
-    const node = new LimitedNode(`n${this.nodes.length}`, this.#dir, http!, args);
+  join(): Promise<LimitedNode> {
+    return this.#add(3, ["--auto-join"]);
+  }
+
+  async #add(index: number, args: readonly string[] = []): Promise<LimitedNode> {
+    const [http, redisPort] = (await freePorts(2)) as [number, number];
+    const probe = async (): Promise<void> =>
+      assert.notEqual(await get(at(http), "readyz"), undefined);
+    const node = {
+      pid: 0,
+      dir: this.directory(index),
+      redisPort,
+      start: (): Promise<void> => {
+        const listeners = ["--http", at(http), "--redis", at(redisPort)];
+        node.pid = this.launch(index, [...listeners, ...args]).process.pid!;
+        return eventually(`n${index} is ready`, probe, READY_WITHIN_MS, 20);
+      },
+      stop: (signal?: NodeJS.Signals) => this.stop(index, signal),
+      metric: (start: string) => metricOf(at(http), start),
+    };
     await node.start();
-    this.nodes.push(node);
-    return node;
+    return (this.nodes[index] = node);
   }
 
   async metric(start: string): Promise<number> {
@@ -94,9 +82,12 @@ export class Cluster {
     return values.reduce((sum, value) => sum + value, 0);
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
+  override async end(): Promise<void> {
     await this.store.close();
-    await Promise.all(this.nodes.map((node) => node.stop()));
+    // A node that takes too long to stop is killed, and recovers at the next start.
+    await Promise.allSettled(this.nodes.map((node) => node.stop()));
+    await super.end();
+    for (const cgroup of this.#cgroups) cgroup.remove();
   }
 }
 

@@ -2,7 +2,8 @@
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { bytes, connect } from "#src/client/index.ts";
-import { freePorts, NodeProcess } from "../nodes.ts";
+import { RunningProcess } from "../../test/support/clusters/cli.ts";
+import { freePorts } from "../../test/support/ports.ts";
 import { cpuMicroseconds } from "../stores/processes.ts";
 import { diskBytes, ioCounter } from "./cgroup.ts";
 import { BUCKET, metricOf } from "./cluster.ts";
@@ -30,16 +31,16 @@ async function measure(engine: string, dir: string): Promise<object> {
     ? ["--data-dir", dir, "--engine", engine, ...SMALL_RESERVE]
     : ["--memory"];
   const args = ["--listen", address!, "--http", http!, ...storage, "--max-memory", "512MiB"];
-  const node = new NodeProcess(engine, args);
-  await node.start();
+  const node = await RunningProcess.start(["start", ...args]);
+  const pid = node.process.pid!;
   try {
     await using store = await connect([address!]);
     const bucket = store.bucket(BUCKET, bytes);
     const perKey = async (run: (index: number) => Promise<unknown>): Promise<[number, number]> => {
       const memory = (): Promise<number> => metricOf(http!, "gramme_memory_row_bytes");
-      const [cpuBefore, memoryBefore] = [cpuMicroseconds([node.pid]), await memory()];
+      const [cpuBefore, memoryBefore] = [cpuMicroseconds([pid]), await memory()];
       await inParallel(KEYS, CALLERS, run);
-      const used = [cpuMicroseconds([node.pid]) - cpuBefore, (await memory()) - memoryBefore];
+      const used = [cpuMicroseconds([pid]) - cpuBefore, (await memory()) - memoryBefore];
       return [Math.round(used[0]! / KEYS), Math.round(used[1]! / KEYS)];
     };
     const [, plainBytes] = await perKey((at) => bucket.put(plainKey(at), randomValue(), OPTIONS));
@@ -47,7 +48,7 @@ async function measure(engine: string, dir: string): Promise<object> {
       bucket.put(tupleKey(at), randomValue(), OPTIONS),
     );
     const [getMicroseconds] = await perKey(() => bucket.get(plainKey(randomBelow(KEYS)), OPTIONS));
-    const writtenBytes = Math.round(ioCounter(node.pid, "write_bytes") / (2 * KEYS));
+    const writtenBytes = Math.round(ioCounter(pid, "write_bytes") / (2 * KEYS));
     await node.stop();
     const onDisk = isDurable ? Math.round(diskBytes(dir) / (2 * KEYS)) : 0;
     return { plainBytes, tupleBytes, onDisk, writtenBytes, putMicroseconds, getMicroseconds };

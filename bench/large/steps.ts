@@ -10,12 +10,12 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
-import { CLI } from "../nodes.ts";
+import { CLI } from "../../test/support/clusters/cli.ts";
 import { cpuMicroseconds, residentMiB, versionOf } from "../stores/processes.ts";
-import { duration, machineAndVersions, replaceResults, table } from "../stores/report.ts";
+import { duration, machineAndVersions, replaceResults, table } from "../report.ts";
 import { RespClient } from "../stores/resp-client.ts";
 import { bytesRead, diskBytes, ioCounter } from "./cgroup.ts";
-import { Cluster, type LimitedNode, untilIdle } from "./cluster.ts";
+import { LimitedCluster, type LimitedNode, untilIdle } from "./cluster.ts";
 import {
   inParallel,
   plainKey,
@@ -133,12 +133,12 @@ export function publishLarge(results: readonly StepResult[]): void {
   ];
   const date = new Date().toISOString().slice(0, 10);
   const conditions = `Measured on ${date} in one run.\n${machineAndVersions([])}`;
-  replaceResults("large", [], [table(["Measurement", "Result"], rows), conditions]);
+  replaceResults("large", [table(["Measurement", "Result"], rows), conditions]);
 }
 
 /** Any failed write ends the run. */
 async function load({ dir, keys }: Options): Promise<object> {
-  await using cluster = await Cluster.start(dir);
+  await using cluster = await LimitedCluster.start(dir);
   const { pids } = cluster;
   const startedAt = performance.now();
   const residentByTenth: number[] = [];
@@ -169,7 +169,7 @@ async function restart({ dir, keys }: Options): Promise<object> {
   const [node] = cluster.nodes as [LimitedNode];
   // The node has a write-ahead log to replay, and nothing in the page cache.
   await drive(64, 5, operationsOf(grammeTarget(cluster), "A", keys / 2));
-  await node.process.kill();
+  await node.stop("SIGKILL");
   evictFiles(node.dir);
   skipScrub(node.dir);
   const startedAt = performance.now();
@@ -191,7 +191,7 @@ async function restart({ dir, keys }: Options): Promise<object> {
 async function repair({ dir, keys }: Options): Promise<object> {
   await using cluster = await startWithoutScrub(dir, ["--set", "hints.enabled=false"]);
   const stale = cluster.nodes[2]!;
-  await stale.process.stop();
+  await stale.stop();
   await inParallel(STALE_KEYS, 16, () =>
     cluster.bucket.put(plainKey(randomBelow(keys / 2)), randomValue()),
   );
@@ -214,7 +214,7 @@ async function expiry({ dir }: Options): Promise<object> {
   const smallDir = join(dir, "small");
   rmSync(smallDir, { recursive: true, force: true });
   const small = await (async (): Promise<number> => {
-    await using cluster = await Cluster.start(smallDir);
+    await using cluster = await LimitedCluster.start(smallDir);
     await fill(cluster, SMALL_STORE_KEYS, () => {});
     return await expiryMicroseconds(cluster);
   })();
@@ -224,7 +224,7 @@ async function expiry({ dir }: Options): Promise<object> {
 }
 
 /** Returns the CPU time of all nodes per key, from before its expiry until its row is gone. */
-async function expiryMicroseconds(cluster: Cluster): Promise<number> {
+async function expiryMicroseconds(cluster: LimitedCluster): Promise<number> {
   const expiresAt = performance.now() + 12_000;
   await inParallel(EXPIRING_KEYS, 256, (index) => {
     const ttlMs = Math.round(expiresAt - performance.now());
@@ -250,8 +250,8 @@ async function slowDisk({ dir, keys, seconds }: Options): Promise<object> {
     delete process.env["LD_PRELOAD"];
   });
   await cluster.bucket.configure({ database: 0, mode: "overwrite" });
-  const { pid, process: node } = cluster.nodes[0]!;
-  const clients = Array.from({ length: CONNECTIONS }, () => new RespClient(node.redisPort));
+  const { pid, redisPort } = cluster.nodes[0]!;
+  const clients = Array.from({ length: CONNECTIONS }, () => new RespClient(redisPort));
   const getRandom = (caller: number): Promise<unknown> =>
     clients[caller]!.get(plainKey(randomBelow(keys / 2)));
   writeFileSync(flag, "");
@@ -260,12 +260,12 @@ async function slowDisk({ dir, keys, seconds }: Options): Promise<object> {
     const readsBefore = ioCounter(pid, "syscr");
     const [cold, cached] = await Promise.all([
       drive(CONNECTIONS, seconds, getRandom),
-      cachedLatencies(node.redisPort, seconds),
+      cachedLatencies(redisPort, seconds),
     ]);
     const readCalls = ioCounter(pid, "syscr") - readsBefore;
     const [paced, pacedCached] = await Promise.all([
       drive(CONNECTIONS, seconds, paceOf(getRandom)),
-      cachedLatencies(node.redisPort, seconds),
+      cachedLatencies(redisPort, seconds),
     ]);
     return {
       perSecond: Math.round(cold.length / seconds),
@@ -369,7 +369,7 @@ async function joinNode({ dir, keys, seconds: length }: Options): Promise<JoinRe
 
 /** Puts plain keys one by one, and tuple keys in batches. Returns the time of the slowest write. */
 async function fill(
-  { bucket }: Cluster,
+  { bucket }: LimitedCluster,
   keys: number,
   onKey: (index: number) => void,
 ): Promise<number> {
@@ -392,12 +392,12 @@ async function fill(
   return Math.round(slowestMs);
 }
 
-async function startWithoutScrub(dir: string, args?: readonly string[]): Promise<Cluster> {
+async function startWithoutScrub(dir: string, args?: readonly string[]): Promise<LimitedCluster> {
   for (const id of ["n0", "n1", "n2"]) {
     evictFiles(join(dir, id));
     skipScrub(join(dir, id));
   }
-  const cluster = await Cluster.start(dir, args);
+  const cluster = await LimitedCluster.start(dir, args);
   await untilIdle(cluster.pids);
   return cluster;
 }

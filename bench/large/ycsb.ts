@@ -7,13 +7,13 @@ import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { zipfRanks } from "../../test/support/zipf.ts";
-import { freePorts } from "../nodes.ts";
+import { freePorts } from "../../test/support/ports.ts";
 import { KvrocksClients } from "../stores/kvrocks.ts";
 import { cpuMicroseconds, startServers } from "../stores/processes.ts";
 import { type Command, RespClient } from "../stores/resp-client.ts";
 import { eventually } from "../stores/store.ts";
 import { Cgroup } from "./cgroup.ts";
-import { type Cluster, untilIdle } from "./cluster.ts";
+import { type LimitedCluster, untilIdle } from "./cluster.ts";
 import {
   GROUP_KEYS,
   inParallel,
@@ -104,7 +104,7 @@ export function p99Of(latencies: readonly number[]): number {
   return Math.round(sorted[Math.floor(sorted.length * 0.99)]! * 10) / 10;
 }
 
-export function grammeTarget({ bucket, pids }: Cluster): Target {
+export function grammeTarget({ bucket, pids }: LimitedCluster): Target {
   return {
     pids,
     async read(_caller, key) {

@@ -9,7 +9,17 @@
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type Measured, measuredOf } from "../record.ts";
+import {
+  conditions,
+  duration,
+  type Measured,
+  measuredOf,
+  rate,
+  replaceResults,
+  type RoundPlan,
+  table,
+} from "../report.ts";
+import { drawComparison } from "./comparison-chart.ts";
 import { startEtcd } from "./etcd.ts";
 import { startGrammeNative, startGrammeRedis } from "./gramme.ts";
 import { startKvrocks } from "./kvrocks.ts";
@@ -19,13 +29,7 @@ import { residentMiB, versionOf } from "./processes.ts";
 import { startRedis } from "./redis.ts";
 import type { Store } from "./store.ts";
 
-export interface ComparisonPlan {
-  readonly keys: number;
-  readonly rounds: number;
-  readonly seconds: number;
-}
-
-export interface CaseResult extends ComparisonPlan {
+export interface CaseResult extends RoundPlan {
   readonly title: string;
   readonly stores: readonly StoreResult[];
   /** A sentence for each store that is not installed. */
@@ -45,6 +49,8 @@ interface Contender {
   readonly name: string;
   /** The program of another store. */
   readonly program?: string;
+  /** True if nothing replaces the primary of this store. */
+  readonly lacksFailover?: true;
   readonly start: (dir: string) => Promise<Store>;
 }
 
@@ -64,34 +70,40 @@ export const CASES: Readonly<Record<string, Case>> = {
     title: "In memory",
     contenders: [
       { name: "Gramme, Redis port", start: () => startGrammeRedis() },
-      { name: "Gramme, native client", start: () => startGrammeNative("overwrite") },
+      { name: "Gramme, native client", start: () => startGrammeNative("overwrite", false) },
       ...redisAndValkey(false),
       { name: "NATS KV", program: "nats-server", start: startNats },
     ],
     loads: {
       put,
       get,
-      "put, pipelines of 16": { ...put, pipeline: 16 },
-      "get, pipelines of 16": { ...get, pipeline: 16 },
+      pipelinedPut: { ...put, pipeline: 16 },
+      pipelinedGet: { ...get, pipeline: 16 },
     },
   },
   durable: {
     title: "Durable",
     contenders: [
-      { name: "Gramme, Redis port", start: (dir) => startGrammeRedis({ dir }) },
+      { name: "Gramme, Redis port", start: () => startGrammeRedis({ isDurable: true }) },
+      { name: "Gramme, native client", start: () => startGrammeNative("overwrite", true) },
       ...redisAndValkey(true),
-      { name: "Kvrocks, synced, WAIT 1", program: "kvrocks", start: startKvrocks },
+      {
+        name: "Kvrocks, synced, WAIT 1",
+        program: "kvrocks",
+        lacksFailover: true,
+        start: startKvrocks,
+      },
     ],
-    loads: { put, "put, 256 connections": { ...put, callers: 256 }, get },
+    loads: { put, get },
   },
   linearizable: {
     title: "Linearizable",
     contenders: [
       {
         name: "Gramme, unsharded bucket",
-        start: (dir) => startGrammeNative("linearizable", dir, false),
+        start: () => startGrammeNative("linearizable", true, false),
       },
-      { name: "Gramme, sharded bucket", start: (dir) => startGrammeNative("linearizable", dir) },
+      { name: "Gramme, sharded bucket", start: () => startGrammeNative("linearizable", true) },
       { name: "etcd", program: "etcd", start: startEtcd },
     ],
     loads: { put, get },
@@ -123,7 +135,7 @@ export async function withDataDirectory<T>(run: (dir: string) => Promise<T>): Pr
 
 export async function runCase(
   { title, contenders, loads }: Case,
-  plan: ComparisonPlan,
+  plan: RoundPlan,
   root: string,
 ): Promise<CaseResult> {
   const running: Running[] = [];
@@ -166,7 +178,7 @@ async function measure(
   running: readonly Running[],
   name: string,
   load: Load,
-  { keys, rounds, seconds }: ComparisonPlan,
+  { keys, rounds, seconds }: RoundPlan,
 ): Promise<void> {
   const sides: (Running & { readonly rounds: Round[] })[] = [];
   for (const { store, result } of running) {
@@ -184,8 +196,42 @@ async function measure(
     side.result.loads[name] = {
       perSecond: of("perSecond"),
       p99Ms: of("p99Ms"),
-      serverMicroseconds: of("serverMicroseconds"),
-      clientMicroseconds: of("clientMicroseconds"),
     };
   }
+}
+
+export function formatStores(cases: readonly CaseResult[]): string {
+  const spreadOf = ({ highest, lowest, median }: Measured): number => (highest - lowest) / median;
+  const rows = cases.flatMap(({ title, stores }) =>
+    stores.map((store, index) => {
+      const loads = [store.loads["put"]!, store.loads["get"]!];
+      const spread = Math.max(...loads.map(({ perSecond }) => spreadOf(perSecond)));
+      return [
+        index === 0 ? title : "",
+        store.name,
+        ...loads.flatMap(({ perSecond, p99Ms }) => [
+          rate(perSecond.median),
+          duration(p99Ms.median),
+        ]),
+        `${(100 * spread).toFixed(0)} %`,
+        `${store.residentMiB.toFixed(0)} MiB`,
+      ];
+    }),
+  );
+  const pipelined = cases
+    .flatMap(({ stores }) => stores)
+    .flatMap(({ name, loads: { pipelinedPut: puts, pipelinedGet: gets } }) =>
+      puts && gets ? [[name, rate(puts.perSecond.median), rate(gets.perSecond.median)]] : [],
+    );
+  return [
+    table(["Case", "Store", "Puts/s", "Put p99", "Gets/s", "Get p99", "Spread", "RSS"], rows),
+    table(["In memory, with pipelines of 16", "Puts/s", "Gets/s"], pipelined, 1),
+    ...cases.flatMap(({ missing }) => missing),
+  ].join("\n\n");
+}
+
+export function publishStores(cases: readonly CaseResult[]): void {
+  const stores = cases.flatMap((one) => one.stores);
+  replaceResults("stores", [formatStores(cases), conditions(cases[0]!, stores)]);
+  drawComparison();
 }

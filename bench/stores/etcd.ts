@@ -2,7 +2,7 @@
  * Three etcd members with default settings, and a minimal gRPC client. Like the official client, it
  * spreads the requests over one connection per member.
  */
-import { freePorts } from "../nodes.ts";
+import { freePorts } from "../../test/support/ports.ts";
 import { Connection, Connections } from "./connection.ts";
 import { startServers } from "./processes.ts";
 import { type Client, eventually, NODE_COUNT, type Store, VALUE } from "./store.ts";

@@ -3,7 +3,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { CASES, withDataDirectory } from "./comparison.ts";
 import { keyOf, preload, runRound, STALLED_AFTER_MS } from "./load.ts";
 import { versionOf } from "./processes.ts";
-import { machineAndVersions, duration, replaceResults, table } from "./report.ts";
+import { machineAndVersions, duration, replaceResults, table } from "../report.ts";
+import { drawComparison } from "./comparison-chart.ts";
 import { type Store, within } from "./store.ts";
 
 export interface FailoverResult {
@@ -34,8 +35,9 @@ const AFTER_FAULT_MS_MIN = 2_000;
 
 export async function benchFailover(): Promise<readonly FailoverResult[]> {
   const results: FailoverResult[] = [];
-  for (const { title, contenders } of [CASES["memory"]!, CASES["linearizable"]!]) {
-    for (const { name, program, start } of contenders) {
+  for (const { title, contenders } of Object.values(CASES)) {
+    for (const { name, program, lacksFailover, start } of contenders) {
+      if (lacksFailover) continue;
       const version = program && versionOf(program);
       const trials: FailoverTrial[] = [];
       results.push({ title, name, version, trials });
@@ -109,7 +111,7 @@ export function formatFailover(results: readonly FailoverResult[]): string {
     "Gap after `kill -9`",
     "Failed calls",
     "Gap after a pause",
-    "Failed calls",
+    "Failed in the pause",
   ];
   const missing = results
     .filter(({ trials }) => trials.length === 0)
@@ -120,5 +122,6 @@ export function formatFailover(results: readonly FailoverResult[]): string {
 export function publishFailover(results: readonly FailoverResult[]): void {
   const date = new Date().toISOString().slice(0, 10);
   const conditions = `Measured on ${date}, in one trial each.\n${machineAndVersions(results)}`;
-  replaceResults("failover", [formatFailover(results)], [formatFailover(results), conditions]);
+  replaceResults("failover", [formatFailover(results), conditions]);
+  drawComparison();
 }

@@ -1,16 +1,17 @@
 /** Three Gramme nodes with default settings, reached by the Redis port or the native client. */
+import { once } from "node:events";
 import { mkdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { bytes, connect } from "#src/client/index.ts";
-import { type Nodes, redisPortsOf, startNodes } from "../nodes.ts";
-import type { ProfileQuery } from "../profile-probe.ts";
+import { CLI } from "../../test/support/clusters/cli.ts";
+import { type ProcessCluster, startCluster } from "../../test/support/clusters/process-cluster.ts";
+import { at, freePorts } from "../../test/support/ports.ts";
 import { Connections } from "./connection.ts";
 import { type RedisStore, RespClient } from "./resp-client.ts";
 import { type Client, NODE_COUNT, type Store, VALUE } from "./store.ts";
 
 export interface GrammeOptions {
-  /** Without a data directory, the nodes use the memory engine. */
-  readonly dir?: string;
+  readonly isDurable?: boolean;
   /** The root of another built checkout, whose nodes run instead of those of this one. */
   readonly checkout?: string;
   readonly profileDir?: string | undefined;
@@ -24,14 +25,17 @@ export interface GrammeRedisStore extends RedisStore {
 const PROFILE_PROBE = new URL("../profile-probe.js", import.meta.url).href;
 
 export async function startGrammeRedis(options: GrammeOptions = {}): Promise<GrammeRedisStore> {
-  const { dir, checkout, profileDir } = options;
-  const nodes = await startNodes(
-    dir,
-    ["--redis", "127.0.0.1:0"],
-    profileDir === undefined ? [] : ["--import", PROFILE_PROBE],
-    checkout === undefined ? undefined : resolve(checkout, "dist/bin/gramme.js"),
-  );
-  const ports = redisPortsOf(nodes);
+  const { isDurable = false, checkout, profileDir } = options;
+  const ports = await freePorts(NODE_COUNT);
+  const nodes = await startCluster({
+    isDurable,
+    ownArgs: (index) => ["--redis", at(ports[index]!)],
+    programOf: () => [
+      process.execPath,
+      ...(profileDir === undefined ? [] : ["--import", PROFILE_PROBE]),
+      checkout === undefined ? CLI : resolve(checkout, "dist/bin/gramme.js"),
+    ],
+  });
   const connections = new Connections<RespClient>();
   const store = storeOf(
     nodes,
@@ -48,10 +52,10 @@ export async function startGrammeRedis(options: GrammeOptions = {}): Promise<Gra
 
 export async function startGrammeNative(
   mode: "overwrite" | "linearizable",
-  dir?: string,
+  isDurable: boolean,
   sharded = true,
 ): Promise<Store> {
-  const nodes = await startNodes(dir);
+  const nodes = await startCluster({ isDurable });
   const db = await connect(nodes.addresses);
   const bucket = db.bucket("bench", bytes, { mode });
   if (!sharded) await bucket.configure({ sharded });
@@ -71,41 +75,42 @@ export async function startGrammeNative(
 }
 
 async function profile(
-  { processes }: Nodes,
+  nodes: ProcessCluster,
   dir: string,
   name: string,
   run: () => Promise<unknown>,
 ): Promise<void> {
   mkdirSync(dir, { recursive: true });
-  await Promise.all(processes.map((node) => node.ask({ action: "start" } satisfies ProfileQuery)));
+  const send = async (index: number, line: string): Promise<void> => {
+    const { stdin, stdout } = nodes.running(index).process;
+    stdin!.write(`${line}\n`);
+    await once(stdout!, "data");
+  };
+  await Promise.all(nodes.indices.map((index) => send(index, "")));
   await run();
   const pathOf = (id: string): string => join(dir, `${name}-${id}.cpuprofile`);
-  await Promise.all(
-    processes.map((node) =>
-      node.ask({ action: "stop", path: pathOf(node.id) } satisfies ProfileQuery),
-    ),
-  );
+  await Promise.all(nodes.indices.map((index) => send(index, pathOf(`n${index}`))));
   console.error(`wrote ${pathOf("*")}`);
 }
 
 function storeOf<C extends Client>(
-  { processes, addresses }: Nodes,
+  nodes: ProcessCluster,
   bucket: string,
   client: (caller: number) => C,
   disconnect: () => Promise<void>,
 ): Store<C> {
-  const pids = processes.map(({ pid }) => pid);
+  const { pids, addresses } = nodes;
   return {
     pids,
     client: async (caller) => client(caller),
     async leader() {
       await using db = await connect(addresses);
       const [coordinator] = db.bucket(bucket, bytes).ownersOf("any key");
-      return processes.find(({ id }) => id === coordinator)!.pid;
+      return pids.find((_, index) => `n${index}` === coordinator)!;
     },
     async stop() {
       await disconnect();
-      await Promise.all(processes.map((node) => node.kill()));
+      await nodes.end();
     },
   };
 }

@@ -1,7 +1,7 @@
 /** A Kvrocks primary with two replicas, each of which syncs its writes. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { freePorts } from "../nodes.ts";
+import { freePorts } from "../../test/support/ports.ts";
 import { Connections } from "./connection.ts";
 import { startServers } from "./processes.ts";
 import { RespClient } from "./resp-client.ts";

@@ -1,10 +1,11 @@
 /**
- * The load generator for all compared stores. Each caller sends a request for a random key, waits
- * for the response, and sends the next. A failed request ends the run, except while a store is
- * filled.
+ * Applies the load generator of `gramme bench` to a compared store. Each caller sends a request for
+ * a random key, waits for the response, and sends the next. A failed request ends the run, except
+ * while a store is filled.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { cpuMicroseconds } from "./processes.ts";
+import { runLoad } from "#src/cli/bench/load.ts";
+import type { BenchTarget } from "#src/cli/bench/target.ts";
 import {
   type Client,
   eventually,
@@ -24,13 +25,10 @@ export interface Load {
 export interface Round {
   readonly perSecond: number;
   readonly p99Ms: number;
-  /** CPU time per operation. */
-  readonly serverMicroseconds: number;
-  readonly clientMicroseconds: number;
 }
 
 const PRELOAD_CALLERS = 64;
-/** Work that a store defers for this long counts toward its round, not toward the next store's. */
+/** Work that a store defers for this long does not slow down the round of the next store. */
 const SETTLE_MS = 200;
 export const STALLED_AFTER_MS = 60_000;
 
@@ -54,33 +52,29 @@ export async function runRound(
   keys: number,
   seconds: number,
 ): Promise<Round> {
-  const clients = await clientsOf(store, callers);
+  const idle = await clientsOf(store, callers);
   const randomKey = (): string => keyOf(Math.floor(Math.random() * keys));
-  const latencies: number[] = [];
-  const serverBefore = cpuMicroseconds(store.pids);
-  const clientBefore = process.cpuUsage();
-  const startedAt = performance.now();
-  const endAt = startedAt + seconds * 1_000;
-  const drive = async (client: Client): Promise<void> => {
-    for (let sentAt = performance.now(); sentAt < endAt;) {
-      if (pipeline === undefined) await client[operation](randomKey());
-      else await client.pipeline!(operation, Array.from({ length: pipeline }, randomKey));
-      const now = performance.now();
-      latencies.push(now - sentAt);
-      sentAt = now;
-    }
+  const send: BenchTarget["send"] = (_isPut, _key, onResponse) => {
+    const client = idle.pop()!;
+    const end = (failure?: string): void => {
+      idle.push(client);
+      onResponse(failure);
+    };
+    const response =
+      pipeline === undefined
+        ? client[operation](randomKey())
+        : client.pipeline!(operation, Array.from({ length: pipeline }, randomKey));
+    response.then(
+      () => end(),
+      (error: unknown) => end(String(error)),
+    );
   };
-  await within(seconds * 1_000 + STALLED_AFTER_MS, Promise.all(clients.map(drive)));
-  const elapsedMs = performance.now() - startedAt;
-  const { user, system } = process.cpuUsage(clientBefore);
+  const run = runLoad({ send }, { operation, inFlight: callers, keys, seconds, warmUpSeconds: 0 });
+  const result = await within(seconds * 1_000 + STALLED_AFTER_MS, run);
+  const [failure] = Object.keys(result.failures);
+  if (failure !== undefined) throw new Error(`a ${operation} failed: ${failure}`);
   await sleep(SETTLE_MS);
-  const count = latencies.length * (pipeline ?? 1);
-  return {
-    perSecond: (count * 1_000) / elapsedMs,
-    p99Ms: Float64Array.from(latencies).sort()[Math.floor(latencies.length * 0.99)]!,
-    serverMicroseconds: (cpuMicroseconds(store.pids) - serverBefore) / count,
-    clientMicroseconds: (user + system) / count,
-  };
+  return { perSecond: result.operationsPerSecond * (pipeline ?? 1), p99Ms: result.latency.p99Ms };
 }
 
 function clientsOf(store: Store, callers: number): Promise<Client[]> {

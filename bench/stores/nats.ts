@@ -2,7 +2,7 @@
  * Three NATS servers with a key-value bucket of three replicas in memory, and a minimal client. The
  * stream settings and the subjects are those that the official clients use for such a bucket.
  */
-import { freePorts } from "../nodes.ts";
+import { freePorts } from "../../test/support/ports.ts";
 import { Connection, Connections } from "./connection.ts";
 import { startServers } from "./processes.ts";
 import { type Client, eventually, NODE_COUNT, type Store, VALUE } from "./store.ts";

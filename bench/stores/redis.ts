@@ -4,7 +4,7 @@
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { freePorts } from "../nodes.ts";
+import { freePorts } from "../../test/support/ports.ts";
 import { Connections } from "./connection.ts";
 import { type Servers, startServers } from "./processes.ts";
 import { type RedisStore, RespClient } from "./resp-client.ts";

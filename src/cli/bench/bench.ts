@@ -5,7 +5,7 @@
  * measures the machine as a whole. Failures are counted separately, so fast failures do not improve
  * the result.
  */
-import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { Option, type Command } from "commander";
 import type { Level } from "../../core/protocol/requests.ts";
 import { type Address, parseAddress } from "../../net/tcp/address.ts";
@@ -29,7 +29,6 @@ import { formatCount, print, printJson, printStderr, formatTable } from "../shar
 import { Progress } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { preload, runLoad, type LoadOperation, type LoadPlan, type LoadResult } from "./load.ts";
-import { summaryColumns, reportPage, formatFailures } from "./report.ts";
 import { nativeTarget, type Workload, type BenchTarget, type ConnectionOptions } from "./target.ts";
 import { httpTarget, redisTarget } from "./text-targets.ts";
 
@@ -37,7 +36,6 @@ interface BenchFlags extends ClusterFlags {
   readonly protocol: "native" | keyof typeof DEFAULT_PORTS;
   readonly connections?: number;
   readonly rate?: number;
-  readonly report?: string;
   readonly operation: LoadOperation;
   readonly valueBytes: number;
   readonly inFlight: number;
@@ -86,12 +84,11 @@ export function defineBench(command: Command): void {
     )
     .option("--connections <count>", "connections for redis, http or grpc", integerIn(1, 4_096))
     .option("--rate <count>", "fixed requests per second (default: unlimited)", numberIn(1, 1e7))
-    .option("--report <file>", "write an HTML report with plots")
     .option("--local", "benchmark a temporary three-node cluster on this machine");
   addExamples(command, [
     ["gramme bench --local", "use a temporary cluster"],
     ["gramme bench -o put --value-bytes 1024 --in-flight 256", "load a running cluster"],
-    ["gramme bench --protocol redis --rate 5000 --report run.html", "measure at a fixed rate"],
+    ["gramme bench --protocol redis --rate 5000", "measure at a fixed rate"],
   ]);
   command.action(async (flags: BenchFlags) => {
     const remote = ["--node", "--tls-ca", "--tls-cert", "--tls-key"];
@@ -130,13 +127,11 @@ async function benchLocalCluster(flags: BenchFlags): Promise<void> {
 }
 
 async function bench(flags: BenchFlags): Promise<void> {
-  const { protocol, operation, valueBytes, inFlight, rate, keys, report } = flags;
+  const { protocol, operation, valueBytes, inFlight, rate, keys } = flags;
   const seconds = flags.duration / 1_000;
   const warmUp = flags.warmUp / 1_000;
   const { r = "default", w = "default" } = flags;
   const plan: LoadPlan = { operation, inFlight, rate, keys, seconds, warmUpSeconds: warmUp };
-  // Check that the report is writable before starting a long run.
-  if (report !== undefined) withFileErrors(() => appendFileSync(report, ""));
   const target = await createTarget(flags, {
     keys,
     value: new Uint8Array(valueBytes).fill(0x67),
@@ -160,9 +155,6 @@ async function bench(flags: BenchFlags): Promise<void> {
   const title = `${protocol}: ${operation}, ${valueBytes} bytes, ${pace}`;
   if (flags.json) printJson({ protocol, valueBytes, r, w, ...plan, ...result });
   else printResult(title, result);
-  if (report !== undefined) {
-    withFileErrors(() => writeFileSync(report, reportPage(title, plan, result)));
-  }
   if (result.latency.count === 0) process.exitCode = EXIT.unavailable;
 }
 
@@ -179,15 +171,15 @@ async function createTarget(flags: BenchFlags, workload: Workload): Promise<Benc
     connections: flags.connections ?? (protocol === "grpc" ? node.length : Math.min(inFlight, 512)),
     timeoutMs: timeout ?? IDLE_TIMEOUT_MS,
     token,
-    ca: tls && withFileErrors(() => readFileSync(tls.ca)),
+    ca: tls && readAuthority(tls.ca),
   };
   if (protocol === "grpc") return (await import("./grpc-target.ts")).grpcTarget(options, workload);
   return protocol === "http" ? httpTarget(options, workload) : redisTarget(options, workload);
 }
 
-function withFileErrors<Result>(use: () => Result): Result {
+function readAuthority(path: string): Buffer {
   try {
-    return use();
+    return readFileSync(path);
   } catch (error) {
     throw new CommandError(EXIT.usage, (error as Error).message);
   }
@@ -198,4 +190,19 @@ function printResult(title: string, result: LoadResult): void {
   const head = Object.keys(figures);
   print(`${title}\n\n${formatTable({ head, right: head, rows: [Object.values(figures)] })}`);
   formatFailures(result).forEach(printStderr);
+}
+
+/** Returns the summary figures, keyed by column heading. */
+function summaryColumns({ operationsPerSecond, latency }: LoadResult): Record<string, string> {
+  const { meanMs, p50Ms, p90Ms, p99Ms, p999Ms, maxMs } = latency;
+  const times = { MEAN: meanMs, P50: p50Ms, P90: p90Ms, P99: p99Ms, "P99.9": p999Ms, MAX: maxMs };
+  const shown = Object.entries(times).map(([name, ms]) => [name, `${ms.toFixed(2)} ms`] as const);
+  return { "OPS/S": String(operationsPerSecond), ...Object.fromEntries(shown) };
+}
+
+function formatFailures({ failures, unsent }: LoadResult): readonly string[] {
+  const failed = Object.entries(failures).map(([code, count]) => `${count} failed with ${code}`);
+  return unsent === 0
+    ? failed
+    : [...failed, `${unsent} were not sent: the target rate was not reached`];
 }

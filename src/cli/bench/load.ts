@@ -1,5 +1,5 @@
 /**
- * The load generator for `gramme bench`. It runs in one of two modes:
+ * The load generator of `gramme bench` and the benchmarks. It runs in one of two modes:
  *
  *     closed loop   a fixed number of requests is in flight; each response triggers the next
  *     open loop     requests are scheduled at a fixed rate, and latency is measured from the
@@ -33,18 +33,12 @@ export interface LoadResult {
   readonly failures: Readonly<Record<string, number>>;
   /** The number of scheduled requests that were still unsent when the run ended. */
   readonly unsent: number;
-  /** The latency at quantiles that approach 1 on a logarithmic scale. */
-  readonly percentiles: readonly { readonly quantile: number; readonly ms: number }[];
-  /** The latencies in each of `INTERVALS` equal slices of the run. */
-  readonly intervals: readonly LatencySummary[];
 }
 
-const INTERVALS = 50;
-/** Quantiles up to 99.999 %, with eight steps per nine. */
-const QUANTILES = Array.from({ length: 41 }, (_, step) => 1 - 10 ** (-step / 8));
+type LoadTarget = Pick<BenchTarget, "send">;
 
 /** Writes every key once, so that reads find a value. */
-export async function preload(target: BenchTarget, plan: LoadPlan): Promise<void> {
+export async function preload(target: LoadTarget, plan: LoadPlan): Promise<void> {
   await new LoadGenerator(target, {
     ...plan,
     operation: "put",
@@ -53,26 +47,22 @@ export async function preload(target: BenchTarget, plan: LoadPlan): Promise<void
   }).run();
 }
 
-export async function runLoad(target: BenchTarget, plan: LoadPlan): Promise<LoadResult> {
+export async function runLoad(target: LoadTarget, plan: LoadPlan): Promise<LoadResult> {
   await new LoadGenerator(target, { ...plan, seconds: plan.warmUpSeconds }).run();
   return new LoadGenerator(target, plan).run();
 }
 
 class LoadGenerator {
-  readonly #target: BenchTarget;
+  readonly #target: LoadTarget;
   readonly #plan: LoadPlan;
-  readonly #all: LatencyHistogram = new LatencyHistogram();
-  readonly #intervals: LatencyHistogram[] = Array.from(
-    { length: INTERVALS },
-    () => new LatencyHistogram(),
-  );
+  readonly #latencies: LatencyHistogram = new LatencyHistogram();
   readonly #failures: Map<string, number> = new Map();
   readonly #startedAt: number = performance.now();
   #sent = 0;
   #inFlight = 0;
   #onEnd: () => void = () => {};
 
-  constructor(target: BenchTarget, plan: LoadPlan) {
+  constructor(target: LoadTarget, plan: LoadPlan) {
     this.#target = target;
     this.#plan = plan;
   }
@@ -87,13 +77,11 @@ class LoadGenerator {
     clearInterval(ticks);
     const elapsedMs = this.#elapsedMs;
     return {
-      operationsPerSecond: Math.round((this.#all.count * 1_000) / elapsedMs),
+      operationsPerSecond: Math.round((this.#latencies.count * 1_000) / elapsedMs),
       seconds: Math.round(elapsedMs) / 1_000,
-      latency: this.#all.summary(),
+      latency: this.#latencies.summary(),
       failures: Object.fromEntries(this.#failures),
       unsent: rate === 0 ? 0 : Math.max(0, Math.floor(rate * seconds) - this.#sent),
-      percentiles: QUANTILES.map((quantile) => ({ quantile, ms: this.#all.quantileMs(quantile) })),
-      intervals: this.#intervals.map((interval) => interval.summary()),
     };
   }
 
@@ -111,7 +99,7 @@ class LoadGenerator {
       const dueMs = rate === undefined ? nowMs : (this.#sent * 1_000) / rate;
       // Late requests get one extra second. Preloading stops early if no write succeeds.
       const isComplete = this.#isPreloading
-        ? this.#sent >= keys || (this.#all.count === 0 && this.#sent >= 2 * inFlight)
+        ? this.#sent >= keys || (this.#latencies.count === 0 && this.#sent >= 2 * inFlight)
         : Math.max(Math.min(dueMs, nowMs), nowMs - 1_000) >= seconds * 1_000;
       const isDone = isComplete || signal?.aborted === true;
       if (isDone && this.#inFlight === 0) this.#onEnd();
@@ -135,11 +123,8 @@ class LoadGenerator {
   #onResponse(dueMs: number, failure: string | undefined): void {
     const nowMs = this.#elapsedMs;
     this.#inFlight--;
-    if (failure === undefined) {
-      const interval = Math.floor((nowMs * INTERVALS) / (this.#plan.seconds * 1_000));
-      this.#all.record(nowMs - dueMs);
-      this.#intervals[interval]?.record(nowMs - dueMs);
-    } else this.#failures.set(failure, (this.#failures.get(failure) ?? 0) + 1);
+    if (failure === undefined) this.#latencies.record(nowMs - dueMs);
+    else this.#failures.set(failure, (this.#failures.get(failure) ?? 0) + 1);
     this.#sendDue(nowMs);
   }
 }

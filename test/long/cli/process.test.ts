@@ -101,16 +101,14 @@ test("bench: loads every gateway at a fixed rate, and top shows the load", async
     "--warm-up",
     "0s",
   ]);
-  const report = join(dir, "report.html");
   const load = "--rate 200 --duration 0.5s --warm-up 0s --keys 20 --connections 2".split(" ");
   for (const [gateway, place] of Object.entries(GATEWAYS)) {
     const args = ["bench", "--protocol", gateway, "--node", at(place), ...load];
     // Each key has one replica, so writes with w=2 are rejected.
-    const result = await grammeJson([...args, "-r", "all", "-w", "2", "--report", report]);
+    const result = await grammeJson([...args, "-r", "all", "-w", "2"]);
     const { latency, failures } = result as { latency: { count: number }; failures: object };
     assert.ok(latency.count >= 25 && latency.count <= 50, `${gateway}: ${latency.count}`);
     assert.match(Object.keys(failures).join(), /^(?:HTTP 400|gRPC 3|ERR)$/);
-    assert.match(readFileSync(report, "utf8"), new RegExp(`<h1>${gateway}: mixed[^]*<polyline`));
   }
   await top.stop();
   const { nodes } = await grammeJson(["status", "--node", at(port)]);

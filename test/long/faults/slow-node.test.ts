@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { startNodes } from "../../../bench/nodes.ts";
+import { startCluster } from "../../support/clusters/process-cluster.ts";
 import { gramme } from "../../support/clusters/cli.ts";
 
 const WAIT_MS_MAX = 90_000;
 
 test("status names a node that responds slowly", async () => {
-  const nodes = await startNodes();
-  const pid = nodes.processes[2]!.pid;
+  const nodes = await startCluster({ isDurable: false });
+  const pid = nodes.pids[2]!;
   const ended = new AbortController();
   const throttling = (async () => {
     while (!ended.signal.aborted) {
@@ -29,6 +29,6 @@ test("status names a node that responds slowly", async () => {
   } finally {
     ended.abort();
     await throttling;
-    await nodes.stop();
+    await nodes.end();
   }
 });

@@ -29,6 +29,9 @@ export interface RunOptions {
   readonly cli?: string;
 }
 
+/** The path of a script for Node.js, or a command line that runs such a script. */
+export type Program = string | readonly string[];
+
 export const CLI: string = fileURLToPath(new URL("../../../bin/gramme.js", import.meta.url));
 const RUN_WITHIN_MS = 30_000;
 /** Longer than `gramme dev` waits for its nodes, so that it can report the problem. */
@@ -79,7 +82,7 @@ export class RunningProcess {
     args: readonly string[],
     env: Readonly<Record<string, string>> = {},
     cwd?: string,
-    cli?: string,
+    cli?: Program,
   ): Promise<RunningProcess> {
     const running = new RunningProcess(args, env, cwd, cli);
     try {
@@ -95,15 +98,16 @@ export class RunningProcess {
   static watch(
     args: readonly string[],
     env: Readonly<Record<string, string>> = {},
+    cli?: Program,
   ): RunningProcess {
-    return new RunningProcess(args, env);
+    return new RunningProcess(args, env, undefined, cli);
   }
 
   private constructor(
     args: readonly string[],
     env: Readonly<Record<string, string>>,
     cwd?: string,
-    cli?: string,
+    cli?: Program,
   ) {
     this.process = start(args, env, cwd, cli);
     this.#output = listen(this.process);
@@ -234,7 +238,7 @@ function start(
   args: readonly string[],
   env: Readonly<Record<string, string>> = {},
   cwd?: string,
-  cli: string = CLI,
+  cli: Program = CLI,
 ): ChildProcess {
   // Otherwise the nodes of all tests would share the default data directories in the checkout.
   const hasStorage = args.some((arg) => /^--(data-dir|memory|config|help|help-all)$/.test(arg));
@@ -244,7 +248,8 @@ function start(
     ([name]) => !/^(GRAMME_|NODE_TEST|FORCE_COLOR|NO_COLOR|npm_)/.test(name),
   );
   recordCommand(args, env);
-  return spawn(process.execPath, [cli, ...args, ...(needsMemory ? ["--memory"] : [])], {
+  const [command, ...prefix] = typeof cli === "string" ? [process.execPath, cli] : cli;
+  return spawn(command!, [...prefix, ...args, ...(needsMemory ? ["--memory"] : [])], {
     cwd,
     stdio: ["pipe", "pipe", "pipe"],
     env: { ...Object.fromEntries(inherited), ...env },

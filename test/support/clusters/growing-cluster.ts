@@ -3,37 +3,23 @@
  * others join later.
  */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, text } from "gramme/client";
-import { type ProcessResult, gramme, grammeJson, RunningProcess, SMALL_RING } from "./cli.ts";
+import { type ProcessResult, gramme, grammeJson, type RunningProcess, SMALL_RING } from "./cli.ts";
 import { SMALL_RESERVE } from "./durable-cluster.ts";
-import { at, freePorts } from "../ports.ts";
+import { freePorts } from "../ports.ts";
+import { type ClusterOptions, ProcessCluster } from "./process-cluster.ts";
 
 const WITHIN_MS = 20_000;
 
-export interface GrowingOptions {
-  readonly isDurable?: boolean;
+export interface GrowingOptions extends Pick<ClusterOptions, "isDurable" | "ownArgs" | "env"> {
   /** Keeps the default partition count and disk reserve, which make a start slower. */
   readonly hasDefaultSizes?: boolean;
-  /** Extra arguments for one node, such as the address of a listener. */
-  readonly ownArgs?: (index: number) => readonly string[];
-  readonly env?: Readonly<Record<string, string>>;
-  /** The program that `startMember` runs instead of the CLI. */
+  /** The program that the nodes run instead of the CLI. */
   readonly cli?: string | undefined;
 }
 
-export class GrowingCluster {
-  readonly root: string = mkdtempSync(join(tmpdir(), "gramme-growing-"));
-  /** A test may replace these while the nodes are down. */
-  addresses: readonly string[];
-  readonly #initialMembers: number;
-  readonly #args: readonly string[];
-  readonly #options: GrowingOptions;
-  readonly #running: Map<number, RunningProcess> = new Map();
-
+export class GrowingCluster extends ProcessCluster {
   /** Reserves ports for all nodes and starts the first `initialMembers` of them. */
   static async start(
     initialMembers: number,
@@ -41,79 +27,22 @@ export class GrowingCluster {
     args: readonly string[] = [],
     options: GrowingOptions = {},
   ): Promise<GrowingCluster> {
-    const addresses = (await freePorts(nodeCount)).map(at);
-    const cluster = new GrowingCluster(addresses, initialMembers, args, options);
-    try {
-      const starts = Array.from({ length: initialMembers }, (_, index) =>
-        cluster.startMember(index),
-      );
-      await Promise.all(starts);
-      return cluster;
-    } catch (error) {
-      await cluster.end();
-      throw error;
-    }
+    const { isDurable = true, hasDefaultSizes, cli } = options;
+    return new GrowingCluster(await freePorts(nodeCount), {
+      ...options,
+      initialMembers,
+      memberArgs: hasDefaultSizes ? args : [...SMALL_RING, ...args],
+      args: isDurable && !hasDefaultSizes ? SMALL_RESERVE : [],
+      programOf: () => cli,
+    }).bootstrap();
   }
 
-  private constructor(
-    addresses: readonly string[],
-    initialMembers: number,
-    args: readonly string[],
-    options: GrowingOptions,
-  ) {
-    this.#options = options;
-    this.addresses = addresses;
-    this.#initialMembers = initialMembers;
-    this.#args = args;
+  startMember(index: number, args: readonly string[] = []): Promise<void> {
+    return this.start(index, args);
   }
 
-  /** Starts or restarts a node and waits until it is ready. */
-  async startMember(index: number, args: readonly string[] = []): Promise<void> {
-    const { env, cli } = this.#options;
-    const running = await RunningProcess.start(
-      [...this.argsOf(index), ...args],
-      env,
-      undefined,
-      cli,
-    );
-    this.#running.set(index, running);
-  }
-
-  /** Does not wait for readiness, because the node must first be added to the layout. */
   join(index: number, args: readonly string[] = []): RunningProcess {
-    const running = RunningProcess.watch([...this.argsOf(index), ...args], this.#options.env);
-    this.#running.set(index, running);
-    return running;
-  }
-
-  /**
-   * Initial members list each other with `--peers`. Other nodes use `--join` with the first node.
-   */
-  argsOf(index: number): readonly string[] {
-    const { isDurable = true, hasDefaultSizes, ownArgs } = this.#options;
-    const [reserve, ring] = hasDefaultSizes ? [[], []] : [SMALL_RESERVE, SMALL_RING];
-    const listen = ["start", "--id", `n${index}`, "--listen", this.addresses[index]!];
-    const dir = ["--data-dir", this.directory(index), ...reserve];
-    const own = [...listen, ...(isDurable ? dir : []), ...(ownArgs?.(index) ?? [])];
-    if (index >= this.#initialMembers) return [...own, "--join", this.addresses[0]!];
-    const peers = this.addresses.slice(0, this.#initialMembers);
-    const named = peers.map((address, each) => `n${each}=${address}`).join(",");
-    return [...own, "--peers", named, ...ring, ...this.#args];
-  }
-
-  directory(index: number): string {
-    return join(this.root, `n${index}`);
-  }
-
-  running(index: number): RunningProcess {
-    return this.#running.get(index)!;
-  }
-
-  /** Waits for a node to exit and returns its exit code. */
-  async ended(index: number): Promise<number | null> {
-    const code = await this.running(index).ended();
-    this.#running.delete(index);
-    return code;
+    return this.launch(index, args);
   }
 
   /** Runs `gramme layout` against a node that remains a member throughout the test. */
@@ -136,13 +65,6 @@ export class GrowingCluster {
     while ((await this.layoutJson(["show"]))["change"] !== null) {
       assert.ok(performance.now() < end, "the layout change did not complete in time");
     }
-  }
-
-  /** Kills all nodes and removes their files. */
-  async end(): Promise<void> {
-    const all = [...this.#running.values()];
-    await Promise.all(all.map((running) => running.stop("SIGKILL")));
-    rmSync(this.root, { recursive: true, force: true });
   }
 }
 

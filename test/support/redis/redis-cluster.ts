@@ -2,7 +2,8 @@
  * A cluster of three in-memory node processes, each with a standalone and a Redis Cluster listener.
  */
 import { Redis } from "ioredis";
-import { grammeJson, RunningProcess, SMALL_RING } from "../clusters/cli.ts";
+import { grammeJson, type RunningProcess, SMALL_RING } from "../clusters/cli.ts";
+import { type ProcessCluster, startCluster } from "../clusters/process-cluster.ts";
 import { at, freePorts } from "../ports.ts";
 
 export class RedisCluster implements AsyncDisposable {
@@ -11,35 +12,31 @@ export class RedisCluster implements AsyncDisposable {
   readonly slotPorts: readonly number[];
   /** One client per node. */
   readonly clients: readonly [Redis, Redis, Redis];
-  readonly nodes: RunningProcess[];
   /** The native address of each node. */
   readonly addresses: readonly string[];
-  readonly #args: readonly string[][];
+  readonly #cluster: ProcessCluster;
   readonly #opened: Redis[] = [];
 
   static async start(flags: readonly string[] = []): Promise<RedisCluster> {
-    const free = await freePorts(9);
-    const peers = [0, 1, 2].map((index) => `n${index}=${at(free[index]!)}`).join();
-    const args = [0, 1, 2].map((index) => {
-      const member = ["--id", `n${index}`, "--listen", at(free[index]!), "--peers", peers];
-      const listeners = ["--redis", at(free[3 + index]!), "--redis-cluster", at(free[6 + index]!)];
-      return ["start", ...member, ...listeners, ...SMALL_RING, ...flags];
+    const ports = await freePorts(6);
+    const cluster = await startCluster({
+      isDurable: false,
+      args: [...SMALL_RING, ...flags],
+      ownArgs: (index) => ["--redis", at(ports[index]!), "--redis-cluster", at(ports[3 + index]!)],
     });
-    const nodes = await Promise.all(args.map((each) => RunningProcess.start(each)));
-    return new RedisCluster(nodes, args, free);
+    return new RedisCluster(cluster, ports);
   }
 
-  private constructor(
-    nodes: RunningProcess[],
-    args: readonly string[][],
-    ports: readonly number[],
-  ) {
-    this.nodes = nodes;
-    this.#args = args;
-    this.addresses = ports.slice(0, 3).map((port) => at(port));
-    this.ports = ports.slice(3, 6);
-    this.slotPorts = ports.slice(6);
+  private constructor(cluster: ProcessCluster, ports: readonly number[]) {
+    this.#cluster = cluster;
+    this.addresses = cluster.addresses;
+    this.ports = ports.slice(0, 3);
+    this.slotPorts = ports.slice(3);
     this.clients = [this.connect(0), this.connect(1), this.connect(2)];
+  }
+
+  get nodes(): readonly RunningProcess[] {
+    return this.#cluster.indices.map((index) => this.#cluster.running(index));
   }
 
   connect(node: number): Redis {
@@ -56,15 +53,15 @@ export class RedisCluster implements AsyncDisposable {
 
   /** Starts a node that has been killed. */
   async restart(node: number): Promise<void> {
-    this.nodes[node] = await RunningProcess.start(this.#args[node]!);
+    await this.#cluster.start(node);
   }
 
   async kill(node: number): Promise<void> {
-    await this.nodes[node]!.stop("SIGKILL");
+    await this.#cluster.kill(node);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const client of this.#opened) client.disconnect();
-    await Promise.all(this.nodes.map((node) => node.stop("SIGKILL")));
+    await this.#cluster.end();
   }
 }

@@ -1,5 +1,5 @@
 /** Draws latencies over time as SVG, on a logarithmic scale, with a mark for each phase. */
-import { svgOf, WIDTH } from "./bar-chart.ts";
+import { WIDTH, writeImage } from "./report.ts";
 
 export interface TimeStep {
   readonly phase: string;
@@ -11,11 +11,12 @@ export interface TimeStep {
 const [LEFT, RIGHT, TOP, BOTTOM] = [80, WIDTH - 24, 76, 296];
 const COLORS = ["#2f6fdd", "#c2570c"];
 
-export function lineChart(
+export function drawLineChart(
+  file: string,
   title: string,
   names: readonly string[],
   steps: readonly TimeStep[],
-): string {
+): void {
   const starts = [0];
   for (const { ms } of steps) starts.push(starts.at(-1)! + ms);
   const powers = steps.flatMap(({ values }) => values.filter((ms) => ms > 0).map(Math.log10));
@@ -52,5 +53,5 @@ export function lineChart(
       `<text x="${RIGHT - 80 + 48 * line}" y="28" fill="${COLORS[line]}">${name}</text>`,
     );
   }
-  return svgOf(title, BOTTOM + 32, shapes);
+  writeImage(file, title, BOTTOM + 32, shapes);
 }
