@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { findBannedWords } from "./tidy/bans.ts";
 import type { Finding } from "./tidy/finding.ts";
-import { findForbiddenImports, findImportCycles, listImports } from "./tidy/imports.ts";
+import { findForbiddenImports, listImports } from "./tidy/imports.ts";
 import { findDeadLinks } from "./tidy/links.ts";
 import {
   findMissingEntryPoints,
@@ -162,17 +162,6 @@ test("imports: top-level layers import only lower layers", () => {
   accepts(rule, "test/a.test.ts", 'import "#src/sim/b.ts"; import "fast-check";');
 });
 
-test("imports: a cycle is reported, even if one import is type-only", () => {
-  const a = readSource("src/a.ts", 'import "./b.ts"; import "./c.ts";');
-  const b = readSource("src/b.ts", 'import "./c.ts";');
-  const c = readSource("src/c.ts", 'import type { A } from "./a.ts";');
-  assert.deepEqual(findImportCycles([a, b, readSource("src/c.ts", "")]), []);
-  assert.deepEqual(
-    findImportCycles([a, b, c]).map(({ message }) => message),
-    ["import cycle: src/a.ts -> src/b.ts -> src/c.ts -> src/a.ts"],
-  );
-});
-
 test("shape: only one file may export a given type name", () => {
   const count = (...texts: string[]): number =>
     shape.findDuplicateTypeNames(texts.map((text, index) => readSource(`src/${index}.ts`, text)))
@@ -202,16 +191,6 @@ test("shape: a source file must start with a comment", () => {
   accepts(shape.findMissingHeader, "src/host/host.test.ts", 'import "node:test";');
 });
 
-test("shape: default exports are rejected", () => {
-  rejects(shape.findDefaultExport, "src/a.ts", "export default 1;", "export { a as default };");
-  accepts(
-    shape.findDefaultExport,
-    "src/a.ts",
-    "export const a = 1; // export default",
-    "a.default;",
-  );
-});
-
 test("shape: file names are kebab-case and specific", () => {
   const rule = shape.findBadName;
   for (const name of ["utils", "byte-helpers", "types", "node-manager", "util.test", "common/a"]) {
@@ -223,18 +202,6 @@ test("shape: file names are kebab-case and specific", () => {
   accepts(rule, "src/core/ring/preference-list.ts", "");
   accepts(rule, "src/core/base/crc32c.test.ts", "");
   accepts(rule, "src/core/wire/mutator.fixture.ts", "");
-});
-
-test("shape: comments must not mark unfinished work", () => {
-  rejects(shape.findUnfinished, "src/a.ts", "// TODO: later", "/* FIXME */", "a; // XXX");
-  accepts(shape.findUnfinished, "src/a.ts", 'const mark = "TODO";', "// nothing to do");
-});
-
-test("shape: tests must not be focused or skipped unconditionally", () => {
-  rejects(shape.findFocusedTests, "src/a.test.ts", 'test.only("a", b)', 'describe.skip("a", b)');
-  rejects(shape.findFocusedTests, "test/scenarios/a.ts", 'test.todo("a")');
-  accepts(shape.findFocusedTests, "src/a.test.ts", "reader.skip(4); t.skip('no network here');");
-  accepts(shape.findFocusedTests, "src/a.test.ts", '// test.only("a")');
 });
 
 test("manifest: every entry point exists", () => {

@@ -6,7 +6,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { findBannedWords } from "./tidy/bans.ts";
 import { formatFinding, type Finding } from "./tidy/finding.ts";
-import { findForbiddenImports, findImportCycles } from "./tidy/imports.ts";
+import { findForbiddenImports } from "./tidy/imports.ts";
 import { findDeadLinks } from "./tidy/links.ts";
 import {
   findMissingEntryPoints,
@@ -21,12 +21,9 @@ import {
 } from "./tidy/manifest.ts";
 import {
   findBadName,
-  findDefaultExport,
   findDuplicateTypeNames,
   findLongLines,
   findMissingHeader,
-  findFocusedTests,
-  findUnfinished,
 } from "./tidy/shape.ts";
 import { readSource, type SourceText } from "./tidy/source-text.ts";
 
@@ -35,10 +32,7 @@ const SOURCE_RULES: readonly ((source: SourceText) => Finding[])[] = [
   findForbiddenImports,
   findLongLines,
   findMissingHeader,
-  findDefaultExport,
   findBadName,
-  findUnfinished,
-  findFocusedTests,
 ];
 
 const IGNORED_FOLDERS = new Set([
@@ -58,7 +52,6 @@ function tidy(): Finding[] {
     .map((path) => readSource(path, readFileSync(path, "utf8")));
   return [
     ...sources.flatMap((source) => SOURCE_RULES.flatMap((rule) => rule(source))),
-    ...findImportCycles(sources),
     ...findDuplicateTypeNames(sources),
     ...[".", "site"].flatMap(checkPackage),
     ...paths

@@ -15,6 +15,8 @@ interface Ban {
   readonly instead: string;
 }
 
+const PURE = /^(src\/(core|sim)|test\/support\/simulator\/(bugs|checks|runner))\//;
+
 const TIME = "time is an argument: take `now: Instant`";
 const INPUT = "inputs run to completion: emit an effect and continue when its result arrives";
 const COLLECTED = "garbage collection differs between runs: release the object explicitly";
@@ -51,11 +53,7 @@ const PURE_BANS: readonly Ban[] = [
 ];
 
 export function findBannedWords(source: SourceText): Finding[] {
-  if (
-    !/^(src\/(core|sim)|test\/support\/simulator\/(bugs|checks|runner))\//.test(source.path) ||
-    isTest(source.path)
-  )
-    return [];
+  if (!PURE.test(source.path) || isTest(source.path)) return [];
   return PURE_BANS.flatMap(({ pattern, instead }) =>
     [...source.code.matchAll(new RegExp(pattern, "g"))].map((match) => ({
       path: source.path,

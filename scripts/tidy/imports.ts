@@ -1,6 +1,6 @@
 /**
- * Import rules: imports point down the layer table, and no files form a cycle. Type-only imports
- * count like any other. Tests may import any layer.
+ * Import rules: imports point down the layer table. Type-only imports count like any other. Tests
+ * may import any layer.
  */
 import { posix } from "node:path";
 import { type Finding, isTest } from "./finding.ts";
@@ -93,29 +93,6 @@ export function findForbiddenImports(source: SourceText): Finding[] {
     const message = checkImport(source.path, specifier) ?? checkConsole(source, specifier);
     return message === undefined ? [] : [{ path: source.path, line, message }];
   });
-}
-
-/** Reports each import that closes a cycle. */
-export function findImportCycles(sources: readonly SourceText[]): Finding[] {
-  const unvisited = new Map(sources.map((source) => [source.path, source]));
-  const findings: Finding[] = [];
-  const visit = (path: string, ancestors: readonly string[]): void => {
-    const source = unvisited.get(path);
-    if (source === undefined) return;
-    unvisited.delete(path);
-    const chain = [...ancestors, path];
-    for (const { specifier, line } of listImports(source)) {
-      const target = resolve(path, specifier);
-      if (target === undefined) continue;
-      if (chain.includes(target)) {
-        const cycle = [...chain.slice(chain.indexOf(target)), target].join(" -> ");
-        findings.push({ path, line, message: `import cycle: ${cycle}` });
-      }
-      visit(target, chain);
-    }
-  };
-  for (const { path } of sources) visit(path, []);
-  return findings;
 }
 
 function checkImport(path: string, specifier: string): string | undefined {

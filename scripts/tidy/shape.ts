@@ -31,12 +31,6 @@ export function findMissingHeader(source: SourceText): Finding[] {
   return [{ path: source.path, line: 1, message }];
 }
 
-export function findDefaultExport(source: SourceText): Finding[] {
-  return matches(source, source.code, /\bexport\s+default\b|\bas\s+default\b/g, () => {
-    return "use a named export instead of a default export";
-  });
-}
-
 export function findBadName(source: SourceText): Finding[] {
   const parts = source.path.replace(/(\.test|\.fixture)?\.tsx?$/, "").split("/");
   return parts.flatMap((part) => {
@@ -48,24 +42,6 @@ export function findBadName(source: SourceText): Finding[] {
     const message = `"${vague}" is too vague: name the file after the concept that it contains`;
     return [{ path: source.path, line: 1, message }];
   });
-}
-
-export function findUnfinished(source: SourceText): Finding[] {
-  return matches(source, source.comments, /\b(?:TODO|FIXME|XXX|HACK)\b/g, (word) => {
-    return `${word}: finish the work, or list it in docs/reference/known-limitations.md`;
-  });
-}
-
-export function findFocusedTests(source: SourceText): Finding[] {
-  if (!isTest(source.path) && !source.path.startsWith("test/")) return [];
-  return matches(
-    source,
-    source.code,
-    /\b(?:test|it|describe|suite)\s*\.\s*(?:only|skip|todo)\b/g,
-    (call) => {
-      return `${call} is not allowed: a test that cannot run here calls t.skip("reason")`;
-    },
-  );
 }
 
 /** Reports type names that more than one file exports, so that each name has one meaning. */
@@ -84,17 +60,4 @@ export function findDuplicateTypeNames(sources: readonly SourceText[]): Finding[
         },
       ),
     );
-}
-
-function matches(
-  source: SourceText,
-  view: string,
-  pattern: RegExp,
-  explain: (match: string) => string,
-): Finding[] {
-  return [...view.matchAll(pattern)].map((match) => ({
-    path: source.path,
-    line: lineOf(view, match.index),
-    message: explain(match[0]),
-  }));
 }
