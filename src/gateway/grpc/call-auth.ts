@@ -10,7 +10,6 @@ import {
   type HandlerContext,
   type Interceptor,
 } from "@connectrpc/connect";
-import type { IncomingHttpHeaders } from "node:http2";
 import {
   type Authenticator,
   type AuthRequirement,
@@ -85,15 +84,4 @@ export function authInterceptor(authenticator: Authenticator): Interceptor {
     );
     return next(request);
   };
-}
-
-/** The equivalent of `authInterceptor` for calls on the fast path. */
-export function createCallValues(
-  authenticator: Authenticator,
-  headers: IncomingHttpHeaders,
-  remote: string,
-): ContextValues {
-  const client = { protocol: "grpc", address: remote } as const;
-  const guard = authenticator.authenticate(headers.authorization, "token", client);
-  return initialCallValues(remote).set(GUARD, guard).set(TRACE, headers["traceparent"]);
 }

@@ -1,10 +1,4 @@
-/**
- * Serves gRPC, gRPC-Web and Connect calls on accepted connections.
- *
- *     connection ─▶ HTTP/2   ─▶ gRPC Get, Put, Delete ─▶ fast-path.ts ────┐
- *                            ─▶ everything else ──────────┐               ├─▶ services ─▶ node
- *                ─▶ HTTP/1.1 ─▶ gRPC-Web, Connect ────────┴─▶ Connect ────┘
- */
+/** Serves gRPC, gRPC-Web and Connect calls on accepted connections, over HTTP/2 or HTTP/1.1. */
 import {
   createServer as createHttp,
   type IncomingMessage,
@@ -32,11 +26,7 @@ import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { authInterceptor, initialCallValues } from "./call-auth.ts";
 import { CallPacer } from "./call-pacer.ts";
 import { errorInterceptor } from "./error-status.ts";
-import { writeDelete, writeGet, writePut } from "./fast-path-encoder.ts";
-import { FastPath } from "./fast-path.ts";
-import { KV } from "./generated/gramme/v1/kv_pb.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
-import { KvService } from "./kv-service.ts";
 import { registerServices } from "./services.ts";
 import { UNAUTHENTICATED } from "../../net/tcp/unauthenticated-pool.ts";
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
@@ -87,7 +77,6 @@ interface SessionState {
 
 export class GrpcCallHandler {
   readonly #deps: CallDeps;
-  readonly #fastPath: FastPath;
   readonly #pacer: CallPacer = new CallPacer();
   readonly #handle: Handle;
   readonly #http2: Http2Server;
@@ -99,15 +88,10 @@ export class GrpcCallHandler {
   constructor(deps: CallDeps) {
     const { backend, authenticator, limits, onBug } = deps;
     const { messageBytesMax, callsMax } = limits;
-    const kv = new KvService(backend);
     this.#deps = deps;
-    this.#fastPath = new FastPath(deps)
-      .add(KV.method.get, kv.get, writeGet)
-      .add(KV.method.put, kv.put, writePut)
-      .add(KV.method.delete, kv.delete, writeDelete);
     const createHandler = (readMaxBytes: number): Handle =>
       connectNodeAdapter({
-        routes: (router) => registerServices(router, backend, kv),
+        routes: (router) => registerServices(router, backend),
         interceptors: [errorInterceptor(onBug), authInterceptor(authenticator)],
         contextValues: ({ socket }) =>
           initialCallValues(deps.connections.find(socket)?.remote ?? ""),
@@ -186,11 +170,9 @@ export class GrpcCallHandler {
     const lease = connection.lease();
     stream.on("close", () => lease.release());
     if (!connection.isOpen) return stream.session?.destroy();
-    const fastCall = this.#fastPath.find(headers);
-    const isPooled = fastCall === undefined && this.#isAnonymous(headers);
+    const isPooled = this.#isAnonymous(headers);
     if (isPooled && !admitUnauthenticated(stream, state)) return;
     const start = (): void => {
-      if (fastCall !== undefined) return void fastCall(stream, headers, lease, connection.remote);
       const request = new Http2ServerRequest(stream, headers, {}, []);
       const response = new Http2ServerResponse(stream);
       countBodies(request, response, lease);

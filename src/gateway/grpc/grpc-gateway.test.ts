@@ -153,7 +153,7 @@ test("grpc: a failure has the right status and a detail with needed and got", as
   assert.deepEqual((await toFailure(wrong)).slice(0, 2), [Code.FailedPrecondition, "WRONG_TYPE"]);
 });
 
-test("grpc: an oversized message is rejected on the fast path and by Connect", async () => {
+test("grpc: an oversized message is rejected", async () => {
   const kv = createClient(KV, grpc);
   const value = new Uint8Array(MESSAGE_BYTES_MAX);
   const key = text("long");

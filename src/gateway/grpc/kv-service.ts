@@ -33,16 +33,12 @@ import type {
   BatchResultSchema,
   ChangesRequest,
   Check,
-  DeleteRequest,
-  GetRequest,
   KV,
-  PutRequest,
   RangeRequest,
   ScanRequest,
   WatchRequest,
 } from "./generated/gramme/v1/kv_pb.ts";
 import { keyFields, type ProtoKey, keyFrom, prefixFrom, tupleFrom } from "./keys.ts";
-import type { DeleteReply, GetReply, PutReply } from "./fast-path-encoder.ts";
 
 interface ScanEntry extends ProtoKey {
   readonly value?: Uint8Array;
@@ -60,10 +56,7 @@ export class KvService {
     this.#backend = backend;
   }
 
-  readonly get = async (
-    { bucket, key, tuple, options }: GetRequest,
-    scope: GrpcCallContext,
-  ): Promise<GetReply> => {
+  readonly get: ServiceImpl<typeof KV>["get"] = async ({ bucket, key, tuple, options }, scope) => {
     const from = bucketFor(this.#backend, { bucket, options }, scope);
     const {
       values,
@@ -81,10 +74,10 @@ export class KvService {
     };
   };
 
-  readonly put = async (
-    { bucket, key, tuple, value, context: seen, ifAbsent, ifVersion, ttlMs, options }: PutRequest,
-    scope: GrpcCallContext,
-  ): Promise<PutReply> => {
+  readonly put: ServiceImpl<typeof KV>["put"] = async (
+    { bucket, key, tuple, value, context: seen, ifAbsent, ifVersion, ttlMs, options },
+    scope,
+  ) => {
     const into = bucketFor(this.#backend, { bucket, options }, scope);
     const callOptions = Object.assign(
       toCallOptions(options, scope),
@@ -101,10 +94,10 @@ export class KvService {
     return { context: context.bytes, receipt, fencingToken: BigInt(fencingToken), version };
   };
 
-  readonly delete = async (
-    { bucket, key, tuple, context, ifVersion, options }: DeleteRequest,
-    scope: GrpcCallContext,
-  ): Promise<DeleteReply> => {
+  readonly delete: ServiceImpl<typeof KV>["delete"] = async (
+    { bucket, key, tuple, context, ifVersion, options },
+    scope,
+  ) => {
     const from = bucketFor(this.#backend, { bucket, options }, scope);
     const callOptions = {
       ...toCallOptions(options, scope),

@@ -25,7 +25,7 @@ import {
 } from "./generated/grpc/health/v1/health_pb.ts";
 import { ServerReflection } from "./generated/grpc/reflection/v1/reflection_pb.ts";
 import * as v1alpha from "./generated/grpc/reflection/v1alpha/reflection_pb.ts";
-import type { KvService } from "./kv-service.ts";
+import { KvService } from "./kv-service.ts";
 import { catalogue } from "./catalogue-service.ts";
 import { Catalogue } from "./generated/gramme/v1/catalogue_pb.ts";
 import { Reflection } from "./reflection-service.ts";
@@ -43,17 +43,13 @@ export const SERVICES: readonly DescService[] = [
   ServerReflection,
 ];
 
-export function registerServices(
-  router: ConnectRouter,
-  backend: GatewayBackend,
-  kv: KvService,
-): void {
+export function registerServices(router: ConnectRouter, backend: GatewayBackend): void {
   const names = new Set(SERVICES.map(({ typeName }) => typeName));
   const reflection = new Reflection(
     [...SERVICES, v1alpha.ServerReflection].map(({ file }) => file),
   );
   router
-    .service(KV, kv)
+    .service(KV, new KvService(backend))
     .service(Counters, counters(backend))
     .service(Sets, sets(backend))
     .service(Maps, maps(backend))

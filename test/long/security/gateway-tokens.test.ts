@@ -189,7 +189,6 @@ test("gateways: gRPC requires a token and enforces its grants", async () => {
   try {
     const key = Buffer.from("user:ada");
     const rowId = { bucket: "carts", key };
-    // The first transport uses the fast path, and the second does not.
     const transports = [
       createGrpcTransport({ baseUrl }),
       createConnectTransport({ baseUrl, httpVersion: "1.1" }),
