@@ -17,11 +17,11 @@ const HEADINGS: Readonly<Record<string, string>> = {
   Linearizable: "Durable and linearizable",
 };
 const NOTES = [
-  "Each store has three nodes on one machine. Its leader is killed. A call fails if it returns an",
-  "error or takes over 250 ms.\nGramme has default settings apart from the storage and the bucket",
-  "that a row names. Its Redis port is linearizable too.\nSentinel detects a failure of Redis or",
-  "Valkey after 1 s here, and after 30 s by default. The best figure of each group is bold.",
-].join(" ");
+  "Three nodes of each store share one machine. The best figure of each group is bold.",
+  "The gap is the longest wait of a writer. A call fails on an error, or after 250 ms.",
+  "Gramme has default settings unless a label says otherwise. Its Redis port is linearizable too.",
+  "Redis and Valkey detect a failure after 1 s here (default: 30 s). Pipelining widens their lead.",
+];
 const ROW = 22;
 const BAR_WIDTH = 54;
 const MUTED = 'font-size="12" fill="#59636e"';
@@ -63,7 +63,7 @@ export function drawComparison(): void {
     }
   }
   y += 14;
-  for (const line of NOTES.split("\n")) {
+  for (const line of NOTES) {
     y += 17;
     shapes.push(`<text x="16" y="${y}" ${MUTED}>${line}</text>`);
   }
