@@ -207,7 +207,12 @@ test("settings: fallbackDelayMs sets the wait for an unresponsive replica", () =
     [100, true],
     [900, false],
   ] as const) {
-    const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3, config: { fallbackDelayMs } });
+    const sim = new Simulation({
+      seed: 1,
+      nodes: 5,
+      replicas: 3,
+      config: recordSettings({ fallbackDelayMs }),
+    });
     sim.runFor(200);
     for (const node of sim.nodes) sim.node(node).slowDisk(5_000);
     sim.client("c").put("key", "value", { mode: "siblings" });

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { connect, connectKademlia } from "gramme";
 import { eventually } from "../../support/eventually.ts";
 import { at, freePorts } from "../../support/ports.ts";
-import { PATIENT, Processes, WITHIN_MS } from "../../long/cluster/kademlia-processes.ts";
+import { PATIENT, Processes, WITHIN_MS } from "./kademlia-processes.ts";
 
 /** `npm run test:kademlia` sets this. It then also waits for the default replacement time. */
 const FULL_NODES = process.env["GRAMME_TEST_NODES"];

@@ -21,7 +21,11 @@ test("intervals: gossipIntervalMs sets how soon updates are sent", () => {
 
 test("intervals: antiEntropyIntervalMs sets how often replicas are compared", () => {
   const [fast = 0, slow = 0] = [2_000, 600_000].map((antiEntropyIntervalMs) => {
-    const sim = new Simulation({ seed: 1, nodes: 3, config: { antiEntropyIntervalMs } });
+    const sim = new Simulation({
+      seed: 1,
+      nodes: 3,
+      config: recordSettings({ antiEntropyIntervalMs }),
+    });
     sim.runFor(60_000);
     return sim.eventCount("anti-entropy-finished");
   });

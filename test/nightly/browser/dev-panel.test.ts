@@ -7,7 +7,7 @@ import { after } from "node:test";
 import type { Page } from "playwright-core";
 import { DevConsole } from "../../support/clusters/dev-console.ts";
 import { eventually } from "../../support/eventually.ts";
-import { assertAccessible, browserTest } from "./browser.ts";
+import { assertAccessible, browserTest } from "../../long/browser/browser.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "gramme-dev-"));
 let started: Promise<DevConsole> | undefined;
