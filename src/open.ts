@@ -27,7 +27,7 @@ import type { ReplicationOptions } from "./server/config/replication-settings.ts
 import { SettingsError } from "./server/config/settings-error.ts";
 import type { StorageOptions } from "./server/config/storage-settings.ts";
 import { DirectoryError } from "./server/disk/directory/directory-error.ts";
-import { MissingPackageError } from "./server/disk/engines/optional-package.ts";
+import { MissingPackageError } from "./server/optional-package.ts";
 import { startStandaloneNode } from "./server/lifecycle/standalone-node.ts";
 import {
   type RunningNode,

@@ -14,7 +14,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   src: [
     "cli",
     "*",
-    "adapters app-sim conformance gateway rich-json",
+    "adapters app-sim backup conformance gateway rich-json",
     "kademlia",
     "server client",
     "net sim",
@@ -28,6 +28,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "kv",
     "shared",
   ],
+  "src/backup": ["archive", "storage"],
   "src/gateway": ["http grpc redis", "backend", "auth"],
   "src/gateway/redis": ["*", "commands", "session", "lua", "resp"],
   "src/server": ["lifecycle", "transport telemetry", "admin", "runtime", "config", "disk", "*"],
@@ -60,7 +61,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
 const PACKAGES: readonly (readonly [folder: string, packages: RegExp])[] = [
   ["src/", /^(valibot|@valibot\/to-json-schema)$/],
   ["src/cli/", /^commander$/],
-  ["src/cli/backup/storage/", /^@bradenmacdonald\/s3-lite-client$/],
+  ["src/backup/storage/", /^@bradenmacdonald\/s3-lite-client$/],
   ["src/cli/bench/", /^@bufbuild\/protobuf/],
   ["src/cli/transfer/", /^csv-(parse|stringify)/],
   ["src/gateway/grpc/", /^(@bufbuild\/protobuf|@connectrpc\/connect)/],

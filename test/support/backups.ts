@@ -3,18 +3,18 @@ import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Archive } from "#src/cli/backup/archive/archive.ts";
-import type { BackupBackend } from "#src/cli/backup/archive/key-client.ts";
-import type { Manifest } from "#src/cli/backup/archive/manifest.ts";
+import { Archive } from "#src/backup/archive/archive.ts";
+import type { BackupBackend } from "#src/backup/archive/key-client.ts";
+import type { Manifest } from "#src/backup/archive/manifest.ts";
 import {
   restoreBackup,
   type RestoreOptions,
   type RestoreReport,
-} from "#src/cli/backup/archive/restore-backup.ts";
-import { Snapshot, type SnapshotOptions } from "#src/cli/backup/archive/snapshot.ts";
-import { takeBackup } from "#src/cli/backup/archive/take-backup.ts";
-import { verifyBackup } from "#src/cli/backup/archive/verify-backup.ts";
-import { DirectoryStore } from "#src/cli/backup/storage/directory-store.ts";
+} from "#src/backup/archive/restore-backup.ts";
+import { Snapshot, type SnapshotOptions } from "#src/backup/archive/snapshot.ts";
+import { takeBackup } from "#src/backup/archive/take-backup.ts";
+import { verifyBackup } from "#src/backup/archive/verify-backup.ts";
+import { DirectoryStore } from "#src/backup/storage/directory-store.ts";
 import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
 
 export interface TakenBackup {

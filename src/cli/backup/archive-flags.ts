@@ -3,9 +3,9 @@ import { readFileSync } from "node:fs";
 import { type Command, InvalidArgumentError } from "commander";
 import { toFullKey, type UserKey } from "../../client/request/user-key.ts";
 import { prefixOption } from "../kv/request-flags.ts";
-import { BackupError } from "./storage/backup-error.ts";
-import { DirectoryStore } from "./storage/directory-store.ts";
-import type { ObjectStore } from "./storage/object-store.ts";
+import { BackupError } from "../../backup/storage/backup-error.ts";
+import { DirectoryStore } from "../../backup/storage/directory-store.ts";
+import type { ObjectStore } from "../../backup/storage/object-store.ts";
 
 export interface ArchiveFlags {
   readonly encryptionKeyFile?: string;
@@ -60,7 +60,7 @@ export function parseBucket(name: string): string {
 
 export async function storeAt(location: string): Promise<ObjectStore> {
   if (location.startsWith("s3://")) {
-    const { S3Store } = await import("./storage/s3-store.ts");
+    const { S3Store } = await import("../../backup/storage/s3-store.ts");
     return new S3Store(location, process.env);
   }
   const scheme = /^[a-z0-9]+:\/\//i.exec(location)?.[0];

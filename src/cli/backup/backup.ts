@@ -23,8 +23,8 @@ import {
 } from "../shared/output.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { type ArchiveFlags, archiveFlags, encryptionKeyOf, storeAt } from "./archive-flags.ts";
-import { Archive, formatSource } from "./archive/archive.ts";
-import { formatMoment, momentOf } from "./archive/chains.ts";
+import { Archive, formatSource } from "../../backup/archive/archive.ts";
+import { formatMoment, momentOf } from "../../backup/archive/chains.ts";
 import {
   countBelowQuorum,
   isIncomplete,
@@ -32,8 +32,8 @@ import {
   type Manifest,
   missingPartitions,
   sumOf,
-} from "./archive/manifest.ts";
-import { type BackupOptions, followBackup, takeBackup } from "./archive/take-backup.ts";
+} from "../../backup/archive/manifest.ts";
+import { type BackupOptions, followBackup, takeBackup } from "../../backup/archive/take-backup.ts";
 import { backupWarnings, momentField, TerminalProgress } from "./reporting.ts";
 
 interface BackupFlags extends AdminFlags, ArchiveFlags {

@@ -1,13 +1,13 @@
 /** Progress and warnings that `backup`, `verify` and `restore` share. */
 import { formatCount } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
-import { formatMoment } from "./archive/chains.ts";
+import { formatMoment } from "../../backup/archive/chains.ts";
 import {
   countBelowQuorum,
   lostRows,
   type Manifest,
   missingPartitions,
-} from "./archive/manifest.ts";
+} from "../../backup/archive/manifest.ts";
 
 /** Counts items on a terminal, and shows nothing elsewhere. */
 export class TerminalProgress implements Disposable {

@@ -19,12 +19,16 @@ import {
   snapshotFlags,
   storeAt,
 } from "./archive-flags.ts";
-import { assertNewestIsWanted } from "./archive/chains.ts";
-import { Archive } from "./archive/archive.ts";
-import { isIncomplete, missingPartitions } from "./archive/manifest.ts";
-import { assertExactIsSafe, restoreBackup, type RestoreReport } from "./archive/restore-backup.ts";
-import type { ReportedKey, RestoreSkipReason } from "./archive/restore-tally.ts";
-import { Snapshot } from "./archive/snapshot.ts";
+import { assertNewestIsWanted } from "../../backup/archive/chains.ts";
+import { Archive } from "../../backup/archive/archive.ts";
+import { isIncomplete, missingPartitions } from "../../backup/archive/manifest.ts";
+import {
+  assertExactIsSafe,
+  restoreBackup,
+  type RestoreReport,
+} from "../../backup/archive/restore-backup.ts";
+import type { ReportedKey, RestoreSkipReason } from "../../backup/archive/restore-tally.ts";
+import { Snapshot } from "../../backup/archive/snapshot.ts";
 import { restoreSettings, type SettingsResult, restorePlacements } from "./restore-settings.ts";
 import { backupWarnings, momentField, TerminalProgress } from "./reporting.ts";
 

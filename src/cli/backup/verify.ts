@@ -4,10 +4,14 @@ import { EXIT } from "../shared/exit-codes.ts";
 import { addExamples, jsonFlag } from "../shared/flags.ts";
 import { colorize, formatCount, print, printJson, printStderr } from "../shared/output.ts";
 import { encryptionKeyOf, type SnapshotFlags, snapshotFlags, storeAt } from "./archive-flags.ts";
-import { Archive, formatSource } from "./archive/archive.ts";
-import { formatMoment, formatPeriod } from "./archive/chains.ts";
-import { isIncomplete, missingPartitions, sumOf } from "./archive/manifest.ts";
-import { type DamagedBackup, type IntactBackup, verifyBackup } from "./archive/verify-backup.ts";
+import { Archive, formatSource } from "../../backup/archive/archive.ts";
+import { formatMoment, formatPeriod } from "../../backup/archive/chains.ts";
+import { isIncomplete, missingPartitions, sumOf } from "../../backup/archive/manifest.ts";
+import {
+  type DamagedBackup,
+  type IntactBackup,
+  verifyBackup,
+} from "../../backup/archive/verify-backup.ts";
 import { backupWarnings, momentField, TerminalProgress } from "./reporting.ts";
 
 const LISTED_MAX = 20;

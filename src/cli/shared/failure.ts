@@ -4,10 +4,11 @@
  *     error: QUORUM_NOT_MET: put failed, needed 2, got 1: …
  *     { "error": { "code": "QUORUM_NOT_MET", "needed": 2, "got": 1, "retryable": true, … } }
  */
+import { BackupError } from "../../backup/storage/backup-error.ts";
 import type { ErrorCode } from "../../client/request/gramme-error.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { DirectoryError } from "../../server/disk/directory/directory-error.ts";
-import { MissingPackageError } from "../../server/disk/engines/optional-package.ts";
+import { MissingPackageError } from "../../server/optional-package.ts";
 import { SettingsError } from "../../server/config/settings-error.ts";
 import { CommandError, EXIT, exitCodeOf, type ExitCode } from "./exit-codes.ts";
 import { printJson, printStderr, printError } from "./output.ts";
@@ -51,6 +52,9 @@ export function exitCodeOfError(error: unknown): ExitCode {
 
 function failureOf(error: unknown): Failure {
   if (error instanceof GrammeError) return fromGrammeError(error);
+  if (error instanceof BackupError) {
+    return failureOf(new CommandError(EXIT[error.problem], error.message, error.hint));
+  }
   if (error instanceof CommandError) {
     const code = error.exitCode === EXIT.unavailable ? "UNAVAILABLE" : "INVALID_ARGUMENT";
     return createFailure(error.exitCode, code, error.message, error.hint);

@@ -20,7 +20,7 @@ import type { ScrubResult } from "../../core/storage/log/scrub.ts";
 import type { StoreMark } from "../../core/storage/store-mark.ts";
 import { DirectoryError, systemErrorCode, errorMessage } from "./directory/directory-error.ts";
 import { lmdbEngine } from "./engines/lmdb-engine.ts";
-import { MissingPackageError } from "./engines/optional-package.ts";
+import { MissingPackageError } from "../optional-package.ts";
 import { OrderedEngine } from "./engines/ordered-engine.ts";
 import { OrderedScrub } from "./engines/ordered-scrub.ts";
 import { openStore } from "./engines/ordered-store.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, open } from "gramme";
-import type { BackupBackend } from "#src/cli/backup/archive/key-client.ts";
+import type { BackupBackend } from "#src/backup/archive/key-client.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { backUp } from "../../support/backups.ts";

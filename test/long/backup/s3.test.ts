@@ -7,7 +7,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { S3Client } from "@bradenmacdonald/s3-lite-client";
-import { S3Store } from "#src/cli/backup/storage/s3-store.ts";
+import { S3Store } from "#src/backup/storage/s3-store.ts";
 import { open, text } from "#src/index.ts";
 import { newDirectory } from "../../support/backups.ts";
 import { gramme, RunningProcess } from "../../support/clusters/cli.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { sumOf } from "#src/cli/backup/archive/manifest.ts";
+import { sumOf } from "#src/backup/archive/manifest.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";

@@ -10,7 +10,7 @@
  * LMDB allows several processes to open one directory, so the caller must lock it.
  */
 import type * as Lmdb from "lmdb";
-import { importOptional, specifierForWorker } from "./optional-package.ts";
+import { importOptional, specifierForWorker } from "../../optional-package.ts";
 import { asBuffer, LibraryRanges } from "./library-ranges.ts";
 import type { EngineDatabase, EngineKeyRange, StorageEngine } from "./storage-engine.ts";
 

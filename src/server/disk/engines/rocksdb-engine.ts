@@ -13,7 +13,7 @@
 import { existsSync, readdirSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import type { SyncKind } from "../../../core/storage/engine.ts";
-import { importOptional, MissingPackageError, specifierForWorker } from "./optional-package.ts";
+import { importOptional, MissingPackageError, specifierForWorker } from "../../optional-package.ts";
 import { asBuffer, type GetRangeOptions, LibraryRanges } from "./library-ranges.ts";
 import type { EngineDatabase, EngineEntry, StorageEngine } from "./storage-engine.ts";
 

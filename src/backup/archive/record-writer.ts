@@ -1,13 +1,13 @@
 /** Writes the records of a restore directly to their replicas. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { MOVE_RETRY_DELAY_MS } from "../../../client/scan/read-replica.ts";
-import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
-import { headerKeyOf, type Key } from "../../../core/model/ring/key.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import { DEFAULT_CONFIG } from "../../../core/protocol/config.ts";
-import { type BlockRow, sizeOfRows } from "../../../core/stream/block.ts";
-import type { BulkMergeResult } from "../../../core/wire/bulk-codec.ts";
-import { FRAME_OVERHEAD_BYTES } from "../../../core/wire/frame.ts";
+import { MOVE_RETRY_DELAY_MS } from "../../client/scan/read-replica.ts";
+import type { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
+import { type BlockRow, sizeOfRows } from "../../core/stream/block.ts";
+import type { BulkMergeResult } from "../../core/wire/bulk-codec.ts";
+import { FRAME_OVERHEAD_BYTES } from "../../core/wire/frame.ts";
 import { FRAGMENT_BYTES_MAX, splitRecord } from "./record-fragments.ts";
 import { sendInBlocks } from "./send-in-blocks.ts";
 

@@ -11,9 +11,9 @@
 import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes } from "node:crypto";
 import { promisify } from "node:util";
 import { constants, gunzip, gzip } from "node:zlib";
-import { ByteReader, bytesEqual, ByteWriter } from "../../../core/base/bytes.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
-import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
+import { ByteReader, bytesEqual, ByteWriter } from "../../core/base/bytes.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 
 export interface ArchivedRow extends KeyRecord {
   /** The cluster time of the row's journal entry. It is absent in a base backup. */

@@ -1,6 +1,6 @@
 /** Reads every partition of the cluster, a few at a time, although buckets may move. */
-import type { RowBackend } from "../../../client/scan/row-backend.ts";
-import type { Layout } from "../../../core/model/ring/layout.ts";
+import type { RowBackend } from "../../client/scan/row-backend.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 
 export interface PartitionWalk {
   /** The moves of other buckets are ignored. */

@@ -1,6 +1,6 @@
 /** Checks every object that a restore may need, and counts the keys as a restore does. */
 import * as v from "valibot";
-import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
+import { mapConcurrent } from "../../client/request/map-concurrent.ts";
 import { type Archive, DamagedObjectError } from "./archive.ts";
 import { listObjects, namesOf, readBases, readPeriods, type RecoverablePeriod } from "./chains.ts";
 import type { Manifest } from "./manifest.ts";

@@ -1,14 +1,17 @@
 /** The error type for a backup, verification or restore that cannot continue. */
-import { CommandError, EXIT } from "../../shared/exit-codes.ts";
 
 export type BackupErrorKind = "usage" | "storage" | "damaged" | "unavailable";
 
-export class BackupError extends CommandError {
+export class BackupError extends Error {
+  override readonly name = "BackupError";
   readonly problem: BackupErrorKind;
+  /** The suggested next step, or empty if the message is enough. */
+  readonly hint: string;
 
   constructor(problem: BackupErrorKind, message: string, hint = "") {
-    super(EXIT[problem], message, hint);
+    super(message);
     this.problem = problem;
+    this.hint = hint;
   }
 }
 

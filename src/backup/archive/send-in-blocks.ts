@@ -1,5 +1,5 @@
 /** Passes the items of a restore through the window of a stream (see `core/stream/`). */
-import { StreamWindow } from "../../../core/stream/stream-window.ts";
+import { StreamWindow } from "../../core/stream/stream-window.ts";
 
 const BLOCK_BYTES: number = 128 * 1024;
 /** A key costs a quorum read and a write on each replica, however small it is. */

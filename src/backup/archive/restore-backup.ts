@@ -11,21 +11,21 @@
  * deletes each key that has a value in the cluster and none in the backup.
  */
 import { randomBytes } from "node:crypto";
-import { GrammeError } from "../../../client/request/gramme-error.ts";
-import { PartitionKeys } from "../../../client/scan/partition-keys.ts";
-import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
-import { ScanFailure } from "../../../client/scan/scan-failure.ts";
-import type { Actor } from "../../../core/model/causality/actor.ts";
-import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
-import { type CausalRecord, EMPTY_RECORD } from "../../../core/model/causality/record.ts";
-import { isDead } from "../../../core/model/causality/register.ts";
-import { hasMarker } from "../../../core/model/crdt/data-type.ts";
-import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
-import { isSelected } from "../../../core/model/ring/tuple.ts";
-import { LISTED_ROWS_MAX, listingPosition } from "../../../core/storage/key-listing.ts";
-import { sizeOfRows } from "../../../core/stream/block.ts";
-import { ALL_BUCKETS } from "../../../core/replication/journal/entry.ts";
-import { CONSUMERS_BUCKET } from "../../../core/replication/journal/reads.ts";
+import { GrammeError } from "../../client/request/gramme-error.ts";
+import { PartitionKeys } from "../../client/scan/partition-keys.ts";
+import type { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import { ScanFailure } from "../../client/scan/scan-failure.ts";
+import type { Actor } from "../../core/model/causality/actor.ts";
+import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
+import { isDead } from "../../core/model/causality/register.ts";
+import { hasMarker } from "../../core/model/crdt/data-type.ts";
+import { bucketOf, type Key } from "../../core/model/ring/key.ts";
+import { isSelected } from "../../core/model/ring/tuple.ts";
+import { LISTED_ROWS_MAX, listingPosition } from "../../core/storage/key-listing.ts";
+import { sizeOfRows } from "../../core/stream/block.ts";
+import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
+import { CONSUMERS_BUCKET } from "../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type BackupBackend, KeyClient } from "./key-client.ts";
 import { DAMAGED_LISTED_MAX, isIncomplete, lostRows, printableKey } from "./manifest.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
-import { CausalRecord, EMPTY_RECORD } from "../../../core/model/causality/record.ts";
-import { visibleText } from "../../../core/model/crdt/stored-parts.ts";
+import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
+import { CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
+import { visibleText } from "../../core/model/crdt/stored-parts.ts";
 import { splitRecord } from "./record-fragments.ts";
 import { planRestore } from "./restore-plan.ts";
 import {
@@ -13,7 +13,7 @@ import {
   expireAfter,
   put,
   remove,
-} from "../../../core/model/crdt/single-row.fixture.ts";
+} from "../../core/model/crdt/single-row.fixture.ts";
 
 const NOW = 1_000;
 

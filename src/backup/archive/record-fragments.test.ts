@@ -1,17 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import { Random } from "../../../core/base/random.ts";
-import type { CausalContext } from "../../../core/model/causality/context.ts";
-import { contains, EMPTY_CONTEXT, createEntry } from "../../../core/model/causality/context.ts";
-import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
-import type { Dot } from "../../../core/model/causality/record.ts";
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
+import { Random } from "../../core/base/random.ts";
+import type { CausalContext } from "../../core/model/causality/context.ts";
+import { contains, EMPTY_CONTEXT, createEntry } from "../../core/model/causality/context.ts";
+import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
+import type { Dot } from "../../core/model/causality/record.ts";
 import {
   EMPTY_RECORD,
   putDelta,
   CausalRecord,
   REGISTER,
-} from "../../../core/model/causality/record.ts";
+} from "../../core/model/causality/record.ts";
 import { splitRecord } from "./record-fragments.ts";
 
 function joined(fragments: readonly Uint8Array[]): CausalRecord {

@@ -16,12 +16,12 @@
  * A new write has the backup's content under the dots of a new actor, and covers the current
  * record. It stores a counter as its total, so that repeating the write cannot add it twice.
  */
-import { bytesEqual } from "../../../core/base/bytes.ts";
-import type { Actor } from "../../../core/model/causality/actor.ts";
-import { createEntry, joinContexts } from "../../../core/model/causality/context.ts";
-import { resetsFor } from "../../../core/model/causality/counter.ts";
-import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
-import { TICK_MAX } from "../../../core/model/causality/hybrid-time.ts";
+import { bytesEqual } from "../../core/base/bytes.ts";
+import type { Actor } from "../../core/model/causality/actor.ts";
+import { createEntry, joinContexts } from "../../core/model/causality/context.ts";
+import { resetsFor } from "../../core/model/causality/counter.ts";
+import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
+import { TICK_MAX } from "../../core/model/causality/hybrid-time.ts";
 import {
   type Dot,
   CausalRecord,
@@ -31,7 +31,7 @@ import {
   KEY_TTL,
   MARKER,
   REGISTER,
-} from "../../../core/model/causality/record.ts";
+} from "../../core/model/causality/record.ts";
 import {
   expiringPayload,
   distinctPayload,
@@ -42,7 +42,7 @@ import {
   registerValue,
   type Sibling,
   siblingsOf,
-} from "../../../core/model/causality/register.ts";
+} from "../../core/model/causality/register.ts";
 import { FRAGMENT_BYTES_MAX, splitRecord } from "./record-fragments.ts";
 
 export interface RestorePlanInput {

@@ -10,11 +10,11 @@ import { randomBytes, randomInt, randomUUID } from "node:crypto";
 import { type FileHandle, open, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { bytesEqual } from "../../../core/base/bytes.ts";
-import { hash32OfString } from "../../../core/base/hashes/hash.ts";
-import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
-import { type Key, headerKeyOf } from "../../../core/model/ring/key.ts";
-import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
+import { bytesEqual } from "../../core/base/bytes.ts";
+import { hash32OfString } from "../../core/base/hashes/hash.ts";
+import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
+import { type Key, headerKeyOf } from "../../core/model/ring/key.ts";
+import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 import { BackupError, withFileErrors } from "../storage/backup-error.ts";
 import { decodeObject, encodeObject, ENCRYPTION_KEY_BYTES } from "./object-codec.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { WINDOW_BYTES_MAX } from "../../../core/stream/stream-window.ts";
+import { WINDOW_BYTES_MAX } from "../../core/stream/stream-window.ts";
 import { sendInBlocks } from "./send-in-blocks.ts";
 
 /** Each item is its own size. */

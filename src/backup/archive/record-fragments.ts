@@ -10,12 +10,12 @@
  * replica that has only some fragments still has a valid record: it has not seen the other dots
  * yet.
  */
-import type { CausalContext, ContextEntry } from "../../../core/model/causality/context.ts";
-import { contextOf, createEntry } from "../../../core/model/causality/context.ts";
-import { compareActors } from "../../../core/model/causality/actor.ts";
-import { decodeRecord, encodeRecord } from "../../../core/model/causality/record-codec.ts";
-import type { Dot } from "../../../core/model/causality/record.ts";
-import { CausalRecord } from "../../../core/model/causality/record.ts";
+import type { CausalContext, ContextEntry } from "../../core/model/causality/context.ts";
+import { contextOf, createEntry } from "../../core/model/causality/context.ts";
+import { compareActors } from "../../core/model/causality/actor.ts";
+import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
+import type { Dot } from "../../core/model/causality/record.ts";
+import { CausalRecord } from "../../core/model/causality/record.ts";
 
 /** A node accepts frames of at least twice this size. */
 export const FRAGMENT_BYTES_MAX: number = 8 * 1024 * 1024;

@@ -8,14 +8,14 @@ import {
   formatCursor,
   JournalReader,
   type JournalBatch,
-} from "../../../client/journal/journal-reader.ts";
-import type { RowBackend } from "../../../client/scan/row-backend.ts";
-import { bytesEqual } from "../../../core/base/bytes.ts";
-import { digestOf } from "../../../core/model/causality/record-codec.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import type { KnownCopysets } from "../../../core/replication/journal/copyset-history.ts";
-import { ALL_BUCKETS } from "../../../core/replication/journal/entry.ts";
-import { BACKUP_CONSUMER, isConsumerProgress } from "../../../core/replication/journal/reads.ts";
+} from "../../client/journal/journal-reader.ts";
+import type { RowBackend } from "../../client/scan/row-backend.ts";
+import { bytesEqual } from "../../core/base/bytes.ts";
+import { digestOf } from "../../core/model/causality/record-codec.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { KnownCopysets } from "../../core/replication/journal/copyset-history.ts";
+import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
+import { BACKUP_CONSUMER, isConsumerProgress } from "../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import type { Archive } from "./archive.ts";
 import { bucketsIn } from "./base-scan.ts";

@@ -1,7 +1,7 @@
 /** Decides whether a base backup has read enough nodes to have every acknowledged write. */
-import type { Layout } from "../../../core/model/ring/layout.ts";
-import { type NodeId, nodeOf } from "../../../core/model/ring/node-id.ts";
-import type { KnownCopysets } from "../../../core/replication/journal/copyset-history.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
+import type { KnownCopysets } from "../../core/replication/journal/copyset-history.ts";
 
 /**
  * `unread` are the owners of a partition whose rows are missing, and the other members whose hints

@@ -1,7 +1,7 @@
 /** Stores objects under a prefix of an S3 bucket. It reads the standard `AWS_` variables. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { S3Client, S3Errors } from "@bradenmacdonald/s3-lite-client";
-import { bytesEqual } from "../../../core/base/bytes.ts";
+import { bytesEqual } from "../../core/base/bytes.ts";
 import { BackupError } from "./backup-error.ts";
 import type { ObjectStore } from "./object-store.ts";
 

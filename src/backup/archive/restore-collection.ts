@@ -16,14 +16,14 @@
  * random. A later restore recognizes the marker of such a write, and can repeat its chunks.
  */
 import { createHash, randomBytes } from "node:crypto";
-import type { ActorId } from "../../../core/model/causality/actor.ts";
+import type { ActorId } from "../../core/model/causality/actor.ts";
 import {
   type CausalRecord,
   type Dot,
   MARKER,
   compareDots,
-} from "../../../core/model/causality/record.ts";
-import { isDead } from "../../../core/model/causality/register.ts";
+} from "../../core/model/causality/record.ts";
+import { isDead } from "../../core/model/causality/register.ts";
 import type { SavedKey } from "./snapshot.ts";
 
 export type CollectionPlan =

@@ -3,15 +3,15 @@
  * is written last, so a base backup without a manifest is unfinished.
  */
 import * as v from "valibot";
-import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
-import { bucketOf, isOrdered, type Key, userKeyOf } from "../../../core/model/ring/key.ts";
+import { fromBinary, toBinary } from "../../core/base/utf8.ts";
+import { bucketOf, isOrdered, type Key, userKeyOf } from "../../core/model/ring/key.ts";
 import {
   type CatalogueEntry,
   changedSettings,
   checkCatalogue,
-} from "../../../core/model/ring/catalogue.ts";
-import { BUCKET_SETTINGS_CHANGE } from "../../../net/admin-methods.ts";
-import { formatUserKey } from "../../../core/model/ring/tuple.ts";
+} from "../../core/model/ring/catalogue.ts";
+import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-methods.ts";
+import { formatUserKey } from "../../core/model/ring/tuple.ts";
 
 /** The maximum number of unreadable rows that a manifest lists. */
 export const DAMAGED_LISTED_MAX = 1_000;

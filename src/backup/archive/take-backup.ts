@@ -5,9 +5,9 @@
  * scan may have seen in part, so merging both gives the state at the end of the scan.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
-import { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
-import type { RowBackend } from "../../../client/scan/row-backend.ts";
+import { mapConcurrent } from "../../client/request/map-concurrent.ts";
+import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import type { RowBackend } from "../../client/scan/row-backend.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type Archive, DamagedObjectError } from "./archive.ts";
 import { BaseScan, type BaseScanOptions } from "./base-scan.ts";

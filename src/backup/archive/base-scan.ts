@@ -9,19 +9,19 @@
  * partial backup is allowed. Each pack lists the finished partitions, so a scan can be resumed.
  * A finished partition is read again if a bucket has moved into it.
  */
-import { PartitionBlocks } from "../../../client/scan/partition-blocks.ts";
-import type { ReadFailure } from "../../../client/scan/read-replica.ts";
-import { type NodeSource, ReplicaWalker } from "../../../client/scan/replica-walker.ts";
-import type { RetryingCalls } from "../../../client/scan/retrying-calls.ts";
-import { streamReplica } from "../../../client/scan/stream-replica.ts";
-import { isTombstoneRecord } from "../../../core/model/causality/record-codec.ts";
-import type { CatalogueEntry } from "../../../core/model/ring/catalogue.ts";
-import { type Key, kindOf } from "../../../core/model/ring/key.ts";
-import type { Layout } from "../../../core/model/ring/layout.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import type { KnownCopysets } from "../../../core/replication/journal/copyset-history.ts";
-import type { KeyRecord } from "../../../core/wire/bulk-codec.ts";
-import { VERSION } from "../../../server/version.ts";
+import { PartitionBlocks } from "../../client/scan/partition-blocks.ts";
+import type { ReadFailure } from "../../client/scan/read-replica.ts";
+import { type NodeSource, ReplicaWalker } from "../../client/scan/replica-walker.ts";
+import type { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import { streamReplica } from "../../client/scan/stream-replica.ts";
+import { isTombstoneRecord } from "../../core/model/causality/record-codec.ts";
+import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
+import { type Key, kindOf } from "../../core/model/ring/key.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { KnownCopysets } from "../../core/replication/journal/copyset-history.ts";
+import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
+import { VERSION } from "../../server/version.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import type { Archive } from "./archive.ts";
 import { type BaseId, packName } from "./chains.ts";

@@ -3,18 +3,18 @@
  * retries, because a majority of replicas may be restarting. Once the retries run out, later
  * requests get one attempt each until one succeeds.
  */
-import { RECORD_QUERY, storedRecordOf } from "../../../client/api/collections/collection-handle.ts";
-import type { Backend } from "../../../client/request/backend.ts";
-import { Call, type SuccessOutcome, type CallScope } from "../../../client/request/call.ts";
-import { defaultMode } from "../../../client/request/declared-settings.ts";
-import { GrammeError } from "../../../client/request/gramme-error.ts";
-import type { RowBackend } from "../../../client/scan/row-backend.ts";
-import { RatioBudget } from "../../../core/base/ratio-budget.ts";
-import type { CausalRecord } from "../../../core/model/causality/record.ts";
-import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import { clientRequest, type ClientRequestInit } from "../../../core/protocol/requests.ts";
-import { CONSUMERS_BUCKET, FROM_NOW } from "../../../core/replication/journal/reads.ts";
+import { RECORD_QUERY, storedRecordOf } from "../../client/api/collections/collection-handle.ts";
+import type { Backend } from "../../client/request/backend.ts";
+import { Call, type SuccessOutcome, type CallScope } from "../../client/request/call.ts";
+import { defaultMode } from "../../client/request/declared-settings.ts";
+import { GrammeError } from "../../client/request/gramme-error.ts";
+import type { RowBackend } from "../../client/scan/row-backend.ts";
+import { RatioBudget } from "../../core/base/ratio-budget.ts";
+import type { CausalRecord } from "../../core/model/causality/record.ts";
+import { bucketOf, type Key } from "../../core/model/ring/key.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { clientRequest, type ClientRequestInit } from "../../core/protocol/requests.ts";
+import { CONSUMERS_BUCKET, FROM_NOW } from "../../core/replication/journal/reads.ts";
 
 /** The cluster access that backup and restore need. `RemoteClient` provides it. */
 export interface BackupBackend extends Backend, RowBackend {}

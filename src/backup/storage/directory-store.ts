@@ -6,7 +6,7 @@ import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { link, open, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { createDirectory } from "../../../net/fs/create-directory.ts";
+import { createDirectory } from "../../net/fs/create-directory.ts";
 import { systemErrorCode, withFileErrors } from "./backup-error.ts";
 import type { ObjectStore } from "./object-store.ts";
 

@@ -1,6 +1,6 @@
 /**
- * Loads the RocksDB and LMDB packages on demand. They contain native code, so they are optional
- * peer dependencies that the operator installs only for the chosen engine.
+ * Loads optional peer dependencies on demand. They are large or contain native code, so the
+ * operator installs only those that are needed.
  */
 export class MissingPackageError extends Error {
   override readonly name = "MissingPackageError";
@@ -15,7 +15,7 @@ export class MissingPackageError extends Error {
   }
 }
 
-/** Bundlers must leave this import alone: the package is either missing or has native code. */
+/** Bundlers must leave this import alone: the package may be missing or have native code. */
 export async function importOptional<Package>(packageName: string): Promise<Package> {
   try {
     return (await import(/* webpackIgnore: true */ /* @vite-ignore */ packageName)) as Package;
