@@ -15,7 +15,8 @@ COPY . .
 RUN mkdir /packed && npm pack --loglevel warn --pack-destination /packed
 
 # `npm install TARBALL` would ignore the lock file, so the tarball is unpacked next to it instead.
-# RocksDB is an optional peer dependency. npm selects its binary for the C library of this image.
+# RocksDB and AWS's credential provider are optional peer dependencies. npm selects the binary of
+# RocksDB for the C library of this image.
 WORKDIR /opt/gramme
 RUN cat /packed/*.tgz \
     | node -e 'process.stdin.pipe(require("node:zlib").createGunzip()).pipe(process.stdout)' \
@@ -23,9 +24,11 @@ RUN cat /packed/*.tgz \
   && cp /source/package-lock.json /source/.npmrc . \
   && npm ci --omit dev --ignore-scripts --no-audit \
   && rocksdb=@harperfast/rocksdb-js \
-  && version=$(node --print "require('./package.json').peerDependencies['$rocksdb']") \
-  && npm pkg delete "peerDependencies.$rocksdb" "peerDependenciesMeta.$rocksdb" \
-  && npm install --omit dev --ignore-scripts --no-audit "$rocksdb@$version" \
+  && rocksdb=$rocksdb@$(node --print "require('./package.json').peerDependencies['$rocksdb']") \
+  && aws=@aws-sdk/credential-provider-node \
+  && aws=$aws@$(node --print "require('./package.json').devDependencies['$aws']") \
+  && npm pkg delete peerDependencies peerDependenciesMeta \
+  && npm install --save-prod --omit dev --ignore-scripts --no-audit "$rocksdb" "$aws" \
   && rm package-lock.json .npmrc \
   && chmod 755 dist/bin/gramme.js
 

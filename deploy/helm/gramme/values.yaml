@@ -160,9 +160,11 @@ backup:
   s3:
     # s3://BUCKET/PREFIX
     url: ""
-    # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_REGION and
-    # AWS_ENDPOINT_URL.
+    # A Secret with any of AWS_REGION, AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and
+    # AWS_SECRET_ACCESS_KEY. Without keys, the pod uses its own role or that of its machine.
     existingSecret: ""
+    # An existing ServiceAccount that has an IAM role.
+    serviceAccountName: ""
   # A Secret whose entry `key` has 64 hexadecimal digits. Without it, backups are not encrypted.
   encryptionKeySecret: ""
   # The time between base backups.

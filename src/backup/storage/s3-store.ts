@@ -4,6 +4,11 @@ import { S3Client, S3Errors } from "@bradenmacdonald/s3-lite-client";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { BackupError } from "./backup-error.ts";
 import type { ObjectStore } from "./object-store.ts";
+import {
+  findCredentialProvider,
+  type S3CredentialProvider,
+  type S3Credentials,
+} from "./s3-credentials.ts";
 
 const TRIES_MAX = 6;
 const FIRST_PAUSE_MS = 250;
@@ -11,39 +16,29 @@ const FIRST_PAUSE_MS = 250;
 const TRANSIENT_STATUSES = [408, 409, 429];
 const PRECONDITION_FAILED = 412;
 const HINT =
-  "check that the bucket exists, and check AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID and " +
-  "AWS_SECRET_ACCESS_KEY";
+  "check that the bucket exists, and check AWS_ENDPOINT_URL, AWS_REGION and the credentials";
 
 export class S3Store implements ObjectStore {
   readonly location: string;
-  readonly #client: S3Client;
+  readonly #env: NodeJS.ProcessEnv;
+  readonly #bucket: string;
   /** Empty, or ends with a slash. */
   readonly #prefix: string;
+  #provider: Promise<S3CredentialProvider> | undefined = undefined;
 
   /** `url` has the form `s3://bucket/prefix`. */
   constructor(url: string, env: NodeJS.ProcessEnv) {
     const [bucket = "", ...path] = url.slice("s3://".length).split("/").filter(Boolean);
     this.location = url;
     this.#prefix = path.map((part) => `${part}/`).join("");
-    const { AWS_ACCESS_KEY_ID: accessKey, AWS_SECRET_ACCESS_KEY: secretKey } = env;
-    if (!accessKey || !secretKey) {
-      const hint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
-      throw new BackupError("usage", `${url}: the credentials are missing`, hint);
-    }
-    const region = env["AWS_REGION"] || "us-east-1";
-    const endPoint = env["AWS_ENDPOINT_URL"] || `https://s3.${region}.amazonaws.com`;
-    const sessionToken = env["AWS_SESSION_TOKEN"] ?? "";
-    try {
-      this.#client = new S3Client({ endPoint, region, bucket, accessKey, secretKey, sessionToken });
-    } catch (error) {
-      throw new BackupError("usage", `${url}: ${(error as Error).message}`, HINT);
-    }
+    this.#bucket = bucket;
+    this.#env = env;
   }
 
   list(): Promise<readonly string[]> {
-    return this.#retry(async () => {
+    return this.#retry(async (client) => {
       const names: string[] = [];
-      for await (const { key } of this.#client.listObjects({ prefix: this.#prefix })) {
+      for await (const { key } of client.listObjects({ prefix: this.#prefix })) {
         // Consoles create an empty object for a folder.
         if (key !== this.#prefix) names.push(key.slice(this.#prefix.length));
       }
@@ -52,9 +47,9 @@ export class S3Store implements ObjectStore {
   }
 
   get(name: string): Promise<Uint8Array | undefined> {
-    return this.#retry(async () => {
+    return this.#retry(async (client) => {
       try {
-        const response = await this.#client.getObject(this.#prefix + name);
+        const response = await client.getObject(this.#prefix + name);
         return new Uint8Array(await response.arrayBuffer());
       } catch (error) {
         if (error instanceof S3Errors.ServerError && error.code === "NoSuchKey") return undefined;
@@ -64,9 +59,9 @@ export class S3Store implements ObjectStore {
   }
 
   async create(name: string, bytes: Uint8Array): Promise<boolean> {
-    const isCreated = await this.#retry(async () => {
+    const isCreated = await this.#retry(async (client) => {
       try {
-        await this.#client.makeRequest({
+        await client.makeRequest({
           method: "PUT",
           objectName: this.#prefix + name,
           headers: new Headers({ "If-None-Match": "*" }),
@@ -85,14 +80,33 @@ export class S3Store implements ObjectStore {
   }
 
   delete(name: string): Promise<void> {
-    return this.#retry(() => this.#client.deleteObject(this.#prefix + name));
+    return this.#retry((client) => client.deleteObject(this.#prefix + name));
   }
 
-  async #retry<T>(request: () => Promise<T>): Promise<T> {
+  /** A client holds no connection and has fixed credentials, so each attempt gets a new one. */
+  #createClient(credentials: S3Credentials): S3Client {
+    const region = this.#env["AWS_REGION"] || "us-east-1";
+    try {
+      return new S3Client({
+        endPoint: this.#env["AWS_ENDPOINT_URL"] || `https://s3.${region}.amazonaws.com`,
+        region,
+        bucket: this.#bucket,
+        accessKey: credentials.accessKeyId,
+        secretKey: credentials.secretAccessKey,
+        sessionToken: credentials.sessionToken ?? "",
+      });
+    } catch (error) {
+      throw new BackupError("usage", `${this.location}: ${(error as Error).message}`, HINT);
+    }
+  }
+
+  async #retry<T>(request: (client: S3Client) => Promise<T>): Promise<T> {
+    const provider = await (this.#provider ??= findCredentialProvider(this.location, this.#env));
     for (let tries = 1; ; tries++) {
       try {
-        return await request();
+        return await request(this.#createClient(await provider()));
       } catch (error) {
+        if (error instanceof BackupError) throw error;
         if (tries < TRIES_MAX && isTransient(error)) await sleep(FIRST_PAUSE_MS * 2 ** (tries - 1));
         else throw new BackupError("storage", `${this.location}: ${describe(error)}`, HINT);
       }
@@ -104,7 +118,7 @@ function statusOf(error: unknown): number | undefined {
   return error instanceof S3Errors.ServerError ? error.statusCode : undefined;
 }
 
-/** An error that does not come from the client library is a network failure. */
+/** Any error from outside the client library is a network failure or a failed renewal. */
 function isTransient(error: unknown): boolean {
   const status = statusOf(error);
   if (status === undefined) return !(error instanceof S3Errors.S3Error);

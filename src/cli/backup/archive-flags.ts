@@ -18,8 +18,9 @@ export interface SnapshotFlags extends ArchiveFlags {
 }
 
 const LOCATION_HELP = `
-The location is a directory or s3://BUCKET/PREFIX. S3 uses AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
-and optionally AWS_SESSION_TOKEN, AWS_REGION and AWS_ENDPOINT_URL.`;
+The location is a directory or s3://BUCKET/PREFIX. S3 uses AWS_ACCESS_KEY_ID and
+AWS_SECRET_ACCESS_KEY, or else an instance role or a web identity. It also reads AWS_SESSION_TOKEN,
+AWS_REGION and AWS_ENDPOINT_URL.`;
 
 export function archiveFlags(command: Command, verb: string): Command {
   return command

@@ -413,6 +413,13 @@ test("chart: a backup to S3 takes its credentials from a Secret", helm, async ()
   assert.doesNotMatch(JSON.stringify(spec), /persistentVolumeClaim/);
 });
 
+test("chart: a backup to S3 can use the role of a ServiceAccount", helm, async () => {
+  const values = "backup.enabled=true,backup.s3.url=s3://b,backup.s3.serviceAccountName=role";
+  const { spec } = find(await render(`--set=${values}`), "Deployment", "gramme-backup");
+  assert.match(JSON.stringify(spec.template.spec), /"serviceAccountName":"role"/);
+  assert.equal(spec.template.spec.containers[0]!.envFrom, undefined);
+});
+
 test("chart: includes the alerts and the dashboard", helm, async () => {
   const manifests = await render(ALL_FEATURES);
   const read = (file: string): string => readFileSync(`deploy/monitoring/${file}`, "utf8");
@@ -452,7 +459,7 @@ test("chart: rejects values that are invalid or would have no effect", helm, asy
     ["persistence.engine=memory", /engine.* must be one of/],
     ["backup.enabled=true", /requires either backup.claimName/],
     ["restore.enabled=true", /requires either backup.claimName/],
-    ["backup.s3.url=s3://backups", /require each other/],
+    ["backup.s3.existingSecret=s3", /require backup.s3.url/],
     ["backup.retention=7days", /not match pattern/],
   ] as const) {
     // The message of the error starts with the command, which contains the values.

@@ -203,6 +203,9 @@ the `command` of the CLI, and its further `args`.
   {{- $args = concat $args (list "--encryption-key-file" "/etc/gramme/backup/key") -}}
 {{- end -}}
 {{ include "gramme.pod" .root }}
+{{- with $backup.s3.serviceAccountName }}
+serviceAccountName: {{ quote . }}
+{{- end }}
 automountServiceAccountToken: false
 containers:
   - name: {{ .command }}

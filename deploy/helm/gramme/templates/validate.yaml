@@ -60,8 +60,8 @@
 {{- if and (or $backup.enabled .Values.restore.enabled) (eq (empty $backup.claimName) (empty $backup.s3.url)) -}}
   {{- fail "a backup or restore requires either backup.claimName, the name of an existing PersistentVolumeClaim, or backup.s3.url" -}}
 {{- end -}}
-{{- if ne (empty $backup.s3.url) (empty $backup.s3.existingSecret) -}}
-  {{- fail "backup.s3.url and backup.s3.existingSecret require each other" -}}
+{{- if and (empty $backup.s3.url) (or $backup.s3.existingSecret $backup.s3.serviceAccountName) -}}
+  {{- fail "backup.s3.existingSecret and backup.s3.serviceAccountName require backup.s3.url" -}}
 {{- end -}}
 {{- if and .Values.restore.enabled .Release.IsUpgrade -}}
   {{- fail "restore.enabled is only for helm template, because every upgrade would repeat the restore" -}}
