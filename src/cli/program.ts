@@ -57,6 +57,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./kv/compare-and-set.ts")).defineCompareAndSet,
     },
     {
+      name: "batch",
+      summary: "Store several values, each on its own",
+      load: async () => (await import("./kv/batch.ts")).defineBatch,
+    },
+    {
       name: "atomic-batch",
       summary: "Write several keys of one partition, all or none",
       load: async () => (await import("./kv/atomic-batch.ts")).defineAtomicBatch,

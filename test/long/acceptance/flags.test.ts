@@ -28,6 +28,7 @@ const CLUSTER_COMMANDS = [...FLAGS.keys()].filter((path) => {
 /** Arguments that get a command as far as its connection. Others get "x" for each required one. */
 const ARGUMENTS: Readonly<Record<string, readonly string[]>> = {
   "atomic-batch": ["delete", "[1]"],
+  batch: ["x", "x"],
   range: ["[1]"],
   import: ["-"],
   export: ["-"],
@@ -75,6 +76,7 @@ test("flags: request flags take effect with one of three replicas left", async (
       rejected: readonly string[],
     ])[] = [
       ["put new value -w 1", /^0/, ["-w 2", "--pw 2", "--session"]],
+      ["batch new value -w 1", /^0/, ["--pw 2", "--session"]],
       ["import - -w 1", /^0/, ["-w 2", "--pw 2", "--session"]],
       [
         'atomic-batch delete ["a"] put ["a",1] v -r 1 -w 1',
