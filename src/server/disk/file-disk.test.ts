@@ -5,8 +5,9 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { type AppendResult, type DiskError, UNREADABLE } from "../../core/storage/disk.ts";
 import { DirectoryError } from "./directory/directory-error.ts";
+import { SYNCS_DIRECTORIES } from "./directory/ensure-directory.ts";
 import type { FileSyscalls } from "./file-state.ts";
-import { FileDisk, type FileDiskOptions } from "./file-disk.ts";
+import { FileDisk, type FileDiskOptions, HAS_DURABLE_WRITES } from "./file-disk.ts";
 import { temporaryDirectory } from "./temporary-directory.fixture.ts";
 
 /** Returns the real system calls with some of them replaced. */
@@ -183,6 +184,7 @@ async function fillUp(path: string): Promise<void> {
 }
 
 test("file disk: combines an append and a sync into one durable write to preallocated space", async (t) => {
+  if (!HAS_DURABLE_WRITES) return t.skip("only Linux uses O_DSYNC");
   const made: string[] = [];
   const real = calls({});
   const watched = calls({
@@ -336,6 +338,7 @@ test("file disk: after the first failure, operations return the same error witho
     [{ fsync: (_, callback) => void setImmediate(callback, failure("EIO")) }, /sync .*gramme-disk/],
   ];
   for (const [replaced, expected] of failing) {
+    if (replaced.fsync !== undefined && !SYNCS_DIRECTORIES) continue;
     let count = 0;
     const watched = Object.entries(calls(replaced)).map(([name, call]) => {
       const counted = (...provided: unknown[]): unknown => {
@@ -382,6 +385,7 @@ test("file disk: reports a read error as UNREADABLE, not as missing bytes", asyn
 });
 
 test("file disk: syncs the directory only after a file is created or deleted", async (t) => {
+  if (!SYNCS_DIRECTORIES) return t.skip("Windows cannot sync a directory");
   const synced: string[] = [];
   const real = calls({});
   const watched = calls({
@@ -483,7 +487,7 @@ test("file disk: leaks no descriptor when a read and an append open a file concu
   await answered<unknown>((callback) => disk.close(callback));
   assert.equal(
     openCount,
-    -1,
+    SYNCS_DIRECTORIES ? -1 : 0,
     "the directory descriptor, whose open was not counted, is closed too",
   );
 });
@@ -565,7 +569,8 @@ test("file disk: asserts on invalid file names and path traversal", (t) => {
 test("file disk: rejects a path that is not a directory, naming the path and a remedy", (t) => {
   const path = join(temporaryDirectory(t), "file");
   fs.writeFileSync(path, "");
-  for (const wrong of [path, join(path, "below")]) {
+  // Windows reports a path below a file as missing.
+  for (const wrong of process.platform === "win32" ? [path] : [path, join(path, "below")]) {
     assert.throws(
       () => new FileDisk(wrong),
       (error) => {

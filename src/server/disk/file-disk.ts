@@ -2,8 +2,8 @@
  * Implements the `Disk` interface on a real directory.
  *
  *     append   one write at the end of the file, continued after a short write; if a sync is queued
- *              behind it, one O_DSYNC write into preallocated space; on a full disk, the file is
- *              truncated to its previous length
+ *              behind it, one O_DSYNC write into preallocated space (on Linux); on a full disk, the
+ *              file is truncated to its previous length
  *     sync     fdatasync, and fsync of the directory after a file was created or deleted
  *     remove   ftruncate and fsync, or unlink; asynchronous, because freeing a large file is slow
  *     read     pread on a cached descriptor: one system call and one allocation; on a slow disk,
@@ -65,6 +65,12 @@ const ZEROS = new Uint8Array(128 * 1024);
 const PREALLOCATING_BYTES_MAX = 32 * 1024;
 /** With less free space, even a brief preallocation could make writes to other files fail. */
 const PREALLOCATE_FREE_BYTES_MIN = 16 * 1024 * 1024;
+
+/**
+ * Node.js has no O_DSYNC on Windows. On macOS, the flag leaves the data in the cache of the drive,
+ * which `fdatasync` of Node.js flushes.
+ */
+export const HAS_DURABLE_WRITES: boolean = process.platform === "linux";
 
 type Append = Extract<FileOperation, { kind: "append" }>;
 
@@ -295,7 +301,7 @@ export class FileDisk implements Disk {
     for (const piece of operation.buffers) total += piece.length;
     if (total === 0) return this.#completeLater(file, "done");
     const end = file.bytes + total;
-    if (file.operations[1]?.kind === "sync" && !file.isUnsynced) {
+    if (HAS_DURABLE_WRITES && file.operations[1]?.kind === "sync" && !file.isUnsynced) {
       return this.#appendDurably(file, operation.buffers, end);
     }
     file.isUnsynced = true;
