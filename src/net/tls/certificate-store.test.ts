@@ -27,6 +27,11 @@ function certificateAt(path: string): X509Certificate {
   return new X509Certificate(readFileSync(path));
 }
 
+/** Windows has no permission bits. A file inherits the permissions of its directory there. */
+function assertPrivate(path: string): void {
+  if (process.platform !== "win32") assert.equal(statSync(path).mode & 0o777, 0o600);
+}
+
 test("certificate store: a certificate is signed by the CA, has its identity, and expires with the CA", () => {
   inDirectory((dir) => {
     const authority = certificateAt(createAuthority(dir, "shop", 20).cert);
@@ -43,7 +48,7 @@ test("certificate store: a certificate is signed by the CA, has its identity, an
     ]);
     assert.equal(expiresAt.getTime(), new Date(authority.validTo).getTime());
     assert.ok(expiresAt.getTime() < Date.now() + 21 * DAY_MS);
-    assert.equal(statSync(key).mode & 0o777, 0o600);
+    assertPrivate(key);
   });
 });
 
@@ -51,7 +56,7 @@ test("certificate store: overwrites files only on request", () => {
   inDirectory((dir) => {
     assert.throws(() => createCertificate(dir, N0), /no certificate authority found/);
     const { key } = createAuthority(dir, "shop", 20);
-    assert.equal(statSync(key).mode & 0o777, 0o600);
+    assertPrivate(key);
     assert.throws(() => createAuthority(dir, "shop", 20), /ca\.crt already exists/);
     const { cert } = createCertificate(dir, N0);
     const before = readFileSync(cert, "utf8");

@@ -74,7 +74,9 @@ test("data directory: keeps the identity across boots", async (t) => {
   );
   assert.equal(new Set(boots.map(({ identity }) => identity.dirFingerprint)).size, 1);
   assert.match(boots[0]!.identity.dirFingerprint, /^\d+(\/\d+(\.\d+)?)?$/);
-  assert.deepEqual(fs.readdirSync(path).sort(), ["identity-0", "identity-1"]);
+  // The lock file of macOS and Windows stays.
+  const names = fs.readdirSync(path).filter((name) => name !== ".lock");
+  assert.deepEqual(names.sort(), ["identity-0", "identity-1"]);
 });
 
 test("data directory: detects a copy, even with preserved timestamps", async (t) => {

@@ -51,7 +51,7 @@ const NO_SOCKETS: ReadonlySet<string> = new Set(["EPERM", "ENOTSUP", "ENOSYS", "
 const WAIT_MS = 10;
 const WAITS_MAX = 100;
 
-/** The names of this process's sockets. A pid is no proof, because containers reuse pids. */
+/** This process's sockets and lock files. A pid is no proof, because containers reuse pids. */
 const ownNames = new Set<string>();
 
 /**
@@ -80,17 +80,22 @@ export async function lockDirectory(
 
 function lockWithFile(directory: string, flags: number): DirectoryLock {
   const { O_CREAT, O_RDWR } = fs.constants;
+  const path = join(directory, ".lock");
   let descriptor: number | undefined;
   try {
-    descriptor = fs.openSync(join(directory, ".lock"), O_CREAT | O_RDWR | flags, 0o600);
+    descriptor = fs.openSync(path, O_CREAT | O_RDWR | flags, 0o600);
   } catch (error) {
     const code = systemErrorCode(error);
     if (code !== "EAGAIN" && code !== "EBUSY") throw error;
-    throw new DirectoryLockedError(directory, "another node");
+    const holder = ownNames.has(path) ? `this process (${process.pid})` : "another node";
+    throw new DirectoryLockedError(directory, holder);
   }
+  ownNames.add(path);
   return {
     release() {
-      if (descriptor !== undefined) fs.closeSync(descriptor);
+      if (descriptor === undefined) return;
+      ownNames.delete(path);
+      fs.closeSync(descriptor);
       descriptor = undefined;
     },
   };
