@@ -285,3 +285,14 @@ test("links: relative links must point to existing files and headings", () => {
   assert.deepEqual(dead("README.md", "[a](docs/wire.md#gone)\n[b](#gone)"), [1, 2]);
   assert.deepEqual(dead("docs/wire.md", "[out](../../README.md)"), [1]);
 });
+
+test("shape: a folder of src/ or test/ has at most 40 files", () => {
+  const counts = { "src/a": 40, "src/a/b": 41, test: 41, docs: 41 };
+  const paths = Object.entries(counts).flatMap(([folder, length]) => {
+    return Array.from({ length }, (_, index) => `${folder}/${index}.ts`);
+  });
+  assert.deepEqual(
+    shape.findLargeFolders(paths).map(({ path }) => path),
+    ["src/a/b", "test"],
+  );
+});

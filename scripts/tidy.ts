@@ -22,6 +22,7 @@ import {
 import {
   findBadName,
   findDuplicateTypeNames,
+  findLargeFolders,
   findLongLines,
   findMissingHeader,
 } from "./tidy/shape.ts";
@@ -52,6 +53,7 @@ function tidy(): Finding[] {
     .map((path) => readSource(path, readFileSync(path, "utf8")));
   return [
     ...sources.flatMap((source) => SOURCE_RULES.flatMap((rule) => rule(source))),
+    ...findLargeFolders(paths),
     ...findDuplicateTypeNames(sources),
     ...[".", "site"].flatMap(checkPackage),
     ...paths

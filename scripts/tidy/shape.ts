@@ -1,8 +1,10 @@
 /** Rules for the form of a source file: line width, file name, header comment and exports. */
+import { posix } from "node:path";
 import { isTest, type Finding } from "./finding.ts";
 import { lineOf, type SourceText } from "./source-text.ts";
 
 const COLUMNS_MAX = 100;
+const FOLDER_FILES_MAX = 40;
 
 const VAGUE_NAMES = new Set("util utils helper helpers types manager common misc".split(" "));
 
@@ -60,4 +62,18 @@ export function findDuplicateTypeNames(sources: readonly SourceText[]): Finding[
         },
       ),
     );
+}
+
+/** Reports the folders of src/ and test/ that have too many files. Subfolders do not count. */
+export function findLargeFolders(paths: readonly string[]): Finding[] {
+  const counts = new Map<string, number>();
+  for (const path of paths.filter((each) => /^(src|test)\//.test(each))) {
+    const folder = posix.dirname(path);
+    counts.set(folder, (counts.get(folder) ?? 0) + 1);
+  }
+  return [...counts].flatMap(([path, count]) => {
+    if (count <= FOLDER_FILES_MAX) return [];
+    const message = `the folder has ${count} files, and the limit is ${FOLDER_FILES_MAX}: split it`;
+    return [{ path, line: 1, message }];
+  });
 }

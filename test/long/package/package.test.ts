@@ -1,10 +1,12 @@
 /** Installs the tarball into an empty project, and uses it from Node.js. */
 import assert from "node:assert/strict";
-import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { describe, test } from "node:test";
 import { eventually } from "../../support/eventually.ts";
 import { freeBasePort } from "../../support/ports.ts";
+import { INJECTED_BUGS } from "../../support/simulator/bugs/index.ts";
+import { BaseChecker } from "../../support/simulator/checks/base-checker.ts";
 import {
   exercise,
   installForSuite,
@@ -41,6 +43,27 @@ describe("the npm package", () => {
     for (const path of ["LICENSE", "dist/gramme.schema.json", "proto/gramme/v1/kv.proto"]) {
       assert.ok(paths.includes(path), path);
     }
+  });
+
+  test("package: the tarball has no injected bugs and no checkers", () => {
+    // The bundler keeps strings and the names of classes.
+    const texts = [BaseChecker.name, ...[...INJECTED_BUGS.values()].map((bug) => bug.description)];
+    const folder = join(project, "node_modules/gramme/dist");
+    const code = readdirSync(folder, { recursive: true, encoding: "utf8" })
+      .filter((path) => /\.[jt]s$/.test(path))
+      .map((path) => readFileSync(join(folder, path), "utf8"))
+      .join("\n");
+    assert.ok(code.includes("SimulatedHost"), "the search finds a class that is shipped");
+    assert.deepEqual(
+      texts.filter((text) => code.includes(text)),
+      [],
+    );
+  });
+
+  test("package: S3 without keys names the optional package for roles", async () => {
+    const args = ["AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY=", "node_modules/.bin/gramme"];
+    const verify = run("env", [...args, "verify", "s3://backups"]);
+    await assert.rejects(verify, /npm install @aws-sdk\/credential-provider-node/);
   });
 
   test("package: the types of every entry point compile without skipLibCheck", async () => {
