@@ -6,6 +6,14 @@ import type { TestContext } from "node:test";
 
 export function temporaryDirectory(context: TestContext): string {
   const path = fs.mkdtempSync(join(tmpdir(), "gramme-disk-"));
-  context.after(() => fs.rmSync(path, { recursive: true, force: true }));
+  const remove = (): void => fs.rmSync(path, { recursive: true, force: true });
+  context.after(() => {
+    try {
+      remove();
+    } catch {
+      // Windows cannot delete a locked file, which a later hook may release.
+      process.once("exit", remove);
+    }
+  });
   return path;
 }

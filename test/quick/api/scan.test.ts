@@ -2,10 +2,8 @@
  * Tests scans while nodes stop and restart. Every acknowledged key must be returned exactly once.
  */
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test, type TestContext } from "node:test";
+import { temporaryDirectory } from "#src/server/disk/temporary-directory.fixture.ts";
 import { open, text, type Store } from "gramme";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
 
@@ -39,8 +37,7 @@ test("scan: writes that a restarted replica missed are found when another replic
   const { cluster, db } = await started(t, 4);
   const texts = db.bucket("texts", text);
   // The node needs a disk, because an empty replica serves no scan until it has been refilled.
-  const dataDir = mkdtempSync(join(tmpdir(), "gramme-scan-"));
-  t.after(() => rmSync(dataDir, { recursive: true, force: true }));
+  const dataDir = temporaryDirectory(t);
   const restart = async (): Promise<void> => {
     const node = await cluster.startNode(3, { dataDir, storage: { reserveBytes: 65_536 } });
     assert.ok(await node.readiness.wait(10_000), node.readiness.reasons.join(", "));

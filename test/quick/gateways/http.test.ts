@@ -14,6 +14,7 @@ import { at, freePorts } from "../../support/ports.ts";
 
 const DOC = readFileSync("docs/reference/http.md", "utf8");
 const HERE = "127.0.0.1:7480";
+const HAS_SIGTERM = process.platform !== "win32";
 
 /** The commands on the page, in order. */
 const COMMANDS = [...DOC.matchAll(/```sh\n(.*?)```/gs)].flatMap(([, example]) => {
@@ -74,7 +75,8 @@ test("http: the commands in docs/reference/http.md work as documented", async ()
     return (await fetch(`http://${http}/v1/kv/${path}`)).text();
   });
   assert.deepEqual(await Promise.all(values), ["book, pen", "6", '{ "born": 1815 }']);
-  assert.equal(await node.stop(), 0);
+  const code = await node.stop();
+  if (HAS_SIGTERM) assert.equal(code, 0);
 });
 
 test("http: docs/reference/http.md lists every route", () => {
@@ -86,7 +88,8 @@ test("http: docs/reference/http.md lists every route", () => {
   }
 });
 
-test("http: a stopping node fails /readyz first, keeps serving, and exits with 0", async () => {
+test("http: a stopping node fails /readyz first, keeps serving, and exits with 0", async (t) => {
+  if (!HAS_SIGTERM) return t.skip("on Windows, SIGTERM kills a process at once");
   const [redis = 0] = await freePorts(1);
   const { node, http } = await started(["--shutdown-delay", "1500ms", "--redis", at(redis)]);
   const stopped = node.stop();
