@@ -286,7 +286,7 @@ export class MessageTable<M extends HasKind, Code extends number = number> {
 
   /** Writes the code as one byte, then the fields. */
   write(writer: ByteWriter, message: M): void {
-    const { code, body } = this.encodingOf(message);
+    const { code, body } = this.#byKind.get(message.kind)!;
     writer.u8(code);
     body.write(writer, message);
   }
@@ -303,9 +303,9 @@ export class MessageTable<M extends HasKind, Code extends number = number> {
     return message;
   }
 
-  /** For formats in which the fields do not directly follow the code. */
-  encodingOf(message: M): Encoding<M, Code> {
-    return this.#byKind.get(message.kind)!;
+  /** Returns the code of each kind. */
+  codes(): Record<string, Code> {
+    return Object.fromEntries([...this.#byKind].map(([kind, { code }]) => [kind, code]));
   }
 
   /** Like `read`, for a caller that has already read the code. */

@@ -43,6 +43,24 @@ export type Message =
   | LayoutResponse
   | ConditionMessage;
 
+/** The messages of gets and puts. Their codecs and their dispatch are written by hand for speed. */
+export type FrequentMessage = Extract<
+  Message,
+  {
+    kind:
+      | "write"
+      | "write-ack"
+      | "write-relay"
+      | "read"
+      | "digest-match"
+      | "read-response"
+      | "request-batch"
+      | "ack-batch"
+      | "forward-request"
+      | "forward-response";
+  }
+>;
+
 /** Whether the node needs a current reading of its wall clock to handle the message. */
 export function comparesClocks({ kind }: Message): boolean {
   return kind === "hello" || kind === "membership";

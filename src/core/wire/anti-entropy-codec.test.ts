@@ -6,7 +6,7 @@ import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts
 import { ROUND_REJECT_REASONS, PAGE_KEYS_MAX } from "../replication/anti-entropy/messages.ts";
 import { keyOf } from "../model/ring/key.ts";
 import { LEAVES } from "../storage/merkle-shape.ts";
-import { readAntiEntropy, writeAntiEntropy } from "./anti-entropy-codec.ts";
+import { ANTI_ENTROPY_MESSAGES } from "./anti-entropy-codec.ts";
 
 const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 200_000);
 const MARGIN = 16;
@@ -56,12 +56,12 @@ const samples: readonly AntiEntropyMessage[] = [
 
 function encoded(message: AntiEntropyMessage): Uint8Array {
   const writer = new ByteWriter();
-  writeAntiEntropy(writer, message);
+  ANTI_ENTROPY_MESSAGES.write(writer, message);
   return writer.finish();
 }
 
 function decoded(bytes: Uint8Array): AntiEntropyMessage | undefined {
-  return readAntiEntropy(new ByteReader(bytes));
+  return ANTI_ENTROPY_MESSAGES.read(new ByteReader(bytes));
 }
 
 test("anti-entropy codec: round-trips every message and rejects truncated ones", () => {
@@ -143,7 +143,7 @@ test("anti-entropy codec: mutated input never throws, and accepted input re-enco
       else if (random.integer(2) === 0) bytes[at] = random.integer(256);
       else bytes[at]! ^= 1 << random.integer(8);
     }
-    const message = readAntiEntropy(new ByteReader(bytes, MARGIN, end));
+    const message = ANTI_ENTROPY_MESSAGES.read(new ByteReader(bytes, MARGIN, end));
     if (message === undefined) continue;
     accepted++;
     assert.deepEqual(encoded(message), bytes.slice(MARGIN, end));

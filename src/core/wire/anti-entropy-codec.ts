@@ -5,7 +5,6 @@
  * largest list of hashes is 32 KiB.
  */
 import { assert } from "../base/assert.ts";
-import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
 import {
   type AntiEntropyMessage,
@@ -98,53 +97,45 @@ const state: WireField<KeyState> = {
 
 const leaves = nonEmpty(restList(inRange(u16, 0, LEAVES - 1), LEAVES));
 
-const MESSAGES = new MessageTable<AntiEntropyMessage>({
-  "root-request": {
-    code: 1,
-    fields: {
-      id: u64,
-      gcEpoch: varint,
-      epoch: varint,
-      partition: partitionIndex,
-      rootHigh: u32,
-      rootLow: u32,
+export const ANTI_ENTROPY_MESSAGES: MessageTable<AntiEntropyMessage> =
+  new MessageTable<AntiEntropyMessage>({
+    "root-request": {
+      code: 1,
+      fields: {
+        id: u64,
+        gcEpoch: varint,
+        epoch: varint,
+        partition: partitionIndex,
+        rootHigh: u32,
+        rootLow: u32,
+      },
     },
-  },
-  "root-match": { code: 2, fields: { id: u64 } },
-  "branches-response": { code: 3, fields: { id: u64, hashes: hashes(() => BRANCHES) } },
-  "leaves-request": { code: 4, fields: { id: u64, pass, branches } },
-  "leaves-response": {
-    code: 5,
-    fields: {
-      id: u64,
-      pass,
-      branches,
-      hashes: hashes((message) => message.branches.length * LEAVES_PER_BRANCH),
+    "root-match": { code: 2, fields: { id: u64 } },
+    "branches-response": { code: 3, fields: { id: u64, hashes: hashes(() => BRANCHES) } },
+    "leaves-request": { code: 4, fields: { id: u64, pass, branches } },
+    "leaves-response": {
+      code: 5,
+      fields: {
+        id: u64,
+        pass,
+        branches,
+        hashes: hashes((message) => message.branches.length * LEAVES_PER_BRANCH),
+      },
     },
-  },
-  "leaf-keys-request": { code: 6, fields: { id: u64, from: varint, leaves } },
-  "leaf-keys-response": {
-    code: 7,
-    fields: {
-      id: u64,
-      from: varint,
-      covered: inRange(varint, 0, LEAVES * SHARES_PER_LEAF),
-      isLast: bool,
-      keys: restList(struct<ListedKey>({ key, state }), PAGE_KEYS_MAX),
+    "leaf-keys-request": { code: 6, fields: { id: u64, from: varint, leaves } },
+    "leaf-keys-response": {
+      code: 7,
+      fields: {
+        id: u64,
+        from: varint,
+        covered: inRange(varint, 0, LEAVES * SHARES_PER_LEAF),
+        isLast: bool,
+        keys: restList(struct<ListedKey>({ key, state }), PAGE_KEYS_MAX),
+      },
     },
-  },
-  "round-rejected": {
-    code: 10,
-    fields: { id: u64, reason: oneOf(ROUND_REJECT_REASONS), epoch: varint },
-  },
-  "round-done": { code: 11, fields: { id: u64 } },
-});
-
-export function writeAntiEntropy(writer: ByteWriter, message: AntiEntropyMessage): void {
-  MESSAGES.write(writer, message);
-}
-
-/** Reads to the end of the frame. Returns undefined if the bytes are malformed. */
-export function readAntiEntropy(reader: ByteReader): AntiEntropyMessage | undefined {
-  return MESSAGES.read(reader);
-}
+    "round-rejected": {
+      code: 10,
+      fields: { id: u64, reason: oneOf(ROUND_REJECT_REASONS), epoch: varint },
+    },
+    "round-done": { code: 11, fields: { id: u64 } },
+  });

@@ -3,7 +3,7 @@
  * to a call that the client's token does not permit. Each message has its own frame kind.
  */
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
-import { type FrameKind, FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
+import { type FrameKind, FRAME_KIND, encodeFrame } from "./frame.ts";
 import { printableText } from "./rejection.ts";
 import { MessageTable, binary, blob, bool, oneOf, u64, where } from "../codec/schema.ts";
 
@@ -65,10 +65,7 @@ const MESSAGES = new MessageTable<AuthMessage, FrameKind>({
 });
 
 export function encodeAuth(writer: ByteWriter, message: AuthMessage): void {
-  const { code, body } = MESSAGES.encodingOf(message);
-  const frame = beginFrame(writer, code);
-  body.write(writer, message);
-  endFrame(writer, frame);
+  encodeFrame(writer, MESSAGES, message);
 }
 
 /** Returns undefined if the body is malformed or the frame is of another kind. */

@@ -24,7 +24,7 @@ import {
   PUBSUB_REQUEST,
   PUBSUB_RESPONSE,
 } from "./pubsub-codec.ts";
-import { type FrameKind, FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
+import { type FrameKind, FRAME_KIND, encodeFrame } from "./frame.ts";
 import {
   INDEX_REQUEST,
   INDEX_RESPONSE,
@@ -288,10 +288,7 @@ function writeFrame<M extends BulkRequest | BulkResponse>(
   table: MessageTable<M, FrameKind>,
   message: M,
 ): void {
-  const { code, body } = table.encodingOf(message);
-  const frame = beginFrame(writer, code);
-  body.write(writer, message);
-  endFrame(writer, frame);
+  encodeFrame(writer, table, message);
 }
 
 /** Returns undefined if the body is malformed or the frame is not a bulk request. */

@@ -30,6 +30,7 @@ import {
   varint,
   where,
   type WireField,
+  type WireFields,
 } from "../codec/schema.ts";
 
 const anyBallot: WireField<Ballot> = { write: writeBallot, read: readBallot };
@@ -86,13 +87,13 @@ const MESSAGES = new MessageTable<LogMessage>({
   },
 });
 
-export const LOG_ENVELOPE: WireField<Omit<LogEnvelope, "kind">> = struct({
+export const LOG_ENVELOPE: WireFields<LogEnvelope> = {
   gcEpoch: varint,
   messages: list(varint, {
     write: (writer, message) => MESSAGES.write(writer, message),
     read: (reader) => MESSAGES.readNext(reader)!,
   }),
-});
+};
 
 /** Every linearizable write passes through this codec, so it is written by hand for speed. */
 function writeEntry(writer: ByteWriter, value: LogEntry): void {

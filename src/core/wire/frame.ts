@@ -18,12 +18,12 @@
  */
 import { assert } from "../base/assert.ts";
 import { type ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
+import type { MessageTable } from "../codec/schema.ts";
 
 /**
- * The frame kinds, as listed in docs/internals/formats/wire.md. Append only: never reuse a number,
- * even a retired one, because a peer with another version may still send it.
+ * The frame kinds, except those that `peer-messages.ts` declares. docs/internals/formats/wire.md
+ * lists all of them. Never reuse a number, because a peer with another version may still send it.
  */
-
 export const FRAME_KIND = {
   handshake: 1,
   rejection: 2,
@@ -42,40 +42,19 @@ export const FRAME_KIND = {
   read: 18,
   digestMatch: 19,
   readResponse: 20,
-  rejected: 21,
-  repair: 22,
-  hint: 23,
-  hintReadRequest: 24,
   proposalEnvelope: 25,
-  ping: 28,
-  pong: 29,
 
   clientRequest: 32,
   clientResponse: 33,
-  rangeRead: 34,
   requestBatch: 35,
   ackBatch: 36,
   writeRelay: 37,
   requestWithDigest: 38,
 
-  slowNode: 39,
-  membershipEnvelope: 40,
-  antiEntropyEnvelope: 41,
-  gcEnvelope: 42,
-  diskHealth: 43,
-  rebalanceEnvelope: 44,
-  condition: 45,
   provisionalLayout: 46,
-  sizeLimitEnvelope: 47,
-
   layoutRequest: 48,
   layoutResponse: 49,
-  collectionEnvelope: 50,
-  logEnvelope: 51,
-  keyWatchEnvelope: 55,
   journalEnvelope: 56,
-  handoverEnvelope: 58,
-  streamEnvelope: 59,
 
   statusRequest: 64,
   statusResponse: 65,
@@ -96,8 +75,6 @@ export const FRAME_KIND = {
   versionsRequest: 93,
   indexRequest: 94,
   indexResponse: 95,
-  indexRead: 96,
-  rootRead: 97,
 } as const;
 
 export type FrameKind = (typeof FRAME_KIND)[keyof typeof FRAME_KIND];
@@ -263,6 +240,18 @@ export function endFrame(writer: ByteWriter, start: number, trailingBytes = 0): 
   const length = writer.length + trailingBytes - start - LENGTH_BYTES;
   assert(length > 0 && length <= FRAME_BYTES_MAX, "invalid frame length {}", length);
   writer.patchU32(start, length);
+}
+
+/** Writes the frame of a message whose code in the table is its frame kind. */
+export function encodeFrame<M extends { readonly kind: string }>(
+  writer: ByteWriter,
+  table: MessageTable<M>,
+  message: M,
+): void {
+  const start = writer.length;
+  writer.u32(0);
+  table.write(writer, message);
+  endFrame(writer, start);
 }
 
 function checkedLimit(limit: number): number {

@@ -61,6 +61,7 @@ import { decodeRouting, encodeRouting } from "./routing-codec.ts";
 import { type LogMessage, NO_ENTRY } from "../consensus/commit-log/messages.ts";
 import { CLEAR_SIGNATURE } from "../commands/signatures.ts";
 import * as messages from "../protocol/messages.ts";
+import { PEER_MESSAGES } from "./peer-messages.ts";
 
 const fixtures: ReadonlyMap<string, string> = new Map(
   [...readFixtures("v1.hex")].map(([name, bytes]) => [name, bytes.toString("hex")]),
@@ -984,9 +985,15 @@ test("golden bytes: the reply of a Redis command", () => {
   );
 });
 
+const FRAME_KINDS = [...Object.entries(FRAME_KIND), ...Object.entries(PEER_MESSAGES.codes())];
+
+test("golden bytes: no two frame kinds have the same number", () => {
+  assert.equal(new Set(FRAME_KINDS.map(([, kind]) => kind)).size, FRAME_KINDS.length);
+});
+
 test("golden bytes: every frame kind has a fixture", () => {
   const kinds = new Set([...fixtures.keys()].map((name) => frameOf(name).kind));
-  for (const [name, kind] of Object.entries(FRAME_KIND)) {
+  for (const [name, kind] of FRAME_KINDS) {
     assert.ok(kinds.has(kind), `no fixture for ${name}`);
   }
 });
@@ -994,7 +1001,7 @@ test("golden bytes: every frame kind has a fixture", () => {
 test("golden bytes: a new frame kind needs a new protocol version", () => {
   // An older node closes the connection when it receives a frame of an unknown kind.
   const kindsByVersion = new Map([[1, 68]]);
-  assert.equal(Object.keys(FRAME_KIND).length, kindsByVersion.get(PROTOCOL_MAX));
+  assert.equal(FRAME_KINDS.length, kindsByVersion.get(PROTOCOL_MAX));
 });
 
 function logMessages(): readonly LogMessage[] {

@@ -9,7 +9,6 @@ import {
   type IndexQuery,
   type IndexResult,
 } from "../protocol/index-page.ts";
-import type { IndexReadMessage } from "../protocol/messages.ts";
 import { FRAME_KIND, type FrameKind } from "./frame.ts";
 import {
   binary,
@@ -22,14 +21,15 @@ import {
   type MessageSchema,
   name,
   partitionIndex,
-  struct,
   u64,
   u8,
   utf8Text,
   varint,
   where,
   type WireField,
+  type WireFields,
 } from "../codec/schema.ts";
+import type { IndexLookup } from "../protocol/messages.ts";
 
 export interface IndexRequest extends IndexQuery {
   readonly kind: "index-request";
@@ -51,7 +51,7 @@ const level: WireField<IndexResult["r"]> = {
 };
 const entry = binary(UNIQUE_ENTRY_BYTES_MAX);
 /** This must be the last field of its message. */
-const entryOrBounds: WireField<IndexReadMessage["entry"]> = {
+const entryOrBounds: WireField<IndexLookup["entry"]> = {
   write: (writer, value) => {
     for (const text of typeof value === "string" ? [value] : [value.from, value.to]) {
       writer.binary(text);
@@ -63,14 +63,7 @@ const entryOrBounds: WireField<IndexReadMessage["entry"]> = {
   },
 };
 
-export const INDEX_READ: WireField<Omit<IndexReadMessage, "kind">> = struct({
-  id: u64,
-  epoch: varint,
-  remainingMs: varint,
-  key,
-  paths,
-  entry: entryOrBounds,
-});
+export const INDEX_LOOKUP: WireFields<IndexLookup> = { key, paths, entry: entryOrBounds };
 
 export const INDEX_REQUEST: MessageSchema<IndexRequest, FrameKind> = {
   code: FRAME_KIND.indexRequest,

@@ -22,8 +22,8 @@ import {
   MEMBER_REJECTION_REASONS,
 } from "../cluster/membership/messages.ts";
 import { nodeId } from "../model/ring/node-id.ts";
-import { readMembership, writeMembership } from "./membership-codec.ts";
 import { testPayloadCodec, written } from "./payload-codec.fixture.ts";
+import { MEMBERSHIP_MESSAGES } from "./membership-codec.ts";
 
 /** The length and kind of the frame. */
 const FRAME_HEAD_BYTES = 5;
@@ -75,14 +75,14 @@ const MESSAGES: readonly (readonly [name: string, message: MembershipMessage])[]
 ];
 
 function bytesOf(message: MembershipMessage): Uint8Array {
-  return written(writeMembership, message);
+  return written((writer, each) => MEMBERSHIP_MESSAGES.write(writer, each), message);
 }
 
 testPayloadCodec({
   fixtures: "membership-v1.hex",
   messages: MESSAGES,
-  write: writeMembership,
-  read: readMembership,
+  write: (writer, each) => MEMBERSHIP_MESSAGES.write(writer, each),
+  read: (reader) => MEMBERSHIP_MESSAGES.read(reader),
   bytesOf: membershipMessageBytes,
 });
 
@@ -110,14 +110,14 @@ test("membership codec: rejects values that a correct node never sends", () => {
   ];
   for (const forgery of forged) {
     const bytes = bytesOf(gossip(SENDER, [forgery]));
-    assert.equal(readMembership(new ByteReader(bytes)), undefined);
+    assert.equal(MEMBERSHIP_MESSAGES.read(new ByteReader(bytes)), undefined);
   }
   const bootless = bytesOf(probeNack({ ...SENDER, generation: 0 }, 1));
-  assert.equal(readMembership(new ByteReader(bootless)), undefined);
+  assert.equal(MEMBERSHIP_MESSAGES.read(new ByteReader(bootless)), undefined);
 });
 
 test("membership codec: rejects an update count beyond the input", () => {
   const bytes = bytesOf(gossip(SENDER, []));
   const claim = Uint8Array.of(...bytes.subarray(0, -1), 0xff, 0xff, 0xff, 0xff, 0x07);
-  assert.equal(readMembership(new ByteReader(claim)), undefined);
+  assert.equal(MEMBERSHIP_MESSAGES.read(new ByteReader(claim)), undefined);
 });

@@ -6,7 +6,6 @@
  *     01      | 02 6e32 | 03         | 0badcafe | 00          | 00      | 02 6e31
  *     suspect   n2        generation   boot       incarnation   address   n1
  */
-import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import {
   type GossipUpdate,
   type MembershipMessage,
@@ -55,24 +54,16 @@ const update = struct<GossipUpdate>({
 });
 const updates = list(inRange(varint, 0, UPDATES_MAX), update, UPDATE_BYTES_MIN);
 
-const MESSAGES = new MessageTable<MembershipMessage>({
-  probe: { code: 0, fields: { sender, sequence: u32, updates } },
-  "probe-ack": { code: 1, fields: { sender, sequence: u32, clock: clockReading, updates } },
-  "indirect-probe": { code: 2, fields: { sender, sequence: u32, target: nodeName, updates } },
-  "probe-nack": { code: 3, fields: { sender, sequence: u32 } },
-  gossip: { code: 4, fields: { sender, updates } },
-  sync: { code: 5, fields: { sender, wantsReply: bool, updates } },
-  "member-rejection": {
-    code: 6,
-    fields: { sender, boot: u32, reason: oneOf(MEMBER_REJECTION_REASONS) },
-  },
-});
-
-export function writeMembership(writer: ByteWriter, message: MembershipMessage): void {
-  MESSAGES.write(writer, message);
-}
-
-/** Reads to the end of the frame. Returns undefined if the bytes are malformed. */
-export function readMembership(reader: ByteReader): MembershipMessage | undefined {
-  return MESSAGES.read(reader);
-}
+export const MEMBERSHIP_MESSAGES: MessageTable<MembershipMessage> =
+  new MessageTable<MembershipMessage>({
+    probe: { code: 0, fields: { sender, sequence: u32, updates } },
+    "probe-ack": { code: 1, fields: { sender, sequence: u32, clock: clockReading, updates } },
+    "indirect-probe": { code: 2, fields: { sender, sequence: u32, target: nodeName, updates } },
+    "probe-nack": { code: 3, fields: { sender, sequence: u32 } },
+    gossip: { code: 4, fields: { sender, updates } },
+    sync: { code: 5, fields: { sender, wantsReply: bool, updates } },
+    "member-rejection": {
+      code: 6,
+      fields: { sender, boot: u32, reason: oneOf(MEMBER_REJECTION_REASONS) },
+    },
+  });

@@ -6,7 +6,7 @@ import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import { LAYOUT_NODES_MAX } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { ADDRESS_BYTES_MAX } from "../protocol/layout-codec.ts";
-import { type FrameKind, FRAME_KIND, beginFrame, endFrame } from "./frame.ts";
+import { type FrameKind, FRAME_KIND, encodeFrame } from "./frame.ts";
 import { MessageTable, nodeName, restList, struct, utf8Text } from "../codec/schema.ts";
 
 /** The rejection code of a node that cannot relay because it does not reach the member either. */
@@ -39,10 +39,7 @@ const MESSAGES = new MessageTable<RoutingMessage, FrameKind>({
 });
 
 export function encodeRouting(writer: ByteWriter, message: RoutingMessage): void {
-  const { code, body } = MESSAGES.encodingOf(message);
-  const frame = beginFrame(writer, code);
-  body.write(writer, message);
-  endFrame(writer, frame);
+  encodeFrame(writer, MESSAGES, message);
 }
 
 /** Returns undefined if the body is malformed or the frame is of another kind. */

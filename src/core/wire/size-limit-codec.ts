@@ -1,5 +1,4 @@
 /** The wire format of the messages that enforce size limits. */
-import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
 import {
   type PartitionSize,
@@ -20,27 +19,19 @@ import {
 
 const size = struct<PartitionSize>({ partition: partitionIndex, keys: varint, bytes: varint });
 
-const MESSAGES = new MessageTable<SizeLimitMessage>({
-  "usage-report": {
-    code: 1,
-    fields: {
-      bucket: name,
-      isEvicting: firstFlag(4),
-      hasKeys: nextFlag(1),
-      hasHints: nextFlag(2),
-      isBehind: nextFlag(3),
-      oldestAgeMs: varint,
-      sizes: restList(size, PARTITION_COUNT_MAX),
+export const SIZE_LIMIT_MESSAGES: MessageTable<SizeLimitMessage> =
+  new MessageTable<SizeLimitMessage>({
+    "usage-report": {
+      code: 1,
+      fields: {
+        bucket: name,
+        isEvicting: firstFlag(4),
+        hasKeys: nextFlag(1),
+        hasHints: nextFlag(2),
+        isBehind: nextFlag(3),
+        oldestAgeMs: varint,
+        sizes: restList(size, PARTITION_COUNT_MAX),
+      },
     },
-  },
-  "keys-used": { code: 2, fields: { keys: restList(key, USED_KEYS_MAX) } },
-});
-
-export function writeSizeLimit(writer: ByteWriter, message: SizeLimitMessage): void {
-  MESSAGES.write(writer, message);
-}
-
-/** Reads to the end of the frame. Returns undefined if the bytes are malformed. */
-export function readSizeLimit(reader: ByteReader): SizeLimitMessage | undefined {
-  return MESSAGES.read(reader);
-}
+    "keys-used": { code: 2, fields: { keys: restList(key, USED_KEYS_MAX) } },
+  });

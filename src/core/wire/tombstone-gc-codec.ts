@@ -1,7 +1,6 @@
 /**
  * The wire format of tombstone GC messages.
  */
-import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import {
   type GcMessage,
   type GcCandidate,
@@ -31,7 +30,7 @@ const blocked = where(restList(u16, GC_KEYS_MAX), (positions) =>
   positions.every((position, i) => i === 0 || position > positions[i - 1]!),
 );
 
-const MESSAGES = new MessageTable<GcMessage>({
+export const GC_MESSAGES: MessageTable<GcMessage> = new MessageTable<GcMessage>({
   "gc-watch": {
     code: 1,
     fields: { id: u64, epoch: varint, absent: list(varint, nodeName), rowKind, rows },
@@ -47,12 +46,3 @@ const MESSAGES = new MessageTable<GcMessage>({
   "gc-epoch-request": { code: 7, fields: { id: u64, gcEpoch: varint } },
   "gc-epoch-response": { code: 8, fields: { id: u64, gcEpoch: varint, remainingMs: varint } },
 });
-
-export function writeTombstoneGc(writer: ByteWriter, message: GcMessage): void {
-  MESSAGES.write(writer, message);
-}
-
-/** Reads to the end of the frame. Returns undefined if the bytes are malformed. */
-export function readTombstoneGc(reader: ByteReader): GcMessage | undefined {
-  return MESSAGES.read(reader);
-}

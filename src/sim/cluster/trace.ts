@@ -72,13 +72,6 @@ export function messageDigest(message: Message): number {
       return rowsDigest(mix(3, message.id), message);
     case "write-ack":
       return mix(4, message.id);
-    case "proposal-refused":
-    case "settle-request":
-    case "settle-response":
-    case "root-read":
-    case "ping":
-    case "pong":
-      return mix(textDigest(message.kind), message.id);
     case "read":
     case "range-read":
       return mix(mix(mix(5, message.id), textDigest(message.key)), message.digestLow);
@@ -138,6 +131,8 @@ export function messageDigest(message: Message): number {
       return 12;
     case "layout-response":
       return mix(13, message.layout.epoch);
+    default:
+      return mix(textDigest(message.kind), "id" in message ? message.id : 0);
   }
 }
 

@@ -27,7 +27,7 @@ import {
 import { failed } from "#src/core/protocol/outcomes.ts";
 import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
 import { antiEntropyEnvelope } from "#src/core/replication/anti-entropy/messages.ts";
-import { FRAME_KIND, FrameReader } from "#src/core/wire/frame.ts";
+import { FrameReader } from "#src/core/wire/frame.ts";
 import { encodeHandshake } from "#src/core/wire/handshake.ts";
 import { encodeMessage } from "#src/core/wire/message-codec.ts";
 import { Tick } from "#src/net/tcp/tick.ts";
@@ -41,6 +41,7 @@ import { createLookup, DnsResolver } from "#src/server/transport/dns-resolver.ts
 import { Peer } from "#src/server/transport/peer.ts";
 import { LocalCluster, put, until } from "../../support/clusters/local-cluster.ts";
 import { encodeFrame, NODE, RawConnection } from "../../support/raw-connection.ts";
+import { PEER_MESSAGES } from "#src/core/wire/peer-messages.ts";
 
 const KEY = keyOf("test", "a");
 const KIB = 1024;
@@ -141,7 +142,7 @@ test("peer: membership messages overtake megabytes queued for a slow reader", as
   far.on("data", (chunk: Uint8Array) => {
     reader.push(chunk, (kind) => {
       kinds.push(kind);
-      if (kind === FRAME_KIND.membershipEnvelope) before = kinds.length;
+      if (kind === PEER_MESSAGES.codes()["membership"]) before = kinds.length;
       return true;
     });
   });

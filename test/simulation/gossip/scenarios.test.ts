@@ -7,7 +7,7 @@ import { ByteReader, ByteWriter } from "#src/core/base/bytes.ts";
 import type { MembershipEvent } from "#src/core/cluster/membership/events.ts";
 import type { MembershipMessage } from "#src/core/cluster/membership/messages.ts";
 import { SYNC_BYTES_MAX } from "#src/core/cluster/membership/messages.ts";
-import { readMembership, writeMembership } from "#src/core/wire/membership-codec.ts";
+import { MEMBERSHIP_MESSAGES } from "#src/core/wire/membership-codec.ts";
 import type { MemberClusterOptions, ObservedEvent } from "./member-cluster.ts";
 import { MemberCluster } from "./member-cluster.ts";
 
@@ -389,8 +389,8 @@ test("every message of a run with faults survives encoding and decoding", () => 
   const kindsSeen = new Set<string>();
   const intercept = (message: MembershipMessage): MembershipMessage => {
     const writer = new ByteWriter();
-    writeMembership(writer, message);
-    const decoded = readMembership(new ByteReader(writer.finish()));
+    MEMBERSHIP_MESSAGES.write(writer, message);
+    const decoded = MEMBERSHIP_MESSAGES.read(new ByteReader(writer.finish()));
     assert.ok(decoded !== undefined);
     assert.deepEqual(decoded, message);
     kindsSeen.add(message.kind);

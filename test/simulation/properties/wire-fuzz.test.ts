@@ -28,6 +28,7 @@ import { readFixtures } from "#src/core/wire/payload-codec.fixture.ts";
 import { decodeRejection, encodeRejection } from "#src/core/wire/rejection.ts";
 import { decodeFormatVersion, encodeFormatVersion } from "#src/core/wire/format-version.ts";
 import { decodeRouting, encodeRouting } from "#src/core/wire/routing-codec.ts";
+import { PEER_MESSAGES } from "#src/core/wire/peer-messages.ts";
 
 const HEAD_BYTES = 5;
 
@@ -89,7 +90,8 @@ function adminReencoder(kind: "adminRequest" | "adminResponse"): Reencode {
   };
 }
 
-const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
+/** The frames that are not messages of the core. */
+const REENCODERS: Readonly<Record<string, Reencode>> = {
   handshake: (writer, bytes, start, end) => {
     const handshake = decodeHandshake(bytes, start, end);
     if (handshake !== undefined) encodeHandshake(writer, handshake);
@@ -113,44 +115,6 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
     if (version !== undefined) encodeFormatVersion(writer, version);
     return version !== undefined;
   },
-  condition: messageReencoder(FRAME_KIND.condition),
-  write: messageReencoder(FRAME_KIND.write),
-  writeAck: messageReencoder(FRAME_KIND.writeAck),
-  proposalEnvelope: messageReencoder(FRAME_KIND.proposalEnvelope),
-  read: messageReencoder(FRAME_KIND.read),
-  digestMatch: messageReencoder(FRAME_KIND.digestMatch),
-  readResponse: messageReencoder(FRAME_KIND.readResponse),
-  rejected: messageReencoder(FRAME_KIND.rejected),
-  repair: messageReencoder(FRAME_KIND.repair),
-  hint: messageReencoder(FRAME_KIND.hint),
-  requestBatch: messageReencoder(FRAME_KIND.requestBatch),
-  ackBatch: messageReencoder(FRAME_KIND.ackBatch),
-  writeRelay: messageReencoder(FRAME_KIND.writeRelay),
-  indexRead: messageReencoder(FRAME_KIND.indexRead),
-  rootRead: messageReencoder(FRAME_KIND.rootRead),
-  rangeRead: messageReencoder(FRAME_KIND.rangeRead),
-  hintReadRequest: messageReencoder(FRAME_KIND.hintReadRequest),
-  ping: messageReencoder(FRAME_KIND.ping),
-  pong: messageReencoder(FRAME_KIND.pong),
-  clientRequest: messageReencoder(FRAME_KIND.clientRequest),
-  requestWithDigest: messageReencoder(FRAME_KIND.requestWithDigest),
-  clientResponse: messageReencoder(FRAME_KIND.clientResponse),
-  membershipEnvelope: messageReencoder(FRAME_KIND.membershipEnvelope),
-  antiEntropyEnvelope: messageReencoder(FRAME_KIND.antiEntropyEnvelope),
-  collectionEnvelope: messageReencoder(FRAME_KIND.collectionEnvelope),
-  streamEnvelope: messageReencoder(FRAME_KIND.streamEnvelope),
-  handoverEnvelope: messageReencoder(FRAME_KIND.handoverEnvelope),
-  keyWatchEnvelope: messageReencoder(FRAME_KIND.keyWatchEnvelope),
-  journalEnvelope: messageReencoder(FRAME_KIND.journalEnvelope),
-  gcEnvelope: messageReencoder(FRAME_KIND.gcEnvelope),
-  rebalanceEnvelope: messageReencoder(FRAME_KIND.rebalanceEnvelope),
-  logEnvelope: messageReencoder(FRAME_KIND.logEnvelope),
-  sizeLimitEnvelope: messageReencoder(FRAME_KIND.sizeLimitEnvelope),
-  slowNode: messageReencoder(FRAME_KIND.slowNode),
-  diskHealth: messageReencoder(FRAME_KIND.diskHealth),
-  layoutRequest: messageReencoder(FRAME_KIND.layoutRequest),
-  provisionalLayout: messageReencoder(FRAME_KIND.provisionalLayout),
-  layoutResponse: messageReencoder(FRAME_KIND.layoutResponse),
   statusRequest: (writer, _bytes, start, end) => {
     if (!decodeStatusRequest(start, end)) return false;
     encodeStatusRequest(writer);
@@ -182,9 +146,9 @@ const REENCODERS: Readonly<Record<keyof typeof FRAME_KIND, Reencode>> = {
 /** A handshake or rejection may have trailing fields that this version ignores. */
 const MAY_BE_LONGER: ReadonlySet<number> = new Set([FRAME_KIND.handshake, FRAME_KIND.rejection]);
 
-for (const name of Object.keys(FRAME_KIND) as (keyof typeof FRAME_KIND)[]) {
+for (const [name, kind] of Object.entries({ ...FRAME_KIND, ...PEER_MESSAGES.codes() })) {
   test(`fuzz: ${name}`, { timeout: 60_000 + INPUTS }, () => {
-    const kind = FRAME_KIND[name];
+    const reencode = REENCODERS[name] ?? messageReencoder(kind);
     const mutator = new Mutator(new Random(`fuzz ${name}`), bodies.get(kind)!);
     const writer = new ByteWriter();
     let accepted = 0;
@@ -192,7 +156,7 @@ for (const name of Object.keys(FRAME_KIND) as (keyof typeof FRAME_KIND)[]) {
       mutator.next();
       const { bytes, end } = mutator;
       writer.reset();
-      if (!tryReencode(REENCODERS[name], writer, mutator)) continue;
+      if (!tryReencode(reencode, writer, mutator)) continue;
       accepted++;
       const length = MAY_BE_LONGER.has(kind) ? writer.length - HEAD_BYTES : end - MARGIN;
       if (!sameBody(writer, bytes, length)) {

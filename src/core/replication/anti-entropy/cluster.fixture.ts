@@ -27,7 +27,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import type { DigestRead, LeafSlice, ScanPosition } from "../../storage/engine.ts";
 import { DAMAGED } from "../../storage/engine.ts";
-import { readAntiEntropy, writeAntiEntropy } from "../../wire/anti-entropy-codec.ts";
+import { ANTI_ENTROPY_MESSAGES } from "../../wire/anti-entropy-codec.ts";
 import { keyHash, MerkleTree } from "../../storage/merkle-tree.ts";
 import type { Loading } from "../../storage/row-cache.ts";
 import { leafFilter } from "../../storage/row-index.ts";
@@ -298,9 +298,9 @@ export class Cluster {
 
   send(from: NodeId, to: NodeId, message: AntiEntropyMessage): void {
     const writer = new ByteWriter();
-    writeAntiEntropy(writer, message);
+    ANTI_ENTROPY_MESSAGES.write(writer, message);
     const exchange = writer.finish();
-    assert.deepEqual(readAntiEntropy(new ByteReader(exchange)), message);
+    assert.deepEqual(ANTI_ENTROPY_MESSAGES.read(new ByteReader(exchange)), message);
     this.lastSent = message;
     this.#count(message.kind, exchange.length);
     this.#transmit(from, to, { exchange });
@@ -366,7 +366,11 @@ export class Cluster {
     if (this.down.has(to) || this.down.has(from)) return;
     if ("delta" in payload) return owner.merge(this.partition, payload.key, payload.delta);
     if ("stream" in payload) return owner.node.streams.receive(this.now, from, payload.stream);
-    owner.repair.receive(this.now, from, readAntiEntropy(new ByteReader(payload.exchange))!);
+    owner.repair.receive(
+      this.now,
+      from,
+      ANTI_ENTROPY_MESSAGES.read(new ByteReader(payload.exchange))!,
+    );
   }
 }
 
