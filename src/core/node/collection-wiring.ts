@@ -13,7 +13,7 @@ import { DAMAGED, type RowRead } from "../storage/engine.ts";
 import type { PendingRows } from "../protocol/pending-rows.ts";
 import type { CausalRecord } from "../model/causality/record.ts";
 import type { NodeDeps } from "./node-deps.ts";
-import { type BackgroundDeps, expiryCutoffMs } from "./subsystems.ts";
+import { type BackgroundDeps, expiryCutoffMs } from "./background-wiring.ts";
 
 export interface CollectionsDeps extends BackgroundDeps {
   readonly coordinator: () => Coordinator;

@@ -8,8 +8,8 @@ import type { Membership } from "../cluster/membership/membership.ts";
 import type { Reachability } from "../cluster/membership/reachability.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
-import { type Hello, ping, pong } from "../protocol/messages.ts";
-import type { Subsystem } from "../protocol/subsystem.ts";
+import { type Hello, ping, pong, type Goodbye, type PingMessage } from "../protocol/messages.ts";
+import type { Subsystem, MessageHandlers } from "../protocol/subsystem.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
 
@@ -36,6 +36,10 @@ const ALLOWED_FROM_REMOVED: ReadonlySet<Message["kind"]> = new Set([
 const LEAVE_PING_ID = 0;
 
 export class PeerEventDispatcher {
+  readonly handlers: MessageHandlers<Goodbye | PingMessage> = {
+    goodbye: (now, from) => this.onGoodbye(now, from),
+    ping: (_now, from, { id }) => this.onPing(from, id),
+  };
   readonly #deps: PeerEventDeps;
   /** Peers that may have sent requests before they learned that this node is shutting down. */
   readonly #leaveUnacked: Set<NodeId> = new Set();

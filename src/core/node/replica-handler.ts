@@ -15,7 +15,7 @@
  */
 import type { Instant } from "../base/instant.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
-import { type Key } from "../model/ring/key.ts";
+import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
@@ -48,13 +48,16 @@ import type { LocalIndexes } from "../replication/secondary-index/local-indexes.
 import { encodeKeys } from "../codec/key-codec.ts";
 import { encodeRoot, type PartitionRoot } from "../protocol/partition-root.ts";
 import { DAMAGED } from "../storage/engine.ts";
-import { detached } from "./messages.ts";
+import { detached, type FrequentMessage } from "./messages.ts";
+import type { MessageHandlers } from "../protocol/subsystem.ts";
+import type { BackgroundScheduler } from "../base/background-scheduler.ts";
 
 export interface ReplicaHandlerDeps {
   readonly self: NodeId;
   /** The generation with which this node has started. */
   readonly generation: number;
   readonly effects: Effects;
+  readonly background: BackgroundScheduler;
   readonly replica: Replica;
   readonly votes: Votes;
   readonly roles: Pick<LocalRoles, "coordinatorOf" | "isClaimedBy" | "isUnusedSince" | "onRequest">;
@@ -76,6 +79,20 @@ export interface ReplicaHandlerDeps {
 }
 
 export class ReplicaHandler {
+  readonly handlers: MessageHandlers<Exclude<PartitionMessage, FrequentMessage>> = {
+    "range-read": (now, from, message) => {
+      this.#deps.background.onClientOperation(now);
+      this.onRangeRead(from, message);
+    },
+    "root-read": (now, from, message) => {
+      this.#deps.background.onClientOperation(now);
+      this.onRootRead(from, message);
+    },
+    "index-read": (_now, from, message) => this.onIndexRead(from, message),
+    "read-repair": (_now, from, message) => this.onReadRepair(from, message),
+    hint: (now, from, message) => this.onHint(now, from, message),
+    "hint-read": (_now, from, message) => this.onHintRead(from, message),
+  };
   readonly #deps: ReplicaHandlerDeps;
   readonly #early: EarlyMessages = new EarlyMessages();
   /** Caches the partitions that this node holds in a layout. */

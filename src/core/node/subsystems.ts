@@ -1,284 +1,803 @@
 /**
- * Builds the background subsystems (anti-entropy, tombstone GC and size limits) and the narrow
- * storage interfaces through which they and partition transfers access rows. The subsystems do not
- * depend on each other.
+ * Constructs the subsystems of a node and connects them, because they do not import each other.
+ * `Node` adds the inputs. A host reads reports directly from the public subsystems.
  */
-import type { DeadlineWheel } from "../base/deadlines.ts";
+import { DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
-import type { RowStore } from "../cluster/rebalance/row-store.ts";
-import { decodeRecord } from "../model/causality/record-codec.ts";
-import { type Key, kindOf as keyKindOf } from "../model/ring/key.ts";
+import { WallTime } from "../base/wall-time.ts";
+import { ClockAgreement } from "../cluster/clocks/clock-agreement.ts";
+import { Membership } from "../cluster/membership/membership.ts";
+import { membershipEnvelope } from "../cluster/membership/messages.ts";
+import { Reachability } from "../cluster/membership/reachability.ts";
+import { ClusterLayout } from "../cluster/rebalance/cluster-layout.ts";
+import { BARRIER_WRITE } from "../cluster/rebalance/system-rows.ts";
+import { bucketOf, type Key } from "../model/ring/key.ts";
+import { copysetsOf, neededMembers } from "../model/ring/copysets.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import { isLocalLevel } from "../model/ring/level.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import { type BackgroundScheduler } from "../base/background-scheduler.ts";
-import type { OnCompleted } from "../protocol/completions.ts";
-import { clientRequest } from "../protocol/requests.ts";
-import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
-import type { AntiEntropyStore } from "../replication/anti-entropy/store.ts";
-import { AntiEntropy, type AntiEntropyDeps } from "../replication/anti-entropy/anti-entropy.ts";
-import type { Coordinator } from "../replication/coordinator/coordinator.ts";
-import type { Replica } from "../replication/replica/replica.ts";
-import type { Collectable } from "../model/causality/collectable.ts";
-import { collectableFromMs, collectableKind, rowDeadFromMs, rowDigest } from "../storage/row.ts";
-import { indexBytesOf } from "../replication/secondary-index/local-indexes.ts";
-import { SizeLimits } from "../replication/size-limit/size-limits.ts";
-import type { TombstoneGcStore } from "../replication/tombstone-gc/store.ts";
-import { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
-import { DAMAGED, type RowWrite } from "../storage/engine.ts";
-import type { KeyLoader } from "../storage/row-cache.ts";
+import { Completions } from "../protocol/completions.ts";
+import type { Effects } from "../protocol/effects.ts";
+import type { DropReason } from "../protocol/events.ts";
+import { rejected, writeAck } from "../protocol/messages.ts";
+import { type PartitionRoot, partitionRoot } from "../protocol/partition-root.ts";
+import { PendingRows } from "../protocol/pending-rows.ts";
+import { SloppyBuckets } from "../protocol/sloppy-buckets.ts";
+import type { Subsystem } from "../protocol/subsystem.ts";
+import { BackgroundScheduler } from "../base/background-scheduler.ts";
+import { LoadMonitor } from "../replication/admission/load-monitor.ts";
+import { SlowNodes } from "../replication/admission/slow-nodes.ts";
+import { hasOtherRecord } from "../storage/row-index.ts";
+import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
+import type { Collections } from "../replication/collections/collections.ts";
+import { ReplyStore } from "../protocol/reply-store.ts";
+import { Votes } from "../replication/coordinator/writes/votes.ts";
+import { Coordinator } from "../replication/coordinator/coordinator.ts";
+import { Handoff } from "../replication/handoff/handoff.ts";
+import { Handover } from "../replication/handover/handover.ts";
+import { Journals } from "../replication/journal/journals.ts";
+import { KeyWatches } from "../replication/key-watch/key-watches.ts";
+import { Replica } from "../replication/replica/replica.ts";
+import { LocalIndexes } from "../replication/secondary-index/local-indexes.ts";
+import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
+import type { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
+import { DAMAGED, type DiskWriteResult, type RowAddress } from "../storage/engine.ts";
+import { createCollections, isCollectionRow, onCollectionRow } from "./collection-wiring.ts";
+import {
+  createTombstoneGc,
+  createAntiEntropy,
+  createSizeLimits,
+  type BackgroundDeps,
+  type RowAccess,
+  transferStore,
+} from "./background-wiring.ts";
+import { timeoutMsOf } from "../replication/coordinator/request-timeout.ts";
+import { PeerEventDispatcher } from "./peer-events.ts";
+import { dropsExpiredValue } from "./dropped-keys.ts";
+import type { CoreEvent } from "./events.ts";
+import type { Message } from "./messages.ts";
+import { LostKeys } from "./lost-keys.ts";
+import {
+  type CollectionsConfig,
+  DEFAULT_COLLECTIONS_CONFIG,
+} from "../replication/collections/config.ts";
+import type { CoreSettings, NodeDeps } from "./node-deps.ts";
+import { preferredCoordinator } from "./preferred-coordinator.ts";
+import { Outbox } from "./outbox.ts";
+import type { HeldInput, HeldRequest } from "./held-input.ts";
+import { LayoutGate } from "./layout-gate.ts";
+import { RowLoader, unloadedFailure } from "./row-loader.ts";
+import { ReplicaHandler } from "./replica-handler.ts";
+import { CommitLogs } from "../consensus/commit-log/commit-logs.ts";
 import type { AddressedRecord } from "../stream/block.ts";
 import type { OnBlockStored } from "../stream/stream-receiver.ts";
-import type { LostKeys } from "./lost-keys.ts";
-import type { NodeDeps } from "./node-deps.ts";
-import type { ReplicaHandler } from "./replica-handler.ts";
+import { Pushes } from "../stream/pushes.ts";
+import { Streams } from "../stream/streams.ts";
+import type { ReplacementEnv } from "../cluster/rebalance/replacement/replacer.ts";
+import { partitionsWhere } from "./quorums.ts";
 
-/** The dependencies are getters, because some of them are constructed after the subsystem. */
-export interface BackgroundDeps {
-  readonly keepers: RowAccess;
-  readonly layout: () => Layout;
-  readonly isUp: (peer: NodeId) => boolean;
-  readonly scheduler: BackgroundScheduler;
-  readonly deadlines: DeadlineWheel;
-  readonly isRefilling: (partition: number) => boolean;
-  readonly gcEpoch: () => number;
-  readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
-  readonly onGcEpoch: (now: Instant, oldest: number) => void;
-}
-
-export function createAntiEntropy(
-  deps: NodeDeps,
-  background: BackgroundDeps & Pick<Required<AntiEntropyDeps>, "pushes" | "isUrgent">,
-  lostKeys: LostKeys,
-  onRepaired: (partition: number, asOf: Instant) => void,
-): AntiEntropy {
-  const { keepers, layout, isUp, scheduler, gcEpoch, isGcEpochExpired } = background;
-  return new AntiEntropy({
-    self: deps.id,
-    isRefilling: background.isRefilling,
-    onCompared: (partition, peer, differing) => lostKeys.onCompared(partition, peer, differing),
-    onRepaired,
-    isUrgent: background.isUrgent,
-    pushes: background.pushes,
-    config: deps.antiEntropy,
-    random: deps.random.fork("repair"),
-    store: antiEntropyStore(deps, keepers, layout),
-    effects: {
-      send: (to, payload) => deps.effects.send(to, antiEntropyEnvelope(payload)),
-      emit: (event) => deps.effects.emit(event),
-    },
-    isUp,
-    job: scheduler.job("anti-entropy"),
-    deadlines: background.deadlines,
-    layout,
-    gcEpoch,
-    isGcEpochExpired,
+export abstract class Subsystems {
+  readonly id: NodeId;
+  readonly sloppyBuckets: SloppyBuckets;
+  generation: number;
+  /** Schedules all background work, including that of the host. */
+  readonly background: BackgroundScheduler;
+  protected readonly effects: Effects<Message, CoreEvent>;
+  protected readonly outbox: Outbox;
+  protected readonly deadlines: DeadlineWheel = new DeadlineWheel();
+  protected readonly completions: Completions = new Completions();
+  protected readonly membership: Membership;
+  readonly peers: Reachability;
+  protected readonly antiEntropy: AntiEntropy;
+  readonly tombstoneGc: TombstoneGc;
+  readonly sizeLimits: SizeLimits;
+  protected readonly collections: Collections;
+  protected readonly keyWatches: KeyWatches;
+  readonly #lostKeys: LostKeys;
+  protected readonly deps: Pick<NodeDeps, "config" | "rows" | "epochs">;
+  protected readonly gate: LayoutGate;
+  protected readonly loader: RowLoader;
+  readonly journals: Journals;
+  protected readonly indexes: LocalIndexes;
+  protected readonly replica: Replica;
+  protected readonly handoff: Handoff;
+  protected readonly handover: Handover;
+  /** Orders the commits of linearizable buckets. */
+  readonly logs: CommitLogs;
+  protected readonly votes: Votes;
+  protected readonly replicaHandler: ReplicaHandler;
+  readonly coordinator: Coordinator;
+  readonly load: LoadMonitor;
+  protected readonly slowNodes: SlowNodes;
+  protected readonly peerEvents: PeerEventDispatcher;
+  readonly wall: WallTime = new WallTime();
+  readonly clocks: ClockAgreement;
+  readonly streams: Streams;
+  readonly #pushes: Pushes;
+  readonly layouts: ClusterLayout;
+  protected readonly subsystems: readonly Subsystem[];
+  readonly #pending: PendingRows = new PendingRows((key, added) => {
+    this.coordinator.openKeys.onRow(key);
+    this.collections.onPending(key, added);
   });
-}
-
-export function createTombstoneGc(
-  deps: NodeDeps,
-  background: BackgroundDeps,
-  onCollectMissed: (now: Instant, peer: NodeId) => void,
-): TombstoneGc {
-  const { keepers, layout, isUp, scheduler, onGcEpoch } = background;
-  return new TombstoneGc({
-    self: deps.id,
-    config: deps.tombstoneGc,
-    random: deps.random.fork("purge"),
-    store: tombstoneGcStore(deps, keepers, layout),
-    effects: deps.effects,
-    layout,
-    isUp,
-    job: scheduler.job("tombstone-gc"),
-    deadlines: background.deadlines,
-    wallMs: keepers.wallMs,
-    onGcEpoch,
-    onCollectMissed,
-  });
-}
-
-export function createSizeLimits(
-  deps: NodeDeps,
-  { keepers, layout, isUp, scheduler, deadlines }: BackgroundDeps,
-): SizeLimits {
-  const { coordinator } = keepers;
-  return new SizeLimits({
-    self: deps.id,
-    secret: { high: deps.secret.k0Hi ^ deps.actor.high, low: deps.secret.k1Lo ^ deps.actor.low },
-    rows: deps.rows,
-    job: scheduler.job("scans"),
-    deadlines,
-    effects: deps.effects,
-    layout,
-    isUp,
-    isResponsive: (peer) => coordinator().liveness.isResponsive(peer),
-    hasHintsFor: keepers.hasHintsFor,
-    hasRows: (partition) => deps.rows.keyspaces(partition).size > 0,
-    wallMs: keepers.wallMs,
-    deadFromMs: rowDeadFromMs,
-    indexBytesOf,
-    contextOf: (partition, key) => {
-      const row = keepers.replica().load(partition, key);
-      return row === DAMAGED || row.record.isTombstone ? undefined : row.record.context;
+  readonly #rowAccess: RowAccess = {
+    replica: () => this.replica,
+    persist: (write, onCompleted) => {
+      this.effects.persist([write], this.completions.tokenFor({ onCompleted }));
     },
-    hasCapacity: (now) => coordinator().hasCapacity(now),
-    delete: (now, key, context, isWanted, done) => {
-      const settings = layout().catalogue.of(key);
-      const mode = settings?.mode ?? "overwrite";
-      // Writes wait for eviction, so it must not wait for another region if they do not.
-      const r = isLocalLevel(settings?.w) ? "local-quorum" : "default";
-      // Eviction must keep up with writes at any level, so it needs only the local replica.
-      const w = context === undefined || mode === "linearizable" ? r : "one";
-      const wallMs = coordinator().wall.ms;
-      const request = clientRequest({ operation: "delete", key, mode, r, w, wallMs });
-      coordinator().requestInternal(now, request, {
-        context,
-        isWanted,
-        onOutcome: (at, outcome) => {
-          if (outcome.kind === "deleted" && outcome.existed && layout().catalogue.notifies("e")) {
-            deps.effects.emit({ kind: "key-dropped", key, cause: "evicted" });
-          }
-          done(at, outcome.kind === "deleted");
+    loadScan: (partition, from, limit) => this.loader.loadScan(partition, from, limit),
+    load: (keys) => this.loader.load(keys),
+    canExpireWithout: (key, absent) => this.#canExpireWithout(key, absent),
+    completeLog: (now, partition) => this.logs.complete(now, partition),
+    hasHint: (partition, key, ignored) =>
+      this.handoff.hasHint(partition, key, ignored) ||
+      this.logs.holds(partition, key) ||
+      this.layouts.misplaced.mayHave(bucketOf(key)),
+    mergeCopy: (partition, key, record, isTransfer) => {
+      if (this.layout.partitioner.isMisplaced(partition, key)) {
+        return this.layouts.mover.store(partition, key, record) ? "merged" : "rejected";
+      }
+      if (this.logs.hasLogs && this.replica.recordBytes(partition, key) === DAMAGED) {
+        this.logs.recovery.onRowLost(this.now, partition);
+      }
+      return this.replicaHandler.repair(partition, key, record, isTransfer);
+    },
+    storeBlock: (rows, isTransfer, done) => this.#storeBlock(rows, isTransfer, done),
+    hasHintsFor: (peer) => this.handoff.hasHintsFor(peer),
+    onVisit: (partition, key, row) => {
+      if (isCollectionRow(key, row)) this.collections.checkMarker(this.now, partition, key);
+    },
+    hasCommitFeed: (key) => this.journals.appender.hasCommitFeed(key),
+    coordinator: () => this.coordinator,
+    wallMs: () => this.wall.ms,
+    confirmedWallMs: () => this.wall.confirmedMs,
+  };
+  protected readonly settings: CoreSettings & { readonly collections: CollectionsConfig };
+  /** The time of the input that is being processed. */
+  protected now: Instant = 0;
+  /** See `TimerEnv.inputSource`. */
+  protected inputSource: NodeId | undefined = undefined;
+
+  constructor(given: NodeDeps) {
+    // Nodes may share the objects that they are given, and `reconfigure` changes these.
+    this.settings = {
+      config: { ...given.config },
+      membership: { ...given.membership },
+      antiEntropy: { ...given.antiEntropy },
+      tombstoneGc: { ...given.tombstoneGc },
+      collections: { ...DEFAULT_COLLECTIONS_CONFIG, ...given.collections },
+    };
+    const deps = { ...given, ...this.settings };
+    this.id = deps.id;
+    this.generation = deps.generation;
+    this.outbox = new Outbox(deps.effects);
+    this.effects = this.outbox.effects;
+    this.background = new BackgroundScheduler(deps.config.backgroundPercentMax / 100);
+    this.streams = this.#createStreams(deps);
+    this.#pushes = this.#createPushes(deps);
+    this.sloppyBuckets = new SloppyBuckets(deps.config, () => this.layout);
+    this.layouts = this.#createLayouts(deps);
+    this.background.setMemberCount(this.layout.nodes.length);
+    this.membership = this.#createMembership(deps);
+    this.clocks = this.#createClocks();
+    this.slowNodes = this.#createSlowNodes(deps);
+    this.peers = new Reachability(this.membership, (id) => {
+      return this.slowNodes.isDegraded(this.now, id) || this.load.disk.isDegraded(this.now, id);
+    });
+    this.keyWatches = this.#createKeyWatches(deps);
+    this.#lostKeys = new LostKeys(deps, () => this.layout);
+    this.deps = deps;
+    this.gate = this.#createGate(deps);
+    this.loader = this.#createLoader(deps);
+    this.journals = this.#createJournals(deps);
+    this.indexes = this.#createIndexes(deps);
+    this.replica = this.#createReplica(deps);
+    this.tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps(), (now, peer) => {
+      this.antiEntropy.onWriteMissed(now, peer);
+    });
+    this.antiEntropy = this.#createAntiEntropy(deps);
+    this.sizeLimits = createSizeLimits(deps, this.#backgroundDeps());
+    this.collections = this.#createCollections(deps);
+    const replies = new ReplyStore(deps.replyBytesMax);
+    this.logs = this.#createLogs(deps, replies);
+    this.votes = this.#createVotes(deps, replies);
+    this.handoff = this.#createHandoff(deps);
+    this.handover = this.#createHandover(deps);
+    this.replicaHandler = this.#createHandler(deps);
+    this.coordinator = this.#createCoordinator(deps);
+    this.load = this.#createLoadMonitor(deps);
+    // The order matters twice. The recovery of the commit logs needs the refill, which starts with
+    // the layouts. The coordinator retries operations when a layout or a peer changes, so the
+    // members, journals, indexes, logs and roles that they use must have handled that change.
+    this.subsystems = [
+      this.membership,
+      this.clocks,
+      this.slowNodes,
+      this.journals,
+      this.indexes,
+      this.layouts,
+      this.logs,
+      this.votes,
+      this.handover,
+      this.coordinator,
+      this.handoff,
+      this.antiEntropy,
+      this.tombstoneGc,
+      this.sizeLimits,
+      this.collections,
+      this.keyWatches,
+      this.#pushes,
+      this.streams,
+    ];
+    this.peerEvents = new PeerEventDispatcher({
+      effects: deps.effects,
+      membership: this.membership,
+      peers: this.peers,
+      subsystems: this.subsystems,
+    });
+  }
+
+  /** Handles a message as soon as its rows are in memory. */
+  protected abstract admit(now: Instant, from: NodeId, message: Message): void;
+  /** Continues with a request that has waited at the gate. */
+  protected abstract runHeld(now: Instant, input: HeldRequest): void;
+  /** Continues with inputs that have waited for their rows. */
+  protected abstract runLoaded(now: Instant, inputs: readonly HeldInput[]): void;
+
+  get layout(): Layout {
+    return this.layouts.current;
+  }
+
+  /** Returns some of the unreadable rows that this node has found and not yet repaired. */
+  damagedRows(): readonly RowAddress[] {
+    const { layout, id } = this;
+    return this.replica.damagedRows.list(
+      (partition) => partition < layout.partitionCount && layout.isHolder(id, partition),
+    );
+  }
+
+  /**
+   * Acknowledges or rejects a replica write after the disk has stored it or reported that it is
+   * full.
+   */
+  onStored(now: Instant, to: NodeId, id: number, answer: DiskWriteResult): void {
+    const isOwn = to === this.id;
+    if (answer === "full") {
+      if (isOwn) this.coordinator.onRejected(now, this.id, id, "full");
+      else this.effects.send(to, rejected(id, "full", this.layout.epoch));
+    } else if (isOwn) this.coordinator.onWriteAck(now, this.id, id);
+    else this.effects.send(to, writeAck(id));
+  }
+
+  protected get heldRequests(): number {
+    return this.gate.heldRequests + this.loader.heldRequests;
+  }
+
+  /**
+   * Whether a message from `from` must be rejected because of its GC epoch. A member that has not
+   * completed a handshake is always rejected: the cluster may be in a later GC epoch, and the
+   * message may come from the member's previous boot. This does not apply to a sender that is not a
+   * member, such as the host when it restores a backup.
+   */
+  protected isGcEpochExpired(from: NodeId, gcEpoch: number): boolean {
+    if (this.tombstoneGc.isGcEpochExpired(this.now, from, gcEpoch)) return true;
+    return !this.peers.hasConnection(from) && this.layout.node(from) !== undefined;
+  }
+
+  protected drop(from: NodeId, reason: DropReason): void {
+    this.effects.emit({ kind: "message-dropped", from, reason });
+  }
+
+  /** Notifies every subsystem of a new layout, then replays messages that were waiting for it. */
+  #onLayout(now: Instant, layout: Layout, before: Layout): void {
+    this.background.setMemberCount(layout.nodes.length);
+    for (const subsystem of this.subsystems) subsystem.onLayout?.(now, layout, before);
+    for (const { from, message } of this.replicaHandler.onLayout()) this.admit(now, from, message);
+  }
+
+  /**
+   * Whether an expired value can be removed without these members. They must not be the only ones
+   * that know of a longer TTL.
+   */
+  #canExpireWithout(key: Key, absent: readonly NodeId[]): boolean {
+    if (absent.length === 0) return true;
+    const { layout } = this;
+    const [bucket, partition] = [bucketOf(key), layout.partitioner.of(key)];
+    const owners = layout.owners(partition);
+    if (2 * owners.filter((id) => absent.includes(id)).length >= owners.length) return false;
+    const sets = copysetsOf(layout, bucket, this.deps.config.w, partition);
+    return neededMembers(sets, absent, this.sloppyBuckets.has(bucket)).length === 0;
+  }
+
+  /** A member that has lost data cannot tell which writes it has shared with the absent ones. */
+  #canMoveWithout(bucket: string, absent: readonly NodeId[]): boolean {
+    const { layout } = this;
+    const { recovery } = this.logs;
+    const unsafe = partitionsWhere(layout, (each) => {
+      const owners = layout.owners(each);
+      const { length } = owners.filter((id) => absent.includes(id));
+      return 2 * length >= owners.length || this.layouts.isRefilling(each);
+    });
+    if (unsafe.length > 0 || (recovery.usesLogs && recovery.lost().length > 0)) return false;
+    const sets = copysetsOf(layout, bucket, this.deps.config.w);
+    // Only the absent members may know of a sloppy write to a bucket that seems empty.
+    return neededMembers(sets, absent, true).length === 0;
+  }
+
+  #storeBlock(rows: readonly AddressedRecord[], isTransfer: boolean, done: OnBlockStored): void {
+    const { partitioner } = this.layout;
+    this.replica.storeBlock(rows, {
+      needsMerge: ({ partition, key }) =>
+        partitioner.isMisplaced(partition, key) ||
+        (!isTransfer && this.journals.appender.covers(key)),
+      // A malformed record counts as merged, because its source has no usable copy of it either.
+      merge: ({ partition, key, record }) =>
+        this.#rowAccess.mergeCopy(partition, key, record, isTransfer) !== "rejected",
+      barrier: BARRIER_WRITE,
+      done,
+    });
+  }
+
+  #rootOf({ rows }: NodeDeps, partition: number): PartitionRoot {
+    if (this.layouts.isRefilling(partition) || this.#lostKeys.affects(partition)) return undefined;
+    return partitionRoot(rows, partition, this.layout.epoch);
+  }
+
+  #replacementEnv({ config, rows, freeBytes }: NodeDeps): ReplacementEnv {
+    return {
+      afterMs: () => config.replaceAfterMs,
+      freeBytes: () => (rows.isFull === true ? 0 : (freeBytes?.() ?? Infinity)),
+      hasSloppyBuckets: () => this.sloppyBuckets.hasAny,
+      undamaged: () => {
+        const { recovery } = this.logs;
+        const damaged = new Set(recovery.usesLogs ? recovery.lost() : []);
+        for (const { partition } of this.damagedRows()) damaged.add(partition);
+        return (each) =>
+          !damaged.has(each) && !rows.hasDamagedRows(each) && !this.#lostKeys.affects(each);
+      },
+    };
+  }
+
+  #backgroundDeps(): BackgroundDeps {
+    return {
+      keepers: this.#rowAccess,
+      layout: () => this.layout,
+      isUp: (peer) => this.peers.isConnected(peer),
+      scheduler: this.background,
+      isRefilling: (partition) => this.layouts.isRefilling(partition),
+      deadlines: this.deadlines,
+      gcEpoch: () => this.tombstoneGc.gcEpoch,
+      isGcEpochExpired: (from, gcEpoch) => this.isGcEpochExpired(from, gcEpoch),
+      onGcEpoch: (now, oldest) => {
+        this.coordinator.abortBefore(now, oldest);
+        this.logs.abortBefore(now, oldest);
+      },
+    };
+  }
+
+  #createPushes(deps: NodeDeps): Pushes {
+    return new Pushes({
+      streams: this.streams,
+      deadlines: this.deadlines,
+      firstId: deps.random.fork("pushes").integer(2 ** 48),
+      repeatMs: deps.rebalance.repeatMs,
+      load: this.#rowAccess.load,
+      // A member that is shutting down no longer counts as up, but still delivers its hints.
+      hasConnection: (node) => node === deps.id || this.peers.hasConnection(node),
+    });
+  }
+
+  #createStreams(deps: NodeDeps): Streams {
+    return new Streams({
+      ...this.#backgroundDeps(),
+      self: deps.id,
+      config: deps.rebalance,
+      firstId: deps.random.fork("streams").integer(2 ** 48),
+      effects: deps.effects,
+      hasClients: (now) => this.background.share(now, "transfers") < 1,
+    });
+  }
+
+  #createLayouts(deps: NodeDeps): ClusterLayout {
+    return new ClusterLayout({
+      ...deps,
+      self: deps.id,
+      config: deps.rebalance,
+      streams: this.streams,
+      random: deps.random.fork("layout"),
+      rows: transferStore(deps, this.#rowAccess),
+      isUp: (peer) => this.peers.isConnected(peer),
+      job: this.background.job("transfers"),
+      deadlines: this.deadlines,
+      hasLogs: () => this.logs.hasLogs,
+      antiEntropy: {
+        verifiedAt: (peer) => this.antiEntropy.peerVerifiedAt(peer),
+        compareSoon: (now, peer) => this.antiEntropy.onWriteMissed(now, peer),
+      },
+      replacement: this.#replacementEnv(deps),
+      onRefilled: (now, partitions, result) => {
+        for (const partition of partitions) this.antiEntropy.onRefilled(now, partition);
+        if (result.isEmpty) this.votes.onEmptyCluster();
+        this.logs.recovery.onRefilled(now, partitions, result);
+      },
+      onPeerRefilling: (now, peer) => this.antiEntropy.onPeerRefilling(now, peer),
+      moveLog: (now, partition, done) => this.logs.recovery.move(now, partition, done),
+      handoffCount: () => this.handoff.hintCount + this.journals.handover.pendingCount,
+      pushes: this.#pushes,
+      writes: {
+        hasHints: (bucket) => this.handoff.hasHintsOf(bucket),
+        hasOpenWrites: (bucket) =>
+          this.coordinator.hasWritesOf(bucket) || this.logs.holdsBucket(bucket),
+        hasLostKeys: () =>
+          deps.rows.hasLostKeys === true &&
+          this.layout.ownersEach > 1 &&
+          partitionsWhere(
+            this.layout,
+            (each) => this.layout.isOwner(this.id, each) && this.#lostKeys.affects(each),
+          ).length > 0,
+        canMoveWithout: (bucket, absent) => this.#canMoveWithout(bucket, absent),
+        completeLog: this.#rowAccess.completeLog,
+        callFences: () => ({
+          voteFenceMs: this.votes.latestCallMs,
+          logFenceMs: this.logs.latestMs,
+        }),
+      },
+      onErased: (now) => this.tombstoneGc.searchAgain(now),
+      onAdopted: (now, layout, before) => this.#onLayout(now, layout, before),
+    });
+  }
+
+  #createAntiEntropy(deps: NodeDeps): AntiEntropy {
+    return createAntiEntropy(
+      deps,
+      {
+        ...this.#backgroundDeps(),
+        pushes: this.#pushes,
+        isUrgent: (partition) => this.logs.needsRepair(partition),
+      },
+      this.#lostKeys,
+      (partition, asOf) => this.sizeLimits.onRepaired(partition, asOf),
+    );
+  }
+
+  #createClocks(): ClockAgreement {
+    return new ClockAgreement({
+      self: this.id,
+      wall: this.wall,
+      layout: () => this.layout,
+      probe: (now, peer) => this.membership.probeClock(now, peer),
+      onAgreed: () => this.journals.activation.onTimeAgreed(),
+    });
+  }
+
+  #createMembership(deps: NodeDeps): Membership {
+    return new Membership({
+      self: deps.id,
+      clusterId: deps.layout.clusterId,
+      generation: deps.generation,
+      address: deps.address,
+      config: deps.membership,
+      random: deps.random.fork("membership"),
+      members: this.layout.nodes,
+      removed: this.layout.removed,
+      seeds: deps.seeds,
+      clocks: {
+        reading: () => this.wall.reading(this.now),
+        onProbed: (now, peer, reading, askedAt) => {
+          this.clocks.onProbed(now, peer, reading, askedAt);
+          this.slowNodes.onProbed(now, peer, now - askedAt);
         },
-      });
-    },
-  });
-}
+      },
+      deadlines: this.deadlines,
+      effects: {
+        send: (to, payload) => deps.effects.send(to, membershipEnvelope(payload)),
+        contact: (address, member) => deps.effects.contact(address, member),
+        emit: (event) => this.peerEvents.onMemberEvent(this.now, event),
+      },
+    });
+  }
 
-/**
- * The components that access rows on behalf of a subsystem. They are getters, because some of them
- * are constructed after the subsystem.
- */
-export interface RowAccess extends KeyLoader {
-  readonly replica: () => Replica;
-  readonly loadScan: RowStore["loadScan"];
-  /** Writes a row that has no record. */
-  readonly persist: (write: RowWrite, onCompleted: OnCompleted) => void;
-  readonly hasHint: (partition: number, key: Key, ignored: readonly NodeId[]) => boolean;
-  readonly canExpireWithout: (key: Key, absent: readonly NodeId[]) => boolean;
-  /** See `CommitLogs.complete`. */
-  readonly completeLog: (now: Instant, partition: number) => boolean;
-  readonly hasHintsFor: (peer: NodeId) => boolean;
-  /** Merges the record of a single other node. */
-  readonly mergeCopy: ReplicaHandler["repair"];
-  /** Like `mergeCopy`, for the rows of a block. */
-  readonly storeBlock: (
-    rows: readonly AddressedRecord[],
-    isTransfer: boolean,
-    done: OnBlockStored,
-  ) => void;
-  /** See `TombstoneGcStore.onVisit`. */
-  readonly onVisit: (partition: number, key: Key, row: Uint8Array) => void;
-  /** See `Journals.hasCommitFeed`. */
-  readonly hasCommitFeed: (key: Key) => boolean;
-  readonly coordinator: () => Coordinator;
-  /** Returns the wall-clock time. */
-  readonly wallMs: () => number;
-  /** See `WallTime.confirmedMs`. */
-  readonly confirmedWallMs: () => number;
-}
+  #createGate({ config }: NodeDeps): LayoutGate {
+    return new LayoutGate({
+      config,
+      deadlines: this.deadlines,
+      layouts: this.layouts.freshness,
+      clocks: this.clocks,
+      isGcEpochBehind: () => this.tombstoneGc.isGcEpochBehind,
+      hasCapacity: (now, timeoutMs) => this.coordinator.hasCapacity(now, timeoutMs),
+      makeRoom: (now) => this.coordinator.makeRoom(now),
+      wallMs: () => this.wall.ms,
+      reject: (request, from, failure) => this.coordinator.rejectHeld(request, from, failure),
+      run: (now, input) => this.runHeld(now, input),
+    });
+  }
 
-function antiEntropyStore(
-  { rows }: NodeDeps,
-  access: RowAccess,
-  layout: () => Layout,
-): AntiEntropyStore {
-  const { replica, storeBlock, load } = access;
-  return {
-    load,
-    digest: (partition, key) => replica().digest(partition, key),
-    record: (partition, key) => replica().recordBytes(partition, key),
-    storeBlock: (block, done) => storeBlock(block, false, done),
-    tree: (partition) => rows.tree(partition),
-    hasDamagedRows: (partition) => rows.hasDamagedRows(partition),
-    scanLeaves: (partition, leaves, from, limit) => {
-      const { entries, next } = rows.scanLeaves(partition, leaves, from, limit);
-      const { partitioner } = layout();
-      return {
-        entries: entries.filter(({ key }) => !partitioner.isMisplaced(partition, key)),
-        next,
-      };
-    },
-  };
-}
+  #createLoader(deps: NodeDeps): RowLoader {
+    return new RowLoader({
+      self: deps.id,
+      rows: deps.rows,
+      deadlines: this.deadlines,
+      layout: () => this.layout,
+      hasCapacity: (now, timeoutMs) => this.coordinator.hasCapacity(now, timeoutMs),
+      makeRoom: (now) => this.coordinator.makeRoom(now),
+      wallMs: () => this.wall.ms,
+      timeoutMsOf: (request) => timeoutMsOf(request, this.coordinator.config),
+      reject: (input) => {
+        if (input.kind === "message") return this.drop(input.from, "expired");
+        const { request, from } =
+          input.kind === "request" ? { ...input, from: undefined } : input.forwarded;
+        this.coordinator.rejectHeld(request, from, unloadedFailure(this.id));
+      },
+      run: (now, inputs) => this.runLoaded(now, inputs),
+    });
+  }
 
-/** Expired values are collected only after this time, so that writes in flight arrive first. */
-const EXPIRY_MARGIN_MS = 1_000;
+  #createJournals(deps: NodeDeps): Journals {
+    return new Journals({
+      ...deps,
+      ...this.#backgroundDeps(),
+      self: deps.id,
+      completions: this.completions,
+      random: deps.random.fork("journals"),
+      logsOf: (bucket) => {
+        const { recovery } = this.logs;
+        const hasLostLogs = recovery.usesLogs && recovery.lost().length > 0;
+        return { logs: this.logs.progress(bucket), hasLostLogs };
+      },
+      sloppyBuckets: this.sloppyBuckets,
+      isClockDisputed: () => this.clocks.waitReason !== undefined,
+      now: () => this.now,
+      wall: this.wall,
+    });
+  }
 
-export function expiryCutoffMs(wallMs: number): number {
-  return Math.max(0, wallMs - EXPIRY_MARGIN_MS);
-}
+  #createIndexes(deps: NodeDeps): LocalIndexes {
+    return new LocalIndexes({
+      ...deps,
+      self: deps.id,
+      deadlines: this.deadlines,
+      job: this.background.job("scans"),
+      layout: () => this.layout,
+      isRefilling: (partition) => this.layouts.isRefilling(partition),
+      hasLostKeys: (partition) => this.#lostKeys.affects(partition),
+      hasLostVotes: (partition) => {
+        const { recovery } = this.logs;
+        // A damaged row has not taken the entries that the log has chosen since.
+        const isDamaged = deps.rows.hasDamagedRows(partition);
+        return recovery.usesLogs && (isDamaged || !recovery.isIntact(partition));
+      },
+      loggedRows: (bucket) => this.logs.unmergedRows(bucket),
+    });
+  }
 
-function tombstoneGcStore(
-  deps: NodeDeps,
-  access: RowAccess,
-  layout: () => Layout,
-): TombstoneGcStore {
-  const { rows } = deps;
-  const { deadEntriesMin } = deps.tombstoneGc;
-  const { replica, hasHint, confirmedWallMs } = access;
-  const cutoffMs = (): number => expiryCutoffMs(confirmedWallMs());
-  const kindOf = (row: Uint8Array | undefined): Collectable | undefined =>
-    row === undefined ? undefined : collectableKind(row, cutoffMs(), deadEntriesMin);
-  return {
-    // Requests read a collection from its index, so they would not find a damaged chunk.
-    get: (partition, key) =>
-      keyKindOf(key) === "chunk" ? replica().storedRow(partition, key) : rows.get(partition, key),
-    load: access.load,
-    scanDue: (after, limit) => rows.scanDue(after, limit),
-    cutoffMs,
-    collectableInMs: (row) => Math.max(0, collectableFromMs(row, deadEntriesMin) - cutoffMs()),
-    kindOf,
-    digestOf: rowDigest,
-    onVisit: access.onVisit,
-    expiryOf: (now, partition, key, absent) => {
-      if (!access.canExpireWithout(key, absent)) return "needs-members";
-      const isChunk = keyKindOf(key) === "chunk";
-      if (!isChunk && access.hasCommitFeed(key)) return "log";
-      if (!absent.some((id) => layout().isHolder(id, partition))) return "round";
-      // The absent replica may have a log entry of the key that can still be chosen.
-      const mode = layout().catalogue.of(key)?.mode;
-      if (mode === "linearizable" && !isChunk) return "log";
-      const mayUseLog = mode === undefined || mode === "linearizable";
-      return !mayUseLog || access.completeLog(now, partition) ? "round" : "later";
-    },
-    expireInLog: (now, key, onOutcome) => {
-      // Any linearizable request first deletes the expired keys that it finds.
-      const wallMs = access.wallMs();
-      const request = clientRequest({ operation: "get", key, mode: "linearizable", wallMs });
-      access.coordinator().requestInternal(now, request, { context: undefined, onOutcome });
-    },
-    match: (partition, key, digest) => kindOf(replica().rowWithDigest({ partition, key }, digest)),
-    hasHint,
-    collect: (partition, key, digest, kind, isConfirmed, isLeader) =>
-      replica().collect({ partition, key }, digest, kind, isConfirmed, isLeader),
-    persist: access.persist,
-  };
-}
+  #createKeyWatches(deps: NodeDeps): KeyWatches {
+    return new KeyWatches({
+      self: deps.id,
+      effects: deps.effects,
+      deadlines: this.deadlines,
+      random: deps.random.fork("key-watches"),
+      coordinatorOf: (key) => preferredCoordinator(this.layout, key, this.id, this.peers),
+    });
+  }
 
-export function transferStore(
-  { rows }: NodeDeps,
-  { replica, storeBlock, loadScan, persist }: RowAccess,
-): RowStore {
-  return {
-    get: (partition, key) => rows.get(partition, key),
-    scan: (partition, from, limit, keyspace) => rows.scan(partition, from, limit, keyspace),
-    keyspaces: (partition) => rows.keyspaces(partition),
-    storeCopy: (partition, key, record) => replica().storeCopy({ partition, key }, record),
-    storeBlock: (records, done) => storeBlock(records, true, done),
-    loadScan,
-    tree: (partition) => rows.tree(partition),
-    hasDamagedRows: (partition) => rows.hasDamagedRows(partition),
-    scanLeaves: (...range) => {
-      const slice = rows.scanLeaves(...range);
-      return rows.hasRangeFailed === true ? undefined : slice;
-    },
-    dominates: (partition, key, metadata) => {
-      const [row, theirs] = [replica().load(partition, key), decodeRecord(metadata)];
-      return row !== DAMAGED && theirs !== undefined && row.record.absorbs(theirs);
-    },
-    erase: (partition, key) => replica().erase({ partition, key }),
-    persist,
-  };
+  #createHandler(deps: NodeDeps): ReplicaHandler {
+    return new ReplicaHandler({
+      generation: deps.generation,
+      self: deps.id,
+      effects: this.effects,
+      replica: this.replica,
+      votes: this.votes,
+      roles: this.handover,
+      background: this.background,
+      hasProposal: (key) => this.coordinator.proposals.has(key),
+      hasProposalIn: (partition) => this.coordinator.proposals.hasIn(partition),
+      rootOf: (partition) => this.#rootOf(deps, partition),
+      handoff: this.handoff,
+      indexes: this.indexes,
+      layout: () => this.layout,
+      now: () => this.now,
+      isRefilling: (partition) => this.layouts.isRefilling(partition),
+      hasUnmarkedChunks: (partition, key) => this.collections.hasUnmarkedChunks(partition, key),
+      onNewerEpoch: (peer, epoch) => this.layouts.onPeerEpoch(this.now, peer, epoch),
+      hasExpired: (remainingMs) => this.load.hasExpired(this.now, remainingMs),
+      isGcEpochExpired: (from, gcEpoch) => this.isGcEpochExpired(from, gcEpoch),
+    });
+  }
+
+  #createReplica(deps: NodeDeps): Replica {
+    return new Replica({
+      identity: deps.actor,
+      epochs: deps.epochs,
+      rows: deps.rows,
+      effects: {
+        emit: (event) => deps.effects.emit(event),
+        persist: (writes, token) => deps.effects.persist(this.indexes.withIndexRows(writes), token),
+      },
+      completions: this.completions,
+      onAwaited: (token) => this.load.disk.onSubmitted(this.now, token),
+      onRejected: (now) => {
+        this.coordinator.agreements.rowsLostAt = now;
+        for (const subsystem of this.subsystems) subsystem.onWriteRejected?.(now);
+      },
+      journals: this.journals.appender,
+      acknowledger: this,
+      proposed: (key) => this.coordinator.proposals.changesOf(key),
+      recordBytesMax: deps.config.recordBytesMax,
+      hasLostKeys: (partition) => this.#lostKeys.affects(partition),
+      onDamaged: (partition, key) => {
+        if (this.layout.partitioner.isMisplaced(partition, key)) return;
+        if (this.collections.isTracked(key)) {
+          this.collections.onRow(this.now, partition, key, DAMAGED, DAMAGED);
+        }
+      },
+      onRowLost: (partition) => this.logs.recovery.onRowLost(this.now, partition),
+      onRow: (rowId, before, row, delta) => {
+        const { partition, key } = rowId;
+        if (this.layout.partitioner.isMisplaced(partition, key)) return;
+        this.layouts.mover.onWritten(this.now, rowId);
+        if (!this.#pending.isMerging) this.coordinator.openKeys.onRow(key);
+        if (before === DAMAGED) {
+          this.logs.onRowRepaired(this.now, partition);
+          this.coordinator.agreements.rowsLostAt = this.now;
+          this.votes.onRowLost(partition);
+          this.layouts.onRowReplaced(this.now, partition);
+        }
+        onCollectionRow(this.collections, this.now, rowId, before, row, delta);
+        this.tombstoneGc.onRow(this.now, partition, key, before, row);
+        this.sizeLimits.of(key)?.onRow(this.now, partition, key, row);
+      },
+      onWritten: ({ partition, key }, before, after) => {
+        const { layout } = this;
+        if (after === undefined && layout.partitioner.isMisplaced(partition, key)) return;
+        if (layout.ownersEach > 1 && hasOtherRecord(before, after)) {
+          this.antiEntropy.onChanged(this.now, partition, key);
+        }
+        if (after !== before) this.keyWatches.onWritten(key);
+      },
+      onOwnWrite: (key, before, after) => {
+        if (!this.layout.catalogue.notifies("x")) return;
+        if (!dropsExpiredValue(before, after, this.wall.ms)) return;
+        deps.effects.emit({ kind: "key-dropped", key, cause: "expired" });
+      },
+    });
+  }
+
+  #createHandoff(deps: NodeDeps): Handoff {
+    return new Handoff({
+      self: deps.id,
+      config: deps.config,
+      rows: deps.rows,
+      random: deps.random.fork("handoff"),
+      effects: deps.effects,
+      deadlines: this.deadlines,
+      layout: () => this.layout,
+      pushes: this.#pushes,
+      isConnected: (node) => this.peers.isConnected(node),
+      repairedAt: (peer) => this.antiEntropy.peerVerifiedAt(peer),
+      onWriteMissed: (now, peer) => this.antiEntropy.onWriteMissed(now, peer),
+      onHintStored: (key) => this.tombstoneGc.onHeld(this.layout.partitioner.of(key), key),
+      completions: this.completions,
+      job: this.background.job("hints"),
+      journals: this.journals.appender,
+      onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),
+      reconcileLayouts: (now, peer) => this.layouts.reconcile(now, peer),
+      receiveBlock: (rows, done) => this.replica.receiveBlock(rows, BARRIER_WRITE, done),
+    });
+  }
+
+  #createSlowNodes(deps: NodeDeps): SlowNodes {
+    return new SlowNodes({
+      self: deps.id,
+      effects: deps.effects,
+      deadlines: this.deadlines,
+      layout: () => this.layout,
+      isConnected: (node) => this.peers.isConnected(node),
+      nextId: () => this.coordinator.nextId(),
+      isBusy: () => deps.isBusy?.() === true,
+      hasCrashed: deps.epochs.followsCrash,
+    });
+  }
+
+  #createLoadMonitor(deps: NodeDeps): LoadMonitor {
+    return new LoadMonitor(this.coordinator, this.background, {
+      self: deps.id,
+      effects: deps.effects,
+      deadlines: this.deadlines,
+      members: () => this.layout.nodes.map(({ id }) => id),
+      isConnected: (node) => this.peers.isConnected(node),
+    });
+  }
+
+  #createHandover(deps: NodeDeps): Handover {
+    return new Handover({
+      self: deps.id,
+      config: deps.config,
+      effects: deps.effects,
+      deadlines: this.deadlines,
+      random: deps.random.fork("handover"),
+      layout: () => this.layout,
+      latencyMs: (peer) => this.peers.latencyMs(peer),
+      busyRoles: (peer) => this.coordinator.busyRoles(peer),
+    });
+  }
+
+  #createCollections(deps: NodeDeps): Collections {
+    return createCollections(deps, this.settings.collections, {
+      ...this.#backgroundDeps(),
+      coordinator: () => this.coordinator,
+      pending: this.#pending,
+      hasLostKeys: (partition) => this.#lostKeys.affects(partition),
+      onPeerEpoch: (now, peer, epoch) => this.layouts.onPeerEpoch(now, peer, epoch),
+    });
+  }
+
+  #createVotes(deps: NodeDeps, replies: ReplyStore): Votes {
+    return new Votes({
+      self: deps.id,
+      config: deps.config,
+      replies,
+      wall: this.wall,
+      layout: () => this.layout,
+      recordBytes: (partition, key) => this.replica.recordBytes(partition, key),
+      journals: this.journals.appender,
+      gcEpoch: () => this.tombstoneGc.gcEpoch,
+    });
+  }
+
+  #createLogs(deps: NodeDeps, replyStore: ReplyStore): CommitLogs {
+    return new CommitLogs({
+      ...deps,
+      replyStore,
+      ...this.#backgroundDeps(),
+      self: deps.id,
+      replica: this.replica,
+      pending: this.#pending,
+      completions: this.completions,
+      random: deps.random.fork("commit-logs"),
+      refill: this.layouts,
+      rootOf: (partition) => this.#rootOf(deps, partition),
+      onPeerEpoch: (now, peer, epoch) => this.layouts.onPeerEpoch(now, peer, epoch),
+      wallMs: () => this.wall.ms,
+      stamp: (now) => this.journals.appender.stampOf(now, now),
+      storeHint: (now, rows, target) => this.handoff.storeLocalHint(now, rows, target, now),
+      onLogged: (partition, key) => this.tombstoneGc.onHeld(partition, key),
+    });
+  }
+
+  #createCoordinator(deps: NodeDeps): Coordinator {
+    return new Coordinator({
+      self: deps.id,
+      identity: deps.actor,
+      config: deps.config,
+      secret: deps.secret,
+      random: deps.random,
+      effects: this.effects,
+      liveness: this.peers,
+      localReplica: this.replica,
+      rootOf: (partition) => this.#rootOf(deps, partition),
+      hints: this.handoff,
+      journals: this.journals.appender,
+      indexes: this.indexes,
+      sizeLimits: this.sizeLimits,
+      collections: this.collections,
+      logs: this.logs,
+      pending: this.#pending,
+      roles: this.handover,
+      votes: this.votes,
+      deadlines: this.deadlines,
+      layout: () => this.layout,
+      wall: this.wall,
+      gcEpoch: () => this.tombstoneGc.gcEpoch,
+      oldestGcEpoch: () => this.tombstoneGc.oldestGcEpoch,
+      scheduler: this.background,
+      repairSoon: (now, peer) => this.antiEntropy.onWriteMissed(now, peer),
+      onSlowPong: (now, peer, ms) => this.slowNodes.onProbed(now, peer, ms),
+      checkSpace: deps.checkSpace,
+      mayRepair: (now) => this.load.pressure.mayRepair(now),
+      isRefilling: (partition) => this.layouts.isRefilling(partition),
+      mayBeBehind: () => this.layouts.mayBeBehind(),
+      heldRequests: () => this.heldRequests,
+      reconcileLayouts: (now, peer) => this.layouts.reconcile(now, peer),
+      inputSource: () => this.inputSource,
+    });
+  }
 }

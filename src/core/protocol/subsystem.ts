@@ -7,6 +7,13 @@ import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Hello } from "./messages.ts";
 
+export type MessageHandler<M> = (now: Instant, from: NodeId, message: M) => void;
+
+/** A subsystem that receives messages has such a table, named `handlers`. `Node` joins them. */
+export type MessageHandlers<M extends { readonly kind: string }> = {
+  readonly [Each in M as Each["kind"]]: MessageHandler<Each>;
+};
+
 export interface Subsystem {
   /** Starts the background work. The other hooks may be called earlier. */
   start?(now: Instant): void;

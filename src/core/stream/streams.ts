@@ -10,7 +10,7 @@ import { WorkTimer } from "../base/work-timer.ts";
 import { RateMeter } from "../base/rate-meter.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
-import type { Subsystem } from "../protocol/subsystem.ts";
+import type { Subsystem, MessageHandlers } from "../protocol/subsystem.ts";
 import { sizeOfRows } from "./block.ts";
 import {
   NO_SENDER,
@@ -75,6 +75,9 @@ const OUTGOING_MAX = 1_024;
 const SILENT_REPEATS_MAX = 10;
 
 export class Streams implements Subsystem {
+  readonly handlers: MessageHandlers<StreamEnvelope> = {
+    stream: (now, from, { payload }) => this.receive(now, from, payload),
+  };
   readonly storedBytes: RateMeter = new RateMeter(RATE_WINDOW_MS);
   readonly #deps: StreamsDeps;
   readonly #timer: WorkTimer;

@@ -279,16 +279,8 @@ const RESPONSES = new MessageTable<BulkResponse, FrameKind>({
 });
 
 export function encodeBulk(writer: ByteWriter, message: BulkRequest | BulkResponse): void {
-  if (REQUESTS.has(message)) writeFrame(writer, REQUESTS, message);
-  else writeFrame(writer, RESPONSES, message);
-}
-
-function writeFrame<M extends BulkRequest | BulkResponse>(
-  writer: ByteWriter,
-  table: MessageTable<M, FrameKind>,
-  message: M,
-): void {
-  encodeFrame(writer, table, message);
+  if (REQUESTS.has(message)) encodeFrame(writer, REQUESTS, message);
+  else encodeFrame(writer, RESPONSES, message);
 }
 
 /** Returns undefined if the body is malformed or the frame is not a bulk request. */

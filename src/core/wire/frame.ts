@@ -21,8 +21,8 @@ import { type ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import type { MessageTable } from "../codec/schema.ts";
 
 /**
- * The frame kinds, except those that `peer-messages.ts` declares. docs/internals/formats/wire.md
- * lists all of them. Never reuse a number, because a peer with another version may still send it.
+ * The frame kinds, except those that `peer-messages.ts` declares. Never reuse a number, because
+ * a peer with another version may still send it.
  */
 export const FRAME_KIND = {
   handshake: 1,

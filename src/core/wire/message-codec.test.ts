@@ -12,6 +12,7 @@ import { FAILURE_CODES, failed, type Outcome } from "../protocol/outcomes.ts";
 import { type Level, clientRequest } from "../protocol/requests.ts";
 import { FRAME_KIND, FRAME_OVERHEAD_BYTES, FrameReader } from "./frame.ts";
 import { decodeMessage, encodeMessage, encodeWriteHead } from "./message-codec.ts";
+import { PEER_MESSAGES } from "./peer-messages.ts";
 import { SIBLINGS_MAX } from "../protocol/outcomes.ts";
 import { DETAIL_BYTES_MAX } from "../protocol/outcome-codec.ts";
 
@@ -210,7 +211,7 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
   rejected: fc
     .tuple(integer, fc.constantFrom(...messages.REJECT_REASONS), integer)
     .map((args) => messages.rejected(...args)),
-  repair: fc.tuple(integer, integer, key, bytes).map((args) => messages.readRepair(...args)),
+  "read-repair": fc.tuple(integer, integer, key, bytes).map((args) => messages.readRepair(...args)),
   ping: integer.map(messages.ping),
   pong: integer.map(messages.pong),
   clientRequest: request.map((each) => messages.forwardRequest(each)),
@@ -221,8 +222,8 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
     )
     .map((args) => messages.forwardRequest(...args)),
   clientResponse: fc.tuple(integer, outcome).map((args) => messages.forwardResponse(...args)),
-  slowNode: integer.map(messages.slowNodeMessage),
-  diskHealth: fc.tuple(integer, fc.boolean()).map((args) => messages.diskHealthMessage(...args)),
+  "slow-node": integer.map(messages.slowNodeMessage),
+  "disk-health": fc.tuple(integer, fc.boolean()).map((args) => messages.diskHealthMessage(...args)),
   condition: fc.record(
     { kind: fc.constant("condition"), id: integer, isRequest: fc.boolean(), json: fc.uint8Array() },
     { noNullPrototype: true },
@@ -274,6 +275,8 @@ for (const [kind, arbitrary] of Object.entries(BY_KIND)) {
   });
 }
 
+const FRAME_KINDS: Record<string, number> = { ...FRAME_KIND, ...PEER_MESSAGES.codes() };
+
 /**
  * The other kinds end in a variable-length field, so truncating them yields another valid message.
  */
@@ -294,7 +297,7 @@ for (const kind of [
       fc.property(BY_KIND[kind]!, fc.nat(), (message, cut) => {
         const body = bodyOf(message);
         const longer = Uint8Array.from([...body, cut & 0xff]);
-        const wireKind = FRAME_KIND[kind];
+        const wireKind = FRAME_KINDS[kind]!;
         assert.equal(decodeMessage(wireKind, longer, 0, longer.length), undefined);
         if (body.length === 0) return;
         assert.equal(decodeMessage(wireKind, body, 0, cut % body.length), undefined);
@@ -396,9 +399,7 @@ test("message codec: throws when encoding hello or goodbye", () => {
 });
 
 test("message codec: does not decode other frame kinds", () => {
-  const known = new Set<number>(
-    Object.keys(BY_KIND).map((kind) => FRAME_KIND[kind as keyof typeof FRAME_KIND]),
-  );
+  const known = new Set<number>(Object.keys(BY_KIND).map((kind) => FRAME_KINDS[kind]!));
   for (let kind = 0; kind < 256; kind++) {
     if (known.has(kind)) continue;
     assert.equal(decodeMessage(kind, EMPTY_BYTES, 0, 0), undefined);

@@ -1,7 +1,6 @@
 /**
- * Encodes and decodes the core's messages as frames. docs/internals/formats/wire.md specifies every
- * body; update it before changing a format here. The frequent messages have hand-written codecs,
- * which are faster. The others are declared in `peer-messages.ts`.
+ * Encodes and decodes the core's messages as frames. The frequent messages have hand-written
+ * codecs, which are faster. The others are declared in `peer-messages.ts`.
  *
  *     write          │ terms │ id u64 │ epoch │ gcEpoch │ remainingMs │ stamp │ rows │
  *     read           │ id u64 │ epoch │ remainingMs │ key │ digestHigh u32 │ digestLow u32 │

@@ -523,5 +523,5 @@ function movedRedirect(session: RedisSession, invocation: Invocation): ErrorRepl
 }
 
 function waitReasonOf({ node }: GatewayHost): string | undefined {
-  return node.layoutWaitReason ?? node.clockWaitReason;
+  return node.layoutWaitReason ?? node.clocks.waitReason;
 }

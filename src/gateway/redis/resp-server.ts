@@ -159,7 +159,7 @@ export class RespServer implements RespServerState {
   }
 
   bucketUsage(): readonly BucketUsageReport[] {
-    return this.#node.host.node.bucketUsage();
+    return this.#node.host.node.sizeLimits.report();
   }
 
   disconnect(session: RedisSession): void {

@@ -51,10 +51,10 @@ test("admin handlers: an upgrade is finalized only if all members support its fo
   const peers = [{ id: "n2", address: "127.0.0.1:7402" }];
   const layout = initialLayout(resolveSettings({ id: "n1", listen: "127.0.0.1:7401", peers }));
   const raised: number[] = [];
-  const finalize = async (formatMax?: number, isLayoutBehind = false): Promise<string> => {
+  const finalize = async (formatMax?: number, isBehind = false): Promise<string> => {
     const result = await handlersOf({
       id: nodeId("n1"),
-      node: { isLayoutBehind } as NodeQueries,
+      node: { layouts: { isBehind } } as NodeQueries,
       layout: () => layout,
       formatMaxOf: () => formatMax,
       raiseFormat: (version) => raised.push(version),
@@ -76,10 +76,10 @@ test("admin handlers: a minority of voters needs the layout of every other membe
   const changeLayout: Node["changeLayout"] = (now, next, done) => {
     done(now, { kind: "agreed", layout: next, isOurs: true });
   };
-  const declare = async (ids: string[], isUp: boolean, isLayoutBehind = false): Promise<string> => {
+  const declare = async (ids: string[], isUp: boolean, isBehind = false): Promise<string> => {
     const handlers = handlersOf({
       id: nodeId("n3"),
-      node: { isLayoutBehind } as NodeQueries,
+      node: { layouts: { isBehind } } as NodeQueries,
       layout: () => layout,
       isConnected: (id) => isUp && id === "n4",
       input: (call) => call({ changeLayout } as Node, 0),

@@ -118,7 +118,7 @@ function createHandlers(host: Host): AdminHandlers {
     "layout.resume": () => controlChange(host, "resume"),
     "layout.maintenance": ({ isOn }) => queueChange((layout) => withMaintenance(layout, isOn)),
     "layout.standby": (standby) => {
-      host.input((node, now) => node.offerStandby(now, standby));
+      host.input((node, now) => node.layouts.onStandby(now, standby));
       return {};
     },
     "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
@@ -213,7 +213,7 @@ function hasAllRows(host: Host, partitions: readonly number[]): boolean {
   const layout = host.layout();
   return partitions.every((partition) => {
     if (host.rows === undefined || partition >= layout.partitionCount) return false;
-    return layout.owners(partition).includes(host.id) && !host.node.isRefilling(partition);
+    return layout.owners(partition).includes(host.id) && !host.node.layouts.isRefilling(partition);
   });
 }
 
@@ -246,7 +246,7 @@ export function rejection(problem: string): LayoutRejection {
 /** Raises the format version if every member supports the same one. Repeating the call is safe. */
 function finalizeUpgrade(host: Host): AdminResult<"upgrade.finalize"> {
   const self = nodeName(host.id);
-  if (host.node.isLayoutBehind) return rejection(`${self} is still fetching a later layout`);
+  if (host.node.layouts.isBehind) return rejection(`${self} is still fetching a later layout`);
   for (const { id } of host.layout().nodes) {
     const formatMax = id === host.id ? FORMAT_MAX : host.formatMaxOf(id);
     if (formatMax === undefined) return rejection(`${self} is not connected to ${nodeName(id)}`);
@@ -299,7 +299,7 @@ function checkMinorityVote(host: Host, layout: Layout, next: Layout): string | u
   const needed = neededToForce(layout, next);
   const hasMajority = layout.voters.every((set) => survivorsOf(set, next.change!.lost) === set);
   if (needed === undefined || hasMajority) return undefined;
-  if (host.node.isLayoutBehind) return `${host.id} is still fetching a later layout: try again`;
+  if (host.node.layouts.isBehind) return `${host.id} is still fetching a later layout: try again`;
   const missing = needed.filter((id) => id !== host.id && !host.isConnected(id));
   if (missing.length === 0) return undefined;
   return (
@@ -348,7 +348,7 @@ async function awaitMove(
   await adoptionWait(host)(hasEnded);
   if (host.state !== "running") return rejection("it has stopped");
   if (host.layout().epoch < epoch) return rejection("it has an old layout");
-  if (!hasEnded()) return { kind: "moving", share: host.node.movedShare(bucket) };
+  if (!hasEnded()) return { kind: "moving", share: host.node.layouts.mover.shareOf(bucket) };
   const { movedAt, failure } = host.layout().catalogue.placementOf(bucket);
   return movedAt > epoch ? { kind: "moved", epoch: movedAt } : { kind: "canceled", failure };
 }
@@ -378,12 +378,12 @@ async function changeCatalogue(
   plan: CataloguePlan,
   waitsForVotersUntil: number,
 ): Promise<LayoutCommandResult> {
-  if (host.node.isLayoutBehind) await awaitEpoch(host, host.layout().epoch + 1);
+  if (host.node.layouts.isBehind) await awaitEpoch(host, host.layout().epoch + 1);
   for (let retries = 0; ; retries++) {
     const layout = host.layout();
     const next = plan(layout);
     if ("problem" in next) return rejection(next.problem);
-    const isOwnVotePending = layout.nodes.length === 1 && !host.node.layoutReport().hasVote;
+    const isOwnVotePending = layout.nodes.length === 1 && !host.node.layouts.report().hasVote;
     // The voters also confirm a change without effect, because this node's layout may be outdated.
     const result = await propose(host, next);
     // The voters of a node or cluster that has just started need a moment before they can vote.

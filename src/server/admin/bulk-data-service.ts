@@ -142,8 +142,11 @@ export class BulkDataService {
   }
 
   handle(request: BulkRequest, requester: BulkRequester): void {
-    const { layoutWaitReason, clockWaitReason } = this.#host.node;
-    if (request.kind !== "pubsub-request" && (layoutWaitReason ?? clockWaitReason) !== undefined) {
+    const { layoutWaitReason, clocks } = this.#host.node;
+    if (
+      request.kind !== "pubsub-request" &&
+      (layoutWaitReason ?? clocks.waitReason) !== undefined
+    ) {
       return this.#reject(request, requester, "busy");
     }
     if (request.kind === "versions-request") {
@@ -281,7 +284,7 @@ export class BulkDataService {
     if (layout.epochOf(partition) > epoch) return "stale-epoch";
     // The client's layout may have switched a bucket, whose new rows this node would leave out.
     if (epoch > layout.epoch && hasFencedMove(layout.catalogue)) return "stale-epoch";
-    return !isHinted && this.#host.node.isRefilling(partition) ? "refilling" : undefined;
+    return !isHinted && this.#host.node.layouts.isRefilling(partition) ? "refilling" : undefined;
   }
 
   /** The page ends before a partition that must be refused or awaited, unless it is the first. */
@@ -323,7 +326,7 @@ export class BulkDataService {
     const { id, epoch, partition, message } = request;
     const respond = (messages: readonly SenderMessage[]): void => {
       const response = { kind: "blocks-response", id, messages } as const;
-      this.#respondOnceDurable(request, requester, response, this.#host.node.clusterTime);
+      this.#respondOnceDurable(request, requester, response, this.#host.node.journals.clusterTime);
     };
     if (this.#host.rows === undefined) return this.#reject(request, requester, "busy");
     if (message.kind !== "stream-open") return this.#backups.receive(message, respond);
@@ -339,7 +342,7 @@ export class BulkDataService {
     response: BulkResponse,
     time: number,
   ): void {
-    if (this.#host.node.isJournalDurable(time)) return requester.respond(response);
+    if (time < this.#host.node.journals.appender.unsyncedFrom) return requester.respond(response);
     if (this.#host.state === "stopped") return this.#reject(request, requester, "busy");
     setTimeout(
       () => this.#respondOnceDurable(request, requester, response, time),
@@ -356,7 +359,7 @@ export class BulkDataService {
     }
     const isOwner = layout.isOwner(this.#host.id, partition);
     if (!isOwner) return this.#reject(request, requester, "not-owner");
-    if (this.#host.node.isRefilling(partition)) {
+    if (this.#host.node.layouts.isRefilling(partition)) {
       return this.#reject(request, requester, "refilling");
     }
     // A host that has stopped would report the row as absent.
@@ -394,7 +397,14 @@ export class BulkDataService {
       }
       const number = this.#records.nextId();
       this.#records.set(number, { merge, index });
-      const message = write(number, epoch, this.#host.node.gcEpoch, NO_DEADLINE_MS, key, record);
+      const message = write(
+        number,
+        epoch,
+        this.#host.node.tombstoneGc.gcEpoch,
+        NO_DEADLINE_MS,
+        key,
+        record,
+      );
       this.#host.receive(BULK_SENDER_ID, { ...message, stamp: OLDEST_STAMP });
     }
   }

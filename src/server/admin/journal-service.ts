@@ -66,7 +66,8 @@ export class JournalService {
     const layout = host.layout();
     const records = keys.flatMap((key) => {
       const partition = layout.partitioner.of(key);
-      const isKnown = layout.isOwner(host.id, partition) && !host.node.isRefilling(partition);
+      const isKnown =
+        layout.isOwner(host.id, partition) && !host.node.layouts.isRefilling(partition);
       if (!isKnown || host.state === "stopped") return [];
       const row = host.row(key);
       const record = typeof row === "object" ? recordMetadata(recordBytesOf(row)) : EMPTY_BYTES;

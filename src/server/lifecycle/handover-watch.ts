@@ -10,7 +10,7 @@ import type { Host, NodeQueries } from "../runtime/host.ts";
 /** Calls `onHandedOver` if the node adopts its own removal, and other members have all its data. */
 export function watchHandover(
   host: Pick<Host, "id" | "onEvent"> & {
-    readonly node: Pick<NodeQueries, "isStaleDataHandedOver">;
+    readonly node: { readonly layouts: Pick<NodeQueries["layouts"], "isStaleDataHandedOver"> };
   },
   onHandedOver: () => void,
 ): void {
@@ -22,7 +22,7 @@ export function watchHandover(
     if (change === undefined || !event.layout.removed.includes(host.id)) return;
     // The commit log moves with its partition, unless its majority was declared lost.
     const hasMoved = change.lost.length === 0 && change.stages.every((stage) => stage === MOVED);
-    if (hasMoved && change.leaving.includes(host.id) && host.node.isStaleDataHandedOver) {
+    if (hasMoved && change.leaving.includes(host.id) && host.node.layouts.isStaleDataHandedOver) {
       onHandedOver();
     }
   });

@@ -27,8 +27,10 @@ class Fixture {
   now = 0;
   members = LAYOUT;
   readonly layout = (): typeof LAYOUT => this.members;
-  readonly refillReport = (): RefillReport => this.refill;
-  readonly layoutReport = (): { hasVote: boolean } => this;
+  readonly layouts = {
+    refillReport: (): RefillReport => this.refill,
+    report: (): { hasVote: boolean } => this,
+  };
   readonly node: Fixture = this;
   readonly #readiness = new NodeReadiness({
     host: this,

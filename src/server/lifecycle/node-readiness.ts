@@ -20,9 +20,11 @@ import type { Host, NodeQueries } from "../runtime/host.ts";
 
 export interface NodeReadinessDeps {
   readonly host: Pick<Host, "id" | "state" | "layout"> & {
-    readonly node: Pick<NodeQueries, "refillReport" | "layoutWaitReason"> & {
+    readonly node: Pick<NodeQueries, "layoutWaitReason"> & {
       readonly logs: Pick<NodeQueries["logs"], "recovery">;
-      layoutReport(): { readonly hasVote: boolean };
+      readonly layouts: Pick<NodeQueries["layouts"], "refillReport"> & {
+        report(): { readonly hasVote: boolean };
+      };
     };
   };
   readonly config: Pick<NodeConfig, "r" | "w">;
@@ -59,7 +61,7 @@ export class NodeReadiness {
   get ownReasons(): readonly string[] {
     const waitReason = this.#hasWaited ? undefined : this.#waitReason();
     this.#hasWaited = waitReason === undefined;
-    const refill = this.#deps.host.node.refillReport();
+    const refill = this.#deps.host.node.layouts.refillReport();
     const reasons = waitReason === undefined ? [] : [waitReason];
     if (refill.remaining > 0) return [...reasons, formatRefill(refill)];
     const { layoutWaitReason } = this.#deps.host.node;
@@ -76,7 +78,7 @@ export class NodeReadiness {
     let progress = { count: 0, at: now() };
     while (host.state === "running" && signal?.aborted !== true) {
       if (this.reasons.length === 0) return true;
-      const { remaining, completed, rows, waitsFor } = host.node.refillReport();
+      const { remaining, completed, rows, waitsFor } = host.node.layouts.refillReport();
       if (completed + rows > progress.count) progress = { count: completed + rows, at: now() };
       const isRefilling = remaining > 0 && waitsFor.length === 0;
       if (now() >= endsAt && !(isRefilling && now() < progress.at + WAIT_MS_MAX)) break;
@@ -94,7 +96,7 @@ export class NodeReadiness {
       return state !== "connected" && layout.nodes.some((member) => member.id === id);
     });
     if (missing.length === 0) {
-      if (!host.node.layoutReport().hasVote) return "waiting to become a layout voter";
+      if (!host.node.layouts.report().hasVote) return "waiting to become a layout voter";
       return host.node.logs.recovery.hasAllVotes ? undefined : "waiting to vote on commit logs";
     }
     const byNode = new Map(missing.map((peer) => [nodeName(peer.id), peer.problem]));

@@ -2,7 +2,7 @@
 import type { LookupFunction } from "node:net";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, workerOf } from "../../core/model/ring/node-id.ts";
 import type { NodeCondition } from "../../core/node/condition.ts";
 import { type NodeStatus, type PeerStatus, withoutKeys } from "../../core/node/reports/status.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
@@ -40,11 +40,16 @@ import { type NameResolver, DnsResolver } from "../transport/dns-resolver.ts";
 import { NodeListener } from "../transport/listener.ts";
 import { removeLocalSocket } from "../transport/local-socket.ts";
 import { TcpTransport } from "../transport/tcp-transport.ts";
-import { type CreatedNode, createNode, openStorage, resolveAdvertise } from "./create-node.ts";
+import {
+  type CreatedNode,
+  createNode,
+  openStorage,
+  resolveAdvertise,
+  coreSettingsOf,
+} from "./create-node.ts";
 import { watchHandover } from "./handover-watch.ts";
 import { leaveCluster } from "./leave-cluster.ts";
 import { NodeReadiness } from "./node-readiness.ts";
-import { reloadNode, watchAccessFiles } from "./reload-node.ts";
 import { RestartGate } from "./restart-gate.ts";
 import { StartupDriver } from "./startup-driver.ts";
 import type { StartupContext } from "./startup-context.ts";
@@ -212,7 +217,7 @@ function checkStoredLayout(layout: Layout, id: NodeId, settings: ResolvedSetting
 }
 
 function withCallbacks(node: CreatedNode, { runProgram, onFatal }: StartOptions): CreatedNode {
-  node.host.runProgram = runProgram;
+  node.host.programs.runner = runProgram;
   if (onFatal !== undefined) node.host.onFatal(onFatal);
   return node;
 }
@@ -372,4 +377,37 @@ async function adoptLayout(host: Host, layout: Layout): Promise<void> {
  */
 function maxRequestBytes({ config }: ResolvedSettings): number {
   return Math.max(config.valueBytesMax, DEFAULT_CONFIG.valueBytesMax) + FRAME_OVERHEAD_BYTES;
+}
+
+interface ReloadedNode {
+  readonly host: Host;
+  readonly settings: ResolvedSettings;
+  readonly socketEnv: SocketEnv;
+}
+
+const ACCESS_FILES_INTERVAL_MS = 1_000;
+
+/** See `RunningNode.reload`. */
+function reloadNode({ host, settings, socketEnv }: ReloadedNode, next: ResolvedSettings): void {
+  const { config, limits, maxMemory } = settingsOfWorker(next, workerOf(host.id));
+  // The transport and the gateways hold these objects, and read them on each use.
+  Object.assign(settings.config, config);
+  Object.assign(settings.limits, limits);
+  Object.assign(settings, { maxMemory });
+  host.reconfigure({ ...coreSettingsOf(settings), drainMs: limits.drainMs, maxMemory });
+  checkAccessFiles(socketEnv);
+}
+
+/** Connections check the files too. The timer reports a change even if there is no connection. */
+function watchAccessFiles(host: Host, socketEnv: SocketEnv): void {
+  if (socketEnv.security === undefined && socketEnv.auth?.tokens === undefined) return;
+  const timer = setInterval(() => {
+    if (host.state === "running") checkAccessFiles(socketEnv);
+    else clearInterval(timer);
+  }, ACCESS_FILES_INTERVAL_MS).unref();
+}
+
+function checkAccessFiles({ security, auth }: SocketEnv): void {
+  security?.checkFiles();
+  auth?.tokens?.check();
 }

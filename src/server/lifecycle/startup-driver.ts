@@ -117,7 +117,10 @@ export class StartupDriver {
     const host = this.#node?.host;
     if (reason !== "" && reason !== this.#reason) {
       if (phase !== "restore-check") onEvent({ kind: "join-waiting", reason });
-      else onEvent({ kind: "restore-check-waiting", gcEpoch: host!.node.gcEpoch, reason });
+      else {
+        const { gcEpoch } = host!.node.tombstoneGc;
+        onEvent({ kind: "restore-check-waiting", gcEpoch, reason });
+      }
     }
     this.#reason = reason;
     if (phase === "membership-check") await this.#poll.announceAddress(host!);
@@ -195,7 +198,7 @@ export class StartupDriver {
   async #settleData({ restoredData }: StartStep): Promise<void> {
     if (restoredData === undefined) return;
     const { host, storage } = this.#ensureNode();
-    const { gcEpoch } = host.node;
+    const { gcEpoch } = host.node.tombstoneGc;
     if (restoredData === "keep") {
       await storage!.markVerified();
       return host.emit({ kind: "restored-data-accepted", gcEpoch });
@@ -229,7 +232,8 @@ export class StartupDriver {
       layout: storage === undefined ? this.#context.removedIn : storage.persistedLayout,
       hasDirectory: storage !== undefined,
       isVerified: storage?.isVerified ?? true,
-      gcEpoch: () => (storage!.identity.hasLaterGcEpoch ? 0 : this.#node!.host.node.gcEpoch),
+      gcEpoch: () =>
+        storage!.identity.hasLaterGcEpoch ? 0 : this.#node!.host.node.tombstoneGc.gcEpoch,
     };
   }
 }

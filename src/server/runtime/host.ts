@@ -19,7 +19,6 @@ import { assert } from "../../core/base/assert.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/admin.ts";
 import { statsWithoutSystemRows } from "../../core/cluster/rebalance/system-rows.ts";
-import type { CommitLogs } from "../../core/consensus/commit-log/commit-logs.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
@@ -83,7 +82,6 @@ import { recordSpan } from "../../net/telemetry.ts";
 import type { NodeEvent } from "./events.ts";
 import { HotKeys } from "./hot-keys.ts";
 import { KeySurveys } from "./key-survey.ts";
-import { type ProgramRunner, type ProgramStore, RUN_EVICTED } from "./program-runner.ts";
 import type { NodeLog } from "./node-log.ts";
 import { ReadingHistory, takeReading } from "./reading-history.ts";
 import { SlowRequests } from "./slow-requests.ts";
@@ -92,7 +90,6 @@ import { SubscriberCounts } from "./subscriber-counts.ts";
 import { RequestStats } from "./request-stats.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 import { type GatedRequest, RequestGate, LARGE_BYTES_MIN } from "./request-gate.ts";
-import { TransactionWrites } from "./transaction-writes.ts";
 import { HEALTHY, type NodeCondition, type Shortage } from "../../core/node/condition.ts";
 import type { DiskSpace } from "../../core/node/reports/status.ts";
 import { HealthMonitor } from "./health-monitor.ts";
@@ -102,9 +99,9 @@ import { heldBytes } from "../../core/protocol/request-memory.ts";
 import { payloadBytes } from "../../core/protocol/request-size.ts";
 import { writtenItemsOf } from "../../core/protocol/atomic-batch.ts";
 import type { ClockReading } from "../../core/base/wall-time.ts";
+import { ProgramRuns } from "./program-runs.ts";
 
 /** Receives the outcome of a request that was submitted from this process. */
-
 export type OutcomeHandler = (outcome: Outcome) => void;
 
 /**
@@ -141,7 +138,6 @@ interface OpenRequest extends GatedRequest {
 type UnstampedRequest = ClientRequest & { wallMs: number };
 
 /** The part of `NodeStorage` that the host needs in order to persist the node's identity. */
-
 interface IdentityStore {
   /** The format version at the start of this boot. */
   readonly formatVersion: number;
@@ -163,37 +159,36 @@ interface IdentityStore {
 }
 
 /** The members of `Node` that have no effects and set no deadline. They also work after a stop. */
-export type NodeQueries = Pick<
+export interface NodeQueries extends Pick<
   Node,
   | "background"
-  | "bucketUsage"
   | "sloppyBuckets"
-  | "clusterTime"
-  | "streams"
-  | "gcEpoch"
-  | "isJournalDurable"
-  | "isLayoutBehind"
-  | "isRefilling"
-  | "isStaleDataHandedOver"
-  | "layoutReport"
   | "layoutWaitReason"
-  | "clockWaitReason"
-  | "load"
-  | "mayHaveMisplacedRows"
-  | "movedShare"
   | "openRequests"
-  | "wall"
-  | "refillReport"
-  | "incomingBytesPerSecond"
   | "regionLag"
-  | "sentTransferBytes"
   | "tombstones"
   | "verifiedPartitions"
-> & {
-  readonly logs: Pick<CommitLogs, "unmergedSequence"> & {
-    readonly recovery: Pick<CommitLogs["recovery"], "hasAllVotes">;
+> {
+  readonly clocks: Pick<Node["clocks"], "waitReason">;
+  readonly journals: Pick<Node["journals"], "clusterTime"> & {
+    readonly appender: Pick<Node["journals"]["appender"], "unsyncedFrom">;
   };
-};
+  readonly layouts: Pick<
+    Node["layouts"],
+    "isBehind" | "isRefilling" | "isStaleDataHandedOver" | "refillReport" | "report" | "sentBytes"
+  > & {
+    readonly misplaced: Pick<Node["layouts"]["misplaced"], "mayHave">;
+    readonly mover: Pick<Node["layouts"]["mover"], "shareOf">;
+  };
+  readonly load: Pick<Node["load"], "report">;
+  readonly logs: Pick<Node["logs"], "unmergedSequence"> & {
+    readonly recovery: Pick<Node["logs"]["recovery"], "hasAllVotes">;
+  };
+  readonly sizeLimits: Pick<Node["sizeLimits"], "report">;
+  readonly streams: Pick<Node["streams"], "register" | "storedBytes">;
+  readonly tombstoneGc: Pick<Node["tombstoneGc"], "gcEpoch">;
+  readonly wall: Pick<Node["wall"], "ms" | "confirmedMs" | "timeAt" | "offsetMs" | "reading">;
+}
 
 type ProcessCondition = Pick<
   NodeCondition,
@@ -283,8 +278,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   adminCommandCount = 0;
   /** The approximate total size of the stored rows that all requests so far have loaded. */
   loadedBytes = 0;
-  /** Runs the programs of the transactions that this node coordinates. */
-  runProgram: ProgramRunner | undefined = undefined;
+  readonly programs: ProgramRuns;
   /** Called at the end of a tick in which journal entries have become readable. */
   onJournaled: (() => void) | undefined = undefined;
   /** Called once, when the node closes or crashes. */
@@ -292,8 +286,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   /** The timeout of requests that do not set their own. */
   requestTimeoutMs: number;
   readonly #gate: RequestGate;
-  readonly #transactionWrites: TransactionWrites;
-  readonly #valueBytesMax: number;
   readonly #node: Node;
   readonly #engine: Engine;
   readonly #identityStore: IdentityStore | undefined;
@@ -359,10 +351,15 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       () => this.#node,
     );
     this.requestTimeoutMs = deps.config.requestTimeoutMs;
-    this.#valueBytesMax = deps.config.valueBytesMax;
-    this.#transactionWrites = new TransactionWrites(() => this.requestTimeoutMs);
+    this.programs = new ProgramRuns(this, {
+      valueBytesMax: deps.config.valueBytesMax,
+      onCall: (key, isWrite) => this.hotKeys.count(this.#inputAt, key, isWrite),
+      checkSpace: (key, call) =>
+        this.#isAnyNodeFull ? this.#checkSpace(commandRequest(key, call)) : undefined,
+      rejection: () => this.#rejection(),
+    });
     this.#gate = new RequestGate({
-      isSaturated: () => this.#batch.length >= this.#node.freeCapacity,
+      isSaturated: () => this.#batch.length >= this.#node.coordinator.freeCapacity,
       start: (id, request, timeoutMs) => this.#start(id, request, timeoutMs),
       reject: (id, failure) => {
         this.#refusedAt = performance.now();
@@ -534,7 +531,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       ...core,
       full: this.shortage,
       isOverloaded:
-        performance.now() < Math.max(this.#refusedAt, this.#node.refusedAt) + OVERLOAD_REPORT_MS,
+        performance.now() <
+        Math.max(this.#refusedAt, this.#node.coordinator.refusedAt) + OVERLOAD_REPORT_MS,
       isMemoryLow: this.#stopped === undefined && this.memory.checkLow(),
       state: this.#isSuspended ? "waiting" : state,
       volatileHints: hints.reduce((sum, { keys }) => sum + keys, 0),
@@ -570,12 +568,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   /** Returns the progress of the current layout change, as far as this node knows it. */
   layoutReport(): LayoutReport {
     return this.#stopped === undefined
-      ? this.#node.layoutReport()
+      ? this.#node.layouts.report()
       : emptyReport(this.#layout.epoch);
   }
 
   isConnected(peer: NodeId): boolean {
-    return this.#node.isConnected(peer);
+    return this.#node.peers.isConnected(peer);
   }
 
   /** The highest format version that this node may write or send. */
@@ -666,7 +664,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
    */
   get pipelineCapacity(): number {
     if (!this.#gate.isEmpty) return 0;
-    return Math.min(PIPELINED_REQUESTS_MAX, this.#node.freeCapacity) - this.#open.size;
+    return Math.min(PIPELINED_REQUESTS_MAX, this.#node.coordinator.freeCapacity) - this.#open.size;
   }
 
   submit(
@@ -775,11 +773,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const { kind } = event;
     // Only the simulator's checkers need this event, which every write emits.
     if (kind === "dot-minted") return;
-    if (kind === "program-due") return void setImmediate(() => void this.#runProgram(event));
+    if (kind === "program-due") return void setImmediate(() => void this.programs.run(event));
     this.log.onEvent(event);
     if (kind === "request-finished") {
       this.requests.add(event);
-      if (event.operation === "transaction") this.#transactionWrites.onFinished(event.key);
+      if (event.operation === "transaction") this.programs.writes.onFinished(event.key);
       recordSpan(this.id, event);
       for (const listener of this.#requestListeners) listener(event);
       return;
@@ -858,7 +856,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   /** A journal must not take the space that writes need. */
   #checkJournals(): void {
-    const version = this.#node.journalVersion;
+    const version = this.#node.journals.appender.version;
     if (version === this.#journalVersion && this.#lastShortage === null) return;
     if (this.#lastShortage === "disk" || this.memory.isLowOnRowBytes) this.#shedJournals();
     if (version !== this.#journalVersion) this.onJournaled?.();
@@ -1004,75 +1002,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     } catch (error) {
       this.#crash(error);
     }
-  }
-
-  async #runProgram({
-    run,
-    key,
-    program,
-  }: {
-    run: number;
-    key: Key;
-    program: Uint8Array;
-  }): Promise<void> {
-    if (this.#stopped !== undefined) return;
-    const account = this.memory.buffers.open(() => {});
-    const hold = (bytes: number): Failed | undefined => {
-      account.set(account.bytes + bytes);
-      return account.isClosed ? RUN_EVICTED : undefined;
-    };
-    const writes = this.#transactionWrites;
-    // The writes of an earlier run of this program are discarded.
-    writes.release(run);
-    let writtenBytes = 0;
-    const whenRoom = (): Promise<void> | undefined => writes.whenRoom(run);
-    let startMs: number | undefined;
-    const call: ProgramStore["call"] = (target, body) => {
-      const isWrite = body.command.effect !== "read";
-      this.hotKeys.count(this.#inputAt, target, isWrite);
-      const wallMs = (startMs ??= this.wallMs());
-      const mayLackSpace = isWrite && this.#isAnyNodeFull;
-      const outcome =
-        (mayLackSpace ? this.#checkSpace(commandRequest(target, body)) : undefined) ??
-        this.input((node, now) => node.call(now, run, wallMs, target, body)) ??
-        this.#rejection();
-      if (outcome.kind === "failed") return outcome;
-      writes.onWrite(run, key, (writtenBytes += outcome.writtenBytes));
-      return hold(outcome.writtenBytes) ?? outcome;
-    };
-    const list: ProgramStore["list"] = (query) => {
-      const wallMs = (startMs ??= this.wallMs());
-      return this.input((node, now) => node.listKeys(now, run, wallMs, query)) ?? this.#rejection();
-    };
-    const { subscribers } = this;
-    const { catalogue, partitionCount } = this.layout();
-    const store = {
-      call,
-      list,
-      partitionCount,
-      hold,
-      whenRoom,
-      wallMs: () => this.wallMs(),
-      valueBytesMax: this.#valueBytesMax,
-      subscribers,
-      catalogue,
-    };
-    let end: Awaited<ReturnType<ProgramRunner>>;
-    try {
-      end =
-        (await this.runProgram?.(program, store)) ??
-        failed("UNAVAILABLE", `node ${this.id} cannot run transactions`);
-    } catch (error) {
-      // The node's state is intact, because a program changes nothing before it ends.
-      end = failed(
-        "INVALID_REQUEST",
-        `node ${this.id} could not run the transaction: ${String(error)}`,
-      );
-    }
-    account.close();
-    // The commit must notice the keys that have expired during the run.
-    this.wallMs();
-    this.input((node, now) => node.endProgram(now, run, end));
   }
 
   #take(id: number): OpenRequest | undefined {
@@ -1233,7 +1162,6 @@ function stoppedOutcome(reason: string): Failed {
  * The disk has failed and its contents are unknown, so the node has stopped (fail stop). The
  * message is meant for the operator.
  */
-
 export class DiskFailureError extends Error {
   override readonly name = "DiskFailureError";
 }

@@ -29,7 +29,7 @@ test("key survey: under load, it reads for a short burst and then waits for its 
     rows: rows as EngineReader | undefined,
     node: {
       background: { job: () => ({ isThrottled: () => true }) },
-      mayHaveMisplacedRows: () => false,
+      layouts: { misplaced: { mayHave: () => false } },
     },
     layout: () => ({ partitionCount: 1, owners: () => [id], ...UNMOVED }) as unknown as Layout,
     wallMs: Date.now,
@@ -70,7 +70,7 @@ test("key survey: a count is exact until the rows differ from those of the surve
     rows,
     node: {
       background: { job: () => ({ isThrottled: () => false }) },
-      mayHaveMisplacedRows: () => false,
+      layouts: { misplaced: { mayHave: () => false } },
     },
     layout: () => ({ partitionCount: 1, owners: () => [id], ...UNMOVED }) as unknown as Layout,
     wallMs: Date.now,

@@ -42,7 +42,7 @@ export interface SurveyedHost {
   readonly rows: EngineReader | undefined;
   readonly node: {
     readonly background: { job(kind: "scans"): Pick<BackgroundJob, "isThrottled"> };
-    mayHaveMisplacedRows(bucket: string): boolean;
+    readonly layouts: { readonly misplaced: { mayHave(bucket: string): boolean } };
   };
   layout(): Layout;
   wallMs(): number;
@@ -143,7 +143,7 @@ export class KeySurveys {
     });
     // A sharded bucket has its misplaced rows in one partition, which is then its largest.
     const rowsMax =
-      only === undefined && node.mayHaveMisplacedRows(bucket)
+      only === undefined && node.layouts.misplaced.mayHave(bucket)
         ? (largestFirst(stored, ({ totals }) => totals.keys)[1]?.totals.keys ?? Infinity)
         : Infinity;
     const tallies = survey && survey.epoch >= catalogue.movedAt(bucket) ? survey.tallies : null;

@@ -43,7 +43,7 @@ export function buildNodeStatus(
   const layout = host.layout();
   const { keys, bytes } = host.stats();
   const { pairs, verified, oldestMs } = host.repair(REPAIR_STATUS_COMMAND);
-  const refill = host.node.refillReport();
+  const refill = host.node.layouts.refillReport();
   const { targets } = host.hints({ kind: "list" });
   const condition = host.condition();
   const { user, system } = process.cpuUsage();
@@ -77,9 +77,9 @@ export function buildNodeStatus(
     hints: targets.reduce((sum, target) => sum + target.keys, 0),
     regionLag: host.node.regionLag(performance.now()),
     repair: { pairs, verified, oldestVerifiedMs: oldestMs ?? null },
-    load: host.node.load(performance.now()),
+    load: host.node.load.report(performance.now()),
     tombstones: host.node.tombstones(),
-    buckets: host.node.bucketUsage(),
+    buckets: host.node.sizeLimits.report(),
     unsharded: unshardedSizes(host),
     journals: host.input((node, now) => node.journalReport(now)) ?? [],
     lastTransfer,
@@ -104,9 +104,9 @@ export function reportSizes(
   const bucketMoves = [...layout.catalogue.moves].map(([bucket, move]) => {
     const from = allUnsharded(layout).find((each) => each.bucket === bucket)?.partition;
     const old = held.filter((each) => each === (from ?? each) && each !== move.partition);
-    return { bucket, ...sizeOf(host, old, bucket), share: host.node.movedShare(bucket) };
+    return { bucket, ...sizeOf(host, old, bucket), share: host.node.layouts.mover.shareOf(bucket) };
   });
-  const incomingBytesPerSecond = host.node.incomingBytesPerSecond(performance.now());
+  const incomingBytesPerSecond = host.node.streams.storedBytes.perSecond(performance.now());
   return { sizes, incomingBytesPerSecond, bucketMoves };
 }
 

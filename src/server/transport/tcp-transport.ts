@@ -178,7 +178,7 @@ export class TcpTransport
   // Transport
 
   get clusterTime(): number {
-    return this.#host.node.clusterTime;
+    return this.#host.node.journals.clusterTime;
   }
 
   send(to: NodeId, message: Message, isLowPriority?: boolean): void {
@@ -568,7 +568,7 @@ export function nodeHandshake(host: Host, address: string): HandshakeMessage {
     layoutEpoch: layout.epoch,
     layoutFingerprint: layout.fingerprint(),
     address,
-    gcEpoch: host.node.gcEpoch,
+    gcEpoch: host.node.tombstoneGc.gcEpoch,
     formatVersion: host.formatVersion,
     formatMax: FORMAT_MAX,
     clock: host.clockReading(),

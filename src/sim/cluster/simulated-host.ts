@@ -222,7 +222,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   get startupReport(): MemberReport | BootstrapReport | undefined {
     if (this.#isPaused) return undefined;
     if (this.#node === undefined) return this.#startup?.report;
-    const { id, layout, gcEpoch } = this.#node;
+    const { id, layout } = this.#node;
+    const { gcEpoch } = this.#node.tombstoneGc;
     return { id, layout, layoutEpoch: layout.epoch, gcEpoch, isVerified: true };
   }
 
@@ -240,7 +241,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   get refillReport(): RefillReport | undefined {
-    return this.#node?.refillReport();
+    return this.#node?.layouts.refillReport();
   }
 
   get isPaused(): boolean {
@@ -259,7 +260,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   /** True if the node has all of its acceptor state, for both commit logs and layouts. */
   get hasAcceptorState(): boolean {
     const node = this.#node;
-    return node?.logs.recovery.hasAllVotes === true && node.layoutReport().hasVote;
+    return node?.logs.recovery.hasAllVotes === true && node.layouts.report().hasVote;
   }
 
   get awaitsLayout(): boolean {
@@ -267,15 +268,15 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   get awaitsTime(): boolean {
-    return this.#node?.clockWaitReason !== undefined;
+    return this.#node?.clocks.waitReason !== undefined;
   }
 
   get hasLayoutVote(): boolean {
-    return this.#node?.layoutReport().hasVote === true;
+    return this.#node?.layouts.report().hasVote === true;
   }
 
   isRefilling(partition: number): boolean {
-    return this.#node?.isRefilling(partition) === true;
+    return this.#node?.layouts.isRefilling(partition) === true;
   }
 
   logRecovery(command: LogRecoveryCommand): LogRecoveryReport | undefined {
@@ -296,7 +297,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   get layoutReport(): ChangeReport | undefined {
-    return this.#node?.layoutReport();
+    return this.#node?.layouts.report();
   }
 
   /** Plans a successor to the node's current layout and proposes it to the voters. */
@@ -323,7 +324,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   onStandby({ node }: StandbyOffer): void {
-    this.#node?.offerStandby(this.#scheduler.now + this.#originMs, { node, freeBytes: Infinity });
+    this.#node?.layouts.onStandby(this.#scheduler.now + this.#originMs, {
+      node,
+      freeBytes: Infinity,
+    });
   }
 
   watchKey(key: Key, action: WatchAction): void {
@@ -356,7 +360,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   get requestsInFlight(): number {
-    return this.#node?.load(this.#scheduler.now + this.#originMs).inFlight ?? 0;
+    return this.#node?.load.report(this.#scheduler.now + this.#originMs).inFlight ?? 0;
   }
 
   get hello(): Hello {
@@ -366,11 +370,13 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       ...this.#wall.reading(this.#scheduler.now + this.#originMs),
       clockMs: this.#ownClockMs,
     };
-    return this.#timed(hello(generation, layout.epoch, this.#node?.gcEpoch ?? 0, clock));
+    return this.#timed(
+      hello(generation, layout.epoch, this.#node?.tombstoneGc.gcEpoch ?? 0, clock),
+    );
   }
 
   #timed<Sent extends Message>(message: Sent): Sent {
-    const time = this.#node?.clusterTime ?? 0;
+    const time = this.#node?.journals.clusterTime ?? 0;
     if (time > 0) this.#deps.sentTimes.set(message, time);
     return message;
   }

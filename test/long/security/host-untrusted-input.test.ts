@@ -372,10 +372,13 @@ test("untrusted input: the requests of a disconnected client release their permi
   });
   await until(
     "the client reaches its in-flight limit",
-    () => host.node.load(performance.now()).inFlight === 5,
+    () => host.node.load.report(performance.now()).inFlight === 5,
   );
   raw.close();
-  await until("the requests are canceled", () => host.node.load(performance.now()).inFlight === 0);
+  await until(
+    "the requests are canceled",
+    () => host.node.load.report(performance.now()).inFlight === 0,
+  );
   await cluster.stop();
 });
 

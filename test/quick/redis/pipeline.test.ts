@@ -89,7 +89,7 @@ test("redis pipeline: the appends and stream writes of one key share transaction
   using client = new RawRedisClient(node.port);
   // A program runs again after the first read of its key.
   const programs = new Set<string>();
-  node.host.runProgram = (program, store) => {
+  node.host.programs.runner = (program, store) => {
     programs.add(program.join());
     return runProgram(program, store);
   };

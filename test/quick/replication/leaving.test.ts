@@ -19,7 +19,7 @@ test("leaving: a node waits only while calls from before the restart of a peer a
   assert.ok(mayLeave());
 
   const clocks = { clockMs: cluster.now, agreedMs: 0 };
-  cluster.receive("c", "b", hello(2, node.layout.epoch, node.gcEpoch, clocks));
+  cluster.receive("c", "b", hello(2, node.layout.epoch, node.tombstoneGc.gcEpoch, clocks));
   cluster.runFor(1_000);
   assert.ok(!mayLeave());
   put({ ...old, isResent: true });

@@ -10,7 +10,7 @@ function stalledCluster(inFlightMax = 4_096, owners = 3): SmallCluster {
   for (let level = 1; level <= 5; level++) {
     node.background.job("storage").setBacklog(level);
     cluster.runFor(1_000);
-    node.load(cluster.now);
+    node.load.report(cluster.now);
   }
   return cluster;
 }

@@ -6,7 +6,7 @@ import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import { WallTime } from "#src/core/base/wall-time.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { decodeEntries, NO_STAMP } from "#src/core/replication/journal/entry.ts";
-import { Journals } from "#src/core/replication/journal/journals.ts";
+import { JournalAppender } from "#src/core/replication/journal/appender.ts";
 import type { Step } from "#src/sim/cluster/commands.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
@@ -274,7 +274,7 @@ test("change feeds: a settled put is in the journals of a quorum, even if it was
     return Buffer.from(read()!.entries).includes("replaced");
   };
   assert.ok(isInSecondJournal());
-  const undo = patchMethod(Journals.prototype, "feedTime", () => () => 0);
+  const undo = patchMethod(JournalAppender.prototype, "feedTime", () => () => 0);
   try {
     assert.ok(!isInSecondJournal());
   } finally {

@@ -279,7 +279,8 @@ export class SmallCluster {
       [one, other],
       [other, one],
     ] as const) {
-      const { layout, gcEpoch } = this.at(from).node;
+      const { layout, tombstoneGc } = this.at(from).node;
+      const { gcEpoch } = tombstoneGc;
       this.receive(from, to, hello(1, layout.epoch, gcEpoch, { clockMs: this.now, agreedMs: 0 }));
     }
   }

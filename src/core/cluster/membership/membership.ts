@@ -19,8 +19,8 @@ import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Hello } from "../../protocol/messages.ts";
-import type { Subsystem } from "../../protocol/subsystem.ts";
+import type { Hello, Located } from "../../protocol/messages.ts";
+import type { Subsystem, MessageHandlers } from "../../protocol/subsystem.ts";
 import { Awareness } from "./awareness.ts";
 import { Gossiper } from "./gossiper.ts";
 import { IndirectProbes } from "./indirect-probes.ts";
@@ -35,6 +35,7 @@ import {
   type GossipUpdate,
   gossip,
   probeAck,
+  type MembershipEnvelope,
 } from "./messages.ts";
 import { PeerFilter } from "./peer-filter.ts";
 import { Prober } from "./prober.ts";
@@ -80,6 +81,10 @@ export interface MemberView {
 }
 
 export class Membership implements Subsystem {
+  readonly handlers: MessageHandlers<MembershipEnvelope | Located> = {
+    membership: (now, from, { payload }) => this.receive(now, from, payload),
+    located: (_now, from, { generation, address }) => this.onAddress(from, generation, address),
+  };
   readonly #env: MembershipEnv;
   readonly #gossiper: Gossiper;
   readonly #peerFilter: PeerFilter;

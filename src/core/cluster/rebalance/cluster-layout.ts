@@ -24,7 +24,7 @@ import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { Hello } from "../../protocol/messages.ts";
-import type { Subsystem } from "../../protocol/subsystem.ts";
+import type { Subsystem, MessageHandlers } from "../../protocol/subsystem.ts";
 import type { Pushes } from "../../stream/pushes.ts";
 import type { BlockSource } from "../../stream/stream-sender.ts";
 import type { Streams } from "../../stream/streams.ts";
@@ -118,6 +118,11 @@ const PROPOSAL_TIMEOUT_MS = 5_000;
 const FENCES_MAX = 1_024;
 
 export class ClusterLayout implements Subsystem {
+  readonly handlers: MessageHandlers<RebalanceEnvelope | LayoutRequest | LayoutResponse> = {
+    rebalance: (now, from, { payload }) => this.receive(now, from, payload),
+    "layout-request": (_now, from) => this.#deps.effects.send(from, layoutResponse(this.current)),
+    "layout-response": (now, _from, { layout }) => this.onLayoutReceived(now, layout),
+  };
   readonly mover: BucketMover;
   readonly misplaced: MisplacedRows;
   readonly #deps: ClusterLayoutDeps;

@@ -17,6 +17,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { NO_TOKEN } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import { type DiskHealthMessage, diskHealthMessage } from "../../protocol/messages.ts";
+import type { MessageHandlers } from "../../protocol/subsystem.ts";
 
 export interface DiskHealthDeps {
   readonly self: NodeId;
@@ -51,6 +52,9 @@ const BROADCAST_THRESHOLD_MS = 5;
 const STALE_AFTER_MS = 10_000;
 
 export class DiskHealth implements DeadlineTarget {
+  readonly handlers: MessageHandlers<DiskHealthMessage> = {
+    "disk-health": (now, from, report) => this.onPeerReport(now, from, report),
+  };
   readonly #deps: DiskHealthDeps;
   readonly #latency: DiskLatency = new DiskLatency();
   readonly #deadline: Deadline = new Deadline(this);

@@ -16,7 +16,7 @@ import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import { ping, type SlowNodeMessage, slowNodeMessage } from "../../protocol/messages.ts";
-import type { Subsystem } from "../../protocol/subsystem.ts";
+import type { Subsystem, MessageHandlers } from "../../protocol/subsystem.ts";
 
 export interface SlowNodesDeps {
   readonly self: NodeId;
@@ -60,6 +60,9 @@ interface Comparison {
 }
 
 export class SlowNodes implements Subsystem {
+  readonly handlers: MessageHandlers<SlowNodeMessage> = {
+    "slow-node": (now, from, message) => this.receive(now, from, message),
+  };
   readonly #deps: SlowNodesDeps;
   readonly #pingTimer: Deadline = new Deadline({ onDeadline: (now) => this.#ping(now) });
   readonly #announceTimer: Deadline = new Deadline({ onDeadline: (now) => this.#announce(now) });

@@ -13,13 +13,13 @@ import { chunkNumberOf } from "../../model/ring/collection-row.ts";
 import { type Key, kindOf, headerKeyOf } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Subsystem } from "../../protocol/subsystem.ts";
+import type { Subsystem, MessageHandlers } from "../../protocol/subsystem.ts";
 import type { RowRead } from "../../storage/engine.ts";
 import type { CollectionsEnv } from "./env.ts";
 import { LiveChunks } from "./live-chunks.ts";
 import { LoadedCollection } from "./loaded-collection.ts";
 import { MarkerChecks } from "./marker-checks.ts";
-import type { CollectionMessage } from "./messages.ts";
+import type { CollectionMessage, CollectionEnvelope } from "./messages.ts";
 import { PeerSync, type SyncRegistry, type SyncWaiter } from "./peer-sync.ts";
 import { SyncResponder } from "./sync-responder.ts";
 
@@ -31,6 +31,9 @@ const RESET_INTERVAL_MS = 2_000;
 const ID_START_MAX: number = 2 ** 48;
 
 export class Collections implements Subsystem, SyncRegistry {
+  readonly handlers: MessageHandlers<CollectionEnvelope> = {
+    collection: (now, from, { payload }) => this.receive(now, from, payload),
+  };
   readonly #env: CollectionsEnv;
   readonly #responder: SyncResponder;
   readonly #liveChunks: LiveChunks;

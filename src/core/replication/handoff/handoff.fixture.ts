@@ -24,7 +24,7 @@ import type { StreamEnvelope } from "../../stream/messages.ts";
 import { type PushNode, pushNode } from "../../stream/pushes.fixture.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
 import { Handoff } from "./handoff.ts";
-import type { JournalWriter } from "../journal/journals.ts";
+import type { JournalWriter } from "../journal/appender.ts";
 import { NO_JOURNALS } from "../journal/no-journals.fixture.ts";
 
 export const SELF: NodeId = nodeId("me");

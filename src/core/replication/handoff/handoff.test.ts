@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keyOf } from "../../model/ring/key.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
-import type { JournalWriter } from "../journal/journals.ts";
+import type { JournalWriter } from "../journal/appender.ts";
 import { HandoffFixture, recordOf } from "./handoff.fixture.ts";
 
 const RECORD = recordOf(1, 10);

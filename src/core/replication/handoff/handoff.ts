@@ -31,7 +31,7 @@ import type { DiskWriteResult } from "../../storage/engine.ts";
 import type { PartitionCursor } from "../../storage/partition-cursor.ts";
 import type { Pushes } from "../../stream/pushes.ts";
 import { NO_STAMP } from "../journal/entry.ts";
-import type { JournalWriter } from "../journal/journals.ts";
+import type { JournalWriter } from "../journal/appender.ts";
 import { writtenRows } from "../journal/written-row.ts";
 import type { HintCommand, HintReport, TargetHints } from "./admin.ts";
 import { type HintDeliveryDeps, HintDelivery } from "./delivery.ts";

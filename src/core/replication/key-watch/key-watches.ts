@@ -16,7 +16,7 @@ import type { Random } from "../../base/random.ts";
 import { type Key, headerKeyOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import type { Subsystem } from "../../protocol/subsystem.ts";
+import type { Subsystem, MessageHandlers } from "../../protocol/subsystem.ts";
 import type { WatchedKeyChanged } from "./events.ts";
 import type { KeyWatchEnvelope, KeyWatchMessage } from "./messages.ts";
 
@@ -54,6 +54,9 @@ const LEASE_MS = 5_000;
 const RECHECK_MS = 200;
 
 export class KeyWatches implements Subsystem {
+  readonly handlers: MessageHandlers<KeyWatchEnvelope> = {
+    "key-watch": (now, from, { payload }) => this.receive(now, from, payload),
+  };
   readonly #deps: KeyWatchesDeps;
   readonly #watches: Map<Key, Watch> = new Map();
   readonly #leases: Map<Key, Lease> = new Map();

@@ -11,17 +11,17 @@ import type { BucketSettings } from "../../model/ring/catalogue.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { addsData } from "../../protocol/adds-data.ts";
-import { ATOMIC_ITEMS_MAX } from "../../protocol/atomic-batch.ts";
+import { ATOMIC_ITEMS_MAX, type AtomicItem } from "../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import { paddedBytes } from "../../protocol/request-memory.ts";
-import { payloadBytes } from "../../protocol/request-size.ts";
-import type { ClientRequest } from "../../protocol/requests.ts";
+import { payloadBytes, callBytes } from "../../protocol/request-size.ts";
+import type { ClientRequest, BucketMode } from "../../protocol/requests.ts";
 import { BucketUsage } from "./bucket-usage.ts";
 import type { Coordinators } from "./coordinators.ts";
 import type { SizeLimitDeps } from "./deps.ts";
 import { Evictor } from "./evictor.ts";
-import { growthOf } from "./growth.ts";
 import { type PartitionSize, sizeLimitEnvelope, type UsageReport } from "./messages.ts";
+import type { RecencyIndex, Size } from "./recency-index.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
 /** Writes wait while the bucket is larger than this multiple of its limit. */
@@ -354,4 +354,47 @@ export class LimitedBucket {
 
 function keysOf({ operation, key, body }: ClientRequest): readonly Key[] {
   return operation === "batch" ? body.items.map((item) => item.key) : [key];
+}
+
+/**
+ * Estimates how much a request that adds data changes the size of its bucket, from the rows of its
+ * coordinator. The result is negative if it frees more than it adds.
+ */
+function growthOf(request: ClientRequest, index: RecencyIndex, partition: number): Size {
+  const writes = request.operation === "batch" ? request.body.items : [request];
+  /** The size of each written row after the writes so far, or undefined if it is deleted. */
+  const rows = new Map<Key, number | undefined>();
+  for (const write of writes) {
+    const before = rows.has(write.key) ? rows.get(write.key) : index.rowBytes(partition, write.key);
+    rows.set(write.key, rowBytesAfter(write, request.mode, before));
+  }
+  const total = { keys: 0, bytes: 0 };
+  for (const [key, after] of rows) {
+    const before = index.rowBytes(partition, key);
+    total.keys += Number(after !== undefined) - Number(before !== undefined);
+    total.bytes += (after ?? 0) - (before ?? 0);
+  }
+  return total;
+}
+
+function rowBytesAfter(
+  write: AtomicItem | ClientRequest,
+  mode: BucketMode,
+  before: number | undefined,
+): number | undefined {
+  const { operation, key, value, context } = write;
+  if (operation === "delete") return undefined;
+  if (write.operation !== "mutate") {
+    return key.length + value.length + (replacesRow(mode, context) ? 0 : (before ?? 0));
+  }
+  const replacement = write.body.command.replacement?.(write.body.input);
+  if (!addsData(write)) return replacement === null ? undefined : before;
+  const padded = paddedBytes(write);
+  if (padded > 0) return Math.max(key.length + padded + callBytes(write.body), before ?? 0);
+  return key.length + (replacement?.length ?? callBytes(write.body) + (before ?? 0));
+}
+
+/** In the modes that keep siblings, a put without a context adds one. */
+function replacesRow(mode: BucketMode, context: Uint8Array): boolean {
+  return context.length > 0 || (mode !== "siblings" && mode !== "merge");
 }

@@ -11,12 +11,17 @@ import { bucketOf, type Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { writtenItemsOf } from "../../protocol/atomic-batch.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
-import type { Subsystem } from "../../protocol/subsystem.ts";
+import type { Subsystem, MessageHandlers } from "../../protocol/subsystem.ts";
 import { CombinedLimit } from "./combined-limit.ts";
 import { Coordinators } from "./coordinators.ts";
 import type { SizeLimitDeps } from "./deps.ts";
 import { LimitedBucket, type SharedBucketState } from "./limited-bucket.ts";
-import { type SizeLimitMessage, sizeLimitEnvelope, USED_KEYS_MAX } from "./messages.ts";
+import {
+  type SizeLimitMessage,
+  sizeLimitEnvelope,
+  USED_KEYS_MAX,
+  type SizeLimitEnvelope,
+} from "./messages.ts";
 import type { BucketUsageReport } from "./admin.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -26,6 +31,9 @@ const USED_KEYS_DELAY_MS = 10;
 const RECOUNT_DELAY_MS = 2_000;
 
 export class SizeLimits implements Subsystem {
+  readonly handlers: MessageHandlers<SizeLimitEnvelope> = {
+    "size-limit": (now, from, { payload }) => this.receive(now, from, payload),
+  };
   readonly #deps: SizeLimitDeps;
   readonly #coordinators: Coordinators;
   readonly #buckets: Map<string, LimitedBucket> = new Map();

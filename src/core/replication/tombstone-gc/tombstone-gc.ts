@@ -18,7 +18,7 @@ import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { Hello } from "../../protocol/messages.ts";
-import type { Subsystem } from "../../protocol/subsystem.ts";
+import type { Subsystem, MessageHandlers } from "../../protocol/subsystem.ts";
 import type { RowRead } from "../../storage/engine.ts";
 import type { TombstoneGcConfig } from "./config.ts";
 import type { GcEvent } from "./events.ts";
@@ -53,6 +53,9 @@ export interface TombstoneGcReport extends GcLeaderReport {
 const NEVER = Number.POSITIVE_INFINITY;
 
 export class TombstoneGc implements Subsystem {
+  readonly handlers: MessageHandlers<GcEnvelope> = {
+    "tombstone-gc": (now, from, { payload }) => this.receive(now, from, payload),
+  };
   readonly #deps: TombstoneGcDeps;
   readonly #gcEpochs: GcEpochs;
   readonly #participant: GcParticipant;

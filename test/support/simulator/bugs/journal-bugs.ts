@@ -6,7 +6,7 @@ import { JournalMerge } from "#src/core/feed/journal-merge.ts";
 import { ClusterClock } from "#src/core/replication/journal/cluster-clock.ts";
 import { NO_STAMP } from "#src/core/replication/journal/entry.ts";
 import { JournalHandover } from "#src/core/replication/journal/handover.ts";
-import { Journals } from "#src/core/replication/journal/journals.ts";
+import { JournalAppender } from "#src/core/replication/journal/appender.ts";
 import { withLinearizable } from "../runner/command-run.ts";
 import { withJournal } from "../runner/journal-run.ts";
 import { withOrderedKeys } from "../runner/ordered-run.ts";
@@ -145,8 +145,8 @@ function onLateWrites(base: RunOptions): RunOptions {
 }
 
 function omitRepairs(): Undo {
-  return patchMethod(Journals.prototype, "persist", (original) => {
-    return function (this: Journals, effects, writes, token, entry, canUseReserve) {
+  return patchMethod(JournalAppender.prototype, "persist", (original) => {
+    return function (this: JournalAppender, effects, writes, token, entry, canUseReserve) {
       if (entry.stamp === NO_STAMP && writes.length > 0) return effects.persist(writes, token);
       return original.call(this, effects, writes, token, entry, canUseReserve);
     };
@@ -154,8 +154,8 @@ function omitRepairs(): Undo {
 }
 
 function splitEntries(): Undo {
-  return patchMethod(Journals.prototype, "persist", (original) => {
-    return function (this: Journals, effects, writes, token, entry, canUseReserve) {
+  return patchMethod(JournalAppender.prototype, "persist", (original) => {
+    return function (this: JournalAppender, effects, writes, token, entry, canUseReserve) {
       const [first, ...others] = entry.rows.map((row) => ({ ...entry, rows: [row] }));
       for (const other of others) this.append(other, true);
       return original.call(this, effects, writes, token, first!, canUseReserve);

@@ -7,7 +7,7 @@
  */
 import { IdentityFile } from "#src/core/cluster/identity/identity-file.ts";
 import type { NodeIdentity } from "#src/core/cluster/identity/identity.ts";
-import { Node } from "#src/core/node/node.ts";
+import { Subsystems } from "#src/core/node/subsystems.ts";
 import { LogWriter } from "#src/core/storage/log/log-writer.ts";
 import { RowCache } from "#src/core/storage/row-cache.ts";
 import { withCommands, withLinearizable } from "../runner/command-run.ts";
@@ -249,8 +249,8 @@ function stopsWithFullDisks(base: RunOptions): RunOptions {
 
 /** A replica acknowledges a write that its full disk rejected. */
 function ackOnFullDisk(): Undo {
-  return patchMethod(Node.prototype, "onStored", (original) => {
-    return function (this: Node, now, to, id, result) {
+  return patchMethod(Subsystems.prototype, "onStored", (original) => {
+    return function (this: Subsystems, now, to, id, result) {
       original.call(this, now, to, id, result === "full" ? "durable" : result);
     };
   });

@@ -8,7 +8,7 @@ import { BatchPlan } from "#src/core/replication/coordinator/plans/batch-plan.ts
 import { PreparedRange } from "#src/core/replication/coordinator/prepared-range.ts";
 import { bucketOf } from "#src/core/model/ring/key.ts";
 import { IndexChecks } from "#src/core/replication/coordinator/plans/index-checks.ts";
-import { Journals } from "#src/core/replication/journal/journals.ts";
+import { JournalAppender } from "#src/core/replication/journal/appender.ts";
 import { SECOND_BUCKET } from "#src/sim/cluster/commands.ts";
 import { withCommands, withLinearizable, withSecondBucket } from "../runner/command-run.ts";
 import { withJournal } from "../runner/journal-run.ts";
@@ -77,8 +77,8 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
       description: "a transaction has one journal entry for each of its buckets",
       checker: "restored-states",
       apply: () =>
-        patchMethod(Journals.prototype, "append", (original) => {
-          return function (this: Journals, write, canUseReserve) {
+        patchMethod(JournalAppender.prototype, "append", (original) => {
+          return function (this: JournalAppender, write, canUseReserve) {
             return [true, false].every((isSecond) => {
               const rows = write.rows.filter(({ key }) => {
                 return (bucketOf(key) === SECOND_BUCKET) === isSecond;

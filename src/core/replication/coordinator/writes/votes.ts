@@ -27,7 +27,7 @@ import type {
 import { type ReplyStore, RETENTION_MS, VOTES } from "../../../protocol/reply-store.ts";
 import type { Subsystem } from "../../../protocol/subsystem.ts";
 import { DAMAGED, type RowRead } from "../../../storage/engine.ts";
-import type { Journals } from "../../journal/journals.ts";
+import type { JournalAppender } from "../../journal/appender.ts";
 
 /** How far the time in a call ID may be ahead of a replica that votes for the call. */
 export const LEAD_MS = 200;
@@ -97,7 +97,7 @@ export interface VotesDeps {
   readonly wall: WallTime;
   readonly layout: () => Layout;
   readonly recordBytes: (partition: number, key: Key) => RowRead;
-  readonly journals: Pick<Journals, "feedTime" | "recordsAfter">;
+  readonly journals: Pick<JournalAppender, "feedTime" | "recordsAfter">;
   readonly gcEpoch: () => number;
 }
 
