@@ -24,7 +24,11 @@ test("format marker: a newer directory is rejected and left unchanged", async (c
       message: RegExp(`format version ${FORMAT_MAX + 10}, .* use the newer release`),
     });
   }
-  assert.deepEqual(readdirSync(path), files);
+  // The lock file of macOS and Windows stays.
+  assert.deepEqual(
+    readdirSync(path).filter((name) => name !== ".lock"),
+    files,
+  );
 });
 
 test("format marker: a failed write is a DirectoryError", (context) => {
