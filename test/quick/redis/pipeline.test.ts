@@ -84,14 +84,17 @@ test("redis pipeline: commands that complete at once do not hold the event loop"
   assert.ok(turns.commandsMax < 5_000, `${turns.commandsMax} commands ran in one turn`);
 });
 
-test("redis pipeline: the appends and stream writes of one key share transactions, in order", async () => {
+test("redis pipeline: the appends and stream writes of one key share transactions, in order", async (t) => {
   await using node = await redisNode();
   using client = new RawRedisClient(node.port);
   // A program runs again after the first read of its key.
   const programs = new Set<string>();
   node.host.programs.runner = (program, store) => {
     programs.add(program.join());
-    return runProgram(program, store);
+    // A batch ends at a time limit, which a busy machine could reach.
+    const now = performance.now();
+    const { mock } = t.mock.method(performance, "now", () => now);
+    return runProgram(program, store).finally(() => mock.restore());
   };
   const numbers = Array.from({ length: 20 }, (_, at) => at + 10);
   await client.send("SET text 123456789", "XGROUP CREATE stream g 0 MKSTREAM");
