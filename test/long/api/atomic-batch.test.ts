@@ -102,7 +102,7 @@ test("atomic batch: tuple keys keep their order and deletes through a move and a
     );
     await orders.atomicBatch([{ type: "delete", key: [customer, -1] }]);
   }
-  cluster.join(1);
+  cluster.launch(1);
   await cluster.apply(["--add", `n1=${cluster.addresses[1]!}`]);
   await cluster.settled();
   await verify(cluster.addresses[1]!);

@@ -18,7 +18,7 @@ test("replacement: a standby takes over, and the node returns without its delete
   assert.equal((await cluster.layoutJson(["maintenance", "on"]))["maintenance"], true);
   assert.match((await cluster.layout(["show"])).stderr, /no dead node is replaced/);
   // The standby's only seed is the node that dies, which also leads the changes.
-  await output(cluster.join(3), /n3 is not a member/);
+  await output(cluster.launch(3), /n3 is not a member/);
   await cluster.running(0).stop("SIGKILL");
   await eventually("the status gives the reason", async () => {
     const { stdout } = await gramme(["status", "--node", cluster.addresses[2]!]);
@@ -30,7 +30,7 @@ test("replacement: a standby takes over, and the node returns without its delete
 
   for (let i = 0; i < KEYS / 2; i++) await bucket.delete(`k${i}`);
   await expectRows(cluster, 1, (3 * KEYS) / 2);
-  await output(cluster.join(0), /before its removal was moved to .*log\.quarantine-1/);
+  await output(cluster.launch(0), /before its removal was moved to .*log\.quarantine-1/);
   await expectMembers(cluster, 1, "n0~2 n1 n2 n3");
   for (let i = 0; i < KEYS; i++) {
     assert.equal(await bucket.get(`k${i}`, { r: "all" }), i < KEYS / 2 ? undefined : `v${i}`);
@@ -38,5 +38,5 @@ test("replacement: a standby takes over, and the node returns without its delete
 
   await cluster.apply(["--remove", "n0"], 1);
   assert.equal(await cluster.ended(0), 0);
-  await output(cluster.join(0), /n0 is not a member of cluster gramme yet/);
+  await output(cluster.launch(0), /n0 is not a member of cluster gramme yet/);
 });

@@ -11,10 +11,10 @@ test("members: initial and --join members restart with their original flags", as
   const cluster = await GrowingCluster.start(1, 3, FEW);
   try {
     await putAndGet(cluster.addresses.slice(0, 1), 50);
-    const joiner = cluster.join(1, ["--auto-join"]);
+    const joiner = cluster.launch(1, ["--auto-join"]);
     await output(joiner, /^ready n1/m);
     await cluster.settled();
-    const waiting = cluster.join(2);
+    const waiting = cluster.launch(2);
     await output(
       waiting,
       /waiting: n2 is not a member of cluster gramme yet; run: gramme layout apply --add n2=/,
@@ -27,13 +27,13 @@ test("members: initial and --join members restart with their original flags", as
     await putAndGet(cluster.addresses.slice(0, 1), 50);
     for (const index of [0, 1, 2]) {
       assert.equal(await cluster.running(index).stop(), 0);
-      if (index === 0) await cluster.startMember(0);
-      else await output(cluster.join(index), /^ready/m);
+      if (index === 0) await cluster.start(0);
+      else await output(cluster.launch(index), /^ready/m);
     }
     // Restart with flags that describe the current cluster.
     const named = cluster.addresses.map((address, index) => `n${index}=${address}`).join(",");
     assert.equal(await cluster.running(0).stop(), 0);
-    await cluster.startMember(0, ["--peers", named, "--replicas", "3"]);
+    await cluster.start(0, ["--peers", named, "--replicas", "3"]);
     await putAndGet([cluster.addresses[1]!], 50);
     const { nodes } = (await cluster.layoutJson(["show"], 1)) as { readonly nodes: unknown[] };
     assert.equal(nodes.length, 3);
@@ -104,7 +104,7 @@ test("members: a change can be reverted, and invalid changes are rejected with a
     const { nodes, removed } = await cluster.layoutJson(["show"]);
     assert.equal((nodes as unknown[]).length, 3);
     assert.deepEqual(removed, ["n3"]);
-    const late = cluster.join(3);
+    const late = cluster.launch(3);
     await output(late, /n3 is not a member of cluster gramme yet; .* --add n3=/);
     const outsider = RunningProcess.watch([...cluster.argsOf(4), "--cluster", "other"]);
     assert.equal(await outsider.ended(), 2);

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { gramme, run, step } from "./command.ts";
-import { Load } from "./load.ts";
+import { PodLoad } from "./load.ts";
 import { Namespace, NODE_PODS, poll } from "./namespace.ts";
 
 export interface Image {
@@ -171,7 +171,7 @@ async function testRevocation(namespace: Namespace): Promise<void> {
   await poll("the token is rejected", async () => assert.equal(await fetchStatusCode(), "401"));
 }
 
-async function testRestarts(namespace: Namespace, load: Load, next: Image): Promise<void> {
+async function testRestarts(namespace: Namespace, load: PodLoad, next: Image): Promise<void> {
   await load.scenario("rolling restart", async () => {
     await namespace.kubectl("rollout", "restart", "statefulset/gramme");
     await untilSettledWithoutCrash(namespace, 3);
@@ -190,7 +190,7 @@ async function testRestarts(namespace: Namespace, load: Load, next: Image): Prom
   });
 }
 
-async function testFailures(namespace: Namespace, load: Load): Promise<void> {
+async function testFailures(namespace: Namespace, load: PodLoad): Promise<void> {
   await load.scenario("delete a pod", async () => {
     await namespace.kubectl("delete", "pod/gramme-1");
     await untilSettledWithoutCrash(namespace, 3);
@@ -225,7 +225,7 @@ async function testFailures(namespace: Namespace, load: Load): Promise<void> {
   });
 }
 
-async function testScaling(namespace: Namespace, load: Load): Promise<void> {
+async function testScaling(namespace: Namespace, load: PodLoad): Promise<void> {
   await load.scenario("scale from 3 to 5", async () => {
     await upgrade(namespace, "--set=replicaCount=5");
     await untilSettledWithoutCrash(namespace, 5);
@@ -242,7 +242,7 @@ async function testScaling(namespace: Namespace, load: Load): Promise<void> {
 }
 
 /** A quota keeps the StatefulSet from creating the pod again. */
-async function testReplacement(namespace: Namespace, load: Load): Promise<void> {
+async function testReplacement(namespace: Namespace, load: PodLoad): Promise<void> {
   await load.scenario("shorten the replacement time", async () => {
     await upgrade(namespace, "--set=replicaCount=5,config.replacement.afterMs=60000");
     await untilSettledWithoutCrash(namespace, 5);
@@ -298,9 +298,9 @@ async function withLoad(
   namespace: Namespace,
   { repository, tag }: Image,
   hasTls: boolean,
-  use: (load: Load) => Promise<void>,
+  use: (load: PodLoad) => Promise<void>,
 ): Promise<void> {
-  const load = await Load.start(namespace, `${repository}:${tag}`, hasTls);
+  const load = await PodLoad.start(namespace, `${repository}:${tag}`, hasTls);
   try {
     await load.scenario("install", () => untilSettledWithoutCrash(namespace, 3));
     await use(load);

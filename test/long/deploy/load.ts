@@ -10,17 +10,17 @@ import type { Namespace } from "./namespace.ts";
 
 const EXAMPLES_MAX = 10;
 
-export class Load {
+export class PodLoad {
   readonly #child: ChildProcessByStdio<Writable, Readable, null>;
   readonly #responses: AsyncIterator<string>;
   readonly #rows: string[] = [];
   readonly #problems: string[] = [];
 
   /** The load starts in an outage, which ends with the first successful request. */
-  static async start(namespace: Namespace, image: string, hasTls: boolean): Promise<Load> {
+  static async start(namespace: Namespace, image: string, hasTls: boolean): Promise<PodLoad> {
     await namespace.apply(JSON.stringify(loadPod(image, hasTls)));
     await namespace.kubectl("wait", "pod/load", "--for=condition=Ready", "--timeout=5m");
-    return new Load(namespace.name);
+    return new PodLoad(namespace.name);
   }
 
   private constructor(namespace: string) {

@@ -61,7 +61,7 @@ async function resize({ cluster, members, step, progress }: ScheduleEnv): Promis
     const { code, stderr } = await gramme(args, { withinMs: STEP_WITHIN_MS });
     assert.equal(code, 0, stderr);
   };
-  await Promise.all(spares.map((node) => output(cluster.join(node), /layout apply/)));
+  await Promise.all(spares.map((node) => output(cluster.launch(node), /layout apply/)));
   step(`add ${names(spares)}`);
   await apply(
     "--add",
@@ -114,7 +114,7 @@ async function stopWhenSafe(
 
 async function start({ cluster, step }: ScheduleEnv, node: number): Promise<void> {
   step(`start n${node}`);
-  await cluster.startMember(node);
+  await cluster.start(node);
   step(`n${node} is ready`);
 }
 

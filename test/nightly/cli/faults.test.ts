@@ -1,11 +1,11 @@
 /** Kills and freezes the nodes of `gramme dev`, and checks the effect on clients. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, text, type Store } from "gramme/client";
+import { connect, text } from "gramme/client";
 import { Dev, gramme, RunningProcess } from "../../support/clusters/cli.ts";
 import { until } from "../../support/clusters/local-cluster.ts";
+import { VerifiedLoad } from "../../support/clusters/verified-load.ts";
 
-const WORKERS = 8;
 const KEYS = 50;
 /**
  * Requests time out only after the tests have stopped waiting. A request that waits for a dead node
@@ -24,57 +24,22 @@ test("cli: kill -9 of a node under load: no request waits for it, and no write i
   const victim = "n0";
   const dev = await Dev.start(["--r", "2", "--w", "2"]);
   const store = await connect(dev.addresses, LONG_TIMEOUTS);
-  const load = new Load(store);
+  const load = new VerifiedLoad(store.bucket("load", text));
   try {
-    const done = Promise.all(Array.from({ length: WORKERS }, (_, worker) => load.run(worker)));
-    await load.untilEveryKeyIsWritten();
+    await load.untilEveryKeyIsWritten(WAIT_MS);
     await dev.killNode(victim);
     await until("dev reports the exit", () => dev.running.stderr.includes(`${victim} exited`));
-    await load.untilEveryKeyIsWritten();
-    load.isDone = true;
-    await done;
+    await load.untilEveryKeyIsWritten(WAIT_MS);
+    await load.stop();
     assert.deepEqual(load.failures, []);
     assert.match(dev.running.stderr, new RegExp(`gramme.js'? start --id ${victim} --listen`));
   } finally {
     // Stop the load on failure too, or it would run forever.
-    load.isDone = true;
+    await load.stop();
     await store.close();
     await dev.stop();
   }
 });
-
-/** Each worker writes its own keys and checks that it reads back every acknowledged write. */
-class Load {
-  isDone = false;
-  readonly failures: string[] = [];
-  readonly #counts: number[] = Array.from({ length: WORKERS }, () => 0);
-  readonly #store: Store;
-
-  constructor(store: Store) {
-    this.#store = store;
-  }
-
-  async run(worker: number): Promise<void> {
-    const bucket = this.#store.bucket("load", text);
-    for (let count = 1; !this.isDone; count++) {
-      const key = `worker ${worker} key ${count % KEYS}`;
-      try {
-        await bucket.put(key, `${count}`);
-        assert.equal(await bucket.get(key), `${count}`);
-      } catch (error) {
-        this.failures.push(`${key}: ${String(error)}`);
-      }
-      this.#counts[worker] = count;
-    }
-  }
-
-  /** Waits until every worker has written and read each of its keys once more. */
-  untilEveryKeyIsWritten(): Promise<void> {
-    const before = [...this.#counts];
-    const hasAdvanced = (count: number, worker: number): boolean => count > before[worker]! + KEYS;
-    return until("every worker continues", () => this.#counts.every(hasAdvanced), WAIT_MS);
-  }
-}
 
 test("cli: requests succeed with one node down, and exit with 3 and the counts with two down", async () => {
   const dev = await Dev.start();

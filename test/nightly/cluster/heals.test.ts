@@ -27,7 +27,7 @@ async function returnWhileLeaving(t: TestContext): Promise<void> {
   const cluster = await GrowingCluster.start(3, 3, [], { ownArgs });
   t.after(() => cluster.end());
   cluster.addresses = [...cluster.addresses, at(await freeBasePort(2))];
-  const node = cluster.join(3, ["--workers", "2"]);
+  const node = cluster.launch(3, ["--workers", "2"]);
   await eventually("n3 waits", () => output(node, /n3 is not a member/), WITHIN_MS);
   await cluster.apply(["--add", `n3=${cluster.addresses[3]}/2`]);
   const client = await RemoteClient.connect([cluster.addresses[0]!]);
@@ -110,7 +110,7 @@ test("replacement: nine nodes under load lose four and gain three, without a com
     const members = new Set([0, 1, 2, 3, 4, 5, 6, 7, 8]);
     for (const [dead, standby] of [[1, 9], [7, 10], [0, 11], [4]]) {
       if (standby !== undefined) {
-        await output(cluster.join(standby), /is not a member/);
+        await output(cluster.launch(standby), /is not a member/);
         members.add(standby);
       }
       await cluster.running(dead!).stop("SIGKILL");

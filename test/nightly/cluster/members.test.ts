@@ -9,14 +9,14 @@ const FEW: readonly string[] = ["--partitions", "16"];
 test("members: an in-memory member learns the current members after a restart", async () => {
   const cluster = await GrowingCluster.start(3, 4, [...FEW], { isDurable: false });
   try {
-    void cluster.join(3);
+    void cluster.launch(3);
     await cluster.apply(["--add", `n3=${cluster.addresses[3]}`]);
     await putAndGet(cluster.addresses.slice(0, 3), 50);
     assert.equal(await cluster.running(1).stop(), 0);
-    await cluster.startMember(1);
+    await cluster.start(1);
     await output(cluster.running(1), /The cluster has 4 nodes/);
     assert.equal(await cluster.running(3).stop(), 0);
-    await output(cluster.join(3), /^ready n3/m);
+    await output(cluster.launch(3), /^ready n3/m);
     await putAndGet([cluster.addresses[1]!], 50);
   } finally {
     await cluster.end();

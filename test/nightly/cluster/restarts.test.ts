@@ -18,7 +18,7 @@ test("restarts: new addresses in --peers are used after the layout has changed",
   await cluster.settled();
   await Promise.all([0, 1].map((index) => cluster.running(index).stop()));
   cluster.addresses = (await freePorts(3)).map(at);
-  await Promise.all([0, 1].map((index) => cluster.startMember(index)));
+  await Promise.all([0, 1].map((index) => cluster.start(index)));
   await putAndGet(cluster.addresses.slice(0, 2), 10);
 });
 

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Random } from "#src/core/base/random.ts";
 import { DurableCluster, SMALL_RESERVE } from "../../support/clusters/durable-cluster.ts";
 import { Ledger } from "../../support/clusters/durable-ledger.ts";
-import { Load } from "../../support/clusters/durable-load.ts";
+import { LedgerLoad } from "../../support/clusters/durable-load.ts";
 import { enginePackage } from "../../support/programs.ts";
 import { FIRST_SEED } from "../../support/seeds.ts";
 import { until } from "../../support/clusters/local-cluster.ts";
@@ -74,7 +74,7 @@ async function killAndVerify(
   t: TestContext,
 ): Promise<void> {
   const store = await cluster.connect();
-  const load = new Load(store, random, LOAD);
+  const load = new LedgerLoad(store, random, LOAD);
   const nemesis = new Nemesis(cluster, random);
   for (let cycle = 0; cycle < CYCLES; cycle++) {
     const target = load.ledger.counts.acknowledged + CHANGES_PER_CYCLE;

@@ -12,7 +12,7 @@ import { Random } from "#src/core/base/random.ts";
 import { copyDirectory } from "../../support/copy-directory.ts";
 import { grammeJson } from "../../support/clusters/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../../support/clusters/durable-cluster.ts";
-import { Load } from "../../support/clusters/durable-load.ts";
+import { LedgerLoad } from "../../support/clusters/durable-load.ts";
 import { until } from "../../support/clusters/local-cluster.ts";
 
 const LOAD = { keys: 200, writers: 16, valueBytesMax: 300 };
@@ -31,7 +31,7 @@ test("durable: a node that lost its directory rejoins and recovers its data", as
   const cluster = await DurableCluster.start({ args: SMALL_RESERVE });
   try {
     const store = await cluster.connect();
-    const load = new Load(store, new Random("loss"), LOAD);
+    const load = new LedgerLoad(store, new Random("loss"), LOAD);
     const hasEnough = (): boolean => load.ledger.counts.acknowledged > 1_000;
     await until("enough writes are acknowledged", hasEnough, 60_000);
     // A write that has not yet reached the other replicas would be lost with this node.
@@ -81,7 +81,11 @@ async function keysOf(cluster: DurableCluster): Promise<readonly number[]> {
   return statuses.map(({ keys }) => keys);
 }
 
-async function verifyAlone(cluster: DurableCluster, index: number, load: Load): Promise<void> {
+async function verifyAlone(
+  cluster: DurableCluster,
+  index: number,
+  load: LedgerLoad,
+): Promise<void> {
   const store = await cluster.connect([index]);
   await load.readAll(store, "one");
   await store.close();

@@ -29,8 +29,8 @@ test("slow link: a node of a Redis database is replaced while 400 keys per secon
     const gateway = index === 0 ? ["--redis", at(redisPort!)] : [];
     return ["start", "--id", `n${index}`, ...storage, ...network, ...members, ...gateway];
   };
-  await Promise.all([0, 1, 2].map((index) => cluster.startMember(index)));
-  cluster.join(3);
+  await Promise.all([0, 1, 2].map((index) => cluster.start(index)));
+  cluster.launch(3);
   const redis = new Redis(redisPort!, "127.0.0.1");
   t.after(() => redis.disconnect());
   const keys: string[] = [];

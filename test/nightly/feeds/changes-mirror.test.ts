@@ -70,10 +70,10 @@ test(
     const restart = async (index: number, isWiped = false): Promise<void> => {
       await cluster.running(index).stop("SIGKILL");
       if (isWiped) rmSync(join(cluster.root, `n${index}`), { recursive: true });
-      await cluster.startMember(index);
+      await cluster.start(index);
     };
     const grow = async (): Promise<void> => {
-      for (const index of [3, 4]) await output(cluster.join(index), /^join-waiting /m);
+      for (const index of [3, 4]) await output(cluster.launch(index), /^join-waiting /m);
       await cluster.apply([3, 4].flatMap((at) => ["--add", `n${at}=${cluster.addresses[at]}`]));
     };
     const shrink = async (): Promise<void> => {

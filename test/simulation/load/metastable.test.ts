@@ -11,7 +11,7 @@ import { scaleOutScenario } from "../../support/scenarios/scale-out.ts";
 import { overloadScenario } from "../../support/scenarios/overload.ts";
 import { costIgnored, limitFixed } from "../../support/simulator/bugs/load-bugs.ts";
 import { slowNodeScenario } from "../../support/scenarios/slow-node.ts";
-import type { LoadStats } from "../../support/clusters/steady-load.ts";
+import type { LoadStats } from "../../support/scenarios/steady-load.ts";
 
 const TRIGGER_MS = 10_000;
 const WITHIN_MS = 30_000;

@@ -15,7 +15,7 @@ import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { writeLayout } from "#src/core/protocol/layout-codec.ts";
 import { partitionRows } from "../partition-rows.ts";
 import { base64 } from "./history-line.ts";
-import { Load, type LoadOptions } from "./load.ts";
+import { ChaosLoad, type LoadOptions } from "./load.ts";
 
 export interface LoadSettings extends LoadOptions {
   readonly addresses: readonly string[];
@@ -55,7 +55,9 @@ const READERS = 16;
 const settings = JSON.parse(process.argv[2]!) as LoadSettings;
 const lines = createWriteStream(settings.file);
 const client = await connected();
-const load = new Load(client, settings, now, (line) => lines.write(`${JSON.stringify(line)}\n`));
+const load = new ChaosLoad(client, settings, now, (line) =>
+  lines.write(`${JSON.stringify(line)}\n`),
+);
 
 process.on("message", (command: LoadCommand) => {
   void respond(command);

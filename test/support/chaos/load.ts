@@ -51,7 +51,7 @@ const VALUE_BYTES_MAX = 150;
 const LONG_SHARE = 0.08;
 const LONG_BYTES_MAX = 6_000;
 
-export class Load {
+export class ChaosLoad {
   readonly #client: RemoteClient;
   readonly #options: LoadOptions;
   readonly #now: () => number;

@@ -22,7 +22,7 @@ const TIMEOUT_MS = 5_000;
 const PAUSE_MS = 5;
 const ONCE = { retries: 0, timeoutMs: TIMEOUT_MS } as const;
 
-export class Load {
+export class LedgerLoad {
   readonly ledger: Ledger = new Ledger();
   readonly problems: string[] = [];
   reads = 0;

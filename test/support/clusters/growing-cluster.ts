@@ -37,14 +37,6 @@ export class GrowingCluster extends ProcessCluster {
     }).bootstrap();
   }
 
-  startMember(index: number, args: readonly string[] = []): Promise<void> {
-    return this.start(index, args);
-  }
-
-  join(index: number, args: readonly string[] = []): RunningProcess {
-    return this.launch(index, args);
-  }
-
   /** Runs `gramme layout` against a node that remains a member throughout the test. */
   layout(args: readonly string[], by = 0): Promise<ProcessResult> {
     return gramme(["layout", ...args, "--node", this.addresses[by]!], { withinMs: 60_000 });

@@ -8,7 +8,7 @@
  */
 import { Random } from "#src/core/base/random.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
-import { type LoadStats, SteadyLoad } from "../clusters/steady-load.ts";
+import { type LoadStats, SteadyLoad } from "./steady-load.ts";
 
 export interface ScaleOutOptions {
   readonly seed: number;

@@ -5,7 +5,7 @@
 import { Random } from "#src/core/base/random.ts";
 import type { NodeConfig } from "#src/core/protocol/config.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
-import { type LoadStats, SteadyLoad } from "../clusters/steady-load.ts";
+import { type LoadStats, SteadyLoad } from "./steady-load.ts";
 
 export interface SlowNodeOptions {
   readonly seed: number;

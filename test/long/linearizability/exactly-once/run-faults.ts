@@ -50,7 +50,7 @@ export const NODE_FAULTS: Readonly<Record<string, NodeFault>> = {
   async kill(cluster, node, ms) {
     await cluster.running(node).stop("SIGKILL");
     await sleep(ms);
-    await cluster.startMember(node);
+    await cluster.start(node);
   },
   async pause(cluster, node, ms) {
     cluster.running(node).kill("SIGSTOP");
