@@ -129,7 +129,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     } else if (outcome.code === "UNAVAILABLE") {
       connection.onLeaving();
       return void this.#route(pending);
-    } else if (outcome.code === "STALE_EPOCH" || outcome.code === "NOT_OWNER") {
+    } else if (outcome.code === "NOT_OWNER") {
       this.#routes.delete(pending.route.partition);
       if (pending.hasSendsLeft) return void this.#route(pending);
     }

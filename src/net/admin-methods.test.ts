@@ -14,9 +14,8 @@ import {
   isAdminMethod,
   parseAdminParams,
   parseAdminResult,
-  PROBLEM_LENGTH_MAX,
-  RESULT_ITEMS_MAX,
 } from "./admin-methods.ts";
+import { PROBLEM_LENGTH_MAX, RESULT_ITEMS_MAX } from "./admin-rules.ts";
 
 type FrameKind = keyof typeof ADMIN_JSON_BYTES_MAX;
 type Sample = readonly [kind: FrameKind, method: AdminMethod, value: unknown];

@@ -10,7 +10,7 @@ import {
   changedSettings,
   checkCatalogue,
 } from "../../core/model/ring/catalogue.ts";
-import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-methods.ts";
+import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-rules.ts";
 import { formatUserKey } from "../../core/model/ring/tuple.ts";
 
 /** The maximum number of unreadable rows that a manifest lists. */

@@ -16,6 +16,7 @@ import {
   type TextTable,
 } from "../shared/output.ts";
 import { formatChange, formatCopied } from "./layout-view.ts";
+import { COUNTER_NAMES, COUNTERS, type NodeCounters } from "../../core/node/reports/counters.ts";
 
 /** Listed in place of the status of a node that did not respond. */
 interface DownNode {
@@ -140,25 +141,31 @@ function regionTable({ partitionCount }: Layout, { regions }: ClusterView): Text
 }
 
 function nodeTable(nodes: readonly NodeEntry[]): TextTable {
+  const counters = COUNTER_NAMES.filter((name) => COUNTERS[name].column !== undefined);
   const rows = nodes.map((node) => {
     const { id, address } = node;
     if (node.state === "down") {
-      return [id, address, colorize("red", "down"), "-", "-", "-", "-", "-"];
+      return [id, address, colorize("red", "down"), "-", "-", ...counters.map(() => "-")];
     }
-    const { state, pid, uptimeMs, keys, bytes, hints } = node;
+    const { state, pid, uptimeMs } = node;
     return [
       id,
       address,
       state === "running" ? colorize("green", "up") : colorize("yellow", state),
       String(pid),
       formatDuration(uptimeMs),
-      String(keys),
-      formatBytes(bytes),
-      hints === 0 ? "0" : colorize("yellow", String(hints)),
+      ...counters.map((name) => formatCounter(name, node[name])),
     ];
   });
-  const head = ["NODE", "ADDRESS", "STATE", "PID", "UPTIME", "KEYS", "BYTES", "HINTS"];
-  return { head, right: ["PID", "KEYS", "BYTES", "HINTS"], rows };
+  const columns = counters.map((name) => COUNTERS[name].column!);
+  const head = ["NODE", "ADDRESS", "STATE", "PID", "UPTIME", ...columns];
+  return { head, right: ["PID", ...columns], rows };
+}
+
+function formatCounter(name: keyof NodeCounters, value: number): string {
+  const { unit, isBacklog } = COUNTERS[name];
+  const format = unit === undefined ? String : { bytes: formatBytes, ms: formatDuration }[unit];
+  return isBacklog && value > 0 ? colorize("yellow", format(value)) : format(value);
 }
 
 function memberTable(nodes: readonly NodeEntry[], { nodes: members }: ClusterView): TextTable {

@@ -37,10 +37,9 @@ import { checkWorkers } from "../../server/config/worker-settings.ts";
 import { hasIdentityFile } from "../../server/disk/directory/data-directory.ts";
 import { storedEngines } from "../../server/disk/stored-engines.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
-import { groupFlags } from "../shared/help.ts";
+import { type FlagGroup, groupFlags } from "../shared/help.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { printStderr } from "../shared/output.ts";
-import { SETTING_FLAG_GROUPS } from "./flag-groups.ts";
 
 interface SourcedValue {
   /** Undefined for a secret. */
@@ -136,8 +135,14 @@ export function addSettingFlags(command: Command, settings: readonly Setting[]):
     "set any setting by its key, for example request.timeoutMs=500; can be repeated",
     (text, previous?: readonly Override[]) => [...(previous ?? []), parseOverride(text, settings)],
   );
-  groupFlags(command, SETTING_FLAG_GROUPS);
+  groupFlags(command, SETTINGS.flatMap(flagGroupOf));
   return command;
+}
+
+function flagGroupOf(setting: Setting): FlagGroup[] {
+  const { help, helpAll } = setting;
+  if (help !== undefined) return [{ heading: help, common: flagName(setting)! }];
+  return helpAll === undefined ? [] : [{ heading: helpAll, rare: flagName(setting)! }];
 }
 
 /** Reads and validates each of the settings on its own. `checkSettings` validates them together. */

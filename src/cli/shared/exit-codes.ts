@@ -75,7 +75,6 @@ export function exitCodeOf(code: ErrorCode): ExitCode {
     case "OVERLOADED":
     case "NOT_OWNER":
     case "STALE_CALL":
-    case "STALE_EPOCH":
     case "DAMAGED":
     case "UNAVAILABLE":
     case "TIMED_OUT":

@@ -4,7 +4,8 @@
  */
 import { bucketOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { type KeyCounts, RESULT_ITEMS_MAX } from "../../net/admin-methods.ts";
+import type { KeyCounts } from "../../net/admin-methods.ts";
+import { RESULT_ITEMS_MAX } from "../../net/admin-rules.ts";
 import type { AdminBackend } from "./catalogue-client.ts";
 
 /** Chooses the replica to ask among those that have not failed, or none. */

@@ -4,25 +4,26 @@ import { MOVED } from "../../core/model/ring/changes/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import { resolveStrategy } from "../../core/model/ring/placement/strategies.ts";
+import type { Count } from "../../core/base/count.ts";
 
 /** The cluster's members and the assignment of partitions to them, as JSON-serializable data. */
 export interface LayoutView {
   /** The ID of the cluster. */
   readonly clusterId: string;
   /** The version of the layout. It increases with every change. */
-  readonly epoch: number;
+  readonly epoch: Count;
   /** A hash that is equal on two nodes exactly when they agree on every partition's owners. */
   readonly fingerprint: string;
   /** The placement strategy that produced the layout. */
   readonly strategy: string;
   /** The number of ring tokens per node, or 0 if the strategy does not use tokens. */
-  readonly virtualNodes: number;
+  readonly virtualNodes: Count;
   /** The replication factor, N. In a cluster with regions, it applies to each region. */
-  readonly replicas: number;
+  readonly replicas: Count;
   /** The regions that have their own number of replicas. */
-  readonly regionReplicas: Readonly<Record<string, number>>;
+  readonly regionReplicas: Readonly<Record<string, Count>>;
   /** The number of partitions into which keys are hashed. */
-  readonly partitionCount: number;
+  readonly partitionCount: Count;
   /** The members, sorted by ID. */
   readonly nodes: readonly NodeView[];
   /** The owners of each partition, starting with the preferred coordinator. */
@@ -38,17 +39,17 @@ export interface ChangeView {
   /** The placement strategy of the target layout. */
   readonly strategy: string;
   /** The number of ring tokens per node in the target layout, or 0. */
-  readonly virtualNodes: number;
+  readonly virtualNodes: Count;
   /** The replication factor of the target layout. */
-  readonly replicas: number;
+  readonly replicas: Count;
   /** The nodes that stop being members when the change completes. */
   readonly leaving: readonly string[];
   /** The owners of each partition in the target layout, starting with the preferred coordinator. */
   readonly owners: readonly (readonly string[])[];
   /** The number of partitions that already have their target owners. */
-  readonly moved: number;
+  readonly moved: Count;
   /** The total number of partitions. */
-  readonly partitions: number;
+  readonly partitions: Count;
   /** Whether an operator has paused the change. */
   readonly isPaused: boolean;
 }
@@ -68,9 +69,9 @@ export interface NodeView {
   /** The node's region, or empty if the cluster has no regions. */
   readonly region: string;
   /** The number of partitions that the node owns. */
-  readonly partitions: number;
+  readonly partitions: Count;
   /** The number of partitions for which the node is the preferred coordinator. */
-  readonly preferred: number;
+  readonly preferred: Count;
   /** The node's actual share of partitions divided by the share that its weight calls for. */
   readonly share: number;
 }

@@ -283,7 +283,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
         connection.onLeaving();
         return this.#dispatch(pending, connection, now);
       }
-      if (code === "STALE_EPOCH" || code === "NOT_OWNER") {
+      if (code === "NOT_OWNER") {
         connection.requestLayout();
         if (pending.hasSendsLeft) return this.#wait(pending);
       }

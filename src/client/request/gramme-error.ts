@@ -190,7 +190,6 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   OVERLOADED: "Retry after retryAfterMs, with fewer concurrent requests",
   NOT_OWNER: "The layout has just changed, so retry the request",
   STALE_CALL: "Retry, and see gramme status for nodes that are slow or have a wrong clock",
-  STALE_EPOCH: "The layout has just changed, so retry the request",
   CONFLICT: "Read the key again and retry with its current version, or use transaction or update",
   DAMAGED:
     "A read repairs the key if any copy is readable. If gramme locate shows none, run " +

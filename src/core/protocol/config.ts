@@ -39,8 +39,6 @@ export interface NodeConfig {
   readonly recordBytesMax: number;
   /** Maximum number of siblings after a client's put. Replicated writes are exempt. */
   readonly siblingsMax: number;
-  /** Maximum number of entries in a client's context. */
-  readonly vectorEntriesMax: number;
   /** Whether new hints are stored. Without them, a write cannot use fallbacks. */
   readonly hintedHandoff: boolean;
   /** Maximum size of the hints stored for one target, and (`hintBytesMax`) for all targets. */
@@ -87,7 +85,6 @@ export const DEFAULT_CONFIG: NodeConfig = {
   valueBytesMax: 16 * 1024 * 1024,
   recordBytesMax: 64 * 1024 * 1024,
   siblingsMax: 100,
-  vectorEntriesMax: 4_096,
   hintedHandoff: true,
   hintBytesPerTargetMax: 256 * 1024 * 1024,
   hintBytesMax: 1024 * 1024 * 1024,
@@ -124,7 +121,6 @@ export const CONFIG_BOUNDS: Readonly<Record<IntegerField, readonly [min: number,
   valueBytesMax: [1, 64 * MIB],
   recordBytesMax: [KIB, 64 * MIB],
   siblingsMax: [1, 1_000],
-  vectorEntriesMax: [1, 65_536],
   hintBytesPerTargetMax: [0, 1024 * GIB],
   hintBytesMax: [0, 1024 * GIB],
   hintWindowMs: [1_000, 30 * DAY],

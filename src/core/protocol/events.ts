@@ -85,8 +85,6 @@ export type ReplicationEvent =
   | { readonly kind: "hedge-won"; readonly key: Key; readonly peer: NodeId }
   | { readonly kind: "read-written-back"; readonly key: Key; readonly target: NodeId }
   | { readonly kind: "request-forwarded"; readonly key: Key; readonly to: NodeId }
-  /** A peer has stopped answering, so the requests that were forwarded to it are resent. */
-  | { readonly kind: "peer-silent"; readonly peer: NodeId }
   | { readonly kind: "message-dropped"; readonly from: NodeId; readonly reason: DropReason }
   /** The local disk is much slower than those of the peers, or has recovered from that. */
   | { readonly kind: "disk-degraded"; readonly latencyMs: number; readonly medianMs: number }

@@ -110,7 +110,7 @@ export const FAILURE_CODES = [
   "OUTCOME_UNKNOWN",
   "OVERLOADED",
   "NOT_OWNER",
-  "STALE_EPOCH",
+  "STALE_CALL",
   "DAMAGED",
   "CONFLICT",
   "UNAVAILABLE",
@@ -123,7 +123,6 @@ export const FAILURE_CODES = [
   "CROSS_PARTITION",
   "DISK_FULL",
   "UNIQUE_VIOLATION",
-  "STALE_CALL",
 ] as const;
 
 export type FailureCode = (typeof FAILURE_CODES)[number];

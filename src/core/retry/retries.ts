@@ -192,7 +192,6 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
   "QUORUM_NOT_MET",
   "OVERLOADED",
   "NOT_OWNER",
-  "STALE_EPOCH",
   "STALE_CALL",
   "DAMAGED",
   "UNAVAILABLE",

@@ -17,9 +17,11 @@ import { replicasOfMembers } from "../../core/model/ring/regions.ts";
 import { planReport } from "../../core/model/ring/changes/plan-report.ts";
 import type {
   ClusterCommandResult,
+  CommittedEpoch,
   DesiredLayoutInput,
   DesiredMemberInput,
   LayoutPlan,
+  RemainingWork,
 } from "../../core/node/reports/cluster-view.ts";
 import { ClusterSizes, type SizeReports } from "../../core/node/reports/copy-progress.ts";
 import { estimateMove } from "../../core/node/reports/move-estimate.ts";
@@ -42,11 +44,6 @@ import type { ServedNode } from "./gateway-backend.ts";
 export interface AdminCaller {
   readonly node: ServedNode;
   readonly client: RequestClient;
-}
-
-/** The epoch at which the change was committed. Data may still be moving. */
-interface CommittedEpoch {
-  readonly epoch: number;
 }
 
 /** Validates the parameters and runs an admin method on the gateway's node. */
@@ -166,7 +163,7 @@ export async function controlLayoutChange(
 export async function startRepair(
   caller: AdminCaller,
   partition: number | undefined,
-): Promise<{ readonly remaining: number }> {
+): Promise<RemainingWork> {
   return { remaining: pendingPairCount(await callAdmin(caller, "repair.compare", { partition })) };
 }
 

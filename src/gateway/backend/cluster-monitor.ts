@@ -26,12 +26,8 @@ import {
   type TopReport,
 } from "../../core/node/reports/top-report.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
-import {
-  type AdminMethod,
-  type AdminParams,
-  type AdminResult,
-  EVENTS_MAX,
-} from "../../net/admin-methods.ts";
+import type { AdminMethod, AdminParams, AdminResult } from "../../net/admin-methods.ts";
+import { EVENTS_MAX } from "../../net/admin-rules.ts";
 import { createAdminHandlers } from "../../server/admin/admin-handlers.ts";
 import type { Host } from "../../server/runtime/host.ts";
 import { mergeHistory } from "./merge-history.ts";

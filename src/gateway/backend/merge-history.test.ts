@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { HISTORY_SPANS, type HistorySpan, type Reading } from "../../core/node/reports/history.ts";
-import { READINGS_MAX } from "../../net/admin-methods.ts";
+import { READINGS_MAX } from "../../net/admin-rules.ts";
 import { ReadingHistory } from "../../server/runtime/reading-history.ts";
 import { mergeHistory } from "./merge-history.ts";
+import { mapCounters } from "../../core/node/reports/counters.ts";
 
 const TICK_MS = 500;
 
@@ -25,9 +26,13 @@ class Members {
     const origin = this.now - 77 * this.#all.length;
     const read = (): Reading => {
       const { reads } = member;
-      const sizes = { residentBytes: 1_000, bytes: 10, hints: 0 };
+      const sizes = {
+        ...mapCounters(() => 10),
+        residentBytes: 1_000,
+        cpuMs: (this.now - origin) / 4,
+      };
       const durations = [0, 0, 0, 0, reads];
-      return { reads, writes: 0, failed: 0, durations, cpuMs: (this.now - origin) / 4, ...sizes };
+      return { reads, writes: 0, failed: 0, durations, ...sizes };
     };
     const member = { id, history: new ReadingHistory(read, () => this.now - origin), reads: 0 };
     this.#all.push(member);
@@ -72,9 +77,9 @@ test("history: it adds up members that started at different times", (t) => {
     p95Ms: 1.95,
     p99Ms: 1.99,
     cpuShare: 0.75,
+    ...mapCounters(() => 30),
     residentBytes: 3_000,
-    bytes: 30,
-    hints: 0,
+    cpuMs: 10_183,
   });
   assert.deepEqual(
     nodes.map(({ id, readsPerSecond }) => `${id} ${readsPerSecond}`),

@@ -13,6 +13,7 @@ import {
   SPAN_TIMES,
 } from "../../core/node/reports/history.ts";
 import { FIRST_BUCKET_MS } from "../../server/runtime/request-stats.ts";
+import { mapCounters } from "../../core/node/reports/counters.ts";
 
 export interface MemberReadings {
   readonly id: string;
@@ -67,8 +68,6 @@ function loadBetween(
     intervals.reduce((total, interval) => total + of(interval), 0);
   const perMs = (counter: "reads" | "writes" | "failed" | "cpuMs"): number =>
     sum(([start, end]) => (end[counter] - start[counter]) / (start.ageMs - end.ageMs));
-  const size = (field: "residentBytes" | "bytes" | "hints"): number =>
-    Math.round(sum(([, end]) => end[field]));
   const durations = intervals[0]![1].durations.map((_, bucket) =>
     sum(([start, end]) => (end.durations[bucket] ?? 0) - (start.durations[bucket] ?? 0)),
   );
@@ -80,9 +79,7 @@ function loadBetween(
     p95Ms: percentileMs(durations, 0.95),
     p99Ms: percentileMs(durations, 0.99),
     cpuShare: rounded(perMs("cpuMs")),
-    residentBytes: size("residentBytes"),
-    bytes: size("bytes"),
-    hints: size("hints"),
+    ...mapCounters((name) => Math.round(sum(([, end]) => end[name]))),
   };
 }
 
@@ -100,10 +97,7 @@ function readingAt(readings: readonly AgedReading[], ageMs: number): AgedReading
     writes: of("writes"),
     failed: of("failed"),
     durations: after.durations.map((count, at) => between(before.durations[at] ?? 0, count)),
-    cpuMs: of("cpuMs"),
-    residentBytes: of("residentBytes"),
-    bytes: of("bytes"),
-    hints: of("hints"),
+    ...mapCounters(of),
   };
 }
 

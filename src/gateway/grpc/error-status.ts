@@ -33,7 +33,6 @@ const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   INDEX_NOT_READY: Code.Unavailable,
   NOT_OWNER: Code.Unavailable,
   STALE_CALL: Code.Unavailable,
-  STALE_EPOCH: Code.Unavailable,
   DAMAGED: Code.Unavailable,
   UNAVAILABLE: Code.Unavailable,
   CLOSED: Code.Unavailable,

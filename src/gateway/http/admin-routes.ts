@@ -12,17 +12,15 @@ import {
   startRepair,
 } from "../backend/admin-operations.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
-import { jsonResponse, JSON_TYPE } from "./response.ts";
-import { anyOf, jsonBody, component } from "./response-schemas.ts";
-import type { BodySpec, Route, RouteContext } from "./route.ts";
+import { JSON_TYPE } from "./response.ts";
+import type { Route } from "./route.ts";
+import { COUNT, type RuleSchema } from "../../net/admin-rules.ts";
+import { reportRoute, type ReportRouteSpec, type Reports } from "./report-route.ts";
 
-interface AdminRouteSpec<Input> extends Pick<Route, "path" | "name" | "description"> {
-  readonly requestBody: v.GenericSchema<unknown, Input>;
-  readonly responses: BodySpec;
-  readonly execute: (ctx: RouteContext, input: Input) => object | Promise<object>;
+interface AdminRouteSpec<Name extends keyof Reports, Input> extends ReportRouteSpec<Name, Input> {
+  readonly requestBody: RuleSchema<Input>;
 }
 
-const COUNT = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 const ALL_NODES = v.exactOptional(v.boolean());
 const MEMBER = v.strictObject({
   id: v.string(),
@@ -38,11 +36,11 @@ const DESIRED_LAYOUT = v.strictObject({
   regionReplicas: v.exactOptional(v.record(v.string(), COUNT)),
   isForced: v.exactOptional(v.boolean()),
 });
-const EPOCH = jsonBody("The epoch at which the change was committed", component("CommittedEpoch"));
-const HINTS = jsonBody(
+const EPOCH = ["CommittedEpoch", "The epoch at which the change was committed"] as const;
+const HINTS = [
+  "HintCommandResult",
   "The hints that this node still stores, by target, or with allNodes their total",
-  anyOf(component("Hints"), component("RemainingWork")),
-);
+] as const;
 
 export const ADMIN_ROUTES: readonly Route[] = [
   route({
@@ -50,11 +48,11 @@ export const ADMIN_ROUTES: readonly Route[] = [
     name: "planLayout",
     description: "Previews a layout with exactly these members, without changing anything",
     requestBody: v.strictObject({ desired: DESIRED_LAYOUT }),
-    responses: jsonBody(
+    returns: [
+      "LayoutPlan",
       "The partitions that would move, the risks, and the epoch that the plan is based on",
-      component("LayoutPlan"),
-    ),
-    execute: async ({ node, monitor }, { desired }) =>
+    ],
+    run: async ({ node, monitor }, { desired }) =>
       planLayout(node, desired, await monitor.statuses(), await monitor.work()),
   }),
   route({
@@ -62,8 +60,8 @@ export const ADMIN_ROUTES: readonly Route[] = [
     name: "applyLayout",
     description: "Starts a change to the desired layout if the current epoch matches the plan",
     requestBody: v.strictObject({ desired: DESIRED_LAYOUT, epoch: COUNT }),
-    responses: EPOCH,
-    execute: (ctx, { desired, epoch }) => applyLayout(ctx, desired, epoch),
+    returns: EPOCH,
+    run: (ctx, { desired, epoch }) => applyLayout(ctx, desired, epoch),
   }),
   layoutControlRoute("pause", "Pauses the layout change in progress"),
   layoutControlRoute("resume", "Resumes a paused layout change"),
@@ -72,16 +70,16 @@ export const ADMIN_ROUTES: readonly Route[] = [
     name: "revertLayout",
     description: "Reverts the layout change in progress",
     requestBody: v.strictObject({ changeId: v.exactOptional(COUNT) }),
-    responses: EPOCH,
-    execute: (ctx, params) => controlLayoutChange(ctx, "revert", params),
+    returns: EPOCH,
+    run: (ctx, params) => controlLayoutChange(ctx, "revert", params),
   }),
   route({
     path: "/v1/repair",
     name: "repair",
     description: "Starts anti-entropy between this node, or all nodes, and the other replicas",
     requestBody: v.strictObject({ partition: v.exactOptional(COUNT), allNodes: ALL_NODES }),
-    responses: jsonBody("The number of comparisons that remain", component("RemainingWork")),
-    execute: (ctx, { partition, allNodes }) =>
+    returns: ["RemainingWork", "The number of comparisons that remain"],
+    run: (ctx, { partition, allNodes }) =>
       allNodes ? callAllNodes(ctx, "repair.compare", { partition }) : startRepair(ctx, partition),
   }),
   route({
@@ -89,8 +87,8 @@ export const ADMIN_ROUTES: readonly Route[] = [
     name: "deliverHints",
     description: "Starts delivering the hints stored on this node, or on all nodes",
     requestBody: v.strictObject({ target: v.exactOptional(v.string()), allNodes: ALL_NODES }),
-    responses: HINTS,
-    execute: (ctx, { target, allNodes }) => {
+    returns: HINTS,
+    run: (ctx, { target, allNodes }) => {
       const params = { target: target || undefined };
       return allNodes
         ? callAllNodes(ctx, "hints.deliver", params)
@@ -102,8 +100,8 @@ export const ADMIN_ROUTES: readonly Route[] = [
     name: "dropHints",
     description: "Discards the hints that this node, or all nodes, store for one target",
     requestBody: v.strictObject({ target: v.string(), allNodes: ALL_NODES }),
-    responses: HINTS,
-    execute: (ctx, { target, allNodes }) =>
+    returns: HINTS,
+    run: (ctx, { target, allNodes }) =>
       allNodes
         ? callAllNodes(ctx, "hints.drop", { target })
         : callAdmin(ctx, "hints.drop", { target }),
@@ -116,26 +114,22 @@ function layoutControlRoute(action: "pause" | "resume", description: string): Ro
     name: `${action}Layout`,
     description,
     requestBody: v.strictObject({}),
-    responses: EPOCH,
-    execute: (ctx) => controlLayoutChange(ctx, action),
+    returns: EPOCH,
+    run: (ctx) => controlLayoutChange(ctx, action),
   });
 }
 
-function route<Input>({ requestBody, responses, execute, ...named }: AdminRouteSpec<Input>): Route {
-  return {
-    ...named,
+function route<Name extends keyof Reports, Input>(spec: AdminRouteSpec<Name, Input>): Route {
+  const { requestBody, run } = spec;
+  return reportRoute<Name>({
+    ...spec,
     method: "POST",
     auth: "admin",
-    parameters: [],
     requestBody: {
       type: JSON_TYPE,
       description: "The parameters of the command",
       schema: bodySchemaOf(requestBody),
     },
-    responses: { 200: responses },
-    handle: async (request, ctx) => {
-      const input = await readJsonBody(request, requestBody);
-      return jsonResponse(await execute(ctx, input));
-    },
-  };
+    run: async (ctx, request) => run(ctx, await readJsonBody(request, requestBody)),
+  });
 }

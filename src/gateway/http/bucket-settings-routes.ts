@@ -1,6 +1,6 @@
 /** The routes that read and change the settings of a bucket. */
 import { removalOf } from "../../core/model/ring/catalogue.ts";
-import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-methods.ts";
+import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-rules.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import { BUCKET, bucketParam, PATH_ENCODING } from "./request-options.ts";
 import { jsonResponse, JSON_TYPE } from "./response.ts";

@@ -58,7 +58,6 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   OVERLOADED: 503,
   NOT_OWNER: 503,
   STALE_CALL: 503,
-  STALE_EPOCH: 503,
   DAMAGED: 503,
   UNAVAILABLE: 503,
   CLOSED: 503,

@@ -405,7 +405,6 @@ test("http: status, layout, hints, probes and metrics report the node's state", 
     /^gramme_requests_total\{operation="put",outcome="stored",bucket="\w+"\} [1-9]/m,
   );
   assert.match(metrics, /^gramme_http_requests_total\{route="\/v1\/status",status="200"\} 1$/m);
-  assert.match(metrics, /^gramme_http_connections [1-9]/m);
 });
 
 test("http: the OpenAPI document has every route and no dangling references", async () => {

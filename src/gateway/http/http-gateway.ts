@@ -17,13 +17,7 @@ import type { SecureAcceptor } from "../../net/tcp/security.ts";
 import { validate } from "../../server/config/setting.ts";
 import { ORIGINS } from "../../server/config/value-schemas.ts";
 import type { NodeEvent } from "../../server/runtime/events.ts";
-import type {
-  CounterMetric,
-  HistogramMetric,
-  SampledMetric,
-} from "../../server/telemetry/metric-family.ts";
 import { NodeMetrics } from "../../server/telemetry/node-metrics.ts";
-import type { MetricRegistry } from "../../server/telemetry/registry.ts";
 import { type Authenticator, withClient } from "../auth/authenticator.ts";
 import { GatewayBackend, type ServedNode } from "../backend/gateway-backend.ts";
 import {
@@ -76,7 +70,6 @@ export class HttpGateway {
   readonly #onBug: (error: unknown) => void;
   readonly #metrics: NodeMetrics;
   readonly #scrape: () => string | Promise<string>;
-  readonly #httpMetrics: HttpMetrics;
   readonly #backend: GatewayBackend = new GatewayBackend();
   readonly #router: Router = new Router(ROUTES);
   readonly #connections: GatewayConnections;
@@ -91,7 +84,6 @@ export class HttpGateway {
     this.#cors = cors;
     this.#scrape = groupMetrics ?? (() => this.metrics());
     this.#metrics = metrics;
-    this.#httpMetrics = new HttpMetrics(metrics.registry);
     this.#server = server;
     this.address = formatAddress(config.address);
     this.#authenticator = config.authenticator;
@@ -104,11 +96,7 @@ export class HttpGateway {
     this.#connections = new GatewayConnections(server, this.#backend, connectionsMax, timeoutMs);
     server.on("connection", (socket: Socket) => {
       this.#unusedSockets.add(socket);
-      this.#httpMetrics.onConnection(1);
-      socket.once("close", () => {
-        this.#unusedSockets.delete(socket);
-        this.#httpMetrics.onConnection(-1);
-      });
+      socket.once("close", () => this.#unusedSockets.delete(socket));
     });
     const tls = { ALPNProtocols: ["http/1.1"] };
     this.#tlsAcceptor = acceptTls(server, config, { timeoutMs: limits.headerTimeoutMs, tls });
@@ -192,7 +180,6 @@ export class HttpGateway {
   #onRequest(request: IncomingMessage, response: ServerResponse): void {
     const { method = "", url = "", socket } = request;
     this.#unusedSockets.delete(socket);
-    const startedAt = performance.now();
     const connection = this.#connections.find(socket);
     if (connection === undefined) return void socket.destroy();
     const { authorization } = request.headers;
@@ -206,7 +193,7 @@ export class HttpGateway {
       lease.release();
       const route = this.#router.routeOf(method, url)?.path ?? NO_ROUTE;
       const status = response.headersSent ? String(response.statusCode) : NO_STATUS;
-      this.#httpMetrics.onResponse(route, status, performance.now() - startedAt);
+      this.#metrics.onHttpResponse(route, status);
     });
     // Write errors mean that the client has disconnected, so there is nothing to report.
     response.on("error", () => {});
@@ -371,41 +358,6 @@ function rejectConnection(error: NodeJS.ErrnoException, socket: Socket): void {
   if (!socket.writable) return void socket.destroy();
   const status = CLIENT_ERROR_STATUS[error.code ?? ""] ?? "400 Bad Request";
   socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`);
-}
-
-/** The metrics of the HTTP gateway. Labels use the route, never the path, to bound cardinality. */
-
-export class HttpMetrics {
-  readonly #requests: CounterMetric;
-  readonly #durations: HistogramMetric;
-  readonly #connections: SampledMetric;
-  #open = 0;
-
-  constructor(registry: MetricRegistry) {
-    this.#requests = registry.counter(
-      "gramme_http_requests_total",
-      "HTTP requests completed, by route and status",
-      "route",
-      "status",
-    );
-    this.#durations = registry.histogram(
-      "gramme_http_request_duration_seconds",
-      "Time from receiving the headers of an HTTP request to the end of its response",
-      "route",
-    );
-    this.#connections = registry.gauge("gramme_http_connections", "Open HTTP connections");
-    this.#connections.set(0);
-  }
-
-  onResponse(route: string, status: string, elapsedMs: number): void {
-    this.#requests.add(1, route, status);
-    this.#durations.observe(elapsedMs, route);
-  }
-
-  onConnection(change: 1 | -1): void {
-    this.#open += change;
-    this.#connections.set(this.#open);
-  }
 }
 
 /**

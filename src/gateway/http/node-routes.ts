@@ -20,42 +20,32 @@ import {
   STRINGS,
 } from "./response-schemas.ts";
 import type { Route } from "./route.ts";
+import { reportRoute } from "./report-route.ts";
 
 type GetRouteSpec = Pick<Route, "path" | "auth" | "name" | "description" | "responses" | "handle">;
 
-const SAFETY = object({ safe: BOOLEAN, reasons: STRINGS });
+const SAFETY = component("StopVerdict");
 const LIVENESS = object({ alive: BOOLEAN });
 const READINESS = object({ ready: BOOLEAN, reasons: STRINGS });
 
 export const NODE_ROUTES: readonly Route[] = [
-  getRoute({
+  reportRoute({
     path: "/v1/status",
     auth: "monitor",
     name: "getStatus",
     description: "Returns this node's status, in the per-node format of gramme status --json",
-    responses: {
-      200: jsonBody(
-        "The status; docs/reference/cli.md describes its fields",
-        component("NodeStatus"),
-      ),
-    },
-    handle: async (_request, ctx) => jsonResponse(await ctx.status()),
+    returns: ["NodeStatus", "The status; docs/reference/cli.md describes its fields"],
+    run: (ctx) => ctx.status(),
   }),
-  getRoute({
+  reportRoute({
     path: "/v1/cluster",
     auth: "monitor",
     name: "getCluster",
     description: "Queries all members for the health of the cluster and the work that is pending",
-    responses: {
-      200: jsonBody(
-        "The verdict, the nodes, and the progress of background work",
-        component("Cluster"),
-      ),
-    },
-    handle: async (_request, { monitor }) => jsonResponse(await monitor.view()),
+    returns: ["ClusterView", "The verdict, the nodes, and the progress of background work"],
+    run: ({ monitor }) => monitor.view(),
   }),
-  {
-    method: "GET",
+  reportRoute({
     path: "/v1/events",
     auth: "monitor",
     name: "getEvents",
@@ -66,12 +56,10 @@ export const NODE_ROUTES: readonly Route[] = [
       query("kind", "text", "Selects the events of this kind"),
       query("text", "text", "Selects the events whose message contains this text"),
     ],
-    responses: { 200: jsonBody("The events, with the newest first", component("Events")) },
-    handle: async (request, { monitor }) =>
-      jsonResponse(await monitor.events(validParams("events.list", request.query))),
-  },
-  {
-    method: "GET",
+    returns: ["EventsView", "The events, with the newest first"],
+    run: ({ monitor }, request) => monitor.events(validParams("events.list", request.query)),
+  }),
+  reportRoute({
     path: "/v1/history",
     auth: "monitor",
     name: "getHistory",
@@ -80,14 +68,13 @@ export const NODE_ROUTES: readonly Route[] = [
       { ...query("span", "text", "The time to cover (default: 5m)"), allowedValues: HISTORY_SPANS },
       query("node", "text", "The ID of one node (default: all nodes together)"),
     ],
-    responses: { 200: jsonBody("The samples, with the oldest first", component("History")) },
-    handle: async (request, { monitor }) => {
+    returns: ["HistoryView", "The samples, with the oldest first"],
+    run: ({ monitor }, request) => {
       const { span = "5m", node } = request.query as { span?: HistorySpan; node?: string };
-      return jsonResponse(await monitor.history(span, node));
+      return monitor.history(span, node);
     },
-  },
-  {
-    method: "GET",
+  }),
+  reportRoute({
     path: "/v1/top",
     auth: "admin",
     name: "getTop",
@@ -101,8 +88,8 @@ export const NODE_ROUTES: readonly Route[] = [
         description: `The length of each list, from 1 to ${TOP_ENTRIES_MAX}`,
       },
     ],
-    responses: { 200: jsonBody("The three lists, as in gramme top --json", component("Top")) },
-    handle: async (request, { monitor }) => {
+    returns: ["TopReport", "The three lists, as in gramme top --json"],
+    run: ({ monitor }, request) => {
       const { node, limit = TOP_ENTRIES_DEFAULT } = request.query as {
         node?: string;
         limit?: number;
@@ -111,62 +98,47 @@ export const NODE_ROUTES: readonly Route[] = [
         const problem = `limit must be from 1 to ${TOP_ENTRIES_MAX}, got ${limit}`;
         throw new GrammeError("INVALID_ARGUMENT", problem);
       }
-      return jsonResponse(await monitor.top(node, limit));
+      return monitor.top(node, limit);
     },
-  },
-  {
-    method: "GET",
+  }),
+  reportRoute({
     path: "/v1/locate/{bucket}/{key}",
     auth: "monitor",
     name: "locateKey",
     description: "Returns the position of a key on the ring and its preference list",
     parameters: KEY_PARAMETERS,
-    responses: {
-      200: jsonBody(
-        "The slot, partition, replicas and fallbacks of the key",
-        component("KeyLocation"),
-      ),
-    },
-    handle: (request, { node }) => {
+    returns: ["KeyLocation", "The slot, partition, replicas and fallbacks of the key"],
+    run: ({ node }, request) => {
       const key = toFullKey(bucketParam(request), keyParam(request));
-      return jsonResponse(locateKey(node.layout(), key));
+      return locateKey(node.layout(), key);
     },
-  },
-  getRoute({
+  }),
+  reportRoute({
     path: "/v1/grants",
     auth: "none",
     name: "getGrants",
     description: "Returns the grants of the caller's token, and whether a token is required",
-    responses: {
-      200: jsonBody(
-        "The grants, which are empty for a missing or invalid token",
-        object({ isTokenRequired: BOOLEAN, grants: STRINGS }),
-      ),
-    },
-    handle: (_request, ctx) => jsonResponse(ctx.grants()),
+    returns: ["GrantsView", "The grants, which are empty for a missing or invalid token"],
+    run: (ctx) => ctx.grants(),
   }),
-  getRoute({
+  reportRoute({
     path: "/v1/layout",
     auth: "monitor",
     name: "getLayout",
     description: "Returns this node's view of the cluster layout",
-    responses: {
-      200: jsonBody(
-        "The members, and the replicas of each partition with the preferred coordinator first",
-        component("Layout"),
-      ),
-    },
-    handle: (_request, { node }) => jsonResponse(layoutView(node.layout())),
+    returns: [
+      "LayoutView",
+      "The members, and the replicas of each partition with the preferred coordinator first",
+    ],
+    run: ({ node }) => layoutView(node.layout()),
   }),
-  getRoute({
+  reportRoute({
     path: "/v1/hints",
     auth: "admin",
     name: "getHints",
     description: "Lists the hints that this node stores for unreachable replicas",
-    responses: {
-      200: jsonBody("The size and delivery state of the hints, by target", component("Hints")),
-    },
-    handle: async (_request, ctx) => jsonResponse(await callAdmin(ctx, "hints.list", {})),
+    returns: ["HintReport", "The size and delivery state of the hints, by target"],
+    run: (ctx) => callAdmin(ctx, "hints.list", {}),
   }),
   getRoute({
     path: "/v1/safe-to-stop",

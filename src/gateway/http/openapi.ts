@@ -5,6 +5,7 @@ import { JSON_TYPE } from "./response.ts";
 import { component, RESPONSE_SCHEMAS, STRING } from "./response-schemas.ts";
 import type { BodySpec, RouteParameter, ParameterType, Route } from "./route.ts";
 import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
+import { reportComponents } from "./report-route.ts";
 
 const PARAMETER_SCHEMAS: Readonly<Record<ParameterType, JsonSchema>> = {
   text: { type: "string" },
@@ -42,7 +43,7 @@ export function openApi(routes: readonly Route[]): object {
     security: [{}, { token: [] }],
     paths,
     components: {
-      schemas: RESPONSE_SCHEMAS,
+      schemas: { ...RESPONSE_SCHEMAS, ...reportComponents() },
       responses: { Failed: FAILED },
       securitySchemes: { token: { type: "http", scheme: "bearer" } },
     },

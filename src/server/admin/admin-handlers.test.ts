@@ -5,11 +5,8 @@ import { targetLayoutOf } from "../../core/model/ring/placement/desired-layout.t
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { TargetHints } from "../../core/replication/handoff/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
-import {
-  type AdminHandlers,
-  PROBLEM_LENGTH_MAX,
-  RESULT_ITEMS_MAX,
-} from "../../net/admin-methods.ts";
+import type { AdminHandlers } from "../../net/admin-methods.ts";
+import { PROBLEM_LENGTH_MAX, RESULT_ITEMS_MAX } from "../../net/admin-rules.ts";
 import { initialLayout, resolveSettings } from "../config/node-settings.ts";
 import type { Node } from "../../core/node/node.ts";
 import type { Host, NodeQueries } from "../runtime/host.ts";

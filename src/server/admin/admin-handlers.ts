@@ -32,13 +32,8 @@ import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
-import {
-  type AdminHandlers,
-  type AdminResult,
-  EVENTS_MAX,
-  PROBLEM_LENGTH_MAX,
-  RESULT_ITEMS_MAX,
-} from "../../net/admin-methods.ts";
+import type { AdminHandlers, AdminResult } from "../../net/admin-methods.ts";
+import { EVENTS_MAX, PROBLEM_LENGTH_MAX, RESULT_ITEMS_MAX } from "../../net/admin-rules.ts";
 import { clientFields } from "../../net/auth/access-events.ts";
 import type { Host } from "../runtime/host.ts";
 import { reportSizes } from "../runtime/node-status.ts";

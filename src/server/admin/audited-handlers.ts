@@ -1,6 +1,6 @@
 /**
  * Records the calls of admin methods in the audit log. Every port calls the same handlers, so this
- * is the only place that does. A method is recorded unless it is listed here as harmless.
+ * is the only place that does.
  */
 import { LOCAL_CLIENT, type RequestClient } from "../../core/protocol/request-client.ts";
 import {
@@ -8,31 +8,10 @@ import {
   type AdminHandlers,
   type AdminMethod,
   type AdminParams,
+  isAudited,
 } from "../../net/admin-methods.ts";
 import { clientFields } from "../../net/auth/access-events.ts";
 import type { AuditEvent } from "../runtime/events.ts";
-
-/** These methods only read, or are part of the routine traffic between nodes. */
-const UNRECORDED: ReadonlySet<AdminMethod> = new Set([
-  "work.status",
-  "events.list",
-  "history.list",
-  "top.report",
-  "keys.count",
-  "hints.list",
-  "repair.status",
-  "repair.list",
-  "log-recovery.list",
-  "layout.status",
-  "layout.await",
-  "layout.standby",
-  "bucket.await",
-  "subscribers.report",
-  "kademlia.rpc",
-  "kademlia.table",
-  // This method emits its own event.
-  "audit.report",
-] as const);
 
 /** The parameters of a change to a large layout are truncated to this length. */
 const PARAMETERS_LENGTH_MAX = 2_048;
@@ -46,7 +25,7 @@ export function withAudit(
   emit: (event: AuditEvent) => void,
 ): AdminHandlers {
   const audited: Record<string, unknown> = { ...handlers };
-  for (const action of ADMIN_METHODS.filter((method) => !UNRECORDED.has(method))) {
+  for (const action of ADMIN_METHODS.filter(isAudited)) {
     const handler = handlers[action] as Handler;
     audited[action] = (params: object, client = LOCAL_CLIENT): ReturnType<Handler> => {
       const record = (result: object): object => {

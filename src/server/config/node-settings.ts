@@ -188,6 +188,7 @@ const SEEDS = listOf(
 export const LOCAL_ENTRIES = {
   id: required(NODE_ID, "Name of this node, unique in its cluster", {
     flag: "--id <name>",
+    help: "Node",
     defaultText: "n0 for a single node, HOST-PORT with kademlia, otherwise required",
     howToChange: "not possible; another name is another node",
   }),
@@ -195,13 +196,17 @@ export const LOCAL_ENTRIES = {
     ADDRESS,
     `127.0.0.1:${PORT_DEFAULT}`,
     "Address to listen on for other nodes and native clients",
-    { flag: "--listen <host:port>" },
+    { flag: "--listen <host:port>", help: "Node" },
   ),
   advertise: setting(
     ADDRESS,
     undefined,
     "Address that other nodes and clients use to reach this node",
-    { flag: "--advertise <host:port>", defaultText: "its address in peers, or the listen address" },
+    {
+      flag: "--advertise <host:port>",
+      help: "Node",
+      defaultText: "its address in peers, or the listen address",
+    },
   ),
   peers: setting(
     listOf(MEMBER, "n1, n2=db2:7400, n3=db3:7400@rack-a*2"),
@@ -209,6 +214,7 @@ export const LOCAL_ENTRIES = {
     "Initial members of a new cluster; a member without an address is discovered through the seeds",
     {
       flag: "--peers <id=host:port,...>",
+      help: "Membership",
       defaultText: "a single-node cluster",
       isClusterWide: true,
       howToChange: "`gramme layout apply --add` or `--remove`",
@@ -218,28 +224,29 @@ export const LOCAL_ENTRIES = {
     SEEDS,
     undefined,
     "Hosts or DNS SRV records (srv:NAME) used to discover the addresses of members",
-    { flag: "--seeds <host:port,...>" },
+    { flag: "--seeds <host:port,...>", help: "Membership" },
   ),
   kademlia: setting(
     BOOLEAN,
     false,
     "Let nodes join by Kademlia lookups from their seeds, and own the keys closest to them",
-    { flag: "--kademlia", isClusterWide: true },
+    { flag: "--kademlia", help: "Membership", isClusterWide: true },
   ),
   join: setting(SEEDS, undefined, "Members of an existing cluster to join", {
     flag: "--join <host:port,...>",
+    help: "Membership",
   }),
   autoJoin: setting(
     BOOLEAN,
     false,
     "When joining, add this node to the layout without waiting for an operator",
-    { flag: "--auto-join" },
+    { flag: "--auto-join", helpAll: "Membership" },
   ),
   skipMembershipCheck: setting(
     BOOLEAN,
     false,
     "Start without confirming with the layout voters that this node is still a member",
-    { flag: "--skip-membership-check", isFlagOnly: true },
+    { flag: "--skip-membership-check", helpAll: "Membership", isFlagOnly: true },
   ),
   bootstrapExpect: setting(
     integer(1, LAYOUT_NODES_MAX),
@@ -247,6 +254,7 @@ export const LOCAL_ENTRIES = {
     "Number of nodes that form a new cluster through the seeds; their ids are numbered from 0",
     {
       flag: "--bootstrap-expect <count>",
+      helpAll: "Membership",
       isClusterWide: true,
       howToChange: "not needed; it applies only to the bootstrap",
     },
@@ -255,13 +263,13 @@ export const LOCAL_ENTRIES = {
     text("a path like /var/lib/gramme"),
     undefined,
     "Directory in which the node stores its data",
-    { flag: "--data-dir <path>", defaultText: ".gramme/node-ID" },
+    { flag: "--data-dir <path>", help: "Storage", defaultText: ".gramme/node-ID" },
   ),
   zone: setting(
     ZONE,
     undefined,
     "Failure domain of this node, such as a rack or an availability zone",
-    { flag: "--zone <name>", howToChange: "`gramme layout apply --zone`" },
+    { flag: "--zone <name>", helpAll: "Node", howToChange: "`gramme layout apply --zone`" },
   ),
   region: setting(
     REGION,
@@ -269,6 +277,7 @@ export const LOCAL_ENTRIES = {
     "Region of this node, such as a data center; each region has its own replicas of every key",
     {
       flag: "--region <name>",
+      helpAll: "Node",
       howToChange: "replace the node; `gramme layout apply --region` names the first region",
     },
   ),
@@ -276,13 +285,13 @@ export const LOCAL_ENTRIES = {
     WEIGHT,
     1,
     "Capacity of this node relative to the others; twice the weight gets twice the partitions",
-    { flag: "--weight <number>", howToChange: "`gramme layout apply --weight`" },
+    { flag: "--weight <number>", helpAll: "Node", howToChange: "`gramme layout apply --weight`" },
   ),
   allowInsecure: setting(
     BOOLEAN,
     false,
     "Listen on a non-loopback address without TLS; any host that can connect gets full access",
-    { flag: "--allow-insecure" },
+    { flag: "--allow-insecure", help: "Security" },
   ),
   tls: v.optional(TLS),
 };
@@ -294,6 +303,7 @@ const SHARED_TOP_ENTRIES = {
     "Name of the cluster",
     {
       flag: "--cluster <name>",
+      help: "Cluster-wide settings",
       isClusterWide: true,
       howToChange: "not possible; stored data belongs to the old name",
     },
@@ -304,6 +314,7 @@ const SHARED_TOP_ENTRIES = {
     "Number of replicas of each key, in each region if there are regions",
     {
       flag: "--replicas <count>",
+      help: "Cluster-wide settings",
       defaultText: `${REPLICAS_DEFAULT}, or the number of nodes if there are fewer`,
       isClusterWide: true,
       howToChange: "`gramme layout apply --replicas`",
@@ -315,6 +326,7 @@ const SHARED_TOP_ENTRIES = {
     "Regions that have their own number of replicas",
     {
       flag: "--region-replicas <region=count,...>",
+      helpAll: "Cluster-wide settings",
       isClusterWide: true,
       howToChange: "`gramme layout apply --region-replicas`",
     },
@@ -325,12 +337,14 @@ const SHARED_TOP_ENTRIES = {
     "Number of partitions in the ring",
     {
       flag: "--partitions <count>",
+      helpAll: "Cluster-wide settings",
       isClusterWide: true,
       howToChange: "not possible",
     },
   ),
   placement: setting(oneOf(STRATEGIES), "balanced", "Strategy that assigns partitions to nodes", {
     flag: "--placement <name>",
+    helpAll: "Cluster-wide settings",
     isClusterWide: true,
     howToChange: "`gramme layout apply --placement`",
   }),
@@ -340,6 +354,7 @@ const SHARED_TOP_ENTRIES = {
     "Number of tokens per node for the placements ring and xor",
     {
       flag: "--virtual-nodes <count>",
+      helpAll: "Cluster-wide settings",
       isClusterWide: true,
       howToChange: "`gramme layout apply --virtual-nodes`",
     },
@@ -351,6 +366,7 @@ const SHARED_TOP_ENTRIES = {
     {
       ...RELOADABLE,
       flag: "--max-memory <size>",
+      help: "Storage",
       defaultText: "half of the cgroup limit or of the physical memory",
     },
   ),

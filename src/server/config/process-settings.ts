@@ -38,28 +38,31 @@ const SECRET_FILE = setting(
   text("a path like /etc/gramme/secret"),
   undefined,
   "File with the secret that authenticates nodes and protects contexts; or set GRAMME_SECRET",
-  { flag: "--secret-file <path>", isClusterWide: true },
+  { flag: "--secret-file <path>", helpAll: "Security", isClusterWide: true },
 );
 
 const HTTP = section({
   listen: setting(ADDRESS, undefined, "Address of the HTTP gateway", {
     flag: "--http <host:port>",
+    help: "Gateways",
   }),
   allowAnonymous: allowAnonymous("HTTP"),
   corsOrigins: setting(ORIGINS, undefined, "Origins whose web pages may call the HTTP gateway", {
     flag: "--http-cors-origins <origin,...>",
+    helpAll: "Gateways",
   }),
   shutdownDelayMs: setting(
     DELAY,
     0,
     "On shutdown, keep serving this long while /readyz reports that the node is not ready",
-    { flag: "--shutdown-delay <time>" },
+    { flag: "--shutdown-delay <time>", helpAll: "Logging and shutdown" },
   ),
 });
 
 const GRPC = section({
   listen: setting(ADDRESS, undefined, "Address of the gRPC gateway", {
     flag: "--grpc <host:port>",
+    help: "Gateways",
   }),
   allowAnonymous: allowAnonymous("gRPC"),
 });
@@ -67,15 +70,17 @@ const GRPC = section({
 const REDIS = section({
   listen: setting(ADDRESS, undefined, "Address of the Redis gateway", {
     flag: "--redis <host:port>",
+    help: "Gateways",
   }),
   cluster: setting(ADDRESS, undefined, "Address of the gateway for Redis Cluster clients", {
     flag: "--redis-cluster <host:port>",
+    helpAll: "Gateways",
   }),
   clusterPublished: setting(
     ADDRESS,
     undefined,
     "The one address, such as a load balancer, that Redis Cluster clients use for all slots",
-    { flag: "--redis-cluster-published <host:port>" },
+    { flag: "--redis-cluster-published <host:port>", helpAll: "Gateways" },
   ),
   allowAnonymous: allowAnonymous("Redis"),
 });
@@ -84,6 +89,7 @@ const LOG = section({
   level: setting(oneOf(LOG_LEVELS), "info", "Write log lines of this level and above to stderr", {
     ...RELOADABLE,
     flag: "--log <level>",
+    helpAll: "Logging and shutdown",
   }),
   slowMs: setting(
     DELAY,
@@ -92,6 +98,7 @@ const LOG = section({
     {
       ...RELOADABLE,
       flag: "--log-slow <time>",
+      helpAll: "Logging and shutdown",
     },
   ),
 });
@@ -103,6 +110,7 @@ export const PROCESS = section({
     "Number of processes that share the work of this node, one per core",
     {
       flag: "--workers <count>",
+      help: "Node",
       howToChange: "replace the node with `gramme layout apply --replace`",
     },
   ),
@@ -111,26 +119,26 @@ export const PROCESS = section({
     text("a path like /etc/gramme/tokens"),
     undefined,
     "File of access tokens that clients need on every port, created with gramme tokens",
-    { flag: "--tokens <file>", defaultText: "no authentication" },
+    { flag: "--tokens <file>", help: "Security", defaultText: "no authentication" },
   ),
   // The default is below the 30 s after which Kubernetes kills a process.
   shutdownTimeoutMs: setting(
     DELAY,
     25_000,
     "Exit after this time even if the shutdown has not finished",
-    { flag: "--shutdown-timeout <time>" },
+    { flag: "--shutdown-timeout <time>", helpAll: "Logging and shutdown" },
   ),
   statefulset: setting(
     text("the name of a StatefulSet, like gramme", /^[a-z0-9][a-z0-9.-]*$/),
     undefined,
     "Kubernetes StatefulSet of this pod; members beyond its replica count are removed",
-    { flag: "--statefulset <name>" },
+    { flag: "--statefulset <name>", helpAll: "Membership" },
   ),
   serviceAccountDir: setting(
     text("a path like /var/run/secrets/kubernetes.io/serviceaccount"),
     "/var/run/secrets/kubernetes.io/serviceaccount",
     "Directory with the token, CA certificate and namespace for reading the StatefulSet",
-    { flag: "--service-account-dir <path>" },
+    { flag: "--service-account-dir <path>", helpAll: "Membership" },
   ),
   http: v.optional(HTTP, {}),
   grpc: v.optional(GRPC, {}),
@@ -216,5 +224,5 @@ export function checkStatefulSet(
 function allowAnonymous(protocol: string): SettingSchema<boolean> {
   const description = `Accept ${protocol} clients from other machines without a token`;
   const flag = `--${protocol.toLowerCase()}-allow-anonymous`;
-  return setting(BOOLEAN, false, description, { flag });
+  return setting(BOOLEAN, false, description, { flag, helpAll: "Gateways" });
 }

@@ -18,7 +18,6 @@ const BOUNDS: Readonly<Record<string, readonly [keyof NodeConfig, number, number
   "request.valueBytesMax": ["valueBytesMax", 1, 64 * MIB],
   "request.recordBytesMax": ["recordBytesMax", 1_024, 64 * MIB],
   "request.siblingsMax": ["siblingsMax", 1, 1_000],
-  "request.vectorEntriesMax": ["vectorEntriesMax", 1, 65_536],
   "hints.bytesPerTargetMax": ["hintBytesPerTargetMax", 0, 1024 ** 4],
   "hints.bytesMax": ["hintBytesMax", 0, 1024 ** 4],
   "hints.windowMs": ["hintWindowMs", 1_000, 30 * 86_400_000],

@@ -65,16 +65,18 @@ export const REQUEST = section({
   r: coreSetting("r", LEVEL, "Number of replicas that must respond to a read", {
     ...CLUSTER_WIDE,
     flag: "--r <level>",
+    helpAll: "Cluster-wide settings",
   }),
   w: coreSetting("w", LEVEL, "Number of replicas that must store a write", {
     ...CLUSTER_WIDE,
     flag: "--w <level>",
+    helpAll: "Cluster-wide settings",
   }),
   sloppyQuorums: coreSetting(
     "sloppyQuorums",
     BOOLEAN,
     "Count fallback nodes toward R and W in every available bucket that does not set quorums",
-    { ...CLUSTER_WIDE, flag: "--sloppy-quorums" },
+    { ...CLUSTER_WIDE, flag: "--sloppy-quorums", helpAll: "Cluster-wide settings" },
   ),
   timeoutMs: boundedSetting(
     "requestTimeoutMs",
@@ -135,12 +137,6 @@ export const REQUEST = section({
     "siblingsMax",
     integer,
     "Maximum number of siblings of a key after a put",
-    { ...CLUSTER_WIDE, ...RELOADABLE },
-  ),
-  vectorEntriesMax: boundedSetting(
-    "vectorEntriesMax",
-    integer,
-    "Maximum number of entries in the context that a client sends",
     { ...CLUSTER_WIDE, ...RELOADABLE },
   ),
 });
@@ -232,7 +228,7 @@ export const REPLACEMENT = section({
     "replaceAfterMs",
     duration,
     "Replace a node that has been silent this long; with kademlia, the default is 1 min",
-    { ...CLUSTER_WIDE, ...RELOADABLE, flag: "--replace-after <time>" },
+    { ...CLUSTER_WIDE, ...RELOADABLE, flag: "--replace-after <time>", helpAll: "Membership" },
   ),
 });
 

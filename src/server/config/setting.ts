@@ -15,9 +15,22 @@ import { formatQuantity } from "./quantity.ts";
 import { SettingsError } from "./settings-error.ts";
 import type { SettingSchema, ValueMetadata } from "./value-schemas.ts";
 
+type HelpHeading =
+  | "Node"
+  | "Membership"
+  | "Storage"
+  | "Security"
+  | "Cluster-wide settings"
+  | "Gateways"
+  | "Logging and shutdown";
+
 export type SettingDetails = {
   /** For example `--listen <host:port>`. A setting without a flag is set with `--set`. */
   readonly flag?: string;
+  /** The heading under which `--help` lists the flag. */
+  readonly help?: HelpHeading;
+  /** The heading of a rare flag, which only `--help-all` lists. */
+  readonly helpAll?: HelpHeading;
   /** Describes a default that is not a fixed value. */
   readonly defaultText?: string;
   /** All nodes of a cluster should have the same value. */

@@ -34,13 +34,14 @@ const LOG_FIELDS = ["segmentBytes", "tailCacheBytes"] as const;
 export const STORAGE: SettingSchema<StorageSection> = section<StorageSection>({
   engine: setting(oneOf(ENGINE_KINDS), DEFAULTS.engine, "Storage engine", {
     flag: "--engine <name>",
+    help: "Storage",
     howToChange: "stop the node, and run gramme convert",
   }),
   sync: setting(
     oneOf(SYNC_KINDS),
     DEFAULTS.sync,
     "When to sync writes to disk; only always syncs a write before acknowledging it",
-    { flag: "--sync <policy>" },
+    { flag: "--sync <policy>", helpAll: "Storage" },
   ),
   syncIntervalMs: setting(
     duration(1, 10 * MINUTE),
@@ -66,19 +67,19 @@ export const STORAGE: SettingSchema<StorageSection> = section<StorageSection>({
     BOOLEAN,
     DEFAULTS.restored,
     "Declare that the data directory was restored from a backup, so the node takes a new identity",
-    { flag: "--restored", isFlagOnly: true },
+    { flag: "--restored", helpAll: "Storage", isFlagOnly: true },
   ),
   trustRestoredData: setting(
     BOOLEAN,
     DEFAULTS.trustRestoredData,
     "Accept a restored data directory without checking with other nodes; deleted keys may reappear",
-    { flag: "--trust-restored-data", isFlagOnly: true },
+    { flag: "--trust-restored-data", helpAll: "Storage", isFlagOnly: true },
   ),
   discardRestoredData: setting(
     BOOLEAN,
     DEFAULTS.discardRestoredData,
     "Move restored data aside if it is too old, and refill the node from the other nodes",
-    { flag: "--discard-restored-data", isFlagOnly: true },
+    { flag: "--discard-restored-data", helpAll: "Storage", isFlagOnly: true },
   ),
 });
 

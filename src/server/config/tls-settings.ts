@@ -23,10 +23,17 @@ const PEM_FILE = text("the path of a PEM file, like /etc/gramme/n0.crt");
 export const TLS_FILE_ENTRIES: SettingEntries<Required<TlsFiles>> = {
   ca: required(PEM_FILE, "Certificate authorities to trust; setting this enables TLS", {
     flag: "--tls-ca <file>",
+    help: "Security",
     defaultText: "plain TCP",
   }),
-  cert: required(PEM_FILE, "Certificate of this node", { flag: "--tls-cert <file>" }),
-  key: required(PEM_FILE, "Private key of the certificate", { flag: "--tls-key <file>" }),
+  cert: required(PEM_FILE, "Certificate of this node", {
+    flag: "--tls-cert <file>",
+    help: "Security",
+  }),
+  key: required(PEM_FILE, "Private key of the certificate", {
+    flag: "--tls-key <file>",
+    help: "Security",
+  }),
 };
 
 export const TLS: SettingSchema<TlsSettings> = section<TlsSettings>({
@@ -35,10 +42,11 @@ export const TLS: SettingSchema<TlsSettings> = section<TlsSettings>({
     oneOf(CLIENT_AUTH_MODES),
     "certified",
     "Native clients to accept over TLS: only those with a certificate, or any",
-    { flag: "--tls-clients <which>" },
+    { flag: "--tls-clients <which>", helpAll: "Security" },
   ),
   optional: setting(BOOLEAN, false, "Also allow plain TCP while a cluster migrates to TLS", {
     flag: "--tls-optional",
+    helpAll: "Security",
   }),
 });
 

@@ -24,7 +24,8 @@ import type {
   RowEntry,
   ScanPosition,
 } from "../../core/storage/engine.ts";
-import { type KeyCounts, RESULT_ITEMS_MAX } from "../../net/admin-methods.ts";
+import type { KeyCounts } from "../../net/admin-methods.ts";
+import { RESULT_ITEMS_MAX } from "../../net/admin-rules.ts";
 
 const TIME_SHARE = 0.01;
 const BURST_MS = 200;

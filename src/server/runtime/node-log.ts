@@ -11,7 +11,7 @@
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import type { EventFilter, EventList } from "../../core/node/reports/cluster-view.ts";
-import { EVENTS_MAX } from "../../net/admin-methods.ts";
+import { EVENTS_MAX } from "../../net/admin-rules.ts";
 import { type LogLevel, SLOW_MS_DEFAULT } from "../config/log-level.ts";
 import { filterEvents, type StoredEntry, subjectsOf } from "./event-filter.ts";
 import { EVENT_TEXTS, type EventText, NodeState } from "./event-texts.ts";

@@ -15,6 +15,7 @@ import type {
   WorkReport,
 } from "../../core/node/reports/status.ts";
 import { VERSION } from "../version.ts";
+import { readCounters } from "./read-counters.ts";
 
 /** The fields that the caller supplies because the host does not know them. */
 type StatusExtras = Pick<
@@ -41,12 +42,9 @@ export function buildNodeStatus(
   }: Partial<StatusExtras> = {},
 ): NodeStatus {
   const layout = host.layout();
-  const { keys, bytes } = host.stats();
   const { pairs, verified, oldestMs } = host.repair(REPAIR_STATUS_COMMAND);
   const refill = host.node.layouts.refillReport();
-  const { targets } = host.hints({ kind: "list" });
   const condition = host.condition();
-  const { user, system } = process.cpuUsage();
   return {
     id: host.id,
     address,
@@ -67,14 +65,9 @@ export function buildNodeStatus(
     generation: host.generation,
     layoutEpoch: layout.epoch,
     peers,
-    keys,
-    bytes,
-    openRequests: host.node.openRequests,
+    ...readCounters(host),
     requests: host.requests.status(),
-    cpuMs: Math.round((user + system) / 1_000),
-    residentBytes: process.memoryUsage.rss(),
     memory: host.memory.status(),
-    hints: targets.reduce((sum, target) => sum + target.keys, 0),
     regionLag: host.node.regionLag(performance.now()),
     repair: { pairs, verified, oldestVerifiedMs: oldestMs ?? null },
     load: host.node.load.report(performance.now()),

@@ -7,9 +7,7 @@ export interface OverlayStats {
   readonly contacts: number;
   readonly records: number;
   /** Totals since the start. `elapsedMs` is the time that the sent requests have taken. */
-  readonly rpcs: Readonly<
-    Record<RpcType, { sent: number; failed: number; received: number; elapsedMs: number }>
-  >;
+  readonly rpcs: Readonly<Record<RpcType, { sent: number; received: number; elapsedMs: number }>>;
 }
 
 export interface OverlayService {

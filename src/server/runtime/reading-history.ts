@@ -10,16 +10,8 @@ import {
   type Reading,
   SPAN_TIMES,
 } from "../../core/node/reports/history.ts";
-import type { HintReport } from "../../core/replication/handoff/admin.ts";
-import type { EngineStats } from "../../core/storage/engine.ts";
 import type { RequestStats } from "./request-stats.ts";
-
-/** The part of `Host` that a reading needs. */
-interface ReadHost {
-  readonly requests: RequestStats;
-  stats(): EngineStats;
-  hints(command: { readonly kind: "list" }): HintReport;
-}
+import { type CountedHost, readCounters } from "./read-counters.ts";
 
 interface StoredReading {
   readonly at: number;
@@ -75,26 +67,7 @@ export class ReadingHistory {
   }
 }
 
-export function takeReading(host: ReadHost): Reading {
+export function takeReading(host: CountedHost & { readonly requests: RequestStats }): Reading {
   const { reads, writes, failed, durations } = host.requests.status();
-  const { user, system } = process.cpuUsage();
-  return {
-    reads,
-    writes,
-    failed,
-    durations,
-    cpuMs: Math.round((user + system) / 1_000),
-    residentBytes: residentBytes(),
-    bytes: host.stats().bytes,
-    hints: host.hints({ kind: "list" }).targets.reduce((sum, { keys }) => sum + keys, 0),
-  };
-}
-
-/** Linux reports the size in a file, which a process without a free descriptor cannot open. */
-function residentBytes(): number {
-  try {
-    return process.memoryUsage.rss();
-  } catch {
-    return 0;
-  }
+  return { ...readCounters(host), reads, writes, failed, durations };
 }

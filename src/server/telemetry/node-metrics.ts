@@ -1,21 +1,41 @@
-/**
- * Combines all metrics of a node and its process.
- *
- *     events ──▶ counted as they occur ─┐
- *     status ──▶ sampled on each scrape ├─▶ text
- *     process ─▶ both ──────────────────┘
- */
+/** All metrics of a node. Events are counted as they occur, and the status is read on a scrape. */
 import type { NodeEvent } from "../runtime/events.ts";
 import { EventMetrics } from "./event-metrics.ts";
 import { MetricRegistry } from "./registry.ts";
 import { type MetricsSnapshot, StatusMetrics } from "./status-metrics.ts";
 
+/** Long enough to cost almost nothing, and short enough to detect a pause of 250 ms. */
+const SAMPLE_INTERVAL_MS = 100;
+
 export class NodeMetrics {
-  /** Gateways register their own metrics here too. */
   readonly registry: MetricRegistry = new MetricRegistry();
   readonly #events: EventMetrics = new EventMetrics(this.registry);
   readonly #status: StatusMetrics = new StatusMetrics(this.registry);
-  readonly #process: ProcessMetrics = new ProcessMetrics(this.registry);
+  readonly #http = this.registry.counter(
+    "gramme_http_requests_total",
+    "Completed HTTP requests",
+    "route",
+    "status",
+  );
+  readonly #timer: NodeJS.Timeout;
+
+  constructor() {
+    const delay = this.registry.histogram(
+      "gramme_event_loop_delay_seconds",
+      "Event loop delay, sampled ten times per second",
+    );
+    let dueAt = performance.now() + SAMPLE_INTERVAL_MS;
+    this.#timer = setInterval(() => {
+      const now = performance.now();
+      delay.observe(Math.max(0, now - dueAt));
+      dueAt = now + SAMPLE_INTERVAL_MS;
+    }, SAMPLE_INTERVAL_MS).unref();
+  }
+
+  /** The label is the route and never the path, which may contain a key. */
+  onHttpResponse(route: string, status: string): void {
+    this.#http.add(1, route, status);
+  }
 
   /** Call this from the `onEvent` option of `startNode`, so that startup events are counted. */
   onEvent(event: NodeEvent): void {
@@ -25,57 +45,7 @@ export class NodeMetrics {
   /** Renders all metrics. Pass undefined before the node has started to skip the status metrics. */
   text(report: MetricsSnapshot | undefined): string {
     if (report !== undefined) this.#status.read(report);
-    this.#process.read();
     return this.registry.text();
-  }
-
-  stop(): void {
-    this.#process.stop();
-  }
-}
-
-/** Long enough to cost almost nothing, and short enough to detect a pause of 250 ms. */
-const SAMPLE_INTERVAL_MS = 100;
-
-/**
- * Measures CPU time, memory and event loop delay. A delayed event loop slows down every request,
- * even when the other metrics look healthy.
- */
-export class ProcessMetrics {
-  readonly #read: () => void;
-  readonly #timer: NodeJS.Timeout;
-
-  constructor(registry: MetricRegistry) {
-    const delay = registry.histogram(
-      "gramme_event_loop_delay_seconds",
-      "Event loop delay, sampled ten times per second",
-    );
-    const cpu = registry.sampledCounter(
-      "process_cpu_seconds_total",
-      "User and system CPU time of the process",
-    );
-    const resident = registry.gauge(
-      "process_resident_memory_bytes",
-      "Resident memory of the process",
-    );
-    const heap = registry.gauge("nodejs_heap_size_used_bytes", "JavaScript heap in use");
-    this.#read = () => {
-      const { user, system } = process.cpuUsage();
-      const { rss, heapUsed } = process.memoryUsage();
-      cpu.set((user + system) / 1e6);
-      resident.set(rss);
-      heap.set(heapUsed);
-    };
-    let dueAt = performance.now() + SAMPLE_INTERVAL_MS;
-    this.#timer = setInterval(() => {
-      const now = performance.now();
-      delay.observe(Math.max(0, now - dueAt));
-      dueAt = now + SAMPLE_INTERVAL_MS;
-    }, SAMPLE_INTERVAL_MS).unref();
-  }
-
-  read(): void {
-    this.#read();
   }
 
   stop(): void {

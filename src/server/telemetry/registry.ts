@@ -2,7 +2,7 @@
  * Holds the metrics of a process and renders them in the Prometheus text format, in the order of
  * registration.
  *
- * Each help string must equal the description in `docs/reference/metrics.md`; a test compares them.
+ * `npm run docs` writes the table in `docs/reference/metrics.md` from the help strings.
  */
 import { assert } from "../../core/base/assert.ts";
 import {

@@ -170,7 +170,6 @@ export class OverlayHost implements OverlayService {
     counts.elapsedMs += performance.now() - startedAt;
     if (overlay !== this.#overlay) return;
     if ("problem" in result || result.response.kind !== "replied") {
-      counts.failed++;
       this.lastFailure = { address: to.address, ...failureOf(result) };
       return this.#run((now) => this.#overlay.onUnreachable(now, id));
     }
@@ -200,7 +199,7 @@ export class OverlayHost implements OverlayService {
 }
 
 function noRpcs(): OverlayStats["rpcs"][RpcType] {
-  return { sent: 0, failed: 0, received: 0, elapsedMs: 0 };
+  return { sent: 0, received: 0, elapsedMs: 0 };
 }
 
 /** An overlay id is a binary string in the core, and hex digits on the wire. */

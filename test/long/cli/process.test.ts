@@ -154,7 +154,7 @@ test("stop: a node delivers its hints before it exits", async () => {
   );
 });
 
-test("metrics: a node with a data directory reports log engine and client metrics", async () => {
+test("metrics: a node with a data directory reports the metrics of the log engine", async () => {
   for (const node of started) await node.stop();
   await start([
     "--data-dir",
@@ -167,13 +167,7 @@ test("metrics: a node with a data directory reports log engine and client metric
   for (let i = 0; i < 40; i++) await db.put("k", "x".repeat(100_000));
   await eventually("a segment is compacted", async () => {
     const page = await (await fetch(`http://${at(http)}/metrics`)).text();
-    for (const name of [
-      "log_rows_written",
-      "log_memory_reads",
-      "log_compactions",
-      "log_segments",
-      "client_connections",
-    ]) {
+    for (const name of ["log_memory_reads", "log_compactions"]) {
       assert.match(page, new RegExp(`^gramme_${name}(_total)? [1-9]`, "m"));
     }
   });

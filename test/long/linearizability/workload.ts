@@ -27,7 +27,7 @@ const KEY_LIMITS = { calls: 2_000, unknown: 4 };
 /** Written values are this far apart, so that increments do not turn one into another. */
 const VALUE_STEP = 1_000;
 /** These errors promise that the call has had no effect. */
-const REFUSAL = /^(QUORUM_NOT_MET|OVERLOADED|NOT_OWNER|STALE_EPOCH|UNAVAILABLE|LOADING|CONFLICT)\b/;
+const REFUSAL = /^(QUORUM_NOT_MET|OVERLOADED|NOT_OWNER|UNAVAILABLE|LOADING|CONFLICT)\b/;
 const PROGRESS = { calls: 30, withinMs: 60_000 };
 
 export class RecordedWorkload {

@@ -322,7 +322,7 @@ test("remote client: an exception in a callback is uncaught and does not affect 
   await cluster.stop();
 });
 
-test("remote client: STALE_EPOCH triggers a layout refresh and a limited number of retries", async () => {
+test("remote client: NOT_OWNER triggers a layout refresh and a limited number of retries", async () => {
   let rejections = 1;
   const node = await FakeNode.start((message, layout) => {
     if (message.kind === "layout-request") return layoutResponse(layout);
@@ -330,7 +330,7 @@ test("remote client: STALE_EPOCH triggers a layout refresh and a limited number 
     const { id } = message.request;
     if (rejections-- > 0) {
       node.layout = node.layoutOf(layout.epoch + 1);
-      return forwardResponse(id, failed("STALE_EPOCH", "another layout"));
+      return forwardResponse(id, failed("NOT_OWNER", "another layout"));
     }
     return forwardResponse(id, notFound(layout.epoch));
   });
@@ -342,7 +342,7 @@ test("remote client: STALE_EPOCH triggers a layout refresh and a limited number 
 
   rejections = 100;
   const rejected = await done(client, { operation: "put", key });
-  assert.equal(rejected.kind === "failed" && rejected.code, "STALE_EPOCH");
+  assert.equal(rejected.kind === "failed" && rejected.code, "NOT_OWNER");
   assert.equal(rejections, 97);
   await client.close();
   await node.stop();

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sealContext } from "#src/core/model/causality/sealed-context.ts";
+import { CONTEXT_ENTRIES_MAX, sealContext } from "#src/core/model/causality/sealed-context.ts";
 import { createEntry } from "#src/core/model/causality/context.ts";
 import type { Failed, Outcome } from "#src/core/protocol/outcomes.ts";
 import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
@@ -177,10 +177,10 @@ test("admission: a modified context, or one from another key or cluster, is reje
 });
 
 test("admission: a context with too many entries is rejected", () => {
-  const cluster = new SmallCluster({ config: { vectorEntriesMax: 4 } });
+  const cluster = new SmallCluster();
   for (const [count, expected] of [
-    [4, "stored"],
-    [5, "CONTEXT_INVALID"],
+    [CONTEXT_ENTRIES_MAX, "stored"],
+    [CONTEXT_ENTRIES_MAX + 1, "CONTEXT_INVALID"],
   ] as const) {
     const entries = Array.from({ length: count }, (_, low) =>
       createEntry({ high: 1, low, epoch: 1 }, 1),

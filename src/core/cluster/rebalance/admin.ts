@@ -13,20 +13,24 @@
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { NodeSpec } from "../../model/ring/node-layout.ts";
 import type { TargetLayout } from "../../model/ring/placement/desired-layout.ts";
+import type { Count } from "../../base/count.ts";
 
 /** A running node that is not a member, and offers to take the place of a dead one. */
 export interface Standby {
   /** The node under its name. */
   readonly node: NodeSpec;
   /** The size of the rows that each of its workers can store. */
-  readonly freeBytes: number;
+  readonly freeBytes: Count;
 }
 
 export interface LayoutChangeRequest {
   /** The epoch that the change was planned against. At any other epoch, nothing is changed. */
-  readonly baseEpoch: number;
+  readonly baseEpoch: Count;
   readonly target: TargetLayout;
-  /** Leaving members that are gone for good. Writes that only they stored are lost. */
+  /**
+   * Leaving members that are gone for good. Writes that only they stored are lost.
+   * @maxItems LAYOUT_NODES_MAX
+   */
   readonly lost?: readonly NodeId[] | undefined;
 }
 
@@ -45,22 +49,25 @@ export const WAIT_REASONS = [
 export interface LayoutWait {
   readonly node: NodeId;
   readonly reason: (typeof WAIT_REASONS)[number];
-  readonly partitions: number;
+  readonly partitions: Count;
 }
 
 /** A partition that is being transferred to the reporting node. */
 export interface LayoutTransfer {
-  readonly partition: number;
+  readonly partition: Count;
   readonly waitsFor: NodeId | undefined;
-  readonly rows: number;
-  readonly bytes: number;
+  readonly rows: Count;
+  readonly bytes: Count;
 }
 
 export interface LayoutReport {
-  readonly epoch: number;
+  readonly epoch: Count;
   readonly isChanging: boolean;
-  /** The number of partitions in each stage: waiting, transferring, draining and moved. */
-  readonly stages: readonly number[];
+  /**
+   * The number of partitions in each stage: waiting, transferring, draining and moved.
+   * @length 4
+   */
+  readonly stages: readonly Count[];
   /** Known only to the voter that leads the change. It is empty on other nodes. */
   readonly waits: readonly LayoutWait[];
   readonly transfers: readonly LayoutTransfer[];
@@ -68,16 +75,17 @@ export interface LayoutReport {
 
 export interface LayoutRejection {
   readonly kind: "rejected";
+  /** @maxLength PROBLEM_LENGTH_MAX */
   readonly problem: string;
 }
 
 export type LayoutCommandResult =
   /** The command took effect at this epoch. Data may still be moving. */
-  | { readonly kind: "agreed"; readonly epoch: number }
+  | { readonly kind: "agreed"; readonly epoch: Count }
   /** Nothing changed, because the cluster is now at this epoch. */
-  | { readonly kind: "outdated"; readonly epoch: number }
+  | { readonly kind: "outdated"; readonly epoch: Count }
   /** Nothing changed, because too few voters responded. */
-  | { readonly kind: "unavailable"; readonly needed: number; readonly got: number }
+  | { readonly kind: "unavailable"; readonly needed: Count; readonly got: Count }
   /** The voters did not respond in time. The command may or may not take effect. */
   | { readonly kind: "unknown" }
   | LayoutRejection;

@@ -7,6 +7,7 @@
  * Both commands return immediately. Poll with `list` to follow the progress.
  */
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Count } from "../../base/count.ts";
 
 export type LogRecoveryCommand = "list" | "force";
 
@@ -22,14 +23,14 @@ export const LOG_RECOVERY_WAIT_REASONS = ["down", "no-state"] as const;
 export interface LogRecoveryWait {
   readonly node: NodeId;
   readonly reason: (typeof LOG_RECOVERY_WAIT_REASONS)[number];
-  readonly partitions: number;
+  readonly partitions: Count;
 }
 
 export interface LogRecoveryReport {
   /** The number of partitions that the node must recover before it votes on them. */
-  readonly partitions: number;
+  readonly partitions: Count;
   /** How many of those partitions an operator has forced. */
-  readonly forced: number;
+  readonly forced: Count;
   /** Sorted by node ID. */
   readonly waits: readonly LogRecoveryWait[];
 }

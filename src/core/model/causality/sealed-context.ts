@@ -33,6 +33,9 @@ export function sealContext(secret: SipKey, key: string, context: CausalContext)
   return writer.bytes.subarray(0, end);
 }
 
+/** The largest context that a node accepts from a client. */
+export const CONTEXT_ENTRIES_MAX = 4_096;
+
 /**
  * Verifies a token and returns its context. Returns undefined if it was not sealed with this secret
  * and key, or has more than `entriesMax` entries.

@@ -7,6 +7,8 @@ import type { PlanReport } from "../../model/ring/changes/plan-report.ts";
 import type { JournalReport } from "../../replication/journal/reads.ts";
 import type { RequestsStatus } from "./status.ts";
 import type { Problem } from "./problems.ts";
+import type { NodeCounters } from "./counters.ts";
+import type { Count } from "../../base/count.ts";
 
 /** The response of `GET /v1/cluster`. The replicas of each partition are in `GET /v1/layout`. */
 export interface ClusterView {
@@ -14,22 +16,22 @@ export interface ClusterView {
   /** The node that queried the members. Empty if `gramme status` did. */
   readonly servedBy: string;
   /** When the members were queried, in Unix milliseconds. A cached document repeats this time. */
-  readonly time: number;
+  readonly time: Count;
   /** The layout epoch. */
-  readonly epoch: number;
+  readonly epoch: Count;
   /** The number of replicas of a key, in each region that has no number of its own. */
-  readonly replicas: number;
+  readonly replicas: Count;
   /** Sorted by name, and empty in a cluster without regions. */
   readonly regions: readonly RegionOverview[];
   /** The number of replicas that a request with the default R or W needs. */
-  readonly quorum: number;
-  readonly partitionCount: number;
+  readonly quorum: Count;
+  readonly partitionCount: Count;
   readonly verdict: ClusterVerdict;
   /** The most severe first. */
   readonly problems: readonly Problem[];
   readonly totals: ClusterTotals;
   /** The partitions in which some requests fail, in ascending order. */
-  readonly unavailablePartitions: readonly number[];
+  readonly unavailablePartitions: readonly Count[];
   /** All members, sorted by ID. */
   readonly nodes: readonly MemberOverview[];
   /** Pairs of running nodes that are not connected. At most 100 are listed. */
@@ -48,11 +50,11 @@ export interface ClusterView {
 
 export interface RegionOverview {
   readonly name: string;
-  readonly replicas: number;
-  readonly nodes: number;
-  readonly nodesUp: number;
+  readonly replicas: Count;
+  readonly nodes: Count;
+  readonly nodesUp: Count;
   /** The number of partitions for which a request with `local-quorum` fails in this region. */
-  readonly partitionsWithoutQuorum: number;
+  readonly partitionsWithoutQuorum: Count;
   /** The largest replication lag toward this region. Null if no node of another one responded. */
   readonly lagMs: number | null;
 }
@@ -115,29 +117,20 @@ export interface MemberOverview {
   readonly stats: MemberStats | null;
 }
 
-export interface MemberStats {
+export interface MemberStats extends NodeCounters {
   readonly version: string;
   readonly uptimeMs: number;
   /** Counted since the node started. Two readings give rates and percentiles. */
   readonly requests: RequestsStatus;
-  readonly openRequests: number;
   /** The load pressure, from 0 to 1. */
   readonly pressure: number;
-  /** CPU time since the process started. */
-  readonly cpuMs: number;
-  readonly residentBytes: number;
-  readonly memoryLimitBytes: number;
+  readonly memoryLimitBytes: Count;
   /** The memory for stored rows and indexes, and the amount at which the node is full. */
-  readonly rowBytes: number;
-  readonly rowBytesMax: number;
-  /** Stored rows, including tombstones and hints. */
-  readonly keys: number;
-  readonly bytes: number;
+  readonly rowBytes: Count;
+  readonly rowBytesMax: Count;
   /** Null for a node that stores its data in memory. */
-  readonly disk: { readonly sizeBytes: number; readonly freeBytes: number } | null;
-  /** Hints that this node stores for other nodes. */
-  readonly hints: number;
-  readonly tombstones: number;
+  readonly disk: { readonly sizeBytes: Count; readonly freeBytes: Count } | null;
+  readonly tombstones: Count;
   /** Null unless the node is refilling. */
   readonly refill: (PendingWork & CopyProgress) | null;
 }
@@ -147,25 +140,25 @@ export interface TargetBacklog extends PendingWork {
   readonly target: string;
   /** The nodes that store the hints. */
   readonly holders: readonly string[];
-  readonly keys: number;
-  readonly bytes: number;
+  readonly keys: Count;
+  readonly bytes: Count;
   readonly state: "waiting" | "delivering" | "backing-off" | "dropping";
 }
 
 /** Anti-entropy on all responding nodes. A pair is a node's partition and one other replica. */
 export interface RepairView extends PendingWork {
-  readonly pairs: number;
+  readonly pairs: Count;
   /** Pairs that were verified as in sync since their node started. */
-  readonly verified: number;
+  readonly verified: Count;
   /** Pairs for which a repair was requested and has not finished. */
-  readonly pending: number;
+  readonly pending: Count;
   /** By partition, the time since all of its replicas were verified, or null if they never were. */
   readonly verifiedMs: readonly (number | null)[];
 }
 
 export interface TombstonesView extends PendingWork {
   /** Tombstones that are not collected yet. Each deleted key counts once. */
-  readonly count: number;
+  readonly count: Count;
 }
 
 /** Each replica that receives or sends a key counts it once. */
@@ -182,46 +175,59 @@ export interface BucketMoveProgress extends Omit<CopyProgress, "etaMs"> {
 
 export interface ChangeProgress extends PendingWork, CopyProgress {
   /** Stays the same while the change runs, and changes if it is reverted. */
-  readonly id: number;
+  readonly id: Count;
   readonly isPaused: boolean;
   readonly joining: readonly string[];
   readonly leaving: readonly string[];
   /** The number of partitions in each stage. */
   readonly stages: {
-    readonly waiting: number;
-    readonly transferring: number;
-    readonly draining: number;
-    readonly moved: number;
+    readonly waiting: Count;
+    readonly transferring: Count;
+    readonly draining: Count;
+    readonly moved: Count;
   };
   readonly transfers: readonly TransferView[];
 }
 
 export interface TransferView {
-  readonly partition: number;
+  readonly partition: Count;
   /** The node whose rows the receiver is waiting for, if any. */
   readonly from: string | null;
   readonly to: string;
-  readonly rows: number;
-  readonly bytes: number;
+  readonly rows: Count;
+  readonly bytes: Count;
 }
 
 export const EVENT_LEVELS = ["info", "warn", "error"] as const;
 
 /** An event is listed if it meets every condition that is given. */
 export interface EventFilter {
-  /** The node recorded the event, or the event is about it. */
+  /**
+   * The node recorded the event, or the event is about it.
+   * @schema NODE_ID
+   */
   readonly node?: string | undefined;
   /** The lowest level. */
   readonly level?: EventEntry["level"] | undefined;
+  /** @maxLength 256 */
   readonly kind?: string | undefined;
-  /** The message contains this text, in upper or lower case. */
+  /**
+   * The message contains this text, in upper or lower case.
+   * @maxLength 256
+   */
   readonly text?: string | undefined;
 }
 
 export interface EventList {
-  /** The newest comes first. */
+  /**
+   * The newest comes first.
+   * @maxItems EVENTS_MAX
+   */
   readonly events: readonly EventEntry[];
-  /** The kinds of all stored events, including those that the filter excludes. */
+  /**
+   * The kinds of all stored events, including those that the filter excludes.
+   * @maxItems EVENTS_MAX
+   */
   readonly kinds: readonly string[];
 }
 
@@ -233,8 +239,11 @@ export interface EventsView extends EventList {
 
 export interface EventEntry {
   /** Unix milliseconds, by the clock of `node`. */
-  readonly time: number;
-  /** The node that recorded the event. */
+  readonly time: Count;
+  /**
+   * The node that recorded the event.
+   * @schema NODE_ID
+   */
   readonly node: string;
   readonly level: (typeof EVENT_LEVELS)[number];
   /** The name of the event in the node's log. */
@@ -245,8 +254,8 @@ export interface EventEntry {
 
 /** The response of `GET /v1/locate/{bucket}/{key}`. */
 export interface KeyLocation {
-  readonly slot: number;
-  readonly partition: number;
+  readonly slot: Count;
+  readonly partition: Count;
   /** The position on the ring, from 0 to 1. */
   readonly position: number;
   /** The partition's replicas, starting with the preferred coordinator. */
@@ -285,17 +294,24 @@ export interface DesiredMemberInput {
 
 /** The response of `POST /v1/layout/plan`. Sizes and times are estimates. */
 export interface LayoutPlan extends Pick<PlanReport, "moved" | "movedMin" | "movedBytes"> {
-  readonly epoch: number;
+  readonly epoch: Count;
   readonly isNoop: boolean;
   readonly members: PlanReport["nodes"][number][];
   readonly etaMs: number;
   readonly risks: string[];
 }
 
-/** The result of a command that was sent to every member. */
-export interface ClusterCommandResult {
-  /** The pairs that are not verified yet, or the hints that are still stored. */
-  readonly remaining: number;
-  /** The members that did not confirm the command. */
-  readonly unreachable: readonly string[];
+/** The epoch at which a change was committed. Data may still be moving. */
+export interface CommittedEpoch {
+  readonly epoch: Count;
 }
+
+/** The result of a command that starts background work. */
+export interface RemainingWork {
+  /** The pairs that are not verified yet, or the hints that are still stored. */
+  readonly remaining: Count;
+  /** For a command to all members: those that did not confirm it. */
+  readonly unreachable?: readonly string[];
+}
+
+export type ClusterCommandResult = Required<RemainingWork>;

@@ -28,6 +28,7 @@ import { nodeStatuses } from "./node-statuses.ts";
 import { ownReplicas } from "../../model/ring/regions.ts";
 import type { LatencyTotal, NodeStatus, WorkReport } from "./status.ts";
 import type { ProblemCode } from "./problems.ts";
+import { mapCounters } from "./counters.ts";
 
 /** The responses to one query of all members. */
 export interface ClusterPoll {
@@ -138,23 +139,17 @@ function describeRegion(
 }
 
 function statsOf(status: NodeStatus, refill: MemberStats["refill"]): MemberStats {
-  const { version, uptimeMs, requests, openRequests, cpuMs, residentBytes } = status;
-  const { keys, bytes, hints } = status;
+  const { version, uptimeMs, requests } = status;
   return {
+    ...mapCounters((name) => status[name]),
     version,
     uptimeMs,
     requests,
-    openRequests,
     pressure: status.load.pressure,
-    cpuMs,
-    residentBytes,
     memoryLimitBytes: status.memory.limitBytes,
     rowBytes: status.memory.rowBytes,
     rowBytesMax: status.memory.rowBytesMax,
-    keys,
-    bytes,
     disk: status.storage?.disk ?? null,
-    hints,
     tombstones: status.tombstones.tombstones,
     refill,
   };

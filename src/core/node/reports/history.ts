@@ -1,4 +1,6 @@
 /** The recent load of the nodes: what each member records, and what `GET /v1/history` returns. */
+import type { NodeCounters } from "./counters.ts";
+import type { Count } from "../../base/count.ts";
 
 export const HISTORY_SPANS = ["5m", "1h", "24h"] as const;
 export type HistorySpan = (typeof HISTORY_SPANS)[number];
@@ -13,25 +15,24 @@ export const SPAN_TIMES: Readonly<
 };
 
 /** The counters and sizes of one member at one moment. The counters start with its process. */
-export interface Reading {
-  readonly reads: number;
-  readonly writes: number;
-  readonly failed: number;
-  /** See `RequestsStatus.durations`. */
-  readonly durations: readonly number[];
-  readonly cpuMs: number;
-  readonly residentBytes: number;
-  readonly bytes: number;
-  readonly hints: number;
+export interface Reading extends NodeCounters {
+  readonly reads: Count;
+  readonly writes: Count;
+  readonly failed: Count;
+  /**
+   * See `RequestsStatus.durations`.
+   * @maxItems 64
+   */
+  readonly durations: readonly Count[];
 }
 
 /** A reading has an age instead of a time, so that the clocks of the nodes need not agree. */
 export interface AgedReading extends Reading {
-  readonly ageMs: number;
+  readonly ageMs: Count;
 }
 
-/** The load during one interval. A latency is null if there was no request. */
-export interface Load {
+/** The load during one interval, and the counters at its end. Latencies need a request. */
+export interface Load extends NodeCounters {
   readonly readsPerSecond: number;
   readonly writesPerSecond: number;
   readonly failedPerSecond: number;
@@ -40,10 +41,6 @@ export interface Load {
   readonly p99Ms: number | null;
   /** 1 is one busy core. */
   readonly cpuShare: number;
-  /** This size and the following ones are those at the end of the interval. */
-  readonly residentBytes: number;
-  readonly bytes: number;
-  readonly hints: number;
 }
 
 export interface HistorySample extends Load {

@@ -3,6 +3,7 @@ import type { Layout } from "../../model/ring/layout.ts";
 import { nodeOf, workerOf } from "../../model/ring/node-id.ts";
 import { combineJournals } from "./journal-totals.ts";
 import type { NodeStatus, PeerStatus } from "./status.ts";
+import { mapCounters } from "./counters.ts";
 
 /** Returns one status per node. A node is omitted unless all of its workers have responded. */
 export function nodeStatuses(layout: Layout, members: readonly NodeStatus[]): NodeStatus[] {
@@ -32,14 +33,14 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
     workers.reduce((one, other) => (Number(badness(other)) > Number(badness(one)) ? other : one));
   const total = addUp(workers);
   const peers = groupByNode(workers.flatMap((worker) => worker.peers));
-  const { keys, bytes, openRequests, requests, cpuMs, residentBytes, memory, clients, log } = total;
-  const { hints, damagedKeys } = total;
-  const amounts = { keys, bytes, openRequests, cpuMs, residentBytes, clients, hints, damagedKeys };
+  const { requests, memory, clients, log, damagedKeys } = total;
   const { tombstones, blocked, collected, collectedPerSecond } = total.tombstones;
   const oldest = worst(({ repair }) => repair.oldestVerifiedMs).repair;
   return {
     ...first,
-    ...amounts,
+    ...mapCounters((name) => total[name]),
+    clients,
+    damagedKeys,
     requests: {
       ...requests,
       durations: first.requests.durations.map((_, bucket) =>

@@ -18,25 +18,27 @@ import type { BucketUsageReport } from "../../replication/size-limit/admin.ts";
 import type { LogActivity } from "../../storage/log/log-activity.ts";
 import type { RegionLag } from "./region-lag.ts";
 import type { NodeCondition } from "../condition.ts";
+import type { NodeCounters } from "./counters.ts";
+import type { Count } from "../../base/count.ts";
 
 /** The latencies of the requests that were admitted, summed. */
 export interface LatencyTotal {
-  readonly count: number;
+  readonly count: Count;
   readonly totalMs: number;
 }
 
 export interface RequestsStatus {
-  readonly reads: number;
-  readonly writes: number;
+  readonly reads: Count;
+  readonly writes: Count;
   /** Number of reads and writes that failed. */
-  readonly failed: number;
+  readonly failed: Count;
   readonly readLatency: LatencyTotal;
   readonly writeLatency: LatencyTotal;
   /**
    * A latency histogram: the counts below 1/8 ms, below 1/4 ms, and so on, doubling each time. The
    * buckets are not cumulative, and the last one counts all slower requests.
    */
-  readonly durations: readonly number[];
+  readonly durations: readonly Count[];
 }
 
 export interface TransferStatus {
@@ -112,7 +114,7 @@ export interface AntiEntropyStatus {
 }
 
 /** A snapshot of one node's state, as returned by `Store.status`. */
-export interface NodeStatus {
+export interface NodeStatus extends NodeCounters {
   /** The ID of the node. */
   readonly id: string;
   /** The node's "host:port" for peers and native clients. */
@@ -122,13 +124,13 @@ export interface NodeStatus {
   /** The Gramme version that the node runs. */
   readonly version: string;
   /** The format version of the data that the node writes. Finalizing an upgrade raises it. */
-  readonly formatVersion: number;
+  readonly formatVersion: Count;
   /** The highest format version that the node supports. */
-  readonly formatMax: number;
+  readonly formatMax: Count;
   /** How far the node's wall clock is ahead of the agreed time. It is negative if it is behind. */
   readonly clockOffsetMs: number;
   /** The ID of the node's process. */
-  readonly pid: number;
+  readonly pid: Count;
   /** The lifecycle stage. A node serves requests while it is `running`. */
   readonly state: "waiting" | "running" | "stopping" | "stopped";
   /** Explains why the node is waiting for the check of its restored data. Otherwise null. */
@@ -142,27 +144,15 @@ export interface NodeStatus {
   /** The progress of the refill after a start with an empty or restored disk. */
   readonly refill: RefillReport;
   /** Identifies this boot of the node. A later boot has a higher generation. */
-  readonly generation: number;
+  readonly generation: Count;
   /** The epoch of the node's current layout. */
-  readonly layoutEpoch: number;
+  readonly layoutEpoch: Count;
   /** The connections to the other members. */
   readonly peers: readonly PeerStatus[];
-  /** Number of rows in the storage engine, including internal ones. */
-  readonly keys: number;
-  /** Total size of keys and rows, excluding the engine's overhead. */
-  readonly bytes: number;
-  /** Number of requests in progress. */
-  readonly openRequests: number;
   /** Request counts and latencies. */
   readonly requests: RequestsStatus;
-  /** CPU time used by the whole process. */
-  readonly cpuMs: number;
-  /** Resident memory of the whole process. */
-  readonly residentBytes: number;
   /** Use of the node's memory budget. */
   readonly memory: MemoryStatus;
-  /** Number of hints stored for unavailable replicas, one per key and target. */
-  readonly hints: number;
   /** The replication lag to each other region. Empty in a cluster with at most one region. */
   readonly regionLag: readonly RegionLag[];
   /** Anti-entropy progress. */
@@ -174,7 +164,7 @@ export interface NodeStatus {
   /** The cluster-wide size of each bucket that has a size limit. */
   readonly buckets: readonly BucketUsageReport[];
   /** The size of the rows that the node stores of each unsharded bucket that has any. */
-  readonly unsharded: readonly { readonly bucket: string; readonly bytes: number }[];
+  readonly unsharded: readonly { readonly bucket: string; readonly bytes: Count }[];
   /** The journals that the node stores, with the lag of their named consumers. */
   readonly journals: readonly JournalReport[];
   /** The most recent partition transfers that this node received, or null if there were none. */
@@ -184,7 +174,7 @@ export interface NodeStatus {
   /** The addresses of the gateways, by protocol name. */
   readonly listeners: Readonly<Record<string, string>>;
   /** Number of native client connections. */
-  readonly clients: number;
+  readonly clients: Count;
   /** Activity of the `log` engine, or null for other engines. */
   readonly log: LogActivity | null;
   /** Time since the node started. */
@@ -198,13 +188,22 @@ export interface WorkReport {
   readonly hints: HintReport;
   readonly repair: RepairReport;
   readonly layout: LayoutReport;
-  /** The partitions that the node has verified with all other replicas, and the time since. */
-  readonly verified: readonly (readonly [partition: number, ageMs: number])[];
-  /** The partitions that the member holds, except empty ones. */
-  readonly sizes: readonly (readonly [partition: number, keys: number, bytes: number])[];
+  /**
+   * The partitions that the node has verified with all other replicas, and the time since.
+   * @maxItems PARTITION_COUNT_MAX
+   */
+  readonly verified: readonly (readonly [partition: Count, ageMs: Count])[];
+  /**
+   * The partitions that the member holds, except empty ones.
+   * @maxItems PARTITION_COUNT_MAX
+   */
+  readonly sizes: readonly (readonly [partition: Count, keys: Count, bytes: Count])[];
   /** The recent rate at which the member has stored the blocks of streams. */
-  readonly incomingBytesPerSecond: number;
-  /** For each bucket move, the member's rows in their old place, and the share that it has sent. */
+  readonly incomingBytesPerSecond: Count;
+  /**
+   * For each bucket move, the member's rows in their old place, and the share that it has sent.
+   * @maxItems UNLIMITED
+   */
   readonly bucketMoves: readonly (DataSize & { readonly bucket: string; readonly share: number })[];
 }
 

@@ -8,6 +8,7 @@ import { bucketOf, isOrdered, type Key, userKeyOf } from "../../model/ring/key.t
 import { nodeName, nodeOf } from "../../model/ring/node-id.ts";
 import { formatUserKey, isValidKey } from "../../model/ring/tuple.ts";
 import type { RequestClient } from "../../protocol/request-client.ts";
+import type { Count } from "../../base/count.ts";
 
 export interface KeyName {
   readonly bucket: string;
@@ -16,32 +17,42 @@ export interface KeyName {
 }
 
 export interface HotKey extends KeyName {
+  /** @minValue 0 */
   readonly readsPerSecond: number;
+  /** @minValue 0 */
   readonly writesPerSecond: number;
 }
 
 export interface LargeKey extends KeyName {
   /** The size of the stored rows, including the chunks of a collection. */
-  readonly bytes: number;
+  readonly bytes: Count;
 }
 
 /** Time that a slow request has spent on one thing. See `RequestTiming` for most of the causes. */
 export interface TimeSpent {
   /** `cpu` is the work of the receiving node just before it responded. */
   readonly cause: (typeof TIME_CAUSES)[number];
+  /** @minValue 0 */
   readonly ms: number;
-  /** The nodes that have caused it. It is empty if they are not known. */
+  /**
+   * The nodes that have caused it. It is empty if they are not known.
+   * @schema NODE_IDS
+   */
   readonly nodes: readonly string[];
 }
 
 export interface SlowRequest extends KeyName {
   /** The time of the response, in milliseconds since the Unix epoch. */
-  readonly time: number;
-  /** The node that has received the request from its client. */
+  readonly time: Count;
+  /**
+   * The node that has received the request from its client.
+   * @schema NODE_ID
+   */
   readonly node: string;
   readonly client: RequestClient;
   readonly operation: string;
   readonly outcome: string;
+  /** @minValue 0 */
   readonly elapsedMs: number;
   /** The parts of `elapsedMs`, with the longest first. */
   readonly spent: readonly TimeSpent[];
@@ -51,13 +62,16 @@ export interface SlowRequest extends KeyName {
 export interface MemberTopReport {
   readonly hotKeys: readonly HotKey[];
   readonly largeKeys: readonly LargeKey[];
-  /** The share of the rows that `largeKeys` covers. It is 1 after the first complete survey. */
+  /**
+   * The share of the rows that `largeKeys` covers. It is 1 after the first complete survey.
+   * @minValue 0
+   */
   readonly surveyedShare: number;
   /** The time since the start of the survey that has found `largeKeys`. */
-  readonly surveyAgeMs: number;
+  readonly surveyAgeMs: Count;
   readonly slowRequests: readonly SlowRequest[];
   /** The number of slow requests since the member started. */
-  readonly slowRequestCount: number;
+  readonly slowRequestCount: Count;
 }
 
 export interface TopReport extends MemberTopReport {

@@ -11,6 +11,7 @@
  */
 import type { AntiEntropyResult } from "./events.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Count } from "../../base/count.ts";
 
 export interface RepairCommand {
   readonly kind: "status" | "compare" | "list";
@@ -51,37 +52,40 @@ export const PAIR_STATES = [
 export type PairState = (typeof PAIR_STATES)[number];
 
 /** Pair counts by state. States without pairs are omitted. */
-export type PairCounts = Readonly<Partial<Record<PairState, number>>>;
+export type PairCounts = Readonly<Partial<Record<PairState, Count>>>;
 
 export interface PairStatus {
-  readonly partition: number;
+  readonly partition: Count;
   readonly peer: NodeId;
   readonly state: PairState;
   /** A comparison was requested and has not verified the pair yet. */
   readonly isPending: boolean;
   /** The time since the pair was last verified, or undefined if it has not been since this boot. */
-  readonly verifiedMs: number | undefined;
+  readonly verifiedMs: Count | undefined;
 }
 
 export interface RepairReport {
   /** The node's generation. Pending comparisons are lost when it changes, that is, on a restart. */
-  readonly generation: number;
-  readonly pairs: number;
+  readonly generation: Count;
+  readonly pairs: Count;
   /** Pairs verified since this boot. `oldestMs` is the age of the oldest of these verifications. */
-  readonly verified: number;
-  readonly oldestMs: number | undefined;
+  readonly verified: Count;
+  readonly oldestMs: Count | undefined;
   /** Pairs that were requested and are not verified yet, by state. */
   readonly pending: PairCounts;
   /** The estimated time remaining, or undefined if there is no estimate yet. */
-  readonly etaMs: number | undefined;
+  readonly etaMs: Count | undefined;
   /** Keys transferred since this boot by the rounds that this node initiated for these pairs. */
-  readonly keysMoved: number;
+  readonly keysMoved: Count;
   /** The transferred keys that changed nothing on either side. */
-  readonly keysUnchanged: number;
-  /** The result of `list`, in ascending partition order. */
+  readonly keysUnchanged: Count;
+  /**
+   * The result of `list`, in ascending partition order.
+   * @maxItems PAIRS_PER_PAGE_MAX
+   */
   readonly pairStatuses: readonly PairStatus[];
   /** The `from` of the next page, or undefined on the last page. */
-  readonly next: number | undefined;
+  readonly next: Count | undefined;
 }
 
 /** The maximum number of pairs in one response. */

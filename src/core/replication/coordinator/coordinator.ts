@@ -17,7 +17,7 @@ import type { SipKey } from "../../base/hashes/siphash.ts";
 import type { WallTime } from "../../base/wall-time.ts";
 import { type CommandCall, NAMED_PARTS_MAX } from "../../commands/command.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
-import { openContext } from "../../model/causality/sealed-context.ts";
+import { CONTEXT_ENTRIES_MAX, openContext } from "../../model/causality/sealed-context.ts";
 import { Fallbacks } from "../../model/ring/fallbacks.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -1046,12 +1046,11 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
 
   #openContext(request: ClientRequest): CausalContext | Failed | undefined {
     if (request.context.length === 0) return undefined;
-    const { vectorEntriesMax } = this.config;
-    const context = openContext(this.secret, request.key, request.context, vectorEntriesMax);
+    const context = openContext(this.secret, request.key, request.context, CONTEXT_ENTRIES_MAX);
     if (context !== undefined) return context;
     const detail =
       "the context was not issued by this cluster for this key, or has more than " +
-      `${vectorEntriesMax} entries`;
+      `${CONTEXT_ENTRIES_MAX} entries`;
     return failed("CONTEXT_INVALID", detail);
   }
 

@@ -123,7 +123,6 @@ export class SilentPeers implements SilenceWatch {
       this.#verdictAt = now;
       peer.isBack = false;
       liveness.setSilent(node, true);
-      this.#env.effects.emit({ kind: "peer-silent", peer: node });
     }
     notify(now, peer);
   }

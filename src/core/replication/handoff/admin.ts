@@ -8,6 +8,7 @@
  * Every command returns the list immediately, so a caller polls to follow a delivery or a drop.
  */
 import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Count } from "../../base/count.ts";
 
 export type HintCommand =
   | { readonly kind: "list" }
@@ -25,14 +26,14 @@ export type HintState = (typeof HINT_STATES)[number];
 /** The hints stored for one target. */
 export interface TargetHints {
   readonly target: NodeId;
-  readonly keys: number;
+  readonly keys: Count;
   /** The total size of the keys and records. */
-  readonly bytes: number;
+  readonly bytes: Count;
   readonly state: HintState;
   /** How long the target has been unreachable during this boot, or undefined if it is reachable. */
-  readonly downMs: number | undefined;
+  readonly downMs: Count | undefined;
   /** The hints that the target acknowledged in about the last second. */
-  readonly rowsPerSecond: number;
+  readonly rowsPerSecond: Count;
 }
 
 export interface HintReport {

@@ -15,7 +15,7 @@ import {
 
 /** The codes with which a fault may fail a request that then has no effect. */
 const WITHOUT_EFFECT = new Set([
-  ...["QUORUM_NOT_MET", "UNAVAILABLE", "OVERLOADED", "DISK_FULL", "NOT_OWNER", "STALE_EPOCH"],
+  ...["QUORUM_NOT_MET", "UNAVAILABLE", "OVERLOADED", "DISK_FULL", "NOT_OWNER"],
   ...["TIMED_OUT", "CONFLICT", "INDEX_NOT_READY"],
 ]);
 const EXAMPLES_MAX = 20;

@@ -12,21 +12,22 @@ import { movement } from "../placement/placement.ts";
 import { inRegion, type Region, regionsOf } from "../regions.ts";
 import { type StepRisk, stepRisks } from "./step-risks.ts";
 import { zonesOf } from "../placement/zones.ts";
+import type { Count } from "../../../base/count.ts";
 
 export interface DataSize {
   /** Tombstones and the chunks of large collections count as keys too. */
-  readonly keys: number;
-  readonly bytes: number;
+  readonly keys: Count;
+  readonly bytes: Count;
 }
 
 export interface PlannedNode {
   readonly id: NodeId;
   /** The number of partitions that the node owns before and after the change. */
-  readonly before: number;
-  readonly after: number;
+  readonly before: Count;
+  readonly after: Count;
   /** The number of partitions that the node must fetch. `lost` counts those that it gives up. */
-  readonly gained: number;
-  readonly lost: number;
+  readonly gained: Count;
+  readonly lost: Count;
   /** The size of the partitions that the node must fetch. */
   readonly incomingBytes: number;
 }
@@ -35,8 +36,8 @@ export interface PlanReport {
   /** All nodes that are members before or after the change, sorted by id. */
   readonly nodes: readonly PlannedNode[];
   /** The number of partitions to fetch, summed over all nodes. `movedMin` is its lower bound. */
-  readonly moved: number;
-  readonly movedMin: number;
+  readonly moved: Count;
+  readonly movedMin: Count;
   readonly movedBytes: number;
   readonly movedKeys: number;
   /** The largest weighted load divided by the mean. 1 is perfectly even. */

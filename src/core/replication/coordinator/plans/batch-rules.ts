@@ -1,6 +1,6 @@
 /** Validates the atomic batch of a request, before any of its keys is read. */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
-import { openContext } from "../../../model/causality/sealed-context.ts";
+import { CONTEXT_ENTRIES_MAX, openContext } from "../../../model/causality/sealed-context.ts";
 import type { CommandCall } from "../../../commands/command.ts";
 import { TTL_MS_MAX } from "../../../model/ring/catalogue.ts";
 import { ENTRY_BYTES_MAX } from "../../../model/ring/index-entry.ts";
@@ -149,7 +149,7 @@ function openItem(
   if (ownTtlMs > TTL_MS_MAX) return invalid(`ttlMs must be at most ${TTL_MS_MAX}`);
   if (operation !== "put" && ownTtlMs > 0) return invalid("ttlMs applies only to a put");
   if (operation === "mutate" && sealed.length > 0) return invalid("a mutation has no context");
-  const context = openContext(env.secret, key, sealed, env.config.vectorEntriesMax);
+  const context = openContext(env.secret, key, sealed, CONTEXT_ENTRIES_MAX);
   if (context === undefined && sealed.length > 0) {
     const detail = "the context was not issued by this cluster for this key, or is too large";
     return failed("CONTEXT_INVALID", detail);
