@@ -30,7 +30,7 @@ const SLOWEST = [/^test\/long\/docs\//, /^test\/simulation\/(injected-bugs|seeds
 /** These run one by one at the end, because a node that other tests stall counts as failed. */
 const EXCLUSIVE = /^test\/\w+\/linearizability\/(exactly-once|racing-writes|rolling-restart)\b/;
 /** The files that share one process with the rest of their folder. */
-const SHARED = /^(src|scripts|test\/quick\/(replication|simulator)|test\/simulation)\//;
+const SHARED = /^(src|scripts|test\/quick\/(chaos|replication|simulator)|test\/simulation)\//;
 
 const FILE_TIMEOUT_MS = 600_000;
 /** In CI, the simulation suite has the lowest priority while the other suites run. */
@@ -57,7 +57,7 @@ interface Job {
 const { values, positionals } = parseArgs({
   options: {
     suite: { type: "string" },
-    seeds: { type: "string", default: "200" },
+    seeds: { type: "string" },
     "first-seed": { type: "string", default: "1" },
     verbose: { type: "boolean", default: false },
   },
@@ -76,7 +76,7 @@ if (!/^\d+$/.test(firstSeed)) {
 }
 if (firstSeed !== values["first-seed"]) print(`To repeat this run, pass --first-seed ${firstSeed}`);
 process.env["GRAMME_TEST_FIRST_SEED"] = firstSeed;
-process.env["GRAMME_TEST_SEEDS"] = values.seeds;
+if (values.seeds !== undefined) process.env["GRAMME_TEST_SEEDS"] = values.seeds;
 
 const entryFolder = mkdtempSync(join(tmpdir(), "gramme-tests-"));
 process.on("exit", () => rmSync(entryFolder, { recursive: true, force: true }));
@@ -141,7 +141,7 @@ async function runJob(job: Job): Promise<void> {
   const stream = run({
     files: [job.file],
     signal: stop.signal,
-    timeout: timeoutMs + Number(values.seeds) * SEED_TIMEOUT_MS,
+    timeout: timeoutMs + Number(values.seeds ?? 200) * SEED_TIMEOUT_MS,
   });
   let output = "";
   stream.on("test:stdout", ({ message }) => (output += message));

@@ -24,6 +24,7 @@ import {
 } from "../request/scripted-backend.fixture.ts";
 import { type CommandCall, callOf } from "../../core/commands/command.ts";
 import { REPLACE_SIGNATURE, CLEAR_SIGNATURE } from "../../core/commands/signatures.ts";
+import { DEADLINE_MS_DEFAULT } from "../../core/retry/retries.ts";
 
 const JOINED = resolver<string>("joined", (siblings) => siblings.toSorted().join("+"));
 
@@ -300,8 +301,14 @@ test("update: resends after OUTCOME_UNKNOWN, without calling the function again"
   assert.equal(backend.requests.length, 4);
 });
 
-test("transaction: a lost response is OUTCOME_UNKNOWN only if it has written something", async () => {
-  const { bucket } = createBucket(({ operation }) => (operation === "get" ? NOT_FOUND : UNKNOWN));
+test("transaction: a lost response is OUTCOME_UNKNOWN only if it has written something", async (t) => {
+  let now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  const { bucket } = createBucket(({ operation }) => {
+    if (operation === "get") return NOT_FOUND;
+    now += DEADLINE_MS_DEFAULT;
+    return UNKNOWN;
+  });
   let runs = 0;
   const writing = bucket.transaction(async (tx) => tx.put("k", `${await tx.get("k")} ${++runs}`));
   await assert.rejects(writing, { code: "OUTCOME_UNKNOWN", retryable: false });

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { ByteReader, bytesEqual, ByteWriter } from "./bytes.ts";
 import { Random } from "./random.ts";
+import { scaled } from "./sweep-size.fixture.ts";
 
 const MAX = Number.MAX_SAFE_INTEGER;
 
@@ -70,7 +71,7 @@ test("varint: the reader rejects non-minimal encodings and values above 2^53 - 1
 
 test("varint: any accepted input re-encodes to the same bytes", () => {
   const random = new Random("varint");
-  for (let round = 0; round < 50_000; round++) {
+  for (let round = 0; round < scaled(50_000); round++) {
     const bytes = Uint8Array.from({ length: 9 }, () =>
       random.chance(0.5) ? random.integer(256) : random.pick([0, 1, 0x0f, 0x10, 0x7f, 0x80, 0xff]),
     );
@@ -160,7 +161,7 @@ test("reader: stays failed and returns zero or empty values after a failure", ()
 test("reader: never throws or leaves its range for any sequence of reads", () => {
   const random = new Random("reader");
   const reads = ["u8", "u16", "u32", "i32", "u64", "varint", "blob", "binary"] as const;
-  for (let round = 0; round < 20_000; round++) {
+  for (let round = 0; round < scaled(20_000); round++) {
     const bytes = Uint8Array.from({ length: random.integer(24) }, () => random.integer(256));
     const start = random.between(0, bytes.length);
     const end = random.between(start, bytes.length);

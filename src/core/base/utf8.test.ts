@@ -9,6 +9,7 @@ import {
   utf8Decode,
   utf8Encode,
 } from "./utf8.ts";
+import { scaled } from "./sweep-size.fixture.ts";
 
 const encoder = new TextEncoder();
 const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -50,7 +51,7 @@ test("utf8: encodes any text like TextEncoder", () => {
     fc.property(anyText, (text) => {
       assert.deepEqual(utf8Encode(text), encoder.encode(text));
     }),
-    { numRuns: 3000 },
+    { numRuns: scaled(3000) },
   );
 });
 
@@ -62,7 +63,7 @@ test("utf8: decodes or rejects any bytes like TextDecoder", () => {
       assert.equal(utf8Decode(framed, margin, margin + bytes.length), decodeStrictly(bytes));
       assert.equal(fromBinary(bytesToBinary(bytes)), lenient.decode(bytes));
     }),
-    { numRuns: 10_000 },
+    { numRuns: scaled(10_000) },
   );
 });
 

@@ -5,6 +5,7 @@ import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { Key } from "../model/ring/key.ts";
 import { checkKey, keyOf } from "../model/ring/key.ts";
 import { readKey, writeKey } from "./key-codec.ts";
+import { scaled } from "../base/sweep-size.fixture.ts";
 
 /** Returns the key that `readKey` decodes from these bytes, or undefined. */
 function readBack(text: string): Key | undefined {
@@ -36,7 +37,7 @@ test("key codec: readKey accepts exactly the keys that checkKey accepts", () => 
   );
   fc.assert(
     fc.property(text, (each) => assert.equal(readBack(each), byDefinition(each))),
-    { numRuns: 3_000 },
+    { numRuns: scaled(3_000) },
   );
 });
 

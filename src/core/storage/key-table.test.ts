@@ -6,6 +6,7 @@ import { keyOf } from "../model/ring/key.ts";
 import { NO_POSITION } from "./hash-table.ts";
 import { KeyArena } from "./key-arena.ts";
 import { FIRST_POSITION, KeyTable, NO_KEY_ID } from "./key-table.ts";
+import { scaled } from "../base/sweep-size.fixture.ts";
 
 function keysOf(table: KeyTable, partition: number, limit: number): Key[] {
   const visited: Key[] = [];
@@ -75,7 +76,7 @@ test("key table: matches a Map while keys of many lengths are added and removed"
 });
 
 test("key table: a walk visits each stable key once while other keys are added and removed", () => {
-  for (let seed = 0; seed < 30; seed++) {
+  for (let seed = 0; seed < scaled(30, 6); seed++) {
     const random = new Random(`walk ${seed}`);
     const table = new KeyTable({ high: seed, low: 3 });
     const others: Key[] = [];

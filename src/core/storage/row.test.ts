@@ -6,6 +6,7 @@ import { EMPTY_RECORD, putDelta, CausalRecord, REGISTER } from "../model/causali
 import { digestOf, encodeRecord } from "../model/causality/record-codec.ts";
 import { Random } from "../base/random.ts";
 import { decodeRow, encodeRow, recordBytesOf, rowDigest, wrapRecord } from "./row.ts";
+import { scaled } from "../base/sweep-size.fixture.ts";
 
 const A = { high: 1, low: -2, epoch: 3 };
 const RECORDS = [
@@ -46,7 +47,7 @@ test("row: malformed bytes are rejected and never cause an exception", () => {
       assert.equal(decodeRow(row.slice(0, length)), undefined);
     }
   }
-  for (let round = 0; round < 20_000; round++) {
+  for (let round = 0; round < scaled(20_000); round++) {
     const bytes = random.pick(rows).slice(0, random.integer(60));
     for (let count = random.integer(4); count > 0 && bytes.length > 0; count--) {
       bytes[random.integer(bytes.length)] = random.pick([0, 1, 0x7f, 0x80, 0xff]);

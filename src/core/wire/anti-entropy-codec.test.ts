@@ -7,8 +7,8 @@ import { ROUND_REJECT_REASONS, PAGE_KEYS_MAX } from "../replication/anti-entropy
 import { keyOf } from "../model/ring/key.ts";
 import { LEAVES } from "../storage/merkle-shape.ts";
 import { ANTI_ENTROPY_MESSAGES } from "./anti-entropy-codec.ts";
+import { INPUTS } from "./mutator.fixture.ts";
 
-const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 200_000);
 const MARGIN = 16;
 
 const key = keyOf("b", "k");

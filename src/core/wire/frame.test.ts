@@ -11,6 +11,7 @@ import {
   FrameReader,
   HANDSHAKE_FRAME_BYTES_MAX,
 } from "./frame.ts";
+import { scaled } from "../base/sweep-size.fixture.ts";
 
 const MEBIBYTE = 1024 * 1024;
 
@@ -92,7 +93,7 @@ test("frame reader: passes plain Uint8Arrays even when the input is a Buffer", (
 });
 
 test("frame reader: yields the same frames for any chunking", () => {
-  for (let seed = 0; seed < 1_000; seed++) {
+  for (let seed = 0; seed < scaled(1_000); seed++) {
     const random = new Random(seed);
     const limit = random.pick([8, 60, 1_500]);
     const stream = randomStream(random, limit + random.integer(2));
@@ -197,10 +198,11 @@ test("frame reader: reassembles a large frame from small pieces in linear time",
   reader.push(Uint8Array.of(1, 0, 0, 0), onFrame);
   // Linear time is a fraction of a second. Copying the buffer for each piece would take many
   // minutes.
-  const giveUpAt = performance.now() + 20_000;
+  const before = process.cpuUsage();
   for (let sent = 0; sent < length; sent += piece.length) {
     reader.push(piece, onFrame);
-    if (sent % MEBIBYTE === 0) assert.ok(performance.now() < giveUpAt, `slow at ${sent} bytes`);
+    if (sent % MEBIBYTE !== 0) continue;
+    assert.ok(process.cpuUsage(before).user < 20_000_000, `slow at ${sent} bytes`);
   }
   assert.equal(bodyBytes, length - 1);
 });

@@ -1,7 +1,8 @@
 /** Generates deterministic fuzzer inputs. A longer run starts with the inputs of a shorter one. */
 import type { Random } from "../base/random.ts";
+import { scaled } from "../base/sweep-size.fixture.ts";
 
-export const INPUTS: number = Number(process.env["GRAMME_FUZZ"] ?? 200_000);
+export const INPUTS: number = Number(process.env["GRAMME_FUZZ"] ?? scaled(200_000));
 /** Each input is surrounded by this many bytes, which a decoder must not read. */
 export const MARGIN = 64;
 const BODY_BYTES_MAX = 1_024;

@@ -7,6 +7,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { Random } from "../base/random.ts";
+import { INPUTS } from "./mutator.fixture.ts";
 
 export interface PayloadCodec<Message> {
   /** The name of the fixture file. */
@@ -18,7 +19,6 @@ export interface PayloadCodec<Message> {
   readonly bytesOf: (message: Message) => number;
 }
 
-const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 100_000);
 const FIXTURES = new URL("../../../src/core/wire/fixtures/", import.meta.url);
 /** The length and kind of the frame. */
 const FRAME_HEAD_BYTES = 5;

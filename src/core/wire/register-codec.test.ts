@@ -7,8 +7,8 @@ import { Random } from "../base/random.ts";
 import type { PaxosMessage } from "../consensus/paxos/messages.ts";
 import { VOTE_REJECTION_REASONS } from "../consensus/paxos/messages.ts";
 import { readRegister, writeRegister } from "./register-codec.ts";
+import { INPUTS } from "./mutator.fixture.ts";
 
-const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 200_000);
 const MARGIN = 16;
 
 const id = 2 ** 48 + 3;

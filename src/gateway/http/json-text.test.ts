@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { isJson, rawFields, RawJson, stringify, VALUE_DEPTH_MAX } from "./json-text.ts";
+import { scaled } from "../../core/base/sweep-size.fixture.ts";
 
 function parses(text: string): boolean {
   try {
@@ -19,7 +20,7 @@ test("json text: the check agrees with JSON.parse on valid and on damaged docume
     const text = json.slice(0, at) + added + json.slice(at + cut);
     return isJson(json) && isJson(text) === parses(text);
   });
-  fc.assert(agrees, { numRuns: 3_000, seed: 1 });
+  fc.assert(agrees, { numRuns: scaled(3_000), seed: 1 });
 });
 
 test("json text: a value that is nested too deeply does not count as JSON", () => {

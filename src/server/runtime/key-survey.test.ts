@@ -36,7 +36,9 @@ test("key survey: under load, it reads for a short burst and then waits for its 
   };
   const surveys = new KeySurveys(node);
   // The timers of a survey do not keep the process alive.
-  await Promise.all([surveys.largeKeys(1), sleep(150)]);
+  const keepAlive = setInterval(() => {}, 1_000);
+  t.after(() => clearInterval(keepAlive));
+  await surveys.largeKeys(1);
   while (pages < 11) await sleep(5);
   const { largeKeys, surveyedShare } = await surveys.largeKeys(1);
   node.rows = undefined;

@@ -151,7 +151,7 @@ test("connect", async () => {
   };
   assert.equal(typeof documented, "function");
   const cluster = await startCluster();
-  await using remote = await connect(cluster.addresses, { requestTimeoutMs: 500 });
+  await using remote = await connect(cluster.addresses, { requestTimeoutMs: 10_000 });
   await remote.put("k", 1);
   assert.equal(await cluster.stores[0]!.get("k"), 1);
   await cluster.close();

@@ -9,6 +9,7 @@ import type { Store } from "gramme";
 import { connect } from "gramme/client";
 import type { Cluster } from "../../support/clusters/api-cluster.ts";
 import { startCluster } from "../../support/clusters/api-cluster.ts";
+import { DEADLINE_MS_DEFAULT } from "#src/core/retry/retries.ts";
 
 let cluster: Cluster;
 
@@ -368,7 +369,7 @@ test("requests succeed after a member is lost, except writes to all replicas", a
     assert.equal(await client.get("k"), "before");
     await client.put("k", "after");
     assert.equal(await lost.stores[0]!.get("k"), "after");
-    await assert.rejects(client.put("k", "all", { w: "all" }), (error) => {
+    await assert.rejects(client.put("k", "all", { w: "all", retries: 0 }), (error) => {
       assert.ok(GrammeError.is(error), String(error));
       assert.ok(["QUORUM_NOT_MET", "OUTCOME_UNKNOWN"].includes(error.code), error.code);
       return true;
@@ -392,6 +393,6 @@ test("a read fails quickly with UNAVAILABLE when all nodes are down", async () =
     code: "UNAVAILABLE",
     retryable: true,
   });
-  assert.ok(performance.now() - startedAt < 2_000);
+  assert.ok(performance.now() - startedAt < DEADLINE_MS_DEFAULT / 2);
   await client.close();
 });

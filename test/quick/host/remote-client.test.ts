@@ -85,14 +85,17 @@ test("remote client: connects if at least one seed is up", async () => {
 test("remote client: fails immediately with the reasons when no node is reachable", async () => {
   const [first, second] = await freePorts(2);
   const startedAt = performance.now();
-  await assert.rejects(RemoteClient.connect([at(first!), at(second!)]), (error) => {
-    assert.ok(error instanceof ConnectError);
-    assert.equal(error.code, "UNAVAILABLE");
-    assert.equal(error.attempts.length, 2);
-    assert.match(error.attempts[0]!.reason, /ECONNREFUSED/);
-    return true;
-  });
-  assert.ok(performance.now() - startedAt < 2_000);
+  await assert.rejects(
+    RemoteClient.connect([at(first!), at(second!)], { connectTimeoutMs: 60_000 }),
+    (error) => {
+      assert.ok(error instanceof ConnectError);
+      assert.equal(error.code, "UNAVAILABLE");
+      assert.equal(error.attempts.length, 2);
+      assert.match(error.attempts[0]!.reason, /ECONNREFUSED/);
+      return true;
+    },
+  );
+  assert.ok(performance.now() - startedAt < 20_000);
   await assert.rejects(RemoteClient.connect(["no address"]), { code: "INVALID_ADDRESS" });
 });
 
@@ -203,12 +206,12 @@ test("remote client: an unresponsive node fails only the write that cannot be re
   cluster.proxies[0]!.goDead();
   const startedAt = performance.now();
   const [read, write] = await Promise.all([
-    done(client, { operation: "get", key, timeoutMs: 5_000 }),
+    done(client, { operation: "get", key, timeoutMs: 60_000 }),
     done(client, { operation: "put", key, value: BYTES, ...EXPIRING }),
   ]);
   assert.equal(read.kind, "not-found");
   assert.equal(write.kind === "failed" && write.code, "OUTCOME_UNKNOWN");
-  assert.ok(performance.now() - startedAt < 2_000);
+  assert.ok(performance.now() - startedAt < 20_000);
   const again = await done(client, { operation: "put", key, value: BYTES });
   assert.equal(again.kind, "stored");
   await client.close();

@@ -36,7 +36,7 @@ const nodeFiles: Record<string, Files> = {
   n1: ours.make("node", "n1"),
   n2: ours.make("node", "n2"),
 };
-const QUICK = { connectTimeoutMs: 2_000 };
+const PATIENT = { connectTimeoutMs: 20_000 };
 
 after(() => ours.remove());
 
@@ -48,7 +48,7 @@ interface ObservedNode {
 async function started(settings: NodeSettings): Promise<ObservedNode> {
   const events: NodeEvent[] = [];
   const node = await startNode(
-    { limits: QUICK_LIMITS, ...settings },
+    { limits: { ...QUICK_LIMITS, handshakeTimeoutMs: 5_000 }, ...settings },
     { onEvent: (event) => events.push(event) },
   );
   return { node, events };
@@ -73,7 +73,7 @@ async function pair(
 test("tls: nodes and clients with certificates from the same CA can connect", async () => {
   const [one, two] = await pair([nodeFiles["n1"], nodeFiles["n2"]]);
   assert.equal(await waitForPeers(one.node, 5_000), true);
-  const store = await connect([one.node.address], { tls: app, ...QUICK });
+  const store = await connect([one.node.address], { tls: app, ...PATIENT });
   await store.bucket("default", text).put("key", "value", { w: "all" });
   await store.close();
   const other = await open({ cluster: [two.node.address], tls: nodeFiles["n1"]! });
@@ -113,7 +113,10 @@ test("tls: a missing or untrusted certificate is rejected, and both sides report
     [undefined, /NOT_SECURE: this node requires TLS/],
   ] as const;
   for (const [tls, expectedError] of rejected) {
-    await assert.rejects(connect([node.address], { ...QUICK, ...(tls && { tls }) }), expectedError);
+    await assert.rejects(
+      connect([node.address], { ...PATIENT, ...(tls && { tls }) }),
+      expectedError,
+    );
   }
   const reasons = events.flatMap((event) =>
     event.kind === "connection-rejected" ? [event.code] : [],
@@ -157,7 +160,7 @@ test("tls: session resumption does not bypass the certificate check", async () =
 test("tls: both sides report a TLS client on a plaintext port", async () => {
   const { node, events } = await alone(undefined);
   await assert.rejects(
-    connect([node.address], { tls: app, ...QUICK }),
+    connect([node.address], { tls: app, ...PATIENT }),
     /the other side does not use TLS/,
   );
   const isTlsMismatch = (event: NodeEvent): boolean =>
@@ -168,7 +171,7 @@ test("tls: both sides report a TLS client on a plaintext port", async () => {
 
 test("tls: clients: any accepts clients without a certificate, but not nodes", async () => {
   const { node } = await alone({ clients: "any" });
-  const store = await connect([node.address], { tls: { ca: ours.ca }, ...QUICK });
+  const store = await connect([node.address], { tls: { ca: ours.ca }, ...PATIENT });
   await store.bucket("default", text).put("key", "value");
   await store.close();
   const rejection = await handshakeAs(node, { ca: ours.ca }, "n2");
@@ -195,7 +198,7 @@ test("tls: a client rejects a node that presents another node's certificate", as
   const security = new TlsSecurity(new Credentials(ours.make("node", "n3")), {});
   const fake = await FakeNode.start(() => undefined, "n1", security);
   const expectedError = /WRONG_CERTIFICATE: n1 needs .* presented one for gramme:gramme\/node\/n3/;
-  await assert.rejects(connect([fake.address], { tls: app, ...QUICK }), expectedError);
+  await assert.rejects(connect([fake.address], { tls: app, ...PATIENT }), expectedError);
   assert.deepEqual(fake.received, []);
   await fake.stop();
 });
@@ -204,7 +207,7 @@ test("tls: a client certificate is not valid for a server", async () => {
   const server = createServer({ cert: readFileSync(app.cert), key: readFileSync(app.key) });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const { port } = server.address() as AddressInfo;
-  await assert.rejects(connect([at(port)], { tls: app, ...QUICK }), /is not valid for a server/);
+  await assert.rejects(connect([at(port)], { tls: app, ...PATIENT }), /is not valid for a server/);
   server.close();
 });
 
@@ -239,7 +242,7 @@ test("tls: both CAs are trusted during a CA rotation", async () => {
   writeFileSync(ca, readFileSync(ours.ca, "utf8") + readFileSync(others.ca, "utf8"));
   const { node } = await alone({ ca });
   for (const files of [app, others.make("client", "app")]) {
-    const store = await connect([node.address], { tls: { ...files, ca }, ...QUICK });
+    const store = await connect([node.address], { tls: { ...files, ca }, ...PATIENT });
     await store.close();
   }
   await node.stop();

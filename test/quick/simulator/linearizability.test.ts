@@ -7,6 +7,7 @@ import type {
   RegisterState,
 } from "../../support/simulator/checks/linearizability.ts";
 import { checkLinearizability } from "../../support/simulator/checks/linearizability.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 const STEPS_MAX = 10_000;
 
@@ -174,7 +175,7 @@ test("linearizability: matches brute force for random histories with unknown out
     if (random.chance(0.3)) return write(value, ...at);
     return swap(random.pick(values), value, at.length === 1 || random.chance(0.6), ...at);
   };
-  for (let run = 0; run < 20_000; run++) {
+  for (let run = 0; run < scaled(20_000); run++) {
     const values = [undefined, "a", "b", "c", "d"].slice(0, random.between(2, 5));
     const history = Array.from({ length: random.between(4, 6) }, () => drawEvent(values));
     const verdict = checkLinearizability(history, STEPS_MAX);
@@ -182,7 +183,7 @@ test("linearizability: matches brute force for random histories with unknown out
     if (verdict !== checkByBruteForce(history)) assert.fail(JSON.stringify(history));
   }
   assert.equal(counts.undecided, 0);
-  assert.ok(Math.min(counts.linearizable, counts.violated) > 5_000, JSON.stringify(counts));
+  assert.ok(Math.min(counts.linearizable, counts.violated) > scaled(5_000), JSON.stringify(counts));
 });
 
 test("linearizability: decides a history with many unobserved unknown outcomes", () => {

@@ -25,6 +25,7 @@ import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { patchMethod, type Undo } from "../../support/simulator/bugs/patch.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
+import { IS_FULL_SWEEP } from "#src/core/base/sweep-size.fixture.ts";
 
 const STEP = { kind: "add", name: "", amount: 1, arithmetic: "integer" } as const;
 const INCREMENT: SimulatedCommand = { kind: "mutate", key: "k", type: "text", steps: [STEP] };
@@ -173,9 +174,12 @@ function withBug<T>(undo: Undo, run: () => T): T {
   }
 }
 
+/** A short sweep has a long and a short fault of the leader, among three and five nodes. */
+const FAULT_SEEDS = IS_FULL_SWEEP ? [0, 1, 2, 3, 4, 5, 6, 7, 8, 9] : [2, 5];
+
 for (const fault of Object.keys(FAULTS)) {
   testModes(`no call fails, waits long or acts twice if a node ${fault}`, (mode) => {
-    for (let seed = 0; seed < 10; seed++) {
+    for (const seed of FAULT_SEEDS) {
       const longestMs = longestCallOf(mode, fault, seed < 5 ? 3 : 5, seed);
       // Unlike TCP, the simulated network does not repeat what a short partition has dropped.
       const isShort = seed % 4 < (mode === "linearizable" ? 1 : 3);
@@ -381,7 +385,7 @@ test("exactly once: a call stays fenced after its partition has moved", () => {
 });
 
 testModes("a node whose links stall does not become a second coordinator", (mode) => {
-  for (let seed = 0; seed < 9; seed++) {
+  for (let seed = 0; seed < (IS_FULL_SWEEP ? 9 : 3); seed++) {
     const cluster = started(mode, { seed });
     const { sim, replicas } = cluster;
     const [victim, ms] = [replicas[seed % 3]!, 700 - 60 * seed];

@@ -17,6 +17,7 @@ import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { patchMethod } from "../../support/simulator/bugs/patch.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 const KEYS = ["a", "b", "c"];
 /** Each put is this far from the others, so that increments never make two values equal. */
@@ -129,13 +130,13 @@ function growAndShrink(sim: Simulation): void {
 for (const mode of ["overwrite", "linearizable"] as const) {
   for (const nodes of [3, 5]) {
     test(`handover: a rolling restart of ${nodes} nodes changes no reply in mode ${mode}`, () => {
-      for (const [seed, delayMs] of [1, 2, 5, 20].entries()) {
+      for (const [seed, delayMs] of [1, 2, 5, 20].slice(0, scaled(4)).entries()) {
         assert.deepEqual(problemsOf({ seed, mode, nodes, delayMs }, restartEach), []);
       }
     });
 
     test(`handover: a late connection among ${nodes} nodes changes no reply in mode ${mode}`, () => {
-      for (const [seed, lateMs] of [700, 700, 2_000, 2_000].entries()) {
+      for (const [seed, lateMs] of [700, 700, 2_000, 2_000].slice(0, scaled(4)).entries()) {
         const problems = problemsOf({ seed, mode, nodes, delayMs: 5 }, (sim, stopped) => {
           restartEach(sim, stopped, lateMs);
         });
@@ -145,7 +146,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
   }
 
   test(`handover: adding and removing nodes changes no reply in mode ${mode}`, () => {
-    for (const seed of [1, 2]) {
+    for (let seed = 1; seed <= scaled(2); seed++) {
       const setup = { seed, mode, nodes: 5, members: 3, delayMs: 5 };
       assert.deepEqual(problemsOf(setup, growAndShrink), []);
     }

@@ -1,14 +1,15 @@
 /**
  * Checks membership invariants on randomized runs, and that each invariant detects its injected
- * bugs. `npm test -- membership --seeds 1000` runs five times as many seeds.
+ * bugs.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MEMBER_BUGS } from "./member-bugs.ts";
 import type { MemberBug } from "./member-bugs.ts";
 import { runMemberScenario } from "./member-scenario.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
-const SEEDS = Math.ceil(Number(process.env["GRAMME_TEST_SEEDS"] ?? 200) / 5);
+const SEEDS = scaled(40);
 /** The rarest bug appears in one run out of ten. */
 const BUG_SEEDS_MAX = 30;
 

@@ -10,6 +10,7 @@ import { SYNC_BYTES_MAX } from "#src/core/cluster/membership/messages.ts";
 import { MEMBERSHIP_MESSAGES } from "#src/core/wire/membership-codec.ts";
 import type { MemberClusterOptions, ObservedEvent } from "./member-cluster.ts";
 import { MemberCluster } from "./member-cluster.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 function warm(options: MemberClusterOptions): MemberCluster {
   const cluster = new MemberCluster(options);
@@ -56,7 +57,7 @@ for (const [count, firstMs, allMs] of [
   [64, 14_000, 15_000],
 ] as const) {
   test(`all ${count} members detect a crash within ${allMs / 1_000} s`, () => {
-    for (let seed = 1; seed <= 10; seed++) {
+    for (let seed = 1; seed <= scaled(10); seed++) {
       const cluster = warm({ seed, count });
       const observed = record(cluster);
       const { now } = cluster;
@@ -96,7 +97,7 @@ for (const [count, seeds] of [
   [64, 4],
 ] as const) {
   test(`a two-second stall causes no false death among ${count} members`, () => {
-    for (let seed = 1; seed <= seeds; seed++) {
+    for (let seed = 1; seed <= scaled(seeds); seed++) {
       const cluster = warm({ seed, count });
       const observed = record(cluster);
       cluster.runFor(seed * 97);
@@ -109,7 +110,7 @@ for (const [count, seeds] of [
 }
 
 test("a node recovers from a 20 s stall without suspecting other members", () => {
-  for (let seed = 1; seed <= 20; seed++) {
+  for (let seed = 1; seed <= scaled(20); seed++) {
     const cluster = warm({ seed, count: 5 });
     cluster.runFor(seed * 71);
     const observed = record(cluster);

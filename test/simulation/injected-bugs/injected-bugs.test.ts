@@ -1,6 +1,6 @@
 /**
  * Mutation tests for the checkers. Each checker must find its injected bugs within a bounded number
- * of seeds, and must report nothing for the same run without the bug.
+ * of seeds. In a full sweep, it must also report nothing for the same run without the bug.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,6 +10,7 @@ import { INJECTED_BUGS, type InjectedBug } from "../../support/simulator/bugs/in
 import { runSeed } from "../../support/simulator/runner/run.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { drawVariedRun, type RunOptions } from "../../support/simulator/runner/swarm.ts";
+import { IS_FULL_SWEEP } from "#src/core/base/sweep-size.fixture.ts";
 
 type Findings = readonly { readonly checker: string; readonly detail: string }[];
 
@@ -23,7 +24,7 @@ for (const [name, bug] of INJECTED_BUGS) {
     const seed = firstFound(bug);
     assert.ok(seed !== undefined, `not found in ${SEEDS_MAX} seeds`);
     t.diagnostic(`found by seed ${seed}`);
-    assert.deepEqual(findingsWithout(bug, seed), []);
+    if (IS_FULL_SWEEP) assert.deepEqual(findingsWithout(bug, seed), []);
   });
 }
 

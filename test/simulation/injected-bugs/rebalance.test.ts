@@ -17,6 +17,7 @@ import { writeAck } from "#src/core/protocol/messages.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { INJECTED_BUGS } from "../../support/simulator/bugs/index.ts";
 import { patchGetter, patchMethod, type Undo } from "../../support/simulator/bugs/patch.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 /** An extra fault besides lost messages: n3 dies before it is replaced, or n2 misses the change. */
 type FaultScenario = "none" | "dead-leaver" | "unaware-owner";
@@ -82,7 +83,7 @@ const SHORTCUTS: readonly Shortcut[] = [
 
 for (const { name, provoke, inject } of SHORTCUTS) {
   test(`rebalance: acknowledged writes are missed when ${name}`, (t) => {
-    for (const seed of [1, 2, 3]) {
+    for (let seed = 1; seed <= scaled(3); seed++) {
       assert.equal(missedWrites(seed, provoke), 0, `seed ${seed}, without the shortcut`);
       const missed = missedWrites(seed, provoke, inject);
       assert.ok(missed > 0, `seed ${seed}, with the shortcut`);

@@ -1,6 +1,5 @@
 /**
- * Checks invariants on randomized overlays, and that each invariant detects its injected bugs. `npm
- * test -- kademlia --seeds 1000` runs five times as many seeds.
+ * Checks invariants on randomized overlays, and that each invariant detects its injected bugs.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,8 +7,9 @@ import type { OverlayBug } from "./overlay-bugs.ts";
 import { OVERLAY_BUGS } from "./overlay-bugs.ts";
 import { OVERLAY_RULES } from "./overlay-checker.ts";
 import { runOverlayScenario } from "./overlay-scenario.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
-const SEEDS = Math.ceil(Number(process.env["GRAMME_TEST_SEEDS"] ?? 200) / 20);
+const SEEDS = scaled(10, 2);
 const BUG_SEEDS_MAX = 20;
 
 test(`${SEEDS} randomized overlays violate no rule`, () => {

@@ -12,6 +12,7 @@ import { overloadScenario } from "../../support/scenarios/overload.ts";
 import { costIgnored, limitFixed } from "../../support/simulator/bugs/load-bugs.ts";
 import { slowNodeScenario } from "../../support/scenarios/slow-node.ts";
 import type { LoadStats } from "../../support/scenarios/steady-load.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 const TRIGGER_MS = 10_000;
 const WITHIN_MS = 30_000;
@@ -39,7 +40,7 @@ function measureGoodput(seed: number): Goodput {
 }
 
 test("metastable retry storm: a threefold overload ends when its trigger does", (t) => {
-  for (const seed of [1, 2]) {
+  for (let seed = 1; seed <= scaled(2); seed++) {
     const { before, during, after } = measureGoodput(seed);
     t.diagnostic(
       `seed ${seed}: ${before.toFixed(2)}, then ${during.toFixed(2)}, ${after.toFixed(2)}`,
@@ -84,10 +85,13 @@ test("slow node: the p99 doubles if replica selection ignores latency", () => {
 
 test("scale-out: growing from three to five nodes less than doubles the p99", (t) => {
   // The burst at the start of the change delays about 1 % of the requests, so single runs vary.
-  const growths = [1, 2, 3, 4, 5].map((seed) => scaleOutGrowth(seed, 800));
-  const median = growths.toSorted((one, other) => one - other)[2]!;
+  // The median of five runs is below the bound as soon as three of them are.
+  const growths: number[] = [];
+  while (growths.filter((growth) => growth < 2).length < 3) {
+    assert.ok(growths.length < 5, growths.join());
+    growths.push(scaleOutGrowth(growths.length + 1, 800));
+  }
   t.diagnostic(`the p99 grows ${growths.map((growth) => growth.toFixed(2)).join(", ")} times`);
-  assert.ok(median < 2, `${median}`);
 });
 
 test("scale-out: near saturation, no request fails, and the p99 less than triples", () => {

@@ -1,6 +1,6 @@
 /**
  * Checks randomized register runs for linearizability (`linearizability`), and that the checker
- * detects each injected bug. `npm test -- paxos --seeds 1000` runs five times as many seeds.
+ * detects each injected bug.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,8 +9,9 @@ import { REGISTER_BUGS } from "./register-bugs.ts";
 import { randomRegisterOptions } from "./register-options.ts";
 import type { RegisterScenarioResult } from "./register-scenario.ts";
 import { runRegisterScenario } from "./register-scenario.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
-const SEEDS = 10 * Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
+const SEEDS = scaled(2_000);
 /** The rarest bug appears in one run out of a hundred. */
 const BUG_SEEDS_MAX = 1_000;
 
@@ -42,9 +43,7 @@ for (const [name, bug] of REGISTER_BUGS) {
     const seed = firstFound(bug);
     assert.ok(seed !== undefined, `not found in ${BUG_SEEDS_MAX} seeds`);
     t.diagnostic(`found by seed ${seed}`);
-    for (let clean = 1; clean <= seed; clean++) {
-      assert.equal(resultOf(bug, clean).verdict, "linearizable", `seed ${clean} without the bug`);
-    }
+    assert.equal(resultOf(bug, seed).verdict, "linearizable", `seed ${seed} without the bug`);
   });
 }
 

@@ -19,6 +19,7 @@ import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
 import { Replica } from "#src/core/replication/replica/replica.ts";
 import { decodeRow, encodeRow } from "#src/core/storage/row.ts";
 import { NO_JOURNALS } from "#src/core/replication/journal/no-journals.fixture.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 const ROW_ID = { partition: 0, key: keyOf("b", "k") };
 const NO_TOKEN = { to: nodeId("nobody"), id: 0 };
@@ -272,7 +273,7 @@ class Model {
 }
 
 test("amnesia: with all rules, no acknowledged write is lost and no dot is reused", () => {
-  for (let seed = 0; seed < 20_000; seed++) {
+  for (let seed = 0; seed < scaled(20_000); seed++) {
     const model = new Model(seed, HARSH);
     assert.equal(model.lost(), 0, `seed ${seed}`);
     assert.equal(model.repeatedDots, 0, `seed ${seed}`);
@@ -280,7 +281,7 @@ test("amnesia: with all rules, no acknowledged write is lost and no dot is reuse
 });
 
 test("amnesia: an undetected rollback loses no write if clients send up-to-date contexts", () => {
-  for (let seed = 0; seed < 2_000; seed++) {
+  for (let seed = 0; seed < scaled(2_000); seed++) {
     const model = new Model(seed, CAREFUL);
     assert.equal(model.lost(), 0, `seed ${seed}`);
     assert.equal(model.repeatedDots, 0, `seed ${seed}`);

@@ -20,6 +20,7 @@ import {
   LOSSY,
   taggedKey,
 } from "#src/core/replication/anti-entropy/cluster.fixture.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 const MINUTE_MS = 60_000;
 
@@ -387,7 +388,7 @@ function isRepaired(cluster: Cluster): boolean {
 }
 
 test("anti-entropy: replicas converge after message loss, outages and corruption", () => {
-  for (let seed = 0; seed < 40; seed++) {
+  for (let seed = 0; seed < scaled(40); seed++) {
     const cluster = chaos(seed);
     assert.ok(isRepaired(cluster), `seed ${seed}`);
     for (const { repair } of cluster.owners) {

@@ -15,6 +15,7 @@ import {
   textOf,
   kindOrCode,
 } from "../../support/scenarios/small-cluster.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 const OWNERS = ["a", "b", "c"];
 const NODES = ["a", "b", "c", "x"];
@@ -190,7 +191,7 @@ class Chaos {
 
 for (const mode of ["siblings", "overwrite", "lww"] as const) {
   test(`chaos: no acknowledged write is lost, and replicas converge (${mode})`, () => {
-    for (let seed = 0; seed < 150; seed++) {
+    for (let seed = 0; seed < scaled(150); seed++) {
       const chaos = new Chaos(seed, mode);
       assert.deepEqual(chaos.lost(), [], `seed ${seed}`);
       assert.ok(chaos.isAgreed(), `seed ${seed}`);

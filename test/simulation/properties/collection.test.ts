@@ -34,6 +34,7 @@ import {
   runOf,
   SINGLE_ROW,
 } from "#src/core/model/crdt/single-row.fixture.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 const REMOVAL_ROWS = 32;
 const TINY: RowLimits = { parts: 2, bytes: 1000 };
@@ -183,7 +184,7 @@ function randomStep(random: Random, dataType: DataType): Change {
 }
 
 test("collection: chunks behave like a single row in random concurrent histories", () => {
-  for (let seed = 0; seed < 100; seed++) {
+  for (let seed = 0; seed < scaled(100); seed++) {
     const random = new Random(seed);
     const worlds = [SINGLE_ROW, TINY].map((limits) =>
       [1, 2, 3].map((id) => new Replica(limits, id)),
@@ -208,7 +209,7 @@ test("collection: chunks behave like a single row in random concurrent histories
 });
 
 test("collection: mutations on one view act like mutations that are committed one by one", () => {
-  for (let seed = 0; seed < 300; seed++) {
+  for (let seed = 0; seed < scaled(300); seed++) {
     const random = new Random(seed);
     const [each, together] = [new Replica(TINY), new Replica(TINY)];
     const dataTypes = random.pick([["sorted-set"], ["list"], ["sorted-set", "list"]] as const);

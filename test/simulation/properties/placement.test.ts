@@ -14,6 +14,7 @@ import {
 import { positionsIn } from "#src/core/model/ring/positions.ts";
 import { ringPlacement, xorPlacement } from "#src/core/model/ring/placement/token-placement.ts";
 import { checkZones, zonesOf } from "#src/core/model/ring/placement/zones.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 const BY_TOKENS: readonly PlacementStrategy[] = [ringPlacement(), xorPlacement()];
 const STRATEGIES: readonly PlacementStrategy[] = [balancedPlacement, ...BY_TOKENS];
@@ -250,7 +251,7 @@ test("placement: keeps owners distinct and respects zones through any sequence o
         }
       },
     ),
-    { numRuns: 300 },
+    { numRuns: scaled(300) },
   );
 });
 
@@ -284,7 +285,7 @@ test("placement, balanced: stays even and moves little over many changes without
         layout = after;
       }
     }),
-    { numRuns: 150, examples: [[COMPLEX_HISTORY]] },
+    { numRuns: scaled(150), examples: [[COMPLEX_HISTORY]] },
   );
 });
 

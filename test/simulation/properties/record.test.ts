@@ -20,6 +20,7 @@ import {
   REGISTER,
 } from "#src/core/model/causality/record.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 const ACTORS: readonly Actor[] = [
   { high: -3, low: 5, epoch: 1 },
@@ -108,7 +109,7 @@ class History {
 }
 
 test("record: a replica matches the oracle despite lost, duplicated and reordered deltas", () => {
-  for (let seed = 0; seed < 800; seed++) {
+  for (let seed = 0; seed < scaled(800); seed++) {
     const { copies } = new History(`history ${seed}`, 40);
     for (const copy of copies) {
       const names = copy.record.dots.map(nameOf).sort();
@@ -121,7 +122,7 @@ test("record: a replica matches the oracle despite lost, duplicated and reordere
 });
 
 test("record: the join of reachable states is commutative, associative and idempotent", () => {
-  for (let seed = 0; seed < 3000; seed++) {
+  for (let seed = 0; seed < scaled(3000); seed++) {
     const { copies, events, random } = new History(`laws ${seed}`, 30);
     const states = [...copies.map(({ record }) => record), ...events.map(({ delta }) => delta)];
     checkJoinProperties(
@@ -135,14 +136,14 @@ test("record: the join of reachable states is commutative, associative and idemp
 
 test("record: the join laws also hold for well-formed but unreachable states", () => {
   const random = new Random("unreachable");
-  for (let round = 0; round < 10_000; round++) {
+  for (let round = 0; round < scaled(10_000); round++) {
     const [a, b, c] = [randomRecord(random), randomRecord(random), randomRecord(random)];
     checkJoinProperties(a, b, c, `round ${round}`);
   }
 });
 
 test("record: reordered and duplicated deltas give the same result as joining full states", () => {
-  for (let seed = 0; seed < 500; seed++) {
+  for (let seed = 0; seed < scaled(500); seed++) {
     const { copies, events, random } = new History(`order ${seed}`, 30);
     const whole = copies.map(({ record }) => record).reduce((left, right) => left.join(right));
     const repeated = [...events, ...events.filter(() => random.chance(0.3))];
@@ -161,7 +162,7 @@ test("record: a join returns one of its arguments if the result equals it", () =
     const { copies, events } = new History(`arguments ${seed}`, 20);
     records.push(...copies.map(({ record }) => record), ...events.map(({ delta }) => delta));
   }
-  for (let round = 0; round < 30_000; round++) {
+  for (let round = 0; round < scaled(30_000); round++) {
     const at = random.integer(records.length);
     const left = records[at]!;
     const right = records[Math.min(records.length - 1, at + random.integer(8))]!;

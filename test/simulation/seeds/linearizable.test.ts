@@ -6,8 +6,9 @@ import { withLinearizable } from "../../support/simulator/runner/command-run.ts"
 import { withRegions } from "../../support/simulator/runner/region-run.ts";
 import { runSeed } from "../../support/simulator/runner/run.ts";
 import { drawRun } from "../../support/simulator/runner/swarm.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
-const SEEDS = 8;
+const SEEDS = scaled(8);
 
 for (const [name, draw] of [
   ["default faults", (seed: number) => withLinearizable(drawRun(seed))],

@@ -9,19 +9,19 @@ import { type RunResult, runSeed } from "../../support/simulator/runner/run.ts";
 import { drawKinds, drawRunOf } from "../../support/simulator/runner/run-kinds.ts";
 import { SweepTotals, type SweepSummary } from "../../support/simulator/runner/sweep.ts";
 import { FIRST_SEED as first } from "../../support/seeds.ts";
+import { scaled, SWEEP_SEEDS } from "#src/core/base/sweep-size.fixture.ts";
 
 /** One in this many seeds runs twice to check that the traces match. */
 const TWICE_EVERY = 20;
-const ELASTIC_SEEDS = 20;
-const DEATH_SEEDS = 4;
-const count = Number(process.env["GRAMME_TEST_SEEDS"] ?? 200);
-const MIXED_SEEDS = Math.ceil(count / 5);
+const ELASTIC_SEEDS = scaled(20);
+const DEATH_SEEDS = scaled(4);
+const MIXED_SEEDS = scaled(40);
 
-test(`${count} seeds starting at ${first} violate no invariant`, (t) => {
+test(`${SWEEP_SEEDS} seeds starting at ${first} violate no invariant`, (t) => {
   const totals = new SweepTotals();
   const violations: string[] = [];
   const startedAt = performance.now();
-  for (let seed = first; seed < first + count; seed++) {
+  for (let seed = first; seed < first + SWEEP_SEEDS; seed++) {
     const result = runSeed(seed);
     totals.add(result);
     violations.push(...violationsOf(result, ""));
@@ -30,7 +30,9 @@ test(`${count} seeds starting at ${first} violate no invariant`, (t) => {
   }
   const hours = (performance.now() - startedAt) / 3_600_000;
   const summary = totals.summary();
-  t.diagnostic(`seeds ${first} to ${first + count - 1}, ${Math.round(count / hours)} per hour`);
+  t.diagnostic(
+    `seeds ${first} to ${first + SWEEP_SEEDS - 1}, ${Math.round(SWEEP_SEEDS / hours)} per hour`,
+  );
   for (const line of reportOf(summary)) t.diagnostic(line);
   assert.deepEqual(violations, []);
   assert.deepEqual(summary.missing, [], "required coverage is missing");

@@ -8,12 +8,15 @@ import {
   verdictCluster,
   VERDICT_FAULTS,
 } from "../../support/simulator/runner/verdict-check.ts";
+import { IS_FULL_SWEEP } from "#src/core/base/sweep-size.fixture.ts";
 
 for (const [at, fault] of VERDICT_FAULTS.entries()) {
   test(`verdict: predicts the requests after ${fault}, alone and with another fault`, () => {
     const cases = [[fault], ...VERDICT_FAULTS.slice(at).map((other) => [fault, other])];
     const findings = [3, 5].flatMap((nodes) =>
       cases.flatMap((faults, seed) => {
+        // A short sweep has the fault alone on three nodes, and its last pair on five.
+        if (!IS_FULL_SWEEP && seed !== (nodes === 3 ? 0 : cases.length - 1)) return [];
         const sim = new Simulation(verdictCluster(seed, nodes));
         sim.runFor(1_000);
         return checkVerdict(sim, new Random(seed), faults).slice(0, 2);

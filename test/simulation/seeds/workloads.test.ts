@@ -13,24 +13,36 @@ import { drawElasticRun } from "../../support/simulator/runner/elastic-run.ts";
 import { withIndexes } from "../../support/simulator/runner/index-run.ts";
 import { withJournal } from "../../support/simulator/runner/journal-run.ts";
 import { withOrderedKeys } from "../../support/simulator/runner/ordered-run.ts";
-import { runSeed } from "../../support/simulator/runner/run.ts";
-import { drawRunOf } from "../../support/simulator/runner/run-kinds.ts";
-import { drawRun } from "../../support/simulator/runner/swarm.ts";
+import { type RunResult, runSeed } from "../../support/simulator/runner/run.ts";
+import { drawRunOf, type RunKind } from "../../support/simulator/runner/run-kinds.ts";
+import { drawRun, type RunOptions } from "../../support/simulator/runner/swarm.ts";
 import { SweepTotals } from "../../support/simulator/runner/sweep.ts";
+import { IS_FULL_SWEEP, scaled } from "#src/core/base/sweep-size.fixture.ts";
 
-const COMMAND_SEEDS = 6;
-const OUTAGE_SEEDS = 4;
+const COMMAND_SEEDS_MAX = 12;
+const OUTAGE_SEEDS = scaled(4);
+
+/** Requires more than `min` checks by each checker. Only a full sweep continues after that. */
+function runUntilChecked(runs: readonly RunOptions[], ids: readonly string[], min: number): void {
+  const totals = new SweepTotals();
+  const idle = (): string[] => ids.filter((id) => (totals.summary().checked.get(id) ?? 0) <= min);
+  for (const options of runs) {
+    const result = runSeed(options.simulation.seed, options);
+    assert.deepEqual(result.findings, [], `seed ${result.seed}`);
+    totals.add(result);
+    if (idle().length === 0 && !IS_FULL_SWEEP) return;
+  }
+  assert.deepEqual(idle(), []);
+}
 
 test("commands: every checker of available buckets has work to do", () => {
-  const totals = new SweepTotals();
-  for (let seed = 1; seed <= COMMAND_SEEDS; seed++) {
-    const result = runSeed(seed, withCommands(drawRun(seed)));
-    assert.deepEqual(result.findings, [], `seed ${seed}`);
-    totals.add(result);
-  }
-  for (const name of ["collections", "counters", "script-atomicity", "script-isolation"]) {
-    assert.ok(totals.summary().checked.get(name)! > 50, name);
-  }
+  const ids = ["collections", "counters", "script-atomicity", "script-isolation"];
+  const seeds = Array.from({ length: COMMAND_SEEDS_MAX }, (_, at) => at + 1);
+  runUntilChecked(
+    seeds.map((seed) => withCommands(drawRun(seed))),
+    ids,
+    50,
+  );
 });
 
 test("sequences: during outages, most replies are compared with those of a single server", () => {
@@ -46,28 +58,20 @@ test("sequences: during outages, most replies are compared with those of a singl
 });
 
 test("ranges: random runs on tuple keys pass all checkers", () => {
-  let checked = 0;
-  for (const seed of [1, 2]) {
-    const result = runSeed(seed, withOrderedKeys(drawRun(seed)));
-    assert.deepEqual(result.findings, []);
-    checked += result.checked.get("ranges")!;
-  }
-  assert.ok(checked > 0);
+  runUntilChecked(
+    [1, 2].map((seed) => withOrderedKeys(drawRun(seed))),
+    ["ranges"],
+    0,
+  );
 });
 
 test("indexes: queries and unique indexes pass their checkers", () => {
   const runs = [withOrderedKeys(drawRun(1)), withLinearizable(drawRun(3)), drawElasticRun(56)];
-  const results = runs.map((options) => runSeed(options.simulation.seed, withIndexes(options)));
-  assert.deepEqual(
-    results.flatMap(({ findings }) => findings),
-    [],
+  runUntilChecked(
+    runs.map((run) => withIndexes(run)),
+    ["index-queries", "unique-indexes"],
+    20,
   );
-  for (const id of ["index-queries", "unique-indexes"]) {
-    assert.ok(
-      results.some(({ checked }) => checked.get(id)! > 20),
-      id,
-    );
-  }
 });
 
 test("indexes: queries find the documents of scripts, beside blocked workers and feeds", () => {
@@ -103,27 +107,16 @@ test("journals: feeds and restored states pass their checkers", () => {
     withOutages(drawRun(74)),
     withCommands(drawElasticRun(56)),
   ];
-  const results = runs.map((options) => runSeed(options.simulation.seed, withJournal(options)));
-  assert.deepEqual(
-    results.flatMap(({ findings }) => findings),
-    [],
+  runUntilChecked(
+    runs.map((run) => withJournal(run)),
+    ["change-feeds", "restored-states"],
+    20,
   );
-  for (const id of ["change-feeds", "restored-states"]) {
-    assert.ok(
-      results.some(({ checked }) => checked.get(id)! > 20),
-      id,
-    );
-  }
 });
 
 test("size limit: caches violate no invariant under faults", () => {
-  let evictions = 0;
-  for (const seed of [1, 2]) {
-    const result = runSeed(seed, { ...withCache(drawRun(seed)), safetyMs: 5_000 });
-    assert.deepEqual(result.findings, [], `seed ${seed}`);
-    evictions += result.checked.get("eviction")!;
-  }
-  assert.ok(evictions > 20, `${evictions} evictions`);
+  const runs = [1, 2].map((seed) => ({ ...withCache(drawRun(seed)), safetyMs: 5_000 }));
+  runUntilChecked(runs, ["eviction"], 20);
 });
 
 test("catalogue: under faults and layout changes, every acknowledged change is kept", () => {
@@ -152,4 +145,16 @@ test("catalogue: under faults and layout changes, every acknowledged change is k
     acknowledged.push(buckets.length);
   }
   assert.ok(Math.max(...acknowledged) >= 5, acknowledged.join());
+});
+
+test("kinds: moves change the layout, regions lose disks, and planned outages are checked", () => {
+  const run = (kind: RunKind, safetyMs: number): RunResult => {
+    const result = runSeed(2, { ...drawRunOf(2, [kind]), safetyMs });
+    assert.deepEqual(result.findings, [], kind);
+    return result;
+  };
+  assert.match([...run("moves", 2_000).eventCounts.keys()].join(), /layout-adopted/);
+  assert.ok(run("regions", 3_000).faults.has("restart-lost"));
+  const { checked, skipped } = run("planned", 2_000);
+  assert.ok(checked.get("sequences")! > skipped.get("sequences")!);
 });

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LogScenario, TINY_SIZES } from "./log-scenario.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 function runWorkload(scenario: LogScenario, steps: number): void {
   for (let step = 0; step < steps; step++) {
@@ -17,7 +18,7 @@ function runWorkload(scenario: LogScenario, steps: number): void {
 
 for (const sync of ["always", "later"] as const) {
   test(`log engine, ${sync}: a process crash neither loses nor resurrects rows`, () => {
-    for (let seed = 0; seed < 60; seed++) {
+    for (let seed = 0; seed < scaled(60); seed++) {
       const scenario = new LogScenario(`kill ${sync} ${seed}`, sync);
       for (let boot = 0; boot < 8; boot++) {
         assert.equal(scenario.open(), undefined);
@@ -31,7 +32,7 @@ for (const sync of ["always", "later"] as const) {
 }
 
 test("log engine, always: a power failure neither loses nor resurrects rows", () => {
-  for (let seed = 0; seed < 120; seed++) {
+  for (let seed = 0; seed < scaled(120); seed++) {
     const scenario = new LogScenario(`crash ${seed}`);
     for (let boot = 0; boot < 8; boot++) {
       assert.equal(scenario.open(), undefined);
@@ -51,7 +52,7 @@ test("log engine, always: a power failure neither loses nor resurrects rows", ()
 
 test("log engine: a kill at any compaction step followed by a power failure loses nothing", () => {
   for (let steps = 0; steps < 30; steps++) {
-    for (let seed = 0; seed < 6; seed++) {
+    for (let seed = 0; seed < scaled(6); seed++) {
       const scenario = new LogScenario(`compaction ${steps} ${seed}`);
       assert.equal(scenario.open(), undefined);
       for (let i = 0; i < 60; i++) {
@@ -109,7 +110,7 @@ test("log engine: repeated kills at any step of segment creation cause no loss o
 });
 
 test("log engine: a manifest survives a kill during a save followed by a power failure", () => {
-  for (let round = 0; round < 600; round++) {
+  for (let round = 0; round < scaled(600); round++) {
     const scenario = new LogScenario(`manifests ${round}`, "always", {
       ...TINY_SIZES,
       segmentBytes: 50,

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LogScenario } from "./log-scenario.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 /** Returns a closed store with several segments, all durable. */
 function settled(seed: string, steps = 250, removalRate = 0.25): LogScenario {
@@ -29,7 +30,7 @@ const DAMAGES: readonly (readonly [string, (scenario: LogScenario) => unknown])[
 for (const [name, damage] of DAMAGES) {
   test(`log engine: ${name} cause damaged reads, never wrong or absent rows`, () => {
     let damaged = 0;
-    for (let seed = 0; seed < 80; seed++) {
+    for (let seed = 0; seed < scaled(80); seed++) {
       const scenario = settled(`${name} ${seed}`);
       const times = scenario.random.between(1, 3);
       for (let i = 0; i < times; i++) damage(scenario);
@@ -53,7 +54,7 @@ for (const [name, damage] of DAMAGES) {
 
 test("log engine: reads and compaction detect corruption at run time", () => {
   let damaged = 0;
-  for (let seed = 0; seed < 80; seed++) {
+  for (let seed = 0; seed < scaled(80); seed++) {
     const scenario = new LogScenario(`running damage ${seed}`);
     assert.equal(scenario.open(), undefined);
     for (let round = 0; round < 6; round++) {
@@ -93,7 +94,7 @@ test("log engine: overwriting a damaged row repairs it", () => {
 
 test("log engine: stops after a failed sync or append and keeps acknowledged writes", () => {
   for (const fault of ["sync-failed", "append-failed"] as const) {
-    for (let seed = 0; seed < 40; seed++) {
+    for (let seed = 0; seed < scaled(40); seed++) {
       const scenario = new LogScenario(`${fault} ${seed}`);
       assert.equal(scenario.open(), undefined);
       for (let step = 0; step < 60; step++) scenario.writeRandom();
@@ -125,7 +126,7 @@ test("log engine: stops after a failed sync or append and keeps acknowledged wri
 
 test("log engine: a full disk rejects writes that need space, and compaction frees space", () => {
   let rejections = 0;
-  for (let seed = 0; seed < 30; seed++) {
+  for (let seed = 0; seed < scaled(30); seed++) {
     const scenario = new LogScenario(`full ${seed}`);
     scenario.disk.capacityBytes = 48_000;
     assert.equal(scenario.open(), undefined);

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ScrubResult } from "#src/core/storage/log/scrub.ts";
 import { LogScenario } from "./log-scenario.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 /** Returns a store with several segments, all durable and with their hint files. */
 function filled(seed: string, steps = 250): LogScenario {
@@ -70,7 +71,7 @@ test("scrub: does not count as pending work, and concurrent callers share one sc
 for (const damage of ["rot", "breakSector"] as const) {
   test(`scrub: finds exactly the live rows damaged by ${damage}`, () => {
     let found = 0;
-    for (let seed = 0; seed < 60; seed++) {
+    for (let seed = 0; seed < scaled(60); seed++) {
       const scenario = filled(`${damage} ${seed}`);
       const files = sealed(scenario);
       for (let i = scenario.random.between(1, 4); i > 0; i--) {
@@ -98,12 +99,12 @@ for (const damage of ["rot", "breakSector"] as const) {
       assert.equal(scenario.open(), undefined);
       assert.ok(scenario.checkAfterDamage() >= damaged);
     }
-    assert.ok(found > 20, `${found} damaged rows`);
+    assert.ok(found > scaled(20), `${found} damaged rows`);
   });
 }
 
 test("scrub: finishes during writes, compaction and corruption without false positives", () => {
-  for (let seed = 0; seed < 40; seed++) {
+  for (let seed = 0; seed < scaled(40); seed++) {
     const scenario = filled(`busy ${seed}`);
     const isDamaged = seed % 2 === 1;
     scrubbed(scenario, () => {

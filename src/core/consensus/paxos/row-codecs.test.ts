@@ -9,8 +9,8 @@ import { applyOperation, decodeEnvelope, findOperation, encodeEnvelope } from ".
 import { OPERATION_HISTORY_MAX } from "./envelope.ts";
 import type { AcceptorState } from "./acceptor-state.ts";
 import { decodeAcceptorState, encodeAcceptorState } from "./acceptor-state.ts";
+import { INPUTS } from "../../wire/mutator.fixture.ts";
 
-const INPUTS = Number(process.env["GRAMME_FUZZ"] ?? 200_000);
 const MARGIN = 16;
 
 const ballot = (counter: number): Ballot => ({ counter, proposer: 77 });

@@ -15,6 +15,7 @@ import {
   sameContext,
   withDot,
 } from "./context.ts";
+import { scaled } from "../../base/sweep-size.fixture.ts";
 
 /** The reference model of a context: a set of dots, each written as "actor index,dot number". */
 type Dots = ReadonlySet<string>;
@@ -83,7 +84,7 @@ test("context: agrees with a set of dots for random dots added in any order", ()
       assert.ok(descends(union, left) && descends(union, right));
       checkForm(union);
     }),
-    { numRuns: 2_000 },
+    { numRuns: scaled(2_000) },
   );
 });
 

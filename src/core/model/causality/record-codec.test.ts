@@ -37,6 +37,7 @@ import {
   MARKER,
 } from "./record.ts";
 import { ttlPayload, expiringPayload, isDead, registerPayload } from "./register.ts";
+import { scaled } from "../../base/sweep-size.fixture.ts";
 
 const A: Actor = { high: 1, low: 2, epoch: 3 };
 
@@ -61,7 +62,7 @@ test("record codec: a typical record has 28 bytes of overhead", () => {
 
 test("record codec: round-trips every record, also at an offset in a larger buffer", () => {
   const random = new Random("round trip");
-  for (let round = 0; round < 2_000; round++) {
+  for (let round = 0; round < scaled(2_000); round++) {
     const record = randomRecord(random);
     const bytes = encodeRecord(record);
     assert.deepEqual(decodeRecord(bytes), record);
@@ -74,7 +75,7 @@ test("record codec: round-trips every record, also at an offset in a larger buff
 
 test("record codec: the encoding does not depend on the order of joins", () => {
   const random = new Random("canonical");
-  for (let round = 0; round < 2_000; round++) {
+  for (let round = 0; round < scaled(2_000); round++) {
     const parts = Array.from({ length: 4 }, () => randomRecord(random));
     const once = parts.reduce((left, right) => left.join(right));
     random.shuffle(parts);
@@ -86,7 +87,7 @@ test("record codec: the encoding does not depend on the order of joins", () => {
 test("digest: is equal exactly when context, dots, kinds and paths are equal", () => {
   const random = new Random("digest");
   const seen = new Map<string, string>();
-  for (let round = 0; round < 8_000; round++) {
+  for (let round = 0; round < scaled(8_000); round++) {
     const { context, dots, resets } = randomRecord(random);
     const identity = JSON.stringify([
       context,
@@ -132,7 +133,7 @@ test("digest: changes when any single field of the identity changes", () => {
 
 test("record codec: random input never throws, and accepted input re-encodes identically", () => {
   const random = new Random("strangers");
-  for (let round = 0; round < 40_000; round++) {
+  for (let round = 0; round < scaled(40_000); round++) {
     const bytes = Uint8Array.from({ length: random.integer(30) }, () => hostileByte(random));
     // Most random inputs fail at the first byte. Help them past the version and length checks.
     if (bytes.length > 1 && random.chance(0.9)) bytes[0] = random.between(1, 2);
@@ -145,10 +146,10 @@ test("record codec: mutated records never throw, and accepted ones re-encode ide
   const random = new Random("mutants");
   const originals = Array.from({ length: 500 }, () => encodeRecord(randomRecord(random, 3)));
   let taken = 0;
-  for (let round = 0; round < 100_000; round++) {
+  for (let round = 0; round < scaled(100_000); round++) {
     if (checkHostile(mutated(random, random.pick(originals)))) taken++;
   }
-  assert.ok(taken > 10_000 && taken < 90_000, `${taken} taken`);
+  assert.ok(taken > scaled(10_000) && taken < scaled(90_000), `${taken} taken`);
 });
 
 test("record codec: rejects input that the encoder never produces", () => {
@@ -348,7 +349,7 @@ test("record codec: a join on the encoded record equals the join of the decoded 
       seen.filter(() => random.chance(liveRate)),
     );
   };
-  for (let round = 0; round < 5_000; round++) {
+  for (let round = 0; round < scaled(5_000); round++) {
     const [stored, delta] = [draw(), draw()];
     const expected = encodeRecord(stored.join(delta));
     const joined = joinEncoded(Uint8Array.of(0, ...encodeRecord(stored)), 1, delta)!;

@@ -5,6 +5,7 @@ import { parseSipKey } from "../../base/hashes/siphash.ts";
 import type { CausalContext } from "./context.ts";
 import { EMPTY_CONTEXT, createEntry } from "./context.ts";
 import { openContext, sealContext } from "./sealed-context.ts";
+import { scaled } from "../../base/sweep-size.fixture.ts";
 
 const SECRET = parseSipKey(Uint8Array.from({ length: 16 }, (_, index) => index));
 const OTHER_SECRET = parseSipKey(Uint8Array.from({ length: 16 }, (_, index) => index + 1));
@@ -71,7 +72,7 @@ test("sealed context: is rejected with too many entries, even if the MAC is vali
 
 test("sealed context: rejects random bytes without throwing", () => {
   const random = new Random("tokens");
-  for (let round = 0; round < 20_000; round++) {
+  for (let round = 0; round < scaled(20_000); round++) {
     const token = Uint8Array.from({ length: random.integer(40) }, () => random.integer(256));
     assert.equal(openContext(SECRET, KEY, token, 256), undefined);
   }

@@ -12,6 +12,7 @@ import { deleteDelta, EMPTY_RECORD, EXPIRING, putDelta, CausalRecord, REGISTER }
 import { TICK_MAX } from "./hybrid-time.ts";
 import { expiringPayload, nextTime, registerPayload } from "./register.ts";
 import { isSimpleOverwrite, overwriteOf } from "./simple-overwrite.ts";
+import { scaled } from "../../base/sweep-size.fixture.ts";
 
 const OWN: Actor = { high: 5, low: -5, epoch: 1 };
 const ACTORS: readonly Actor[] = [
@@ -51,7 +52,7 @@ test("simple overwrite: rejects other deltas", () => {
 test("simple overwrite: accepts a delta only if the full join yields the same bytes", () => {
   const random = new Random("usual delta");
   let simple = 0;
-  for (let round = 0; round < 20_000; round++) {
+  for (let round = 0; round < scaled(20_000); round++) {
     const record = randomRecord(random);
     const delta = random.chance(0.7) ? writeOver(random, record) : randomRecord(random);
     const bytes = encodeRecord(delta);
@@ -65,13 +66,13 @@ test("simple overwrite: accepts a delta only if the full join yields the same by
     );
     if (isExpected) simple++;
   }
-  assert.ok(simple > 2_000, `only ${simple} simple overwrites`);
+  assert.ok(simple > scaled(2_000), `only ${simple} simple overwrites`);
 });
 
 test("simple overwrite: never accepts input that the decoder rejects", () => {
   const random = new Random("malformed");
   let taken = 0;
-  for (let round = 0; round < 20_000; round++) {
+  for (let round = 0; round < scaled(20_000); round++) {
     const bytes = encodeRecord(writeOver(random, EMPTY_RECORD)).slice();
     const at = random.integer(bytes.length);
     bytes[at] = random.chance(0.5) ? random.integer(256) : bytes[at]! + 1;
@@ -82,7 +83,7 @@ test("simple overwrite: never accepts input that the decoder rejects", () => {
     assert.ok(record !== undefined, `round ${round}`);
     assert.ok(bytesEqual(encodeRecord(record), cut), `round ${round}`);
   }
-  assert.ok(taken > 1_000, `${taken} taken`);
+  assert.ok(taken > scaled(1_000), `${taken} taken`);
 });
 
 test("simple overwrite: rejects a dot whose kind needs a record of version 2", () => {
@@ -106,7 +107,7 @@ test("simple overwrite: rejects more entries than the decoder accepts", () => {
 test("simple overwrite: creates the same bytes as the encoder, or none", () => {
   const random = new Random("overwrite");
   let created = 0;
-  for (let round = 0; round < 20_000; round++) {
+  for (let round = 0; round < scaled(20_000); round++) {
     const { context, dots } = randomRecord(random);
     // Large counters and values change the length of their varints.
     const grown = context.map((entry) => ({
@@ -135,7 +136,7 @@ test("simple overwrite: creates the same bytes as the encoder, or none", () => {
     assert.deepEqual(next, { bytes, epoch: dot.epoch, n: dot.n });
     created++;
   }
-  assert.ok(created > 2_000, `only ${created} overwrites`);
+  assert.ok(created > scaled(2_000), `only ${created} overwrites`);
 });
 
 function dotOf(actor: Actor, n: number): CausalRecord["dots"][number] {

@@ -21,6 +21,7 @@ import {
   put,
   remove,
 } from "./single-row.fixture.ts";
+import { scaled } from "../../base/sweep-size.fixture.ts";
 
 const NOW = 1_000_000;
 
@@ -272,7 +273,7 @@ test("crdt: adding a member again keeps the key's version, and wins over a concu
 });
 
 test("crdt: a counter sums the unremoved increments despite lost, duplicated and late deltas", () => {
-  for (let seed = 0; seed < 1_000; seed++) checkCounter(seed);
+  for (let seed = 0; seed < scaled(1_000); seed++) checkCounter(seed);
 });
 
 interface Added {

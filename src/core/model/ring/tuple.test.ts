@@ -17,6 +17,7 @@ import {
 import { slotOf } from "./slot.ts";
 import type { Tuple, TuplePart } from "./tuple.ts";
 import { checkTuple, formatUserKey, isValidKey, tupleKeyOf, tupleOf } from "./tuple.ts";
+import { scaled } from "../../base/sweep-size.fixture.ts";
 
 const part: fc.Arbitrary<TuplePart> = fc.oneof(
   fc.double({ noNaN: true, noDefaultInfinity: true }).map((value) => value + 0),
@@ -53,7 +54,7 @@ test("tuple: key order is value order, and a key prefix is a tuple prefix", () =
       const { from, to } = prefixBounds(a);
       assert.equal(b >= from && b < to, difference === undefined && left.length <= right.length);
     }),
-    { numRuns: 2_000 },
+    { numRuns: scaled(2_000) },
   );
 });
 
@@ -65,7 +66,7 @@ test("tuple: every part keeps its type and value", () => {
       assert.ok(isValidKey(key));
       assert.deepEqual(tupleOf(key), parts);
     }),
-    { numRuns: 1_000 },
+    { numRuns: scaled(1_000) },
   );
   assert.equal(tupleKeyOf("b", [-0, -0]), tupleKeyOf("b", [0, 0]));
 });

@@ -10,6 +10,7 @@ import { nodeLayoutOf, type NodeSpec } from "./node-layout.ts";
 import { planLayout } from "./placement/placement.ts";
 import { createStrategy } from "./placement/create-strategy.ts";
 import { STRATEGIES, type StrategyName } from "./placement/strategies.ts";
+import { scaled } from "../../base/sweep-size.fixture.ts";
 
 function node(index: number, workers: number, zone = ""): NodeSpec {
   return { id: nodeId(`n${index}`), address: `db${index}:7400`, weight: 1, zone, workers };
@@ -62,7 +63,7 @@ test("workers: no node is counted twice as a replica, fallback or voter, also du
       }
     },
   );
-  fc.assert(property, { numRuns: 60 });
+  fc.assert(property, { numRuns: scaled(60) });
 });
 
 test("workers: the partitions of a node are spread evenly over its workers", () => {

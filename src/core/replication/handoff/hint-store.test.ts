@@ -10,6 +10,7 @@ import { MemoryEngine } from "../../storage/memory-engine.ts";
 import { HandoffFixture, joined, PARTITIONS, recordOf } from "./handoff.fixture.ts";
 import { decodeHintRow, encodeHintRow, TARGETS_MAX } from "./hint-row.ts";
 import { HINT_PARTITIONS, HintStore } from "./hint-store.ts";
+import { scaled } from "../../base/sweep-size.fixture.ts";
 
 const KEY_BYTES = keyOf("b", "k").length;
 const SMALL = recordOf(1, 10);
@@ -139,7 +140,7 @@ test("hint store: the startup count finds exactly the hints of the previous boot
 });
 
 test("hint store: writes, removals and rejections during the startup count are counted once", () => {
-  for (let seed = 0; seed < 50; seed++) {
+  for (let seed = 0; seed < scaled(50); seed++) {
     const random = new Random(seed);
     const { hints: before, engine, world } = smallHints();
     change(random, before, world, 200);

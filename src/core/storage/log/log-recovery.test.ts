@@ -10,6 +10,7 @@ import { RECORD_HEADER_BYTES, writeRecord } from "./log-record.ts";
 import { MANIFEST_FILES } from "./manifest-file.ts";
 import { OpenedEngine, PlainDisk, recover, recovered } from "./plain-disk.fixture.ts";
 import { SEGMENT_HEADER_BYTES } from "./segment.ts";
+import { scaled } from "../../base/sweep-size.fixture.ts";
 
 const FIRST = "segment-0000000001.log";
 const SECOND = "segment-0000000002.log";
@@ -165,7 +166,7 @@ test("recovery: never throws or hangs on arbitrary bytes", () => {
       for (const [name, bytes] of files) disk.files.set(name, bytes);
       recover(disk);
     }),
-    { numRuns: 300 },
+    { numRuns: scaled(300) },
   );
 });
 
@@ -219,7 +220,7 @@ test("recovery: never throws or hangs on arbitrary header fields with valid chec
       opened.close();
       assert.ok(!("problem" in recover(disk)));
     }),
-    { numRuns: 200 },
+    { numRuns: scaled(200) },
   );
 });
 
@@ -256,7 +257,7 @@ test("recovery: after random corruption, each row is correct or reported as dama
         if (row !== DAMAGED) assert.deepEqual(row, ROW);
       }
     }),
-    { numRuns: 400 },
+    { numRuns: scaled(400) },
   );
 });
 

@@ -14,6 +14,7 @@ import { RECORD_HEADER_BYTES } from "./log-record.ts";
 import { OpenedEngine, PlainDisk, recovered } from "./plain-disk.fixture.ts";
 import { Segment, SEGMENT_HEADER_BYTES } from "./segment.ts";
 import { Segments } from "./segments.ts";
+import { scaled } from "../../base/sweep-size.fixture.ts";
 
 const ROW = new Uint8Array(100).fill(7);
 const RECORD_BYTES: number = RECORD_HEADER_BYTES + nth(0).length + ROW.length;
@@ -291,7 +292,7 @@ test("removal: compaction skips the newest segment and segments that free no spa
 });
 
 test("removal: recovery ignores compacted segments that reappear after a crash", () => {
-  for (let seed = 0; seed < 20; seed++) {
+  for (let seed = 0; seed < scaled(20); seed++) {
     const random = new Random(`ghosts ${seed}`);
     const disk = new PlainDisk();
     const resurrected = new Map<string, Uint8Array>();

@@ -7,6 +7,7 @@ import { KIND_ROW, RECORD_HEADER_BYTES, recordLength, writeRecord } from "./log-
 import { PlainDisk } from "./plain-disk.fixture.ts";
 import { encodeSegmentHeader, Segment, SEGMENT_HEADER_BYTES } from "./segment.ts";
 import { SegmentReader } from "./segment-reader.ts";
+import { scaled } from "../../base/sweep-size.fixture.ts";
 
 const KIB = 1024;
 const WINDOW_BYTES = 256 * KIB;
@@ -169,9 +170,9 @@ test("segment reader: does not compute a checksum at each byte of a row that res
   const { offset } = written.records[0]!;
   written.disk.bytes(written.segment.file).fill(1, offset + 40, written.records[1]!.offset);
   written.corrupt(offset);
-  const before = performance.now();
+  const before = process.cpuUsage();
   assert.deepEqual(written.visited(), [{ index: 1, isIntact: true }]);
-  assert.ok(performance.now() - before < 5_000);
+  assert.ok(process.cpuUsage(before).user < 5_000_000);
 });
 
 test("segment reader: treats unreadable and missing bytes as zeros", () => {
@@ -193,7 +194,7 @@ test("segment reader: treats unreadable and missing bytes as zeros", () => {
 });
 
 test("segment reader: returns only records as written, despite random corruption", () => {
-  for (let seed = 0; seed < 60; seed++) {
+  for (let seed = 0; seed < scaled(60); seed++) {
     const random = new Random(`wrong bytes ${seed}`);
     const written = new Written(
       Array.from({ length: 60 }, () => {

@@ -9,6 +9,7 @@ import { test, type TestContext } from "node:test";
 import { DirectoryLockedError } from "./directory-error.ts";
 import { lockDirectory } from "./directory-lock.ts";
 import { temporaryDirectory } from "../temporary-directory.fixture.ts";
+import { scaled } from "../../../core/base/sweep-size.fixture.ts";
 
 /**
  * A child process that reads commands: `take AT` tries to acquire the lock at that time, and
@@ -139,10 +140,10 @@ test("directory lock: excludes a container whose process has the same pid", asyn
   while ((await second.send("take 0")) !== "taken");
 });
 
-test("directory lock: exactly one concurrent process wins, even with a stale lock, 60 rounds", async (t) => {
+test("directory lock: exactly one concurrent process wins, even with a stale lock", async (t) => {
   const path = temporaryDirectory(t);
   const contenders = await Promise.all([0, 1, 2].map(() => start(t, path)));
-  for (let round = 0; round < 60; round++) {
+  for (let round = 0; round < scaled(60, 12); round++) {
     const at = Date.now() + 3;
     const trying = contenders.slice(0, 2 + (round % 2));
     const replies = await Promise.all(trying.map((contender) => contender.send(`take ${at}`)));

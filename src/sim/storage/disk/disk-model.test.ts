@@ -5,6 +5,7 @@ import { hash32OfString } from "../../../core/base/hashes/hash.ts";
 import { ManualDisk, pattern } from "./manual-disk.fixture.ts";
 import { DISK_FAULTS } from "./disk-faults.ts";
 import { FAST_LATENCY } from "./disk-latency.ts";
+import { scaled } from "../../../core/base/sweep-size.fixture.ts";
 
 type Action = "append" | "sync" | "remove" | "settle" | "kill" | "crash";
 type Step = readonly [verb: Action, file: string, amount: number];
@@ -109,7 +110,7 @@ test("disk model: synced data survives any sequence of operations until it is re
       }
     },
   );
-  fc.assert(property, { numRuns: 500 });
+  fc.assert(property, { numRuns: scaled(500) });
   assert.ok(checked > 100_000, `${checked} bytes were compared`);
 });
 

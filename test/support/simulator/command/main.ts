@@ -211,7 +211,7 @@ function shrinkFailure(failed: RunResult, plan: SimPlan): RunResult | undefined 
 
 function replayCommand(seed: number, plan: SimPlan): string {
   const { nodes, durationMs, injected } = plan;
-  const args = ["npm run sim", ...flagsOf(kindsOf(seed, plan))];
+  const args = ["npm run sim --", ...flagsOf(kindsOf(seed, plan))];
   if (nodes !== undefined) args.push(`--nodes ${nodes}`);
   if (durationMs !== undefined) args.push(`--duration ${durationMs / 1_000}s`);
   if (injected !== undefined) args.push(`--inject-bug ${injected}`);

@@ -5,6 +5,7 @@ import { fairShares } from "./fair-shares.ts";
 import type { LayoutNode } from "../layout.ts";
 import { nodeId } from "../node-id.ts";
 import { zonesOf } from "./zones.ts";
+import { scaled } from "../../../base/sweep-size.fixture.ts";
 
 interface Member {
   readonly weight: number;
@@ -67,7 +68,7 @@ test("fair shares: sum exactly, respect all limits, and cannot be improved by a 
   const members = fc.array(member, { minLength: 1, maxLength: 12 });
   fc.assert(
     fc.property(members, fc.constantFrom(16, 64), fc.integer({ min: 1, max: 7 }), assertFair),
-    { numRuns: 2000 },
+    { numRuns: scaled(2000) },
   );
 });
 
