@@ -31,6 +31,8 @@ const SLOWEST = [/^test\/long\/docs\//, /^test\/simulation\/(injected-bugs|seeds
 const EXCLUSIVE = /^test\/\w+\/linearizability\/(exactly-once|racing-writes|rolling-restart)\b/;
 /** The files that share one process with the rest of their folder. */
 const SHARED = /^(src|scripts|test\/quick\/(chaos|replication|simulator)|test\/simulation)\//;
+/** These folders share one process, because optimizing the simulator takes V8 several seconds. */
+const SCENARIOS = /^test\/simulation\/(consistency|data|membership|regions|repair)\//;
 
 const FILE_TIMEOUT_MS = 600_000;
 /** In CI, the simulation suite has the lowest priority while the other suites run. */
@@ -233,7 +235,10 @@ function listTests(folder: string): string[] {
 function createJobs(paths: readonly string[]): Job[] {
   const groups = new Map<string, string[]>();
   for (const path of paths) {
-    const name = SHARED.test(path) ? path.split("/").slice(0, -1).slice(0, 3).join("/") : path;
+    const folders = path.split("/").slice(0, -1);
+    const name = SHARED.test(path)
+      ? folders.slice(0, SCENARIOS.test(path) ? 2 : 3).join("/")
+      : path;
     groups.set(name, [...(groups.get(name) ?? []), path]);
   }
   return [...groups].map(([name, members]) => {

@@ -13,7 +13,7 @@ permissions:
 jobs:
   fresh-seeds:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
@@ -25,4 +25,7 @@ jobs:
         run: npm run test:sweep
       - name: Property tests, the request fuzzer and faults of real processes
         if: ${{ !cancelled() }}
-        run: npm test -- src/ simulation/properties faults/chaos durability/kills fuzz/requests --first-seed random
+        run: npm test -- src/ quick/simulator faults/chaos durability/kills fuzz/requests --seeds 200 --first-seed random
+      - name: The simulation suite at full length
+        if: ${{ !cancelled() }}
+        run: npm test -- --suite simulation --seeds 200 --first-seed random

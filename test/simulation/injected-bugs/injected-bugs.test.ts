@@ -18,10 +18,37 @@ const SEEDS_MAX = 100;
 /** Short runs find most bugs as often as long ones. A bug can ask for more in `provoke`. */
 const SAFETY_MS = 10_000;
 const OPERATIONS_MAX = 1_000;
+/** The seeds to try first. They only save time: if one misses its bug, the search continues. */
+const LIKELY_SEEDS: Readonly<Record<string, number>> = {
+  "always-marked-clean": 2,
+  "barrier-ignored": 2,
+  "cluster-time-ignores-peers": 4,
+  "cursor-lacks-sequences": 12,
+  "feed-ignores-copysets": 6,
+  "feed-skips-any-members": 2,
+  "feed-trusts-old-entries": 3,
+  "handover-skipped": 4,
+  "journal-splits-buckets": 2,
+  "last-copy-replaced": 2,
+  "lease-before-durable": 3,
+  "local-quorum-reads-one": 4,
+  "move-misses-writes": 2,
+  "pop-without-claim": 5,
+  "promoted-get-counts-sent": 9,
+  "range-check-trusts-local-rows": 8,
+  "range-short-read": 2,
+  "repair-ignored": 4,
+  "reserved-epoch-ignored": 3,
+  "retry-unknown-puts": 6,
+  "rows-written-before-chosen": 5,
+  "skipped-validation": 3,
+  "stale-generation-accepted": 2,
+  "write-back-not-awaited": 7,
+};
 
 for (const [name, bug] of INJECTED_BUGS) {
   test(`${bug.checker} finds ${name}: ${bug.description}`, (t) => {
-    const seed = firstFound(bug);
+    const seed = firstFound(bug, LIKELY_SEEDS[name]);
     assert.ok(seed !== undefined, `not found in ${SEEDS_MAX} seeds`);
     t.diagnostic(`found by seed ${seed}`);
     if (IS_FULL_SWEEP) assert.deepEqual(findingsWithout(bug, seed), []);
@@ -64,10 +91,11 @@ test("removing an injected bug restores the original behavior", () => {
   assert.equal(runSeed(1).traceHash, traceHash);
 });
 
-function firstFound(bug: InjectedBug): number | undefined {
+function firstFound(bug: InjectedBug, firstSeed = 1): number | undefined {
   const undo = bug.apply();
   try {
-    for (let seed = 1; seed <= SEEDS_MAX; seed++) {
+    for (let tries = 0; tries < SEEDS_MAX; tries++) {
+      const seed = 1 + ((firstSeed - 1 + tries) % SEEDS_MAX);
       if (findingsOf(bug, seed).some(({ checker }) => checker === bug.checker)) return seed;
     }
     return undefined;

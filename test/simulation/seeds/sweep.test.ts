@@ -9,19 +9,21 @@ import { type RunResult, runSeed } from "../../support/simulator/runner/run.ts";
 import { drawKinds, drawRunOf } from "../../support/simulator/runner/run-kinds.ts";
 import { SweepTotals, type SweepSummary } from "../../support/simulator/runner/sweep.ts";
 import { FIRST_SEED as first } from "../../support/seeds.ts";
-import { scaled, SWEEP_SEEDS } from "#src/core/base/sweep-size.fixture.ts";
+import { IS_FULL_SWEEP, scaled, SWEEP_SEEDS } from "#src/core/base/sweep-size.fixture.ts";
 
 /** One in this many seeds runs twice to check that the traces match. */
 const TWICE_EVERY = 20;
 const ELASTIC_SEEDS = scaled(20);
 const DEATH_SEEDS = scaled(4);
+/** A short sweep cannot check its coverage, so it leaves most of its time to the other kinds. */
+const PLAIN_SEEDS = IS_FULL_SWEEP ? SWEEP_SEEDS : scaled(50);
 const MIXED_SEEDS = scaled(40);
 
-test(`${SWEEP_SEEDS} seeds starting at ${first} violate no invariant`, (t) => {
+test(`${PLAIN_SEEDS} seeds starting at ${first} violate no invariant`, (t) => {
   const totals = new SweepTotals();
   const violations: string[] = [];
   const startedAt = performance.now();
-  for (let seed = first; seed < first + SWEEP_SEEDS; seed++) {
+  for (let seed = first; seed < first + PLAIN_SEEDS; seed++) {
     const result = runSeed(seed);
     totals.add(result);
     violations.push(...violationsOf(result, ""));
@@ -31,7 +33,7 @@ test(`${SWEEP_SEEDS} seeds starting at ${first} violate no invariant`, (t) => {
   const hours = (performance.now() - startedAt) / 3_600_000;
   const summary = totals.summary();
   t.diagnostic(
-    `seeds ${first} to ${first + SWEEP_SEEDS - 1}, ${Math.round(SWEEP_SEEDS / hours)} per hour`,
+    `seeds ${first} to ${first + PLAIN_SEEDS - 1}, ${Math.round(PLAIN_SEEDS / hours)} per hour`,
   );
   for (const line of reportOf(summary)) t.diagnostic(line);
   assert.deepEqual(violations, []);

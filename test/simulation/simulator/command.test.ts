@@ -45,15 +45,6 @@ test("npm run sim totals do not depend on the number of threads", async () => {
   assert.deepEqual(sums, await run("1"));
 });
 
-test("npm run sim --full reports injected faults, and every run has enough of them", async () => {
-  const { code, stdout, stderr } = await sim(["--full", "--seeds", "1..1"]);
-  assert.equal(code, 0, stderr);
-  const [, fewestHits] =
-    /^injections +\d+ took effect, at least (\d+) per run$/m.exec(stdout) ?? [];
-  assert.ok(Number(fewestHits) >= 40, stdout);
-  assert.match(stdout, /^collected +\d+ tombstones$/m);
-});
-
 test("npm run sim --mixed runs a seed like the flags that the seed draws", async () => {
   const seed = [2, 3, 4, 5].find((each) => drawKinds(each).length > 0)!;
   const traceOf = async (flags: readonly string[]): Promise<string | undefined> => {

@@ -4,7 +4,7 @@ import type { CheckerFactory } from "#src/sim/cluster/checker.ts";
 import { runSeed } from "../../support/simulator/runner/run.ts";
 import { shrink } from "../../support/simulator/runner/shrink.ts";
 import { COVERAGE_SEEDS_MIN, sweep } from "../../support/simulator/runner/sweep.ts";
-import { drawRun, drawVariedRun, type RunOptions } from "../../support/simulator/runner/swarm.ts";
+import { drawRun, drawVariedRun } from "../../support/simulator/runner/swarm.ts";
 
 /** A checker that reports every delete sent to n2. */
 const noDeletionsAtN2: CheckerFactory = () => ({
@@ -32,14 +32,14 @@ test("run: checkers do not affect the trace", () => {
 
 test("run: a violation produces a safety verdict with the checker's id", () => {
   const seed = seedWithDeletions();
-  const result = runSeed(seed, shortRun(seed), { checkers: [noDeletionsAtN2] });
+  const result = runSeed(seed, drawVariedRun(seed), { checkers: [noDeletionsAtN2] });
   assert.equal(result.verdict, "safety");
   assert.equal(result.findings[0]?.checker, "X1");
 });
 
 test("run: a node exception takes precedence over other findings", () => {
   const seed = seedWithDeletions();
-  const result = runSeed(seed, shortRun(seed), {
+  const result = runSeed(seed, drawVariedRun(seed), {
     checkers: [noDeletionsAtN2],
     prepare: (sim) =>
       sim.observe({
@@ -89,7 +89,7 @@ test("sweep: totals its runs and skips the coverage check for a short sweep", ()
 
 test("shrink: keeps only the steps that the failure needs", () => {
   const seed = seedWithDeletions();
-  const before = runSeed(seed, shortRun(seed), { checkers: [noDeletionsAtN2] });
+  const before = runSeed(seed, drawVariedRun(seed), { checkers: [noDeletionsAtN2] });
   const { options } = before;
   const shrinking = shrink(seed, { options, checkers: [noDeletionsAtN2], runsMax: 300 });
   let attempts = 0;
@@ -117,13 +117,9 @@ test("shrink: rejects a seed that does not fail", () => {
 /** Returns the first suitable seed whose clients delete through n2. */
 function seedWithDeletions(): number {
   for (let seed = 1; ; seed++) {
-    const { workload, nemesis } = shortRun(seed);
+    const { workload, nemesis } = drawVariedRun(seed);
     if (workload.deletes < 1 || nemesis.dataLossNodes > 0) continue;
-    const { findings } = runSeed(seed, shortRun(seed), { checkers: [noDeletionsAtN2] });
+    const { findings } = runSeed(seed, drawVariedRun(seed), { checkers: [noDeletionsAtN2] });
     if (findings.some(({ checker }) => checker === "X1")) return seed;
   }
-}
-
-function shortRun(seed: number): RunOptions {
-  return { ...drawVariedRun(seed), safetyMs: 3_000 };
 }

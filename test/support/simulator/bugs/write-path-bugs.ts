@@ -77,7 +77,9 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
         const run = withCommands(withPlannedOperations(withModel(base)), busy);
         const network = { ...run.simulation.network, delayMs: 5, delayMsMean: 5 };
         const outages = { intervalMsMean: 50, durationMsMax: 100, kinds: ["drain"] } as const;
-        const simulation = { ...run.simulation, nodes: 3, members: 3, network };
+        // At the default level, writes have call IDs, and the replicas refuse most conflicts.
+        const config = { ...run.simulation.config, w: "local-quorum" } as const;
+        const simulation = { ...run.simulation, nodes: 3, members: 3, network, config };
         return { ...run, simulation, nemesis: { ...NO_FAULTS, outages } };
       },
     },
