@@ -14,7 +14,7 @@ import { DEADLINE_MS_DEFAULT } from "#src/core/retry/retries.ts";
 let cluster: Cluster;
 
 before(async () => {
-  cluster = await startCluster();
+  cluster = await startCluster({ partitions: 16 });
 });
 after(() => cluster.close());
 
@@ -361,7 +361,7 @@ test("a merge bucket keeps concurrent additions from several members", async () 
 });
 
 test("requests succeed after a member is lost, except writes to all replicas", async () => {
-  const lost = await startCluster();
+  const lost = await startCluster({ partitions: 16 });
   try {
     const client = await connect(lost.addresses);
     await client.put("k", "before", { consistency: "all" });
@@ -385,7 +385,7 @@ test("requests succeed after a member is lost, except writes to all replicas", a
 });
 
 test("a read fails quickly with UNAVAILABLE when all nodes are down", async () => {
-  const lost = await startCluster();
+  const lost = await startCluster({ partitions: 16 });
   const client = await connect(lost.addresses);
   await lost.close();
   const startedAt = performance.now();

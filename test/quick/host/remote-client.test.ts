@@ -19,6 +19,8 @@ import { done, get, LocalCluster, put, until } from "../../support/clusters/loca
 import { at, freePorts } from "../../support/ports.ts";
 
 const BYTES = new Uint8Array([1, 2, 3]);
+/** The work of starting a cluster grows with its partitions. */
+const SMALL = { settings: { partitions: 16 } };
 const QUICK = {
   reconnectDelayMsMin: 5,
   reconnectDelayMsMax: 20,
@@ -38,7 +40,7 @@ function keyCoordinatedBy(client: RemoteClient, node: string): Key {
 }
 
 test("remote client: one seed is enough to learn the layout and reach every node", async () => {
-  const cluster = await LocalCluster.start();
+  const cluster = await LocalCluster.start(SMALL);
   const client = await RemoteClient.connect([cluster.addresses[1]!], QUICK);
   assert.equal(client.layout().fingerprint(), cluster.nodes[0]!.host.layout().fingerprint());
   for (let number = 0; number < 200; number++) await put(client, `k${number}`, BYTES);
@@ -57,7 +59,7 @@ test("remote client: one seed is enough to learn the layout and reach every node
 });
 
 test("remote client: once connected, a request goes to the key's preferred coordinator", async () => {
-  const cluster = await LocalCluster.start();
+  const cluster = await LocalCluster.start(SMALL);
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   for (const preferred of ["n1", "n2", "n3"]) {
     const key = keyCoordinatedBy(client, preferred);
@@ -73,7 +75,7 @@ test("remote client: once connected, a request goes to the key's preferred coord
 });
 
 test("remote client: connects if at least one seed is up", async () => {
-  const cluster = await LocalCluster.start();
+  const cluster = await LocalCluster.start(SMALL);
   const [unreachable] = await freePorts(1);
   const seeds = [at(unreachable!), cluster.addresses[0]!];
   const client = await RemoteClient.connect(seeds, QUICK);
@@ -128,7 +130,7 @@ test("remote client: a different cluster is rejected with WRONG_CLUSTER", async 
 });
 
 test("remote client: with one node down every key is still read and written", async () => {
-  const cluster = await LocalCluster.start();
+  const cluster = await LocalCluster.start(SMALL);
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   for (const { id } of client.layout().nodes) await client.status(id);
   await cluster.nodes[2]!.stop();
@@ -149,7 +151,7 @@ test("remote client: with one node down every key is still read and written", as
 });
 
 test("remote client: after a lost connection a read is retried elsewhere and a write is unknown", async () => {
-  const cluster = await LocalCluster.start({ proxied: true });
+  const cluster = await LocalCluster.start({ ...SMALL, proxied: true });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   for (const { id } of client.layout().nodes) await client.status(id);
   const key = keyCoordinatedBy(client, "n1");
@@ -199,7 +201,7 @@ test("remote client: a write in progress when the node stops has an unknown outc
 });
 
 test("remote client: an unresponsive node fails only the write that cannot be resent", async () => {
-  const cluster = await LocalCluster.start({ proxied: true });
+  const cluster = await LocalCluster.start({ ...SMALL, proxied: true });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
   for (const { id } of client.layout().nodes) await client.status(id);
   const key = keyCoordinatedBy(client, "n1");

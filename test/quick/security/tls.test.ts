@@ -127,7 +127,12 @@ test("tls: a missing or untrusted certificate is rejected, and both sides report
 });
 
 test("tls: an idle connection is closed on timeout and on shutdown", async () => {
-  const { node } = await alone({});
+  const { node } = await started({
+    id: "n1",
+    listen: "127.0.0.1:0",
+    tls: nodeFiles["n1"]!,
+    limits: QUICK_LIMITS,
+  });
   const { port } = parseAddress(node.address) as Address;
   const silent = async (): Promise<Socket> => {
     const socket = connectTcp({ host: "127.0.0.1", port });

@@ -6,7 +6,6 @@ import { checkApplication } from "gramme/sim";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { SimulatedCommand, CommandEntry } from "#src/sim/cluster/commands.ts";
 import { Simulation } from "#src/sim/index.ts";
-import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 const ORDER = '["ada","order"]';
 const GET: SimulatedCommand = { kind: "get", key: ORDER };
@@ -101,7 +100,7 @@ test("transaction: through crashes and partitions, each one takes effect whole a
         }
       },
     },
-    { runs: scaled(30, 8) },
+    { runs: 30 },
   );
   assert.ok(report.operations["record"]!.succeeded > 100);
   assert.ok(unknown > 0, "no response was lost");
