@@ -175,6 +175,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   #latestWallMs = 0;
   #wakeAt: Instant = Infinity;
   #inbox: Input[] = [];
+  /** The index of the next input. `shift` would copy the long queue of an overloaded node. */
+  #inboxHead = 0;
   /** The requests and disk completions that the node receives when the current turn ends. */
   #turn: Turn | undefined = undefined;
   readonly #turnRandom: Random;
@@ -732,8 +734,9 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
 
   /** Runs the queued storage callbacks before a graceful stop. */
   #drainStorageInputs(): void {
-    const inbox = this.#inbox;
+    const inbox = this.#inbox.slice(this.#inboxHead);
     this.#inbox = [];
+    this.#inboxHead = 0;
     for (const { store } of inbox) if (store !== undefined) this.#runStore(store);
   }
 
@@ -748,7 +751,11 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   #work(): void {
     this.#isWorkDue = false;
     while (!this.#isPaused && this.#inbox.length > 0) {
-      const { kind, source, token, message, request, store } = this.#inbox.shift()!;
+      const { kind, source, token, message, request, store } = this.#inbox[this.#inboxHead++]!;
+      if (2 * this.#inboxHead >= this.#inbox.length) {
+        this.#inbox = this.#inbox.slice(this.#inboxHead);
+        this.#inboxHead = 0;
+      }
       if (store !== undefined) this.#runStore(store);
       else this.#run(kind, source, token, message, request);
       if (this.#slowdown === 1) continue;
@@ -851,6 +858,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#bootId++;
     this.#wakeAt = Infinity;
     this.#inbox = [];
+    this.#inboxHead = 0;
     this.#turn = undefined;
     this.#isPaused = this.#isLeaving = false;
     this.#busyUntil = 0;

@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { Simulation } from "#src/sim/index.ts";
+import { IS_FULL_SWEEP } from "#src/core/base/sweep-size.fixture.ts";
 
 interface Period {
   readonly stored: number;
@@ -56,6 +57,7 @@ class Churn {
 }
 
 test("write stall: bounds a growing backlog, and ends while the backlog is still large", (t) => {
+  if (!IS_FULL_SWEEP) return t.skip("its 100,000 writes run only with --seeds 200 or more");
   const churn = new Churn();
   churn.sim.runFor(200);
   const early = churn.run(50, 400);
