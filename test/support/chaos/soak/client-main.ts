@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type NodeStatus } from "gramme/client";
 import { Random } from "#src/core/base/random.ts";
 import { missingConnections } from "../chaos-cluster.ts";
+import type { Fault } from "../fault-plan.ts";
 import type { MayFail } from "../load-process.ts";
 import { type Latency, OperationFailed, Operations, type Totals } from "./operations.ts";
 import { RedisPorts } from "./redis-ports.ts";
@@ -23,6 +24,7 @@ export interface ClientSettings {
 
 export type ClientCommand =
   | { readonly kind: "start" | "sample" | "finish" }
+  | { readonly kind: "fault"; readonly fault?: Fault }
   | { readonly kind: "recovery"; readonly members: readonly string[] };
 
 export interface ClientResponse extends MayFail {
@@ -73,6 +75,9 @@ async function execute(command: ClientCommand): Promise<Partial<ClientResponse>>
     case "sample":
       workload.feed.reportMissing(now() - JOURNAL_RETENTION_MS);
       return { latency: operations.takeLatency(), modelSize: operations.model.size };
+    case "fault":
+      operations.phases.push(command.fault);
+      return {};
     case "recovery":
       return { waitsFor: await checkRecovery(command.members) };
     case "finish":

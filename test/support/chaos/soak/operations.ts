@@ -4,6 +4,8 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { LatencyHistogram } from "#src/cli/bench/latency-histogram.ts";
+import type { Fault } from "../fault-plan.ts";
+import { expectedCause } from "./availability.ts";
 import {
   type Change,
   CounterModel,
@@ -18,26 +20,29 @@ const WITHOUT_EFFECT = new Set([
   ...["QUORUM_NOT_MET", "UNAVAILABLE", "OVERLOADED", "DISK_FULL", "NOT_OWNER"],
   ...["TIMED_OUT", "CONFLICT", "INDEX_NOT_READY"],
 ]);
-const EXAMPLES_MAX = 20;
+const EXAMPLES_MAX = 100;
 /** Operations that are overdue by less than this are made up for. */
 const BURST_MS = 200;
 
 /** An operation has failed. It has been counted, and reported if no fault explains it. */
 export class OperationFailed extends Error {
   readonly code: string;
+  /** The node that has received a Redis command. */
+  readonly host: number | undefined;
 
-  constructor(code: string, message: string) {
+  constructor(code: string, message: string, host?: number) {
     super(message);
+    this.host = host;
     this.code = code;
   }
 }
 
-export type FindingKind = Violation["kind"] | "other";
+export type FindingKind = Violation["kind"] | "failed" | "other";
 
 export interface Totals {
   /** The acknowledged operations of each feature. */
   readonly features: Record<string, { reads: number; writes: number }>;
-  /** The failed operations by error code. */
+  /** The failed operations by their cause. */
   readonly failures: Record<string, number>;
   readonly findings: Record<FindingKind, number>;
   /** The first findings of each kind. */
@@ -51,7 +56,7 @@ export interface Latency {
 }
 
 export function emptyTotals(): Totals {
-  const findings = { lost: 0, resurrected: 0, other: 0 };
+  const findings = { lost: 0, resurrected: 0, failed: 0, other: 0 };
   return { features: {}, failures: {}, findings, examples: [] };
 }
 
@@ -61,6 +66,8 @@ export class Operations {
   readonly totals: Totals = emptyTotals();
   /** Acknowledged writes that a read need not see until all hints are delivered. */
   readonly hinted: Write[] = [];
+  /** Each fault when it begins, and undefined when the cluster has recovered from it. */
+  readonly phases: (Fault | undefined)[] = [undefined];
   readonly #gapMs: number;
   readonly #counters: Map<string, CounterModel> = new Map();
   #latencies = new LatencyHistogram();
@@ -157,16 +164,24 @@ export class Operations {
     run: () => Promise<Result>,
   ): Promise<Result> {
     const { features, failures } = this.totals;
-    const counts = (features[group.slice(0, group.indexOf("/"))] ??= { reads: 0, writes: 0 });
-    const beganAt = this.now();
+    const feature = group.slice(0, group.indexOf("/"));
+    const counts = (features[feature] ??= { reads: 0, writes: 0 });
+    const [beganAt, phase] = [this.now(), this.phases.length - 1];
     try {
       const result = await run();
       this.#latencies.record(this.now() - beganAt);
       counts[kind]++;
       return result;
     } catch (error) {
-      const { code = "no code", message } = error as { code?: string; message: string };
-      failures[code] = (failures[code] ?? 0) + 1;
+      const { code = "no code", message, host } = error as Error & Partial<OperationFailed>;
+      const faults = this.phases.slice(phase).filter((fault) => fault !== undefined);
+      const expected = expectedCause({ feature, code, host }, faults);
+      const cause =
+        expected ?? `${code} of ${feature} ${kind} during ${faults[0]?.kind ?? "no fault"}`;
+      failures[cause] = (failures[cause] ?? 0) + 1;
+      if (expected === undefined && failures[cause] === 1) {
+        this.report("failed", `${cause}, after ${Math.round(this.now() - beganAt)} ms: ${message}`);
+      }
       if (!WITHOUT_EFFECT.has(code) && code !== "OUTCOME_UNKNOWN") {
         this.report("other", `${group}: no fault explains this error: ${message}`);
       }

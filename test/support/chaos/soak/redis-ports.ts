@@ -44,7 +44,8 @@ export class RedisPorts {
     } catch (error) {
       const { name, message } = error as Error;
       const code = name === "ReplyError" ? message.split(" ")[0]! : "OUTCOME_UNKNOWN";
-      throw new OperationFailed(code === "OOM" ? "DISK_FULL" : code, message);
+      const host = this.#connections.indexOf(connection);
+      throw new OperationFailed(code === "OOM" ? "DISK_FULL" : code, message, host);
     }
   }
 }

@@ -30,12 +30,7 @@ import {
 } from "./report.ts";
 import { ProcessMeter, type Sample, usedMiB } from "./samples.ts";
 
-export const SOAK_DISK: DiskSettings = { fileSystem: "ext4", mebibytes: 256 };
-const FLAGS = [
-  // With small segments, compaction runs all the time, and a node soon uses up the space that it
-  // has preallocated, so that it notices a full disk.
-  ...["--set", "storage.segmentBytes=256KiB", "--set", "storage.reserveBytes=8MiB"],
-];
+export const SOAK_DISK: DiskSettings = { fileSystem: "ext4", mebibytes: 512 };
 /** No injected fault explains these log lines, because no disk is corrupted. */
 const UNEXPLAINED = /damaged|were lost|no readable copy|internal error|has failed:/;
 const CLIENT_MAIN = new URL("./client-main.js", import.meta.url);
@@ -80,10 +75,9 @@ class SoakRun {
       clients: 1,
       disk: SOAK_DISK,
       folder,
-      flags: ({ location, joinsThrough }) => [
-        ...[...FLAGS, "--sync", sync],
+      flags: ({ location }) => [
+        ...["--sync", sync],
         ...["--redis", redisAddress(location.host), "--redis-allow-anonymous"],
-        ...(joinsThrough === undefined ? ["--partitions", "64"] : []),
       ],
       recordsEvents: false,
       losesReserve: false,
@@ -156,10 +150,12 @@ class SoakRun {
   async #inject(fault: Fault): Promise<void> {
     this.#show(`fault ${fault.number + 1}: ${fault.kind} at n${fault.nodes[0]!}`);
     this.#fault = fault;
+    await this.#command({ kind: "fault", fault });
     await this.#nemesis.inject(fault);
     const endedAt = this.#now();
     await this.#untilRecovered();
     this.#fault = undefined;
+    await this.#command({ kind: "fault" });
     this.#recoveredAt = this.#now();
     const afterMs = Math.round(this.#recoveredAt - endedAt);
     this.#longestRecoveryMs = Math.max(this.#longestRecoveryMs, afterMs);

@@ -31,7 +31,8 @@ const DESCRIPTORS = { factor: 1.1, margin: 4 };
 const MEASUREMENTS: readonly Measurement[] = [
   { name: "Memory of n0 (MiB)", ...MEMORY, of: ({ nodes }) => nodes[0]?.memoryMiB },
   { name: "Memory of the largest node (MiB)", ...MEMORY, of: largest("memoryMiB") },
-  { name: "Disk of the largest node (MiB)", factor: 1.15, margin: 1, of: largest("diskMiB") },
+  // Compaction frees a whole segment of 32 MiB at a time.
+  { name: "Disk of the largest node (MiB)", factor: 1.15, margin: 32, of: largest("diskMiB") },
   { name: "File descriptors of n0", ...DESCRIPTORS, of: ({ nodes }) => nodes[0]?.descriptors },
   { name: "File descriptors of the largest node", ...DESCRIPTORS, of: largest("descriptors") },
   { name: "Latency, p50 (ms)", factor: 1.5, margin: 1, of: ({ p50Ms }) => p50Ms },

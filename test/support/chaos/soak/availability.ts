@@ -1,0 +1,26 @@
+/** Decides whether a call of a soak run may fail. Under the fault of one node, hardly any may. */
+import type { Fault, FaultKind } from "../fault-plan.ts";
+
+const OF_SEVERAL_NODES: readonly FaultKind[] = ["split", "bridge", "ring", "power-cut-most"];
+/** The workers of these features race on purpose. */
+const CONDITIONAL = ["linearizable", "list"];
+
+export interface FailedCall {
+  readonly feature: string;
+  readonly code: string;
+  /** The node that has received a Redis command. */
+  readonly host: number | undefined;
+}
+
+/** `faults` are those that were active, or not yet recovered from, at some time of the call. */
+export function expectedCause(
+  { feature, code, host }: FailedCall,
+  faults: readonly Pick<Fault, "kind" | "nodes">[],
+): string | undefined {
+  if (CONDITIONAL.includes(feature) && code === "CONFLICT") return "condition not met";
+  if (faults.some(({ kind }) => OF_SEVERAL_NODES.includes(kind))) return "several nodes at fault";
+  if (faults.some(({ nodes }) => nodes[0] === host)) return "Redis connection to the faulty node";
+  // This mode is not the default, and its writes are not resent.
+  const isSibling = feature === "siblings" && code === "OUTCOME_UNKNOWN";
+  return isSibling && faults.length > 0 ? "unknown outcome in the siblings bucket" : undefined;
+}
