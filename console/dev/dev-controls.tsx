@@ -22,7 +22,7 @@ interface NodeControlsProps extends ControlsProps {
 const TONES = { running: "good", starting: "info", paused: "warning", stopped: "danger" } as const;
 
 export function DevControls({ view, act }: ControlsProps) {
-  const { nodes, isLoadRunning } = view;
+  const { nodes, load } = view;
   // All nodes have the same kind of storage. While it is unknown, Kill and Restart ask first.
   const { data: status } = usePoll<NodeStatus>("v1/status");
   const isOnDisk = status !== undefined && status.storage !== null;
@@ -57,8 +57,8 @@ export function DevControls({ view, act }: ControlsProps) {
       )}
       <div class="row">
         <Button onClick={() => act({ kind: "add-node" })}>Add a node</Button>
-        <Button onClick={() => act({ kind: isLoadRunning ? "stop-load" : "start-load" })}>
-          {isLoadRunning ? "Stop load" : "Start load"}
+        <Button onClick={() => act({ kind: load ? "stop-load" : "start-load" })}>
+          {load ? "Stop load" : "Start load"}
         </Button>
         <label class="row dev-through">
           <span class="muted">Connect through</span>

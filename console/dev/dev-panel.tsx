@@ -72,6 +72,11 @@ export function DevPanel() {
     <div class="dev-panel">
       <Card title="Development cluster" description={description} actions={actions}>
         <ErrorState error={action.error ?? demoRun.error} />
+        {view?.load && (
+          <p class="dev-load">
+            {plural(view.load.succeeded, "request")} succeeded, {view.load.failed} failed
+          </p>
+        )}
         {view && demo && <DemoStage demo={demo} view={view} onClose={closeDemo} />}
         {view && isOpen && <DevControls view={view} act={act} />}
       </Card>
@@ -79,13 +84,12 @@ export function DevPanel() {
   );
 }
 
-function summarize({ nodes, cutLinks, isLoadRunning }: DevView): string {
+function summarize({ nodes, cutLinks }: DevView): string {
   const running = nodes.filter(({ state }) => state === "running").length;
   const node = chosenNode();
   return [
     `${running} of ${plural(nodes.length, "node")} running on this machine`,
     cutLinks.length > 0 && `${plural(cutLinks.length, "link")} cut`,
-    isLoadRunning && "load running",
     node && `connected through ${node}`,
   ]
     .filter(Boolean)

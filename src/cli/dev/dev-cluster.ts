@@ -9,9 +9,9 @@ import type { DevNode } from "../node/dev-node.ts";
 import { areFree, LocalCluster, type LocalClusterMember } from "../node/local-cluster.ts";
 import type { DevAction, DevLink, DevView } from "../shared/dev-api.ts";
 import { DEV_HOST } from "../shared/dev-control.ts";
+import { bytes, connect, type GrammeError } from "../../client/index.ts";
 import { type LoadPlan, runLoad } from "../bench/load.ts";
-import { nativeTarget } from "../bench/target.ts";
-import { connectToCluster } from "../shared/cluster.ts";
+import { type BenchTarget, BUCKET, keyName } from "../bench/target.ts";
 
 /** A load that was forgotten ends after `seconds`. */
 const LOAD_PLAN: LoadPlan = {
@@ -23,7 +23,6 @@ const LOAD_PLAN: LoadPlan = {
   warmUpSeconds: 0,
 };
 const LOAD_VALUE = new TextEncoder().encode("This value was written by the load generator.");
-const CONNECT_TIMEOUT_MS = 2_000;
 
 export interface DevClusterOptions {
   readonly members: readonly LocalClusterMember[];
@@ -76,7 +75,7 @@ export class DevCluster {
       const { id, state, pid } = node;
       return { id, state, pid, problem: node.hasFailed ? node.failure().message : undefined };
     });
-    return { nodes, cutLinks: this.#cutLinks, isLoadRunning: this.#load.isRunning };
+    return { nodes, cutLinks: this.#cutLinks, load: this.#load.counts };
   }
 
   node(id: string): DevNode {
@@ -234,23 +233,34 @@ function includesLink(links: readonly DevLink[], [a, b]: DevLink): boolean {
 /** The light, steady load that the console can start. It uses the generator of `gramme bench`. */
 class DevLoad {
   #run: AbortController | undefined = undefined;
+  #counts = { succeeded: 0, failed: 0 };
 
-  get isRunning(): boolean {
-    return this.#run?.signal.aborted === false;
+  get counts(): DevView["load"] {
+    return this.#run?.signal.aborted === false ? this.#counts : null;
   }
 
   async start(addresses: readonly string[]): Promise<void> {
-    if (this.isRunning) return;
+    if (this.counts !== null) return;
+    const counts = (this.#counts = { succeeded: 0, failed: 0 });
     const run = (this.#run = new AbortController());
     try {
-      const client = await connectToCluster(addresses, CONNECT_TIMEOUT_MS);
-      const workload = {
-        keys: LOAD_PLAN.keys,
-        value: LOAD_VALUE,
-        r: "default",
-        w: "default",
-      } as const;
-      const target = nativeTarget(client, workload);
+      // The targets of `gramme bench` do not retry or resend, unlike the client of an application.
+      const store = await connect(addresses);
+      const bucket = store.bucket(BUCKET, bytes);
+      const target: BenchTarget = {
+        send: (isPut, key, onResponse) => {
+          const end = (code?: string): void => {
+            counts[code === undefined ? "succeeded" : "failed"]++;
+            onResponse(code);
+          };
+          const call = isPut ? bucket.put(keyName(key), LOAD_VALUE) : bucket.get(keyName(key));
+          call.then(
+            () => end(),
+            (error: unknown) => end((error as GrammeError).code),
+          );
+        },
+        close: () => void store.close(),
+      };
       void runLoad(target, { ...LOAD_PLAN, signal: run.signal }).finally(() => {
         run.abort();
         target.close();

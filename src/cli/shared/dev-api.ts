@@ -16,7 +16,8 @@ export interface DevProcess {
 export interface DevView {
   readonly nodes: readonly DevProcess[];
   readonly cutLinks: readonly DevLink[];
-  readonly isLoadRunning: boolean;
+  /** The requests of the running load, as its client has seen them. */
+  readonly load: { readonly succeeded: number; readonly failed: number } | null;
 }
 
 export type DevAction =
