@@ -2,12 +2,15 @@
  * Takes pictures of the console of real clusters.
  *
  *     npm run screenshots                     the pictures in docs/images/
+ *     npm run screenshots -- --failover       the recording in the README; it needs ImageMagick
  *     npm run screenshots -- --all FOLDER     every view, in both themes, healthy and degraded
  *     npm run screenshots -- --data FOLDER    the Data view of a shop, in two themes and widths
  *     npm run screenshots -- --faults FOLDER  every view during each fault; it must run as root
  */
 import assert from "node:assert/strict";
-import { mkdirSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
@@ -61,8 +64,13 @@ interface Subject {
   readonly node: string;
 }
 
-const { all, data, faults } = parseArgs({
-  options: { all: { type: "string" }, data: { type: "string" }, faults: { type: "string" } },
+const { all, data, faults, failover } = parseArgs({
+  options: {
+    all: { type: "string" },
+    data: { type: "string" },
+    faults: { type: "string" },
+    failover: { type: "boolean" },
+  },
 }).values;
 const folder = faults ?? data ?? all ?? "docs/images";
 mkdirSync(folder, { recursive: true });
@@ -71,10 +79,47 @@ const browser = await launchChromium();
 try {
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
   if (faults !== undefined) for (const fault of FAULTS) await captureFault(page, fault);
-  if ((faults ?? data) === undefined) await captureUnderLoad(page);
-  if ((faults ?? all) === undefined) await captureShop(page);
+  if ((faults ?? data ?? failover) === undefined) await captureUnderLoad(page);
+  if (failover) await recordFailover(page);
+  if ((faults ?? all ?? failover) === undefined) await captureShop(page);
 } finally {
   await browser.close();
+}
+
+/** Kills and restarts a node of a default cluster. The recording plays at about twice the speed. */
+async function recordFailover(page: Page): Promise<void> {
+  const scratch = mkdtempSync(join(tmpdir(), "gramme-recording-"));
+  const dev = await DevConsole.start(["--data-dir", join(scratch, "data"), "--partitions", "256"]);
+  const frames: string[] = [];
+  const record = async (seconds: number): Promise<void> => {
+    for (let second = 0; second < seconds; second++) {
+      frames.push(join(scratch, `${frames.length}.png`));
+      await Promise.all([page.screenshot({ path: frames.at(-1)! }), sleep(1_000)]);
+    }
+  };
+  const button = (name: string) => page.getByRole("button", { name, exact: true });
+  try {
+    await page.setViewportSize({ width: 1280, height: 476 });
+    await page.goto(dev.url);
+    await button("Controls").click();
+    await button("Start load").click();
+    await sleep(TRAFFIC_MS);
+    for (const [name, seconds] of [
+      ["Kill n2", 8],
+      ["Restart n2", 12],
+    ] as const) {
+      await button(name).hover();
+      await record(3);
+      await button(name).click();
+      await record(seconds);
+    }
+    assert.match(await page.locator(".dev-load").innerText(), /, 0 failed/);
+    const options = ["+dither", "+remap", "-layers", "Optimize"];
+    execFileSync("convert", ["-delay", "50", ...frames, ...options, join(folder, "failover.gif")]);
+  } finally {
+    await dev.running.stop();
+    rmSync(scratch, { recursive: true });
+  }
 }
 
 async function captureUnderLoad(page: Page): Promise<void> {

@@ -21,6 +21,8 @@ interface SidebarItem {
 
 /** A web server looks for index.html, where a repository has README.md. */
 export function pathInSite(path: string): string {
+  if (path === "site/home.md") return "index.md";
+  if (path === "README.md") return "overview.md";
   return path.replace(/(^|\/)README\.md$/, "$1index.md");
 }
 
@@ -28,8 +30,8 @@ export function pathInSite(path: string): string {
 export function siteLink(from: string, link: string): string {
   if (/^([a-z][a-z0-9+.-]*:|#)/i.test(link)) return link;
   const [name = "", ...anchor] = link.split("#");
-  if (name.endsWith(".md")) return [pathInSite(name), ...anchor].join("#");
   const path = posix.join(posix.dirname(from), name);
+  if (name.endsWith(".md")) return [`/${pathInSite(path)}`, ...anchor].join("#");
   if (!statSync(ROOT + path, { throwIfNoEntry: false })?.isDirectory()) return name + TEXT_SUFFIX;
   const [page] = pagesIn(path);
   return posix.join(name, page === undefined ? FOLDER_SUFFIX : pathInSite(posix.basename(page)));
@@ -53,13 +55,17 @@ export function createSidebar(): SidebarItem[] {
 }
 
 function group(text: string, items: readonly SidebarItem[]): SidebarItem {
-  return { text, collapsed: true, items };
+  return { text: withoutBackticks(text), collapsed: true, items };
 }
 
 function itemOf(path: string): SidebarItem {
   const title = /^# (.*)/.exec(readFileSync(ROOT + path, "utf8"))?.[1];
   if (title === undefined) throw new Error(`${path} must start with a heading`);
-  return { text: title.replace(/`(.*?)`/g, "<code>$1</code>"), link: `/${pathInSite(path)}` };
+  return { text: withoutBackticks(title), link: `/${pathInSite(path)}` };
+}
+
+function withoutBackticks(text: string): string {
+  return text.replaceAll("`", "");
 }
 
 function pagesIn(folder: string): string[] {

@@ -19,7 +19,8 @@ const vue = fileURLToPath(new URL("../node_modules/vue", import.meta.url));
 const STYLE = `
   :root:root { --vp-layout-max-width: 1640px; --vp-code-font-size: 0.8125em; }
   #app .VPDoc .content-container { max-width: 860px; }
-  #app .vp-doc :is(th, td) { padding: 6px 10px; }`;
+  #app .vp-doc :is(th, td) { padding: 6px 10px; }
+  #app .VPHero :is(.text, .tagline) { max-width: 900px; }`;
 
 /** Points the relative links of a page to the places that their targets have in the site. */
 function rewriteLinks({ tokens, env }) {
@@ -55,6 +56,7 @@ export default {
   themeConfig: {
     logo: "/playground/icon.svg",
     nav: [
+      { text: "Overview", link: "/overview" },
       { text: "Quick start", link: "/docs/tutorial/quick-start" },
       { text: "All pages", link: "/docs/" },
       { text: "Playground", link: "/playground/", target: "_self" },
