@@ -197,8 +197,8 @@ for (const page of ["README.md", ...TUTORIALS]) {
   });
 }
 
-test("the first program of each page is plain JavaScript", () => {
-  for (const page of ["README.md", ...TUTORIALS]) {
+test("the first program of each tutorial is plain JavaScript", () => {
+  for (const page of TUTORIALS) {
     const first = parseSteps(readFileSync(page, "utf8")).find((step) => step.kind === "file");
     if (first !== undefined) assert.match(first.name, /\.js$/, page);
   }

@@ -90,10 +90,11 @@ describe("the npm package", () => {
   });
 
   test("package: the first program of the README runs on the oldest Node.js", async () => {
-    const [, language, source] = /^```(.*)\n([^]*?)^```/m.exec(readFileSync("README.md", "utf8"))!;
-    assert.equal(language, "js");
+    const [, source] = /^```ts\n([^]*?)^```/m.exec(readFileSync("README.md", "utf8"))!;
     assert.ok(readFileSync("README.md", "utf8").includes(basename(tarball)));
-    writeFileSync(join(project, "readme.mjs"), source!);
+    writeFileSync(join(project, "readme.mts"), source!);
+    const flags = "--ignoreConfig --noCheck --module nodenext --target es2023".split(" ");
+    await run(resolve("node_modules/.bin/tsc"), [...flags, "readme.mts"]);
     const output = source!.match(/(?<=^console\.log\(.*\); \/\/ ).*/gm)!;
     assert.equal(await run(oldestNode, ["readme.mjs"]), `${output.join("\n")}\n`);
   });
