@@ -464,7 +464,7 @@ export class Nemesis {
     if (this.#dataLossNodes.length === 0 || this.#sim.keys.length === 0) return;
     const id = random.pick(this.#dataLossNodes);
     const key = random.pick(this.#sim.keys);
-    // Replicas in their first refill lack data too. If all do, only an operator can accept the loss.
+    // Replicas in their first refill lack data too. If all do, only an operator can go on.
     const others = this.#sim.replicas(key).filter((other) => other !== id);
     const isAlone = others.length > 0 && others.every((other) => this.#sim.isRefilling(other, key));
     if (isAlone && this.#dataLossNodes.length === 1) return;
