@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { balancedPlacement } from "../../core/model/ring/placement/balanced-placement.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
@@ -32,11 +31,7 @@ async function viewOf(
   const admin = (id: NodeId): Promise<LogRecoveryReport | CallFailure> => {
     return Promise.resolve(responses[ids.indexOf(nodeOf(id)) * workers + workerOf(id)]!);
   };
-  return LogRecoveryView.fetch(
-    { layout: () => layout, admin: admin as RemoteClient["admin"] },
-    "list",
-    10,
-  );
+  return LogRecoveryView.fetch({ layout: () => layout, admin }, "list", 10);
 }
 
 test("log recovery view: a node counts as recovered only when it reports so", async () => {
