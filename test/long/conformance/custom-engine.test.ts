@@ -28,7 +28,7 @@ for (const [exportName, pattern, message] of [
   test(`the suite rejects the engine ${exportName}`, () => {
     const file = join(temporaryDirectory(), "engine.test.mjs");
     // The bundle is the code that users get, and it has to find its own writer process.
-    const [suite, engines] = ["../../bundle/conformance.js", "./broken-engines.js"].map(urlOf);
+    const [suite, engines] = ["../../../bundle/conformance.js", "./broken-engines.js"].map(urlOf);
     writeFileSync(
       file,
       `(await import(${suite})).testStorageEngine(new URL(${engines}), "${exportName}");`,
