@@ -45,10 +45,8 @@ export function createSidebar(): SidebarItem[] {
     collapsed: index > 0,
     items: section.split(/^- /m).flatMap((part) => {
       const label = /^([^[\n]+): /.exec(part)?.[1];
-      const items = [...part.matchAll(/\[([^\]]+)\]\(([^)#]+)\)/g)].map(([, text, target]) => {
-        const path = posix.join("docs", target!);
-        return path.endsWith(".md") ? itemOf(path) : group(text!, pagesIn(path).map(itemOf));
-      });
+      const links = [...part.matchAll(/\]\(([^)#]+\.md)\)/g)];
+      const items = links.map(([, target]) => itemOf(posix.join("docs", target!)));
       return label === undefined ? items : [group(label, items)];
     }),
   }));

@@ -162,6 +162,7 @@ backup:
     url: ""
     # A Secret with any of AWS_REGION, AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and
     # AWS_SECRET_ACCESS_KEY. Without keys, the pod uses its own role or that of its machine.
+    # A bucket outside us-east-1 needs AWS_REGION in either case.
     existingSecret: ""
     # An existing ServiceAccount that has an IAM role.
     serviceAccountName: ""

@@ -55,8 +55,10 @@ function parsePairs(args: readonly string[], bucket: string): Map<string, Uint8A
 
 function report(count: number, failures: readonly FailedPut[], flags: RequestFlags): void {
   const stored = count - failures.length;
-  // The highest code wins, so that an unavailable key does not hide an unknown outcome.
-  process.exitCode = Math.max(EXIT.ok, ...failures.map(({ error }) => exitCodeOf(error.code)));
+  const codes = failures.map(({ error }) => exitCodeOf(error.code));
+  // A definite failure of one key must not hide the unknown outcome of another.
+  const isUnknown = codes.includes(EXIT.unknownOutcome);
+  process.exitCode = isUnknown ? EXIT.unknownOutcome : Math.max(EXIT.ok, ...codes);
   if (flags.json) {
     const failed = failures.map(({ key, error }) => ({ key, error: errorDocument(error) }));
     return printJson({ stored, failed });

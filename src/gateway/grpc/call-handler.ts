@@ -25,7 +25,7 @@ import type { Authenticator } from "../auth/authenticator.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { authInterceptor, initialCallValues } from "./call-auth.ts";
 import { CallPacer } from "./call-pacer.ts";
-import { errorInterceptor } from "./error-status.ts";
+import { errorInterceptor, toConnectError } from "./error-status.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
 import { registerServices } from "./services.ts";
 import { UNAUTHENTICATED } from "../../net/tcp/unauthenticated-pool.ts";
@@ -65,6 +65,7 @@ const UNAUTHENTICATED_CALLS_MAX = 8;
 const CONNECT_CALL_BYTES = 64 * 1024;
 /** This call never ends, so it counts as unauthenticated even on a gateway without tokens. */
 const HEALTH_WATCH = "/grpc.health.v1.Health/Watch";
+const OWN_METHOD = /^\/gramme\.v1\.\w+\/(\w{1,64})$/;
 const BAD_REQUEST = 400;
 const MISDIRECTED = 421;
 /** Connect prints a failed write to the console, unless its error has this code. */
@@ -171,6 +172,7 @@ export class GrpcCallHandler {
     stream.on("close", () => lease.release());
     if (!connection.isOpen) return stream.session?.destroy();
     const isPooled = this.#isAnonymous(headers);
+    if (isPooled && this.#tryReject(stream, headers, connection)) return;
     if (isPooled && !admitUnauthenticated(stream, state)) return;
     const start = (): void => {
       const request = new Http2ServerRequest(stream, headers, {}, []);
@@ -185,6 +187,30 @@ export class GrpcCallHandler {
       stopCounting();
       if (!stream.closed && !stream.destroyed) start();
     });
+  }
+
+  /**
+   * Rejects a gRPC call without a valid token by its headers. Otherwise a large message or a few
+   * concurrent calls would exceed a limit, and get an error that looks retryable.
+   */
+  #tryReject(
+    stream: ServerHttp2Stream,
+    { authorization, ":path": path = "", "content-type": type }: IncomingHttpHeaders,
+    { remote }: GatewayConnection,
+  ): boolean {
+    const command = OWN_METHOD.exec(path)?.[1];
+    if (command === undefined || !type?.startsWith("application/grpc")) return false;
+    if (stream.closed || stream.destroyed || !this.#pacer.tryStart()) return false;
+    const { authenticator, onBug } = this.#deps;
+    try {
+      authenticator.access(authorization, { protocol: "grpc", address: remote, command });
+      return false;
+    } catch (error) {
+      const { code, rawMessage } = toConnectError(error, onBug);
+      const status = { "grpc-status": code, "grpc-message": encodeURIComponent(rawMessage) };
+      stream.respond({ "content-type": type, ...status }, { endStream: true });
+      return true;
+    }
   }
 
   #isAnonymous({ authorization, ":path": path }: IncomingHttpHeaders): boolean {

@@ -178,6 +178,8 @@ const TEXTS: { readonly [Kind in NodeEvent["kind"]]?: Describe<EventOf<Kind>> } 
     else stoppingPeers.delete(member);
     return undefined;
   },
+  "member-ignored": ({ member, membersMax }, { self }) =>
+    warn(`${self} ignores ${nodeName(member)}, because it already knows ${membersMax} members.`),
   "member-rejected": ({ from, reason }, { self }) =>
     warn(`${self} rejected a membership message from ${nodeName(from)}: ${reason}.`),
   "rejected-by": ({ peer, reason }, { self }) =>

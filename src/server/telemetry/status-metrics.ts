@@ -177,6 +177,10 @@ const METRICS: Readonly<Record<string, MetricSpec>> = {
     help: "Buffer memory above which connections are closed",
     read: ({ status }) => status.memory.bufferBytesMax,
   },
+  gramme_memory_evicted_connections_total: {
+    help: "Connections closed because the buffer memory was full",
+    read: ({ status }) => status.memory.evictedConnections,
+  },
 
   gramme_refill_remaining_partitions: {
     help: "Partitions that this node must refill before it serves their reads",

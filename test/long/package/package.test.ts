@@ -99,7 +99,7 @@ describe("the npm package", () => {
     assert.equal(await run(oldestNode, ["readme.mjs"]), `${output.join("\n")}\n`);
   });
 
-  test("package: the command starts a node with gRPC, and runs simulator workers", async () => {
+  test("package: the command starts a node with gRPC", async () => {
     const gramme = join(project, "node_modules/.bin/gramme");
     assert.equal((await run(gramme, ["--version"])).trim(), manifest.version);
 

@@ -365,3 +365,13 @@ test("gateways: gRPC reads only a few bytes from an unauthenticated client", asy
   const response = await fetch(`http://${gateway.address}/gramme.v1.KV/Batch`, call);
   assert.match(await response.text(), /resource_exhausted/);
 });
+
+test("gateways: gRPC reports a wrong token for large and concurrent calls", async (t) => {
+  const gateway = await GrpcGateway.listen({ listen: "127.0.0.1:0", tokens });
+  t.after(() => gateway.close());
+  const kv = createClient(KV, createGrpcTransport({ baseUrl: `http://${gateway.address}` }));
+  const headers = { authorization: "Bearer wrong" };
+  const put = (): Promise<unknown> => kv.put({ value: new Uint8Array(100_000) }, { headers });
+  const calls = Array.from({ length: 20 }, put);
+  await Promise.all(calls.map((call) => assert.rejects(call, { code: Code.Unauthenticated })));
+});

@@ -8,12 +8,10 @@
  */
 export class Awareness {
   readonly #max: number;
-  readonly #onChange: (score: number) => void;
   #score = 0;
 
-  constructor(max: number, onChange: (score: number) => void) {
+  constructor(max: number) {
     this.#max = max;
-    this.#onChange = onChange;
   }
 
   get score(): number {
@@ -21,10 +19,7 @@ export class Awareness {
   }
 
   adjust(delta: number): void {
-    const score = Math.min(Math.max(this.#score + delta, 0), this.#max);
-    if (score === this.#score) return;
-    this.#score = score;
-    this.#onChange(score);
+    this.#score = Math.min(Math.max(this.#score + delta, 0), this.#max);
   }
 
   scaled(ms: number): number {

@@ -29,7 +29,6 @@ export type MembershipEvent =
   | { readonly kind: "accusation-refuted"; readonly incarnation: number }
   /** A local timer fired `lateMs` late. The node accuses no member until it has caught up. */
   | { readonly kind: "stall-detected"; readonly lateMs: number }
-  | { readonly kind: "awareness-changed"; readonly score: number }
   /** This node rejected a message and sent the reason to its sender. */
   | {
       readonly kind: "member-rejected";

@@ -99,9 +99,7 @@ export class Membership implements Subsystem {
 
   constructor(deps: MembershipDeps) {
     const { config, random, effects, deadlines, clocks } = deps;
-    const awareness = new Awareness(config.awarenessMax, (score) =>
-      effects.emit({ kind: "awareness-changed", score }),
-    );
+    const awareness = new Awareness(config.awarenessMax);
     const self = new LocalMember(deps, random.next());
     const members = new Members();
     const env = { config, random, effects, deadlines, clocks, self, members, awareness };

@@ -177,7 +177,7 @@ export const ReceiptSchema: GenMessage<Receipt> = /*@__PURE__*/
  */
 export type Failure = Message<"gramme.v1.Failure"> & {
   /**
-   * The Gramme error code, such as QUORUM_NOT_MET. docs/reference/grpc.md lists the codes.
+   * The Gramme error code, such as QUORUM_NOT_MET. docs/reference/errors.md lists the codes.
    *
    * @generated from field: string code = 1;
    */
