@@ -117,8 +117,9 @@ function formatProblems({ problems }: ClusterView): string[] {
     const label = problems[at - 1]?.code === code ? "" : code;
     const line = `  ${colorize(PROBLEM_COLORS[level], label.padEnd(CODE_COLUMNS))}${message}`;
     const indent = " ".repeat(2 + CODE_COLUMNS);
+    const affects = level === "critical" ? "Affects" : "Affects replicas of";
     const details = [
-      ...(share === 0 ? [] : [`Affects ${formatShare(share)}.`]),
+      ...(share === 0 ? [] : [`${affects} ${formatShare(share)}.`]),
       ...(problems[at + 1]?.code === code ? [] : [nextStep]),
     ].join(" ");
     return [line, ...[details, replacement].flatMap((text) => (text === "" ? [] : indent + text))];

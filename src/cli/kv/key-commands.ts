@@ -109,7 +109,7 @@ export function defineGet(command: Command): void {
       const hint = flags.bucket === BUCKET_DEFAULT ? " (for Redis keys, try --bucket db0)" : "";
       return printStderr(`not found in bucket ${flags.bucket}${hint}`);
     }
-    printValues(result.done, flags.raw === true, "gramme put");
+    printValues(result.done, flags.raw === true, flags.bucket);
   });
 }
 
@@ -163,8 +163,7 @@ export function getDocument(key: string, result: OperationResult<object>): objec
   return { key, found, value, values, siblings, encoding, context, receipt, elapsedMs };
 }
 
-/** Prints the values of a read. `put` is the command to suggest for resolving siblings. */
-export function printValues(done: SuccessOutcome, isRaw: boolean, put: string): void {
+function printValues(done: SuccessOutcome, isRaw: boolean, bucket: string): void {
   if (done.kind !== "found") return;
   const { siblings } = done;
   for (const { value } of isRaw ? siblings.slice(0, 1) : siblings) {
@@ -175,6 +174,7 @@ export function printValues(done: SuccessOutcome, isRaw: boolean, put: string): 
   printStderr(
     `${siblings.length} siblings from concurrent writes, newest first. To resolve them, run:`,
   );
+  const put = bucket === "default" ? "gramme put" : `gramme put --bucket ${bucket}`;
   printStderr(`  ${put} KEY VALUE --context TOKEN     with the context that get --json prints`);
 }
 

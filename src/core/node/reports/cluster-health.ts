@@ -206,7 +206,7 @@ class Assessment {
     }
     if (running.every(({ full }) => full === null)) return;
     report("writes-blocked", rulesOf(usesLogs ? [...w, "quorum"] : w, writes), (keys) => {
-      return `Writes fail for ${keys}, because too few replicas have space.`;
+      return `Writes that add data fail for ${keys}, because too few replicas have space.`;
     });
   }
 

@@ -92,7 +92,7 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
     "Run gramme repair. If no copy is readable, add --discard-damaged, and write the keys again.",
   ),
   "region-down": kind("warning", "PeerUnreachable", "Start the region, or repair its network."),
-  "node-down": kind("warning", "PeerUnreachable", "Start the node."),
+  "node-down": kind("warning", "PeerUnreachable", "Start the node, or check its machine."),
   "link-down": kind("warning", "PeerUnreachable", "Check the network, DNS and the certificates."),
   "feeds-waiting": kind("warning", "PeerUnreachable", "Start or reconnect those nodes."),
   "backups-waiting": kind("warning", "PeerUnreachable", "Start or reconnect those nodes."),
