@@ -13,6 +13,7 @@ import {
 import { writeRequest } from "#src/core/wire/request-codec.ts";
 import { readRequest } from "#src/core/wire/request-decoder.ts";
 import { bytesOf, kindOrCode, SmallCluster } from "../../support/scenarios/small-cluster.ts";
+import { keepFullCoordinator } from "../../support/scenarios/full-coordinator.ts";
 
 const keyAt = (part: number): Key => tupleKeyOf("orders", ["ada", part]);
 const [ONE, TWO] = [keyAt(1), keyAt(2)];
@@ -141,7 +142,8 @@ test("atomic batch: a fallback stores the hints of all rows", () => {
   );
 });
 
-test("atomic batch: deletes remove values that the coordinator lacks, even on a full disk", () => {
+test("atomic batch: deletes remove values that the coordinator lacks, even on a full disk", (t) => {
+  keepFullCoordinator(t);
   const cluster = new SmallCluster();
   const keys = Array.from({ length: 40 }, (_, part) => keyAt(part));
   for (const key of keys) {

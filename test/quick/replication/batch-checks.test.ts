@@ -33,6 +33,7 @@ import {
   SmallCluster,
   textOf,
 } from "../../support/scenarios/small-cluster.ts";
+import { keepFullCoordinator } from "../../support/scenarios/full-coordinator.ts";
 
 const keyAt = (part: number): Key => tupleKeyOf("orders", ["ada", part]);
 const [ONE, TWO] = [keyAt(1), keyAt(2)];
@@ -108,7 +109,8 @@ test("batch checks: an acknowledged put that the coordinator has missed fails a 
   }
 });
 
-test("batch checks: of two inserts into an empty range, one commits, even on a full disk", () => {
+test("batch checks: of two inserts into an empty range, one commits, even on a full disk", (t) => {
+  keepFullCoordinator(t);
   for (const disk of ["durable", "full"] as const) {
     const cluster = new SmallCluster();
     cluster.at("a").disk = disk;

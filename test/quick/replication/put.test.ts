@@ -9,6 +9,7 @@ import {
   valuesOf,
   kindOrCode,
 } from "../../support/scenarios/small-cluster.ts";
+import { keepFullCoordinator } from "../../support/scenarios/full-coordinator.ts";
 
 const MODES: readonly BucketMode[] = ["overwrite", "siblings", "lww", "merge"];
 
@@ -296,7 +297,8 @@ function numbersOf(outcome: Outcome): [code: string, needed: number, got: number
   return [outcome.code, outcome.needed, outcome.got];
 }
 
-test("put: a coordinator whose disk was full never reuses a dot", () => {
+test("put: a coordinator whose disk was full never reuses a dot", (t) => {
+  keepFullCoordinator(t);
   const cluster = new SmallCluster();
   assert.equal(kindOrCode(cluster.put("a", "before")), "stored");
   cluster.at("a").disk = "full";

@@ -26,6 +26,7 @@ import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { patchMethod, type Undo } from "../../support/simulator/bugs/patch.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 import { IS_FULL_SWEEP } from "#src/core/base/sweep-size.fixture.ts";
+import { keepFullCoordinator } from "../../support/scenarios/full-coordinator.ts";
 
 const STEP = { kind: "add", name: "", amount: 1, arithmetic: "integer" } as const;
 const INCREMENT: SimulatedCommand = { kind: "mutate", key: "k", type: "text", steps: [STEP] };
@@ -703,7 +704,8 @@ test("exactly once: a call does not act again if the clocks go back while replic
   }
 });
 
-test("exactly once: a coordinator with a full disk does not plan from an old digest", () => {
+test("exactly once: a coordinator with a full disk does not plan from an old digest", (t) => {
+  keepFullCoordinator(t);
   const distinctReplies = (): number => {
     const { sim, client, replicas } = started("overwrite", { nodes: 4 });
     const replies = new Set<number | undefined>();

@@ -11,6 +11,7 @@ import { CONNECT_MS } from "#src/core/replication/handover/handover.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { encodeScript, outcomesOf } from "#src/sim/cluster/script.ts";
 import type { Simulation } from "#src/sim/index.ts";
 import { answered } from "../../support/scenarios/answered.ts";
@@ -27,6 +28,7 @@ import {
   start,
   summaryIn,
 } from "../../support/scenarios/large-collection.ts";
+import { keepFullCoordinator } from "../../support/scenarios/full-coordinator.ts";
 
 const CHUNK_PARTS = 8;
 
@@ -130,7 +132,8 @@ test("collection faults: a read finds a live chunk behind many tombstones withou
   assert.equal(sizeOf(sim), 6);
 });
 
-test("collection faults: a script that its coordinator cannot store must reach every read quorum", () => {
+test("collection faults: a script that its coordinator cannot store must reach every read quorum", (t) => {
+  keepFullCoordinator(t);
   const sim = start(0);
   const key = keyIn("overwrite", "{map}text");
   const [first, , third] = sim.replicas(key);
@@ -185,7 +188,8 @@ test("collection faults: a read does not omit a row that is found damaged after 
   else assert.equal(outcome?.kind, "failed");
 });
 
-test("collection faults: a script does not use stale rows after a full disk discards the new ones", () => {
+test("collection faults: a script does not use stale rows after a full disk discards the new ones", (t) => {
+  keepFullCoordinator(t);
   const sim = start(100);
   const [first, second] = replicasOf(sim);
   sim.node(first).crash();
@@ -355,7 +359,8 @@ function submit(sim: Simulation, fields: Fields): ClientOperation {
   return sim.client("c").send(clientRequest({ ...fields, key: KEY }), replicasOf(sim)[0]);
 }
 
-test("collection faults: a script sees the previous one although their coordinator's disk is full", () => {
+test("collection faults: a script sees the previous one although their coordinator's disk is full", (t) => {
+  keepFullCoordinator(t);
   const sim = start(0);
   const key = keyIn("overwrite", "{map}counter");
   const [node] = sim.replicas(key);
@@ -370,3 +375,29 @@ test("collection faults: a script sees the previous one although their coordinat
   assert.ok(outcome?.kind === "result");
   assert.deepEqual(outcomesOf(outcome.result), [{ reply: 2 }]);
 });
+
+for (const nodes of [3, 5]) {
+  test(`collection faults: no call fails while the coordinator's disk is full, on ${nodes} nodes`, () => {
+    const sim = start(100, { nodes, config: {} });
+    const client = new CommandClient(sim, "overwrite", true);
+    const [first] = replicasOf(sim);
+    sim.node(first).fillDisk();
+    for (let size = 100; size < 130; size++) {
+      const add = {
+        kind: "mutate",
+        key: "map",
+        type: "hash",
+        steps: puts(size, size + 1),
+      } as const;
+      const script = { kind: "script", commands: [add], commits: true } as const;
+      const node = sim.nodes[size % nodes]!;
+      assert.equal(client.run(size % 2 === 0 ? add : script, node)?.status, "ok", `at ${size}`);
+      sim.runFor(size % 7 === 0 ? 6_000 : 10);
+    }
+    sim.node(first).freeDisk();
+    sim.runFor(5_000);
+    const outcome = send(sim, QUERY);
+    assert.equal(summaryIn(outcome).size, 130);
+    assert.ok(outcome.kind === "reply" && outcome.receipt.coordinator === first);
+  });
+}

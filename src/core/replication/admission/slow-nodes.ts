@@ -8,7 +8,8 @@
  * Peers measure, because a process that gets little CPU time starts its own round trips only while
  * it runs. The node itself decides, so that all nodes route alike.
  *
- * A node is also degraded while it warms up after a crash, because it is known to be slow then.
+ * A node is also degraded while it warms up after a crash, because it is known to be slow then,
+ * and while its disk rejects writes, because a coordinator must store the rows that it reads.
  */
 import { Deadline, type DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -73,7 +74,8 @@ export class SlowNodes implements Subsystem {
   readonly #slowUntil: Map<NodeId, Instant> = new Map();
   #comparison: Comparison | undefined = undefined;
   #recoveryMs = RECOVERY_MS.min;
-  #warmAt: Instant = -Infinity;
+  /** The end of the warm-up, or of the time after a rejected write. */
+  #degradedUntil: Instant = -Infinity;
 
   constructor(deps: SlowNodesDeps) {
     this.#deps = deps;
@@ -81,16 +83,23 @@ export class SlowNodes implements Subsystem {
 
   start(now: Instant): void {
     const { hasCrashed, layout } = this.#deps;
-    if (hasCrashed && layout().ownersEach > 1) this.#warmAt = now + WARM_UP_MS;
+    if (hasCrashed && layout().ownersEach > 1) this.#degradedUntil = now + WARM_UP_MS;
   }
 
   onConnected(now: Instant, peer: NodeId): void {
-    const degradedMs = Math.floor(this.#warmAt - now);
+    const degradedMs = Math.floor(this.#degradedUntil - now);
     if (degradedMs > 0) this.#deps.effects.send(peer, slowNodeMessage(degradedMs));
   }
 
+  onWriteRejected(now: Instant): void {
+    const isAnnounced = now + VALID_MS < this.#degradedUntil + ANNOUNCE_INTERVAL_MS;
+    if (isAnnounced || this.#deps.layout().ownersEach === 1) return;
+    this.#degradedUntil = now + VALID_MS;
+    this.#broadcast(VALID_MS);
+  }
+
   isDegraded(now: Instant, node: NodeId): boolean {
-    return this.isSlow(now, node) || (now < this.#warmAt && node === this.#deps.self);
+    return this.isSlow(now, node) || (now < this.#degradedUntil && node === this.#deps.self);
   }
 
   isSlow(now: Instant, node: NodeId): boolean {
@@ -173,7 +182,7 @@ export class SlowNodes implements Subsystem {
     // Its keys would make the next coordinator just as busy.
     if (isBusy()) return reports.clear();
     // A round that has begun during the warm-up says nothing about the time after it.
-    if (now < this.#warmAt + PINGS_PER_ROUND * PING_INTERVAL_MS) return;
+    if (now < this.#degradedUntil + PINGS_PER_ROUND * PING_INTERVAL_MS) return;
     if (this.isSlow(now, self)) return void this.#slowUntil.set(self, now + this.#recoveryMs);
     for (const [peer, at] of reports) if (now - at > VALID_MS) reports.delete(peer);
     if (reports.set(from, now).size < REPORTERS_MIN) return;
@@ -184,13 +193,18 @@ export class SlowNodes implements Subsystem {
   }
 
   #announce(now: Instant): void {
-    const { self, layout, isConnected, effects, deadlines } = this.#deps;
+    const { self, deadlines } = this.#deps;
     const degradedMs = Math.floor(this.#slowUntil.get(self)! - now);
     if (degradedMs <= 0) return;
+    this.#broadcast(Math.max(degradedMs, Math.floor(this.#degradedUntil - now)));
+    deadlines.set(this.#announceTimer, now + ANNOUNCE_INTERVAL_MS);
+  }
+
+  #broadcast(degradedMs: number): void {
+    const { self, layout, isConnected, effects } = this.#deps;
     for (const { id } of layout().nodes) {
       if (id !== self && isConnected(id)) effects.send(id, slowNodeMessage(degradedMs));
     }
-    deadlines.set(this.#announceTimer, now + ANNOUNCE_INTERVAL_MS);
   }
 }
 
