@@ -126,6 +126,7 @@ function report(n: number): MetricsSnapshot {
       rowBytesMax: n,
       bufferBytes: n,
       bufferBytesMax: n,
+      evictedConnections: n,
     },
     log: {
       memoryReads: n,

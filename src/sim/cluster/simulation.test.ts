@@ -197,7 +197,7 @@ test("simulation: a replica with a full disk serves reads but stores no writes u
   const own = client.get("k", { r: "one" });
   const get = client.get("k");
   sim.runFor(100);
-  assert.deepEqual(own.entry.returned, ["before"]);
+  assert.deepEqual(own.entry.returned, ["after"], "n1 leaves the read to a healthy replica");
   assert.deepEqual(get.entry.returned, ["after"], "it replaces the value that n1 never stored");
   assert.ok(!sim.converged, "the read repair was also rejected");
   sim.node("n1").freeDisk();

@@ -232,7 +232,7 @@ test("host: messages beyond a peer's outbound limit are dropped and counted", as
 });
 
 test("host: stopping completes open requests and fails later ones", async () => {
-  const cluster = await LocalCluster.start();
+  const cluster = await LocalCluster.start({ settings: { limits: { drainMs: 30_000 } } });
   const { host } = cluster.nodes[0]!;
   const outcomes: Outcome[] = [];
   for (let index = 0; index < 100; index++) {
