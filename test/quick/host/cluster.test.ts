@@ -237,9 +237,8 @@ test("host: stopping completes open requests and fails later ones", async () => 
   const outcomes: Outcome[] = [];
   for (let index = 0; index < 100; index++) {
     const key = keyOf("test", `k${index}`);
-    host.submit(clientRequest({ operation: "put", key, value: BYTES }), (outcome) =>
-      outcomes.push(outcome),
-    );
+    const request = clientRequest({ operation: "put", key, value: BYTES, timeoutMs: 30_000 });
+    host.submit(request, (outcome) => outcomes.push(outcome));
   }
   const stopped = cluster.nodes[0]!.stop();
   assert.equal(cluster.nodes[0]!.status().state, "stopping");
