@@ -23,7 +23,7 @@ const NOTES = [
   "Redis and Valkey detect a failure after 1 s here (default: 30 s). Pipelining widens their lead.",
 ];
 const ROW = 22;
-const BAR_WIDTH = 54;
+const BAR_WIDTH = 46;
 const MUTED = 'font-size="12" fill="#59636e"';
 
 export function drawComparison(): void {
