@@ -179,6 +179,29 @@ test("handover: a write that has waited for a pong returns to a coordinator that
   assert.deepEqual(targets, [first]);
 });
 
+test("handover: after three nodes have grown to four, one paused node makes no put fail", () => {
+  for (const paused of ["n1", "n2", "n3", "n4"]) {
+    const sim = new Simulation({ seed: 1, nodes: 4, members: 3, replicas: 3 });
+    sim.runFor(2_000);
+    sim.changeMembers(sim.nodes, "n1", () => {});
+    assert.ok(sim.runUntil(() => sim.members.length === 4 && sim.isRebalanced, { within: 60_000 }));
+    // No request uses a role between the layout change and the pause.
+    sim.runFor(5_000);
+    sim.node(paused).pause();
+    const client = new CommandClient(sim, "overwrite", true);
+    const others = sim.nodes.filter((node) => node !== paused);
+    const statuses = { open: 100, ok: 0, fail: 0, info: 0 };
+    for (let at = 0; at < 100; at++) {
+      client.send({ kind: "put", key: `k${at}`, value: "1" }, others[at % 3]!, {}, ({ status }) => {
+        statuses.open--;
+        statuses[status]++;
+      });
+    }
+    sim.runUntil(() => statuses.open === 0, { within: 20_000 });
+    assert.deepEqual(statuses, { open: 0, ok: 100, fail: 0, info: 0 }, `${paused} is paused`);
+  }
+});
+
 const BUGS = {
   "coordinates without a grant": () => patchMethod(Handover.prototype, "holds", () => () => true),
   "grants with open writes": () => {

@@ -248,9 +248,12 @@ export class Handover implements Subsystem, LocalRoles, DeadlineTarget {
     };
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       if (!isChanged(partition) || !layout.isHolder(self, partition)) continue;
-      // A node that stays learns of a new holder from its claim.
       const nodes = [...before.holders(partition).all, ...layout.holders(partition).all];
-      const needed = before.isHolder(self, partition) ? [] : nodes;
+      // A node that stays needs the grant of each new holder, which otherwise would not know the
+      // coordinator and would refuse its proposals. That fails writes once another replica is down.
+      const needed = before.isHolder(self, partition)
+        ? nodes.filter((node) => !before.isHolder(node, partition))
+        : nodes;
       for (const role of rolesOf(partition)) this.#require(this.#role(role, before), needed);
     }
     this.#claimPreferred(now, [...this.#peers.keys()], isChanged);
