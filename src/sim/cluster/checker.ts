@@ -83,6 +83,12 @@ export interface RunView {
   row(node: NodeId, key: Key): RowRead;
   /** Returns the row that remains if the node crashes now and loses all uncompleted writes. */
   durableRow(node: NodeId, key: Key): RowRead;
+  /** Like `row`, for a row of any partition, including those for acceptor state. */
+  storedRow(node: NodeId, partition: number, key: Key): RowRead;
+  /** Like `durableRow`, for a row of any partition. */
+  durableStoredRow(node: NodeId, partition: number, key: Key): RowRead;
+  /** Returns the layout that the node uses, or the first layout if it is down. */
+  layoutOf(node: NodeId): Layout;
   /** Returns the node's hint row for the key. */
   hint(node: NodeId, key: Key): RowRead;
   /** Returns the hint row that would survive a crash. */

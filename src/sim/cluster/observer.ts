@@ -12,7 +12,9 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
+import type { Outcome } from "../../core/protocol/outcomes.ts";
 import type { RangeResult } from "../../core/protocol/range.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
@@ -48,6 +50,12 @@ export interface Observer {
   onDurable?(node: NodeId, token: number, at: Instant): void;
   /** A node has changed its hint for a key. An undefined row means that the hint was removed. */
   onHint?(node: NodeId, write: RowWrite, at: Instant): void;
+  /** A node has written its acceptor state or other metadata. The rows are visible now. */
+  onMetadata?(node: NodeId, writes: readonly RowWrite[], at: Instant): void;
+  /** A client's request has reached a node. Each attempt of an operation is a request. */
+  onRequest?(node: NodeId, request: ClientRequest, at: Instant): void;
+  /** A node has responded to the client's request with this ID. */
+  onResponse?(node: NodeId, id: number, outcome: Outcome, at: Instant): void;
   /** A node has read a row from its disk. Not called for model storage. */
   onRead?(node: NodeId, key: Key, row: RowRead, at: Instant): void;
   /** A booting node has made its identity durable. Not called for model storage. */

@@ -11,7 +11,9 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import { type Message, unbatched } from "../../core/node/messages.ts";
+import type { Outcome } from "../../core/protocol/outcomes.ts";
 import { decodeRangeResult } from "../../core/protocol/range.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { RowRead, RowWrite } from "../../core/storage/engine.ts";
 import type { RestartKind } from "../storage/model-identity.ts";
@@ -67,6 +69,9 @@ export class Recorder {
     onRejected: [],
     onDurable: [],
     onHint: [],
+    onMetadata: [],
+    onRequest: [],
+    onResponse: [],
     onRead: [],
     onBoot: [],
     onFailed: [],
@@ -82,26 +87,10 @@ export class Recorder {
   }
 
   observe(observer: Observer): void {
-    const hooks = this.#hooks;
-    if (observer.onInvoke) hooks.onInvoke.push(observer.onInvoke.bind(observer));
-    if (observer.onReply) hooks.onReply.push(observer.onReply.bind(observer));
-    if (observer.onRangeInvoke) hooks.onRangeInvoke.push(observer.onRangeInvoke.bind(observer));
-    if (observer.onRange) hooks.onRange.push(observer.onRange.bind(observer));
-    if (observer.onCommand) hooks.onCommand.push(observer.onCommand.bind(observer));
-    if (observer.onIndexQuery) hooks.onIndexQuery.push(observer.onIndexQuery.bind(observer));
-    if (observer.onEvent) hooks.onEvent.push(observer.onEvent.bind(observer));
-    if (observer.onPersist) hooks.onPersist.push(observer.onPersist.bind(observer));
-    if (observer.onRejected) hooks.onRejected.push(observer.onRejected.bind(observer));
-    if (observer.onDurable) hooks.onDurable.push(observer.onDurable.bind(observer));
-    if (observer.onHint) hooks.onHint.push(observer.onHint.bind(observer));
-    if (observer.onRead) hooks.onRead.push(observer.onRead.bind(observer));
-    if (observer.onBoot) hooks.onBoot.push(observer.onBoot.bind(observer));
-    if (observer.onFailed) hooks.onFailed.push(observer.onFailed.bind(observer));
-    if (observer.onSend) hooks.onSend.push(observer.onSend.bind(observer));
-    if (observer.onReceive) hooks.onReceive.push(observer.onReceive.bind(observer));
-    if (observer.onCrash) hooks.onCrash.push(observer.onCrash.bind(observer));
-    if (observer.onRestart) hooks.onRestart.push(observer.onRestart.bind(observer));
-    if (observer.onFault) hooks.onFault.push(observer.onFault.bind(observer));
+    for (const name of Object.keys(this.#hooks) as (keyof Observer)[]) {
+      const hook: ((...args: never[]) => void) | undefined = observer[name];
+      if (hook !== undefined) (this.#hooks[name] as unknown[]).push(hook.bind(observer));
+    }
   }
 
   command(entry: CommandEntry): void {
@@ -160,6 +149,18 @@ export class Recorder {
 
   hint(node: NodeId, write: RowWrite): void {
     for (const hook of this.#hooks.onHint) hook(node, write, this.#clock.now);
+  }
+
+  metadata(node: NodeId, writes: readonly RowWrite[]): void {
+    for (const hook of this.#hooks.onMetadata) hook(node, writes, this.#clock.now);
+  }
+
+  request(node: NodeId, request: ClientRequest): void {
+    for (const hook of this.#hooks.onRequest) hook(node, request, this.#clock.now);
+  }
+
+  response(node: NodeId, id: number, outcome: Outcome): void {
+    for (const hook of this.#hooks.onResponse) hook(node, id, outcome, this.#clock.now);
   }
 
   durable(node: NodeId, token: number): void {

@@ -473,6 +473,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   request(request: ClientRequest): void {
+    this.#recorder.request(this.id, request);
     if (!this.#isLeaving) return this.#input(REQUEST, -1, 0, undefined, request);
     const refusal = failed("UNAVAILABLE", "the node is shutting down");
     this.#scheduler.schedule(0, () => this.#delegate.reply(request.id, refusal));
@@ -496,7 +497,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   #recordWrite(writes: readonly RowWrite[], token: number, isStored: boolean): void {
     const first = writes[0]!;
     // The partitions from here on hold the node's own metadata and its acceptor state.
-    if (first.partition >= GC_EPOCH_PARTITION) return;
+    if (first.partition >= GC_EPOCH_PARTITION) {
+      if (isStored) this.#recorder.metadata(this.id, writes);
+      return;
+    }
     if (first.partition >= HINT_PARTITIONS) {
       if (isStored) for (const write of writes) this.#recorder.hint(this.id, write);
       return;
@@ -511,6 +515,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
 
   reply(request: number, outcome: Outcome): void {
     const delivered = this.#deps.wire ? roundTripOutcome(outcome) : outcome;
+    this.#recorder.response(this.id, request, delivered);
     this.#delegate.reply(request, delivered);
   }
 

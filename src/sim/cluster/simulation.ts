@@ -439,6 +439,21 @@ export class Simulation implements RunView {
     return this.#host(node).storage.durable(this.layout.partitioner.of(key), key);
   }
 
+  /** Like `row`, for a row of any partition, including those for acceptor state. */
+  storedRow(node: NodeId, partition: number, key: Key): RowRead {
+    return this.#host(node).storage.visible(partition, key);
+  }
+
+  /** Like `durableRow`, for a row of any partition. */
+  durableStoredRow(node: NodeId, partition: number, key: Key): RowRead {
+    return this.#host(node).storage.durable(partition, key);
+  }
+
+  /** Returns the layout that the node uses, or the first layout if it is down. */
+  layoutOf(node: NodeId): Layout {
+    return this.#host(node).layout;
+  }
+
   /** Returns the node's hint row for the key. */
   hint(node: NodeId, key: Key): RowRead {
     const partition = HINT_PARTITIONS + this.layout.partitioner.of(key);

@@ -139,6 +139,18 @@ class ScriptedRun implements RunView {
     return this.row(node, key);
   }
 
+  storedRow(): RowRead {
+    return undefined;
+  }
+
+  durableStoredRow(): RowRead {
+    return undefined;
+  }
+
+  layoutOf(): RunView["layout"] {
+    return this.layout;
+  }
+
   wallMs(): number {
     return 0;
   }

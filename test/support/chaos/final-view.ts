@@ -104,6 +104,18 @@ export class FinalView implements RunView {
     return this.row(node, key);
   }
 
+  storedRow(): never {
+    throw new Error("a chaos run copies only the data rows of its nodes");
+  }
+
+  durableStoredRow(): never {
+    return this.storedRow();
+  }
+
+  layoutOf(): Layout {
+    return this.layout;
+  }
+
   wallMs(): number {
     return 0;
   }
