@@ -1,0 +1,58 @@
+/** A process that loads the instrumented code once, and then runs one test for each message. */
+import { register } from "node:module";
+import { collected } from "./collected-tests.ts";
+import type { Modules } from "./loader.ts";
+import { NO_MUTANT, Probes } from "./probes.ts";
+
+export interface Setup {
+  readonly modules: Modules;
+  /** The URLs of the test files. */
+  readonly files: readonly string[];
+}
+
+/** The response to the setup. A test's position in this list is its number. */
+export type TestList = readonly { readonly file: number; readonly title: string }[];
+
+export interface Trial {
+  readonly test: number;
+  readonly mutant: number;
+  readonly stepsMax: number;
+}
+
+export interface TrialResult {
+  readonly failure: string | undefined;
+  readonly cpuMs: number;
+  readonly steps: number;
+  /** See `Probes`. These two are empty while a mutant is active. */
+  readonly effective: readonly number[];
+  readonly invalid: readonly number[];
+}
+
+process.on("message", (message: Setup | Trial) => {
+  const response = "files" in message ? setUp(message) : run(message);
+  void response.then((result) => process.send!(result));
+});
+
+async function setUp({ modules, files }: Setup): Promise<TestList> {
+  register("./loader.js", import.meta.url, { data: modules });
+  Object.assign(globalThis, { probes: new Probes(NO_MUTANT, Infinity) });
+  const tests = [];
+  for (const [file, url] of files.entries()) {
+    await import(url);
+    for (const { title } of collected.slice(tests.length)) tests.push({ file, title });
+  }
+  return tests;
+}
+
+async function run({ test, mutant, stepsMax }: Trial): Promise<TrialResult> {
+  const probes = new Probes(mutant, stepsMax);
+  Object.assign(globalThis, { probes });
+  const before = process.cpuUsage();
+  const failure = await collected[test]!.run().then(
+    () => undefined,
+    (error: unknown) => String(error),
+  );
+  const cpuMs = process.cpuUsage(before).user / 1_000;
+  const { steps, effective, invalid } = probes;
+  return { failure, cpuMs, steps, effective: [...effective], invalid: [...invalid] };
+}
