@@ -121,11 +121,12 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     return client;
   }
 
-  private constructor(
+  /** The client has no layout yet, so use `connect`. The simulator passes one to `onLayout`. */
+  constructor(
     seeds: readonly Address[],
     options: RemoteOptions,
     socketEnv: SocketEnv,
-    { lookup, openSocket }: Pick<PoolDelegate, "lookup" | "openSocket">,
+    { lookup, openSocket }: Pick<PoolDelegate, "lookup" | "openSocket"> = {},
   ) {
     this.openSocket = openSocket;
     this.lookup = lookup;

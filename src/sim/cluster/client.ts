@@ -16,7 +16,7 @@ import type { CommandCall } from "../../core/commands/command.ts";
 import type { RangeQuery } from "../../core/protocol/range.ts";
 import type { ClientRequest, OperationKind } from "../../core/protocol/requests.ts";
 import type { ClientState, ClientOperation, UpdateRequest } from "./client-operation.ts";
-import type { BatchInput, Clients, OperationOptions } from "./clients.ts";
+import type { BatchInput, Caller, Clients, OperationOptions } from "./clients.ts";
 import { redisCall } from "./command-calls.ts";
 
 /** A simulated client. Create one with `Simulation.client`. */
@@ -95,6 +95,11 @@ export class Client implements ClientState {
   /** Sends a request that the caller has built. By default it is not retried. */
   send(request: ClientRequest, node: string, retries: number | "default" = 0): ClientOperation {
     return this.#clients.send(this, request, node, retries === "default" ? undefined : retries);
+  }
+
+  /** Lets `caller` perform a request. The history names `node`, but the caller chooses its own. */
+  sendThrough(caller: Caller, request: ClientRequest, node: string): ClientOperation {
+    return this.#clients.send(this, request, node, undefined, caller);
   }
 
   /** Disables retries. Attempts that are in flight still complete. */

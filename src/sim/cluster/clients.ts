@@ -90,6 +90,11 @@ export interface BatchInput extends Pick<OperationOptions, "context" | "ttlMs"> 
   readonly value: string | undefined;
 }
 
+/** Performs whole calls, with their routing and retries, as the real client library does. */
+export interface Caller {
+  call(request: ClientRequest, onDone: (outcome: CallOutcome) => void): void;
+}
+
 export interface ClientsDeps {
   readonly scheduler: Scheduler;
   readonly recorder: Recorder;
@@ -128,6 +133,8 @@ export class Clients {
   /** Draws retry backoff and throttling decisions. */
   readonly #backoffRandom: Random;
   readonly #pending: Map<number, PendingRequest> = new Map();
+  /** The callbacks of the requests that `serve` has passed to a node. */
+  readonly #served: Map<number, (outcome: Outcome) => void> = new Map();
   #lastId = 0;
   #callCount = 0;
 
@@ -222,12 +229,13 @@ export class Clients {
     return started;
   }
 
-  /** Sends a request that the caller has built. */
+  /** Sends a request that is already built. With a `caller`, the history has no attempts for it. */
   send(
     client: ClientState,
     request: ClientRequest,
     node: string,
     retries: number | undefined,
+    caller?: Caller,
   ): ClientOperation {
     const { operation, key, mode, r, w, session, ttlMs } = request;
     const host = this.#hostFor(node);
@@ -239,11 +247,22 @@ export class Clients {
     const repeated = request.call === undefined ? first : { ...request, call: undefined };
     const started = new ClientOperation(client, entry, repeated, retries);
     this.#deps.recorder.invoke(entry);
-    this.#attempt(started, host, first);
+    if (caller === undefined) this.#attempt(started, host, first);
+    else caller.call(request, (outcome) => this.#finish(started, outcome));
     return started;
   }
 
+  /** Passes one attempt of a `Caller` to a node. A node that stops does not reply. */
+  serve(host: SimulatedHost, request: ClientRequest, reply: (outcome: Outcome) => void): void {
+    const id = ++this.#lastId;
+    this.#served.set(id, reply);
+    host.request(withEnvelope(request, { ...request, id }));
+  }
+
   onReply(host: SimulatedHost, id: number, outcome: Outcome): void {
+    this.#deps.recorder.trace.outcome(outcome);
+    const reply = this.#served.get(id);
+    if (this.#served.delete(id)) return reply!(outcome);
     const pending = this.#pending.get(id);
     assert(
       pending?.host === host,
@@ -252,7 +271,6 @@ export class Clients {
       id,
     );
     this.#pending.delete(id);
-    this.#deps.recorder.trace.outcome(outcome);
     if (pending.isDone) return;
     pending.isDone = true;
     const { throttle } = pending.operation.client;

@@ -21,7 +21,7 @@ import {
 } from "../../core/protocol/requests.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { Client } from "./client.ts";
-import { keyIn } from "./clients.ts";
+import { type Caller, keyIn } from "./clients.ts";
 import { translate, valueText } from "./command-calls.ts";
 import {
   ANY_TIME,
@@ -55,6 +55,7 @@ export class CommandClient {
   readonly #client: Client;
   readonly #mode: BucketMode;
   readonly #retries: number | "default";
+  readonly #caller: Caller | undefined;
   /** The name of each key that a command has used. */
   readonly #names: Map<string, string> = new Map();
   /** For each key and prefix, the check that follows from its last versioned read. */
@@ -62,7 +63,14 @@ export class CommandClient {
   /** Those reads. */
   readonly #reads: Map<string, CommandEntry> = new Map();
 
-  constructor(sim: Simulation, mode: BucketMode = "overwrite", hasDefaultRetries = false) {
+  /** With a `caller`, that chooses the nodes and retries the commands. */
+  constructor(
+    sim: Simulation,
+    mode: BucketMode = "overwrite",
+    hasDefaultRetries = false,
+    caller?: Caller,
+  ) {
+    this.#caller = caller;
     this.#retries = hasDefaultRetries ? "default" : RETRIES;
     this.#sim = sim;
     this.#client = sim.client("commands", { bypassThrottle: true });
@@ -82,7 +90,9 @@ export class CommandClient {
     const sentAt = this.#sim.commandHistory.length;
     const isFinal = this.#sim.phase === "liveness";
     const request = { ...this.#requestOf(command), ...options };
-    const operation = this.#client.send(request, node, this.#retries);
+    const operation = this.#caller
+      ? this.#client.sendThrough(this.#caller, request, node)
+      : this.#client.send(request, node, this.#retries);
     operation.onDone = () => {
       const outcome = operation.outcome!;
       const isAnswered = outcome.kind !== "failed" || DATA_ERRORS.has(outcome.code);

@@ -11,9 +11,12 @@ import { assert } from "../../core/base/assert.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
 import type { Key } from "../../core/model/ring/key.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RegionLag } from "../../core/node/reports/region-lag.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
+import type { Outcome } from "../../core/protocol/outcomes.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { DAMAGED, type RowEntry } from "../../core/storage/engine.ts";
 import type {
   LogRecoveryCommand,
@@ -67,6 +70,16 @@ export class NodeHandle {
   /** True if the node is neither running nor starting, so it can be restarted. */
   get isDown(): boolean {
     return this.#deps.host.isDown;
+  }
+
+  /** The node's layout, or the first layout if the node is down. */
+  get layout(): Layout {
+    return this.#deps.host.layout;
+  }
+
+  /** Passes on a request from a client's connection. `reply` may run inside the node. */
+  request(request: ClientRequest, reply: (outcome: Outcome) => void): void {
+    this.#deps.clients.serve(this.#deps.host, request, reply);
   }
 
   /** Reads a journal at once. Returns undefined if the node is down or paused. */

@@ -76,6 +76,7 @@ test("every checker has an injected bug to find", () => {
     hasJournal: true,
     hasIndexes: true,
     hasSingleFaults: true,
+    hasLibraryClients: true,
   };
   const factories = [false, true].flatMap((isLinearizable) =>
     checkersFor({ ...features, isLinearizable }),

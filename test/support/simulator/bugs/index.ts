@@ -16,6 +16,7 @@ import { HANDOFF_BUGS } from "./handoff-bugs.ts";
 import { IDENTITY_BUGS } from "./identity-bugs.ts";
 import { INDEX_BUGS } from "./index-bugs.ts";
 import { JOURNAL_BUGS } from "./journal-bugs.ts";
+import { LONG_FAULT_BUGS } from "./long-fault-bugs.ts";
 import { MERGE_BUGS } from "./merge-bugs.ts";
 import { MOVE_BUGS } from "./move-bugs.ts";
 import { LIVENESS_BUGS } from "./liveness-bugs.ts";
@@ -56,6 +57,7 @@ export const INJECTED_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
   ...CLUSTER_BUGS,
   ...STORAGE_BUGS,
   ...LIVENESS_BUGS,
+  ...LONG_FAULT_BUGS,
   ...RETRY_BUGS,
   ...LOAD_BUGS,
   ...REGION_BUGS,

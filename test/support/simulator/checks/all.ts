@@ -35,6 +35,7 @@ import { regularReads } from "./regular-reads.ts";
 import { resurrection } from "./resurrection.ts";
 import { counters, scriptAtomicity, scriptIsolation } from "./commands/scripts.ts";
 import { sequences } from "./commands/sequences.ts";
+import { servedCalls } from "./commands/served-calls.ts";
 import { sessions } from "./sessions.ts";
 import { storageDurability } from "./storage/storage-durability.ts";
 import { onPlainKeys } from "./plain-keys.ts";
@@ -44,6 +45,7 @@ export interface RunFeatures {
   readonly isLinearizable?: boolean;
   readonly isPlanned?: boolean;
   readonly hasSingleFaults?: boolean;
+  readonly hasLibraryClients?: boolean;
   readonly hasCommands?: boolean;
   readonly hasBlocking?: boolean;
   readonly hasTuples?: boolean;
@@ -98,6 +100,7 @@ export function checkersFor(features: RunFeatures): readonly CheckerFactory[] {
     ...CLUSTER_CHECKERS.filter((each) => each !== storageDurability || !features.hasMoves),
     ...(hasCommands ? [...promises, counters, scriptAtomicity, scriptIsolation] : []),
     ...(features.hasSingleFaults ? [knownOutcomes] : []),
+    ...(features.hasLibraryClients ? [servedCalls] : []),
     ...(features.hasBlocking ? [queues] : []),
     ...(features.hasEviction ? [eviction] : []),
     ...(features.hasJournal ? [changeFeeds, restoredStates] : []),

@@ -31,7 +31,9 @@ import { checkedRun, kindsOf, optionsOf, injectBug, type SimPlan } from "./plan.
 import { runSeeds, type SeedRange } from "./pool.ts";
 import { printRun, printSweep, runDocument, sweepDocument } from "./report.ts";
 
-interface SimFlags extends Partial<Record<RunKind, true>> {
+interface SimFlags {
+  /** The flags of the kinds of run. */
+  readonly [kind: string]: unknown;
   readonly seed?: number;
   readonly seeds?: SeedRange;
   readonly jobs: number;
@@ -77,16 +79,16 @@ function defineSim(command: Command): void {
         .default(Math.min(2, availableParallelism()), "2, or 1 on a single core"),
     );
   const mixed = new Option("--mixed", "let each seed choose among all the kinds below");
-  command.addOption(mixed.conflicts([...RUN_KIND_NAMES]));
+  command.addOption(mixed.conflicts(RUN_KIND_NAMES.map(attributeOf)));
   for (const kind of RUN_KIND_NAMES) {
     const option = new Option(`--${kind}`, RUN_KINDS[kind].description);
-    command.addOption(option.conflicts([...conflictsOf(kind)]));
+    command.addOption(option.conflicts(conflictsOf(kind).map(attributeOf)));
   }
   command
     .addOption(
       new Option("--nodes <count>", "cluster size (default: chosen by the seed)")
         .argParser(integerIn(2, 100))
-        .conflicts(["mixed", "regions", "sequential"]),
+        .conflicts(["mixed", "regions", "longFaults"]),
     )
     .addOption(
       durationOption(
@@ -130,10 +132,15 @@ function defineSim(command: Command): void {
   });
 }
 
+/** Returns the name under which the parser stores the flag of a kind, which is in camel case. */
+function attributeOf(kind: RunKind): string {
+  return new Option(`--${kind}`).attributeName();
+}
+
 async function simulate(flags: SimFlags): Promise<void> {
   if (flags.listBugs) return listInjected(flags.json === true);
   const plan: SimPlan = {
-    kinds: flags.mixed ? "mixed" : RUN_KIND_NAMES.filter((kind) => flags[kind]),
+    kinds: flags.mixed ? "mixed" : RUN_KIND_NAMES.filter((kind) => flags[attributeOf(kind)]),
     nodes: flags.nodes,
     durationMs: flags.duration,
     injected: flags.injectBug,

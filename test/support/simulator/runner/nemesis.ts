@@ -33,7 +33,17 @@ export type PartitionKind = "split" | "isolate" | "bridge";
  */
 export const OUTAGE_KINDS = ["crash", "stop", "drain", "pause", "cut", "lag", "slow-disk"] as const;
 
-export type OutageKind = (typeof OUTAGE_KINDS)[number];
+/** A mute node receives the messages of its peers, but its own are lost. */
+export type OutageKind = (typeof OUTAGE_KINDS)[number] | "mute";
+
+interface OutagePlan extends FaultPlan {
+  readonly kinds: readonly OutageKind[];
+  readonly durationMsMin?: number;
+  /** The time without a fault after an outage or a layout change. */
+  readonly recoveryMs?: number;
+  /** The probability that the members change before an outage. The change then completes first. */
+  readonly changeRate?: number;
+}
 
 export interface NemesisOptions {
   readonly partitions:
@@ -70,10 +80,8 @@ export interface NemesisOptions {
   readonly moves?: (FaultPlan & { readonly buckets: readonly string[] }) | undefined;
   /** One region is cut off, or all of its nodes crash. */
   readonly regionFaults?: FaultPlan | undefined;
-  /** One node at a time fails, and keeps its data. It then gets `recoveryMs` without a fault. */
-  readonly outages?:
-    | (FaultPlan & { readonly kinds: readonly OutageKind[]; readonly recoveryMs?: number })
-    | undefined;
+  /** One node at a time fails, and keeps its data. */
+  readonly outages?: OutagePlan | undefined;
   readonly wallJumps: (FaultPlan & { readonly jumpMsMax: number }) | undefined;
   /** The probability that a crash is a power loss. */
   readonly powerLossRate: number;
@@ -151,6 +159,8 @@ export class Nemesis {
   readonly #damaged: Set<{ readonly id: NodeId; readonly key: Key }> = new Set();
   #hits = 0;
   #hasOutage = false;
+  /** Whether a layout change was tried since the last outage. */
+  #hasChanged = false;
   /** The nodes recover from their first start like from any other. */
   #outageEndedAt = 0;
   #isDraining = false;
@@ -191,7 +201,7 @@ export class Nemesis {
       this.#failRegion(random, ms),
     );
     this.#plan("outages", this.#options.outages, (random, plan, ms) =>
-      this.#failOneNode(random, plan.kinds, ms),
+      this.#failOneNode(random, plan, Math.max(plan.durationMsMin ?? 0, ms)),
     );
   }
 
@@ -302,12 +312,20 @@ export class Nemesis {
     }
   }
 
-  #failOneNode(random: Random, kinds: readonly OutageKind[], durationMs: number): void {
+  #failOneNode(random: Random, plan: OutagePlan, durationMs: number): void {
     const sim = this.#sim;
-    const recoveredAt = this.#outageEndedAt + (this.#options.outages!.recoveryMs ?? 0);
+    const { kinds, recoveryMs = 0, changeRate } = plan;
+    if (changeRate !== undefined && sim.layout.change !== undefined) this.#outageEndedAt = sim.now;
+    const recoveredAt = this.#outageEndedAt + recoveryMs;
     if (this.#hasOutage || sim.now < recoveredAt || !sim.areAllUp) return;
     // A new node counts as a replica only after its first refill.
     if (sim.members.some((node) => sim.node(node).refillReport!.remaining > 0)) return;
+    if (changeRate !== undefined && !this.#hasChanged && random.chance(changeRate)) {
+      this.#hasChanged = true;
+      this.#outageEndedAt = sim.now;
+      return this.#change(random, true);
+    }
+    this.#hasChanged = false;
     this.#hasOutage = true;
     const [kind, node] = [random.pick(kinds), sim.node(random.pick(sim.members))];
     const start = (): void => {
@@ -353,9 +371,11 @@ export class Nemesis {
       case "pause":
         node.pause();
         return () => node.resume();
-      case "cut": {
-        sim.countFault("partition-isolate");
-        const cut = sim.network.partition([node.id]);
+      case "cut":
+      case "mute": {
+        sim.countFault(kind === "cut" ? "partition-isolate" : "partition-one-way");
+        const direction = kind === "cut" ? "both" : "one-way";
+        const cut = sim.network.partition([node.id], undefined, { direction });
         return () => cut.heal();
       }
       case "lag":

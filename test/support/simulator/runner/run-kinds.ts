@@ -19,6 +19,7 @@ import { drawElasticRun } from "./elastic-run.ts";
 import { drawFullRun } from "./full-run.ts";
 import { withIndexes } from "./index-run.ts";
 import { withJournal } from "./journal-run.ts";
+import { withLongFaults } from "./long-fault-run.ts";
 import { withMoves } from "./move-run.ts";
 import { withOrderedKeys } from "./ordered-run.ts";
 import { withRegions } from "./region-run.ts";
@@ -34,6 +35,7 @@ export type RunKind =
   | "blocking"
   | "planned"
   | "outages"
+  | "long-faults"
   | "regions"
   | "indexes"
   | "journal"
@@ -64,6 +66,24 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
     description: "like --commands, in a linearizable bucket",
     share: 0.25,
     apply: withLinearizable,
+  },
+  "long-faults": {
+    description: "like --linearizable, with the real client and single faults that outlast a call",
+    share: 0.1,
+    // These add faults, other settings, or clients that do not use the library.
+    excludes: [
+      "full",
+      "elastic",
+      "outages",
+      "planned",
+      "blocking",
+      "ordered",
+      "cache",
+      "regions",
+      "moves",
+      "deaths",
+    ],
+    apply: withLongFaults,
   },
   outages: {
     description: "like --commands, with the default settings and one failed node at a time",
@@ -148,8 +168,9 @@ export function drawRunOf(
 ): RunOptions {
   const ordered = RUN_KIND_NAMES.filter((name) => kinds.includes(name));
   const run = ordered.reduce((options, name) => RUN_KINDS[name].apply(options), draw(seed));
+  const isLinearizable = kinds.includes("linearizable") || kinds.includes("long-faults");
   // A move would separate the two buckets.
-  return kinds.includes("linearizable") && !kinds.includes("moves") ? withSecondBucket(run) : run;
+  return isLinearizable && !kinds.includes("moves") ? withSecondBucket(run) : run;
 }
 
 /** Draws the kinds of a mixed run. */

@@ -170,6 +170,7 @@ class Run {
       ...options,
       isLinearizable: this.#isLinearizableRun,
       hasCommands: options.commands !== undefined,
+      hasLibraryClients: options.commands?.libraryClients !== undefined,
       hasMoves: options.nemesis.moves !== undefined,
       hasTuples: this.#isOrderedRun,
       hasEviction: isCacheRun(options),

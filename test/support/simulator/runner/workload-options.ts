@@ -67,4 +67,8 @@ export interface CommandOptions {
   readonly followerRate: number;
   /** Whether a command is retried until the deadline of the client library, and not three times. */
   readonly hasDefaultRetries?: boolean;
+  /** If set, the commands go through this many instances of the real client library. */
+  readonly libraryClients?: number;
+  /** The number of commands after which a team starts a new group. The default is 60. */
+  readonly commandsPerGroup?: number;
 }

@@ -16,6 +16,7 @@ import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { type SimulatedCommand, keysOf } from "#src/sim/cluster/commands.ts";
 import { CONTEXTS_MAX, PlainClient } from "#src/sim/cluster/plain-client.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
+import { LibraryClient } from "../client-library/library-client.ts";
 import { CommandGenerator } from "./command-generator.ts";
 import { BYSTANDER, drawGroup, plainGroup, type WorkloadKey } from "./key-groups.ts";
 import type { QueueWorkers } from "./queue-workers.ts";
@@ -58,6 +59,7 @@ export class RandomWorkload {
   readonly #options: WorkloadOptions;
   readonly #skipped: ReadonlySet<number>;
   readonly #plainClients: PlainClient[] = [];
+  readonly #libraries: LibraryClient[] = [];
   readonly #groups: Group[] = [];
   readonly #loops: ClientLoop[] = [];
   #isStopped = false;
@@ -161,6 +163,9 @@ export class RandomWorkload {
 
   #addTeams(commands: CommandOptions, workers: QueueWorkers | undefined): void {
     const { teams, thinkMsMean, commandsMax, failoverRate } = commands;
+    for (let number = 0; number < (commands.libraryClients ?? 0); number++) {
+      this.#libraries.push(new LibraryClient(this.#sim, this.#random.fork(`library ${number}`)));
+    }
     const budget = { steps: commandsMax };
     const stride = -teams.reduce((sum, size) => sum + size, 0);
     let nextStep = 0;
@@ -196,7 +201,8 @@ export class RandomWorkload {
       hasDocuments: this.#options.hasDocuments === true,
       hasQueue: workers?.needsQueue === true,
     });
-    const client = new CommandClient(this.#sim, mode, commands.hasDefaultRetries);
+    const library = this.#libraries.length > 0 ? random.pick(this.#libraries) : undefined;
+    const client = new CommandClient(this.#sim, mode, commands.hasDefaultRetries, library);
     const generator = new CommandGenerator(random, keys, () => this.#clockMs);
     if (keys.queue) workers!.add(keys.queue.id, (node) => client.run(generator.nextPush(), node));
     const group = {
@@ -204,7 +210,7 @@ export class RandomWorkload {
       client,
       drawsLevels: random.chance(LEVELS_RATE),
       followerRate: clients > 1 && this.#sim.settings.turnMsMax > 0 ? commands.followerRate : 0,
-      commandsLeft: COMMANDS_PER_GROUP,
+      commandsLeft: commands.commandsPerGroup ?? COMMANDS_PER_GROUP,
       // In an available bucket, a write with an unknown outcome is concurrent with all later ones.
       unknownLeft: clients === 1 ? 1 : UNKNOWN_PER_GROUP,
     };

@@ -1,0 +1,46 @@
+/**
+ * Checker `served-calls`: while one node at a time fails, for however long, every call of the
+ * client library gets its reply in time. No call fails, has an unknown outcome, or is stuck.
+ * `serializability` and `counters` check that it acts exactly once.
+ *
+ * Applies if the commands go through the client library.
+ */
+import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
+import type { HistoryEntry } from "#src/sim/cluster/history.ts";
+import { BaseChecker } from "../base-checker.ts";
+
+/** The time for which the library retries a call. Every long fault lasts longer. */
+const CALL_MS_MAX = 10_000;
+
+export function servedCalls(run: RunView): Checker {
+  return new ServedCallsChecker(run);
+}
+
+class ServedCallsChecker extends BaseChecker {
+  readonly id = "served-calls";
+  readonly rule = "every call gets its reply in time under one fault";
+
+  constructor(run: RunView) {
+    super(run);
+    this.observe({
+      onCommand: ({ status, call }) => {
+        this.checked++;
+        const tookMs = Math.round(call.completedAt! - call.invokedAt);
+        if (status !== "ok") this.#report(call, `ended as ${call.code} after ${tookMs} ms`);
+        else if (tookMs > CALL_MS_MAX) this.#report(call, `took ${tookMs} ms`);
+      },
+    });
+  }
+
+  protected override checkFinalState(run: RunView): void {
+    for (const call of run.commandRequests) {
+      if (call.status === "open") this.#report(call, "never ended");
+    }
+  }
+
+  #report({ operation, key, invokedAt }: HistoryEntry, problem: string): void {
+    this.violations.push(
+      `the ${operation} of ${JSON.stringify(key)} at ${Math.round(invokedAt)} ms ${problem}`,
+    );
+  }
+}
