@@ -30,7 +30,8 @@ const SLOWEST = [/^test\/long\/docs\//, /^test\/simulation\/(injected-bugs|seeds
 /** These run one by one at the end, because a node that other tests stall counts as failed. */
 const EXCLUSIVE = /^test\/\w+\/linearizability\/(exactly-once|racing-writes|rolling-restart)\b/;
 /** The files that share one process with the rest of their folder. */
-const SHARED = /^(src|scripts|test\/quick\/(chaos|replication|simulator)|test\/simulation)\//;
+const SHARED =
+  /^(src|scripts|test\/quick\/(chaos|consensus|replication|simulator)|test\/simulation)\//;
 /** These folders share one process, because optimizing the simulator takes V8 several seconds. */
 const SCENARIOS = /^test\/simulation\/(consistency|data|membership|regions|repair)\//;
 

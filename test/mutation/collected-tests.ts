@@ -1,4 +1,4 @@
-/** Stands in for `node:test` in a worker, which must run the same test many times in one process. */
+/** Stands in for `node:test` in a worker, which runs the same test many times. */
 import { mock } from "node:test";
 
 type Body = (context: object) => unknown;

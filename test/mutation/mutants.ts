@@ -102,8 +102,8 @@ class Instrumenter {
         const id = this.#add(node, scope, `uses ${BOUNDARIES[operator]}`);
         return `probes.compare(${id}, ${operand("left")}, "${operator}", ${operand("right")})`;
       }
-      if (!/^[+-]$/.test(operator) || (node["right"] as SyntaxNode)["value"] !== 1)
-        return undefined;
+      const isStep = /^[+-]$/.test(operator) && (node["right"] as SyntaxNode)["value"] === 1;
+      if (!isStep) return undefined;
       const id = this.#add(node, scope, `lacks ${operator} 1`);
       return `((${operand("left")}) ${operator} (probes.applies(${id}) ? 0 : 1))`;
     }

@@ -1,4 +1,4 @@
-/** Runs tests against mutants in a worker process, which it replaces if a mutant hangs or ends it. */
+/** Runs tests against mutants in a worker process, and replaces a worker that hangs or ends. */
 import { type ChildProcess, fork } from "node:child_process";
 import type { Setup, TestList, Trial, TrialResult } from "./worker.ts";
 

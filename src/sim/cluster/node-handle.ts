@@ -137,6 +137,11 @@ export class NodeHandle {
     return this.#deps.host.logRecovery(command);
   }
 
+  /** Makes the node try to lead the partition's commit log, whatever the routing of requests is. */
+  takeBallot(partition: number): void {
+    this.#deps.host.takeBallot(partition);
+  }
+
   /** The latest wall time that the node has seen since it booted. */
   get wallMs(): number {
     return this.#deps.host.wallMs;

@@ -289,6 +289,16 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     return report;
   }
 
+  takeBallot(partition: number): void {
+    this.#storageInput(() => {
+      const node = this.#node;
+      if (node === undefined) return;
+      const now = this.#scheduler.now + this.#originMs;
+      node.logs.awaitTerm(now, partition, now + this.#config.requestTimeoutMs, () => {});
+      this.#afterInput(node);
+    });
+  }
+
   /** The node's current layout, or the initial one if it is down. */
   get layout(): Layout {
     return this.#node?.layout ?? this.#deps.layout;

@@ -1,52 +1,19 @@
-/**
- * Scripted situations of the commit log. Checker `serializability` verifies the history of each.
- */
+/** Longer scenarios of the commit log. Those of its safety rules are in test/quick/consensus/. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { serializability } from "../../support/simulator/checks/commands/serializability.ts";
-import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { SimulatedCommand, CommandEntry } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
-import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
-import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { headerKeyOf } from "#src/core/model/ring/key.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { recordBytesOf } from "#src/core/storage/row.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
+import { KEY, logCluster } from "../../support/scenarios/log-cluster.ts";
 import { trustOwnClocks } from "../../support/scenarios/own-clocks.ts";
 
-const KEY = "{0}a";
-
-/** Three nodes, named in the order in which they coordinate `KEY`. */
-function started(options: Partial<SimulationOptions> = {}) {
-  const sim = new Simulation({ seed: 7, nodes: 3, replicas: 3, ...options });
-  const checker = serializability(sim);
-  sim.observe(checker.observer!);
-  sim.runFor(1_000);
-  const client = new CommandClient(sim, "linearizable");
-  const [first, second, third] = sim.replicas(client.keyOf(KEY)) as readonly [
-    NodeId,
-    NodeId,
-    NodeId,
-  ];
-  const run = (node: string, command: SimulatedCommand): CommandEntry => client.run(command, node)!;
-  return {
-    sim,
-    client,
-    first,
-    second,
-    third,
-    run,
-    put: (node: string, value: string) => run(node, { kind: "put", key: KEY, value }).status,
-    get: (node: string) => run(node, { kind: "get", key: KEY }).reply?.values,
-    check: () => assert.deepEqual(checker.finish(sim), []),
-  };
-}
-
 test("commit log: a write survives its leader, although no other node has it in its rows", () => {
-  const { sim, client, first, second, third, put, get, check } = started();
+  const { sim, client, first, second, third, put, get, check } = logCluster();
   assert.equal(put(first, "1"), "ok");
   sim.node(first).crash();
   for (const node of [second, third]) assert.equal(sim.row(node, client.keyOf(KEY)), undefined);
@@ -57,7 +24,7 @@ test("commit log: a write survives its leader, although no other node has it in 
 });
 
 test("commit log: an abandoned entry reaches the rows without a request", () => {
-  const { sim, client, first, second, third, put } = started();
+  const { sim, client, first, second, third, put } = logCluster();
   assert.equal(put(first, "1"), "ok");
   sim.node(first).crash();
   sim.runFor(2_500);
@@ -65,7 +32,7 @@ test("commit log: an abandoned entry reaches the rows without a request", () => 
 });
 
 test("commit log: a leader that was paused does not answer from its old rows", () => {
-  const { sim, first, second, run, put, get, check } = started();
+  const { sim, first, second, run, put, get, check } = logCluster();
   assert.equal(put(first, "1"), "ok");
   sim.node(first).pause();
   sim.runFor(10_000);
@@ -90,7 +57,7 @@ test("commit log: writes to one key share entries, and each has its own fencing 
     },
   };
   for (const [name, commandOf] of Object.entries(commands)) {
-    const { sim, client, first, run, check } = started();
+    const { sim, client, first, run, check } = logCluster();
     for (let at = 0; at < 80; at++) assert.equal(run(first, commandOf(`old ${at}`)).status, "ok");
     const sequences = new Set<number>();
     sim.observe({
@@ -114,7 +81,7 @@ test("commit log: writes to one key share entries, and each has its own fencing 
 });
 
 test("commit log: no reply shows a pending write that is never chosen", () => {
-  const { sim, client, first, second, put, get, check } = started();
+  const { sim, client, first, second, put, get, check } = logCluster();
   assert.equal(put(first, "1"), "ok");
   sim.runFor(1_000);
   dropMessages(sim, (message, _to, from) => {
@@ -130,7 +97,7 @@ test("commit log: no reply shows a pending write that is never chosen", () => {
 });
 
 test("commit log: a plan runs again if a write that it has built on times out in the queue", () => {
-  const { sim, client, first, put, get } = started();
+  const { sim, client, first, put, get } = logCluster();
   assert.equal(put(first, "100"), "ok");
   const restore = dropMessages(sim, ({ kind }) => kind === "commit-log");
   const add = (amount: number, timeoutMs: number) => {
@@ -154,7 +121,7 @@ test("commit log: a plan runs again if a write that it has built on times out in
 });
 
 test("commit log: a new disk does not vote until the only other copy of a write is back", () => {
-  const { sim, first, second, third, put, get, check } = started({
+  const { sim, first, second, third, put, get, check } = logCluster({
     rebalance: { downTimeoutMs: 2_000 },
     config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },
   });
@@ -177,7 +144,7 @@ test("commit log: a new disk does not vote until the only other copy of a write 
 });
 
 test("commit log: a node has recovered only once a power failure cannot undo that", () => {
-  const { sim, first, second, third, put, get } = started();
+  const { sim, first, second, third, put, get } = logCluster();
   assert.equal(put(first, "1"), "ok");
   sim.node(first).crash();
   sim.node(first).restart("lost");
@@ -192,7 +159,7 @@ test("commit log: a node has recovered only once a power failure cannot undo tha
 });
 
 test("commit log: a damaged row that is repaired from a lagging replica does not count", () => {
-  const { sim, client, first, second, third, put, get, check } = started({
+  const { sim, client, first, second, third, put, get, check } = logCluster({
     config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },
   });
   assert.equal(put(first, "1"), "ok");
@@ -212,7 +179,7 @@ test("commit log: a damaged row that is repaired from a lagging replica does not
 });
 
 test("commit log: a damaged collection does not count after a lagging leader has repaired it", () => {
-  const { sim, client, first, second, third, run, check } = started({
+  const { sim, client, first, second, third, run, check } = logCluster({
     collections: { rowLimits: { parts: 1, bytes: 1_024 } },
     config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },
   });
@@ -240,7 +207,7 @@ test("commit log: a damaged collection does not count after a lagging leader has
 });
 
 test("commit log: a replica takes over from a leader whose disk is full", () => {
-  const { sim, first, second, put, get, check } = started();
+  const { sim, first, second, put, get, check } = logCluster();
   assert.equal(put(first, "1"), "ok");
   sim.node(first).fillDisk();
   for (const [at, node] of [first, second, first].entries()) {
@@ -251,7 +218,7 @@ test("commit log: a replica takes over from a leader whose disk is full", () => 
 });
 
 test("commit log: reads and deletes work while every disk is full", () => {
-  const { sim, first, second, run, put, get, check } = started();
+  const { sim, first, second, run, put, get, check } = logCluster();
   assert.equal(put(first, "1"), "ok");
   sim.runFor(1_000);
   for (const node of sim.nodes) sim.node(node).fillDisk();
@@ -263,7 +230,7 @@ test("commit log: reads and deletes work while every disk is full", () => {
 });
 
 test("commit log: the tombstone of a key is collected, and the key stays deleted", () => {
-  const { sim, client, first, second, third, run, put, get, check } = started();
+  const { sim, client, first, second, third, run, put, get, check } = logCluster();
   assert.equal(put(first, "1"), "ok");
   // The third node keeps the put in its log, and misses the delete.
   sim.node(third).crash();
@@ -280,7 +247,7 @@ test("commit log: the tombstone of a key is collected, and the key stays deleted
 
 test("commit log: a script does not miss a value that returns when the clock is set back", (t) => {
   trustOwnClocks(t);
-  const { sim, client, first, run, get } = started();
+  const { sim, client, first, run, get } = logCluster();
   run(first, { kind: "put", key: KEY, value: "1", ttlMs: 60_000 });
   sim.node(first).jumpClock(120_000);
   // The script runs for long enough that the node reads its clock again.
@@ -295,7 +262,7 @@ test("commit log: a script does not miss a value that returns when the clock is 
 
 test("commit log: an expired large collection does not return under a slower clock", (t) => {
   trustOwnClocks(t);
-  const { sim, first, second, run } = started({
+  const { sim, first, second, run } = logCluster({
     collections: { rowLimits: { parts: 1, bytes: 1_024, removalRows: 2 } },
   });
   const key = "{0}hash";
@@ -313,7 +280,7 @@ test("commit log: an expired large collection does not return under a slower clo
 });
 
 test("commit log: an overloaded leader keeps its ballot", () => {
-  const { sim, first, second, third, put } = started({ config: { inFlightMax: 8 } });
+  const { sim, first, second, third, put } = logCluster({ config: { inFlightMax: 8 } });
   assert.equal(put(first, "0"), "ok");
   const client = sim.client("burst", { mode: "linearizable", retries: 0, bypassThrottle: true });
   const puts = [first, second, third].flatMap((node) => {
@@ -325,7 +292,7 @@ test("commit log: an overloaded leader keeps its ballot", () => {
 });
 
 test("commit log: a leader without a majority forgets the requests that have timed out", () => {
-  const { sim, first, second, third, put, get } = started();
+  const { sim, first, second, third, put, get } = logCluster();
   assert.equal(put(first, "1"), "ok");
   sim.runFor(1_000);
   sim.node(third).crash();
@@ -341,7 +308,7 @@ test("commit log: a leader without a majority forgets the requests that have tim
 });
 
 test("commit log: a request starts over if its read fails after the term has ended", () => {
-  const { sim, client, first, second, third, put } = started();
+  const { sim, client, first, second, third, put } = logCluster();
   sim.node(third).crash();
   assert.equal(put(first, "1"), "ok");
   sim.runFor(1_000);
@@ -364,7 +331,7 @@ test("commit log: a request starts over if its read fails after the term has end
 for (const isReadMeanwhile of [true, false]) {
   const when = isReadMeanwhile ? "before" : "after";
   test(`commit log: a row that is lost in a term does not count ${when} its other copy returns`, () => {
-    const { sim, client, first, second, third, run, put, get, check } = started({
+    const { sim, client, first, second, third, run, put, get, check } = logCluster({
       rebalance: { downTimeoutMs: 2_000 },
       config: { hintBytesMax: 0, hintBytesPerTargetMax: 0, antiEntropyIntervalMs: 20_000 },
     });
@@ -392,7 +359,7 @@ for (const isReadMeanwhile of [true, false]) {
 }
 
 test("commit log: a leader turns to a replica that has returned when the other one is silent", () => {
-  const { sim, first, second, third, run, put } = started();
+  const { sim, first, second, third, run, put } = logCluster();
   sim.node(third).crash();
   assert.equal(put(first, "1"), "ok");
   sim.runFor(1_000);
@@ -405,7 +372,7 @@ test("commit log: a leader turns to a replica that has returned when the other o
 });
 
 test("commit log: a cut link between two replicas fails no read across regions", () => {
-  const { sim, client, first, second, put, check } = started({
+  const { sim, client, first, second, put, check } = logCluster({
     nodes: 6,
     regions: ["eu", "eu", "eu", "us", "us", "us"],
     regionDelayMs: 100,
@@ -430,7 +397,7 @@ test("commit log: a cut link between two replicas fails no read across regions",
 });
 
 test("commit log: a client in another region stays with a leader whose election outlasts a request", () => {
-  const { sim, client, first } = started({
+  const { sim, client, first } = logCluster({
     nodes: 5,
     replicas: 2,
     regions: ["eu", "us", "eu", "us", "eu"],
@@ -445,7 +412,7 @@ test("commit log: a client in another region stays with a leader whose election 
 });
 
 test("commit log: a node that is not a replica returns to a leader that was silent", () => {
-  const { sim, first, second, third, put } = started({ nodes: 4 });
+  const { sim, first, second, third, put } = logCluster({ nodes: 4 });
   const outsider = sim.members.find((id) => ![first, second, third].includes(id))!;
   const targets: NodeId[] = [];
   sim.observe({
@@ -469,7 +436,7 @@ const TWO_REGIONS = {
 };
 
 test("commit log: one lost ping does not replace a distant leader that has answered since", () => {
-  const { sim, client, first } = started(TWO_REGIONS);
+  const { sim, client, first } = logCluster(TWO_REGIONS);
   sim.runFor(3_000);
   const { layout } = sim;
   const distant = sim.members.find((id) => layout.regionOf(id) !== layout.regionOf(first))!;
@@ -487,7 +454,7 @@ test("commit log: one lost ping does not replace a distant leader that has answe
 });
 
 test("commit log: a request leaves an election across regions when the first replica is back", () => {
-  const { sim, client, first, second, third } = started(TWO_REGIONS);
+  const { sim, client, first, second, third } = logCluster(TWO_REGIONS);
   sim.runFor(3_000);
   sim.node(first).crash();
   sim.runFor(1_000);
@@ -503,7 +470,7 @@ test("commit log: a request leaves an election across regions when the first rep
 });
 
 test("commit log: a waiting write does not plan from a row that was damaged meanwhile", () => {
-  const { sim, client, first, second, put, get, check } = started();
+  const { sim, client, first, second, put, get, check } = logCluster();
   assert.equal(put(first, "1"), "ok");
   for (const node of sim.nodes) sim.node(node).slowDisk(20);
   const statuses: string[] = [];
@@ -519,7 +486,7 @@ test("commit log: a waiting write does not plan from a row that was damaged mean
 });
 
 test("commit log: a late repair of a damaged row does not hide an entry that the row has missed", () => {
-  const { sim, client, first, second, third, put, get, check } = started();
+  const { sim, client, first, second, third, put, get, check } = logCluster();
   assert.equal(put(first, "1"), "ok");
   sim.runFor(1_000);
   const key = client.keyOf(KEY);
@@ -543,7 +510,7 @@ test("commit log: a late repair of a damaged row does not hide an entry that the
 
 test("commit log: a busy key recovers from a stall although its oldest writes keep timing out", () => {
   const network = { ...RELIABLE_NETWORK, delayMs: 10, inOrder: true };
-  const { sim, client, first, put } = started({ network, config: { requestTimeoutMs: 300 } });
+  const { sim, client, first, put } = logCluster({ network, config: { requestTimeoutMs: 300 } });
   assert.equal(put(first, "0"), "ok");
   const statuses: string[] = [];
   const write = (count: number): void => {
@@ -561,7 +528,7 @@ test("commit log: a busy key recovers from a stall although its oldest writes ke
 });
 
 test("commit log: fencing tokens increase after a reset to the log of a lagging node", () => {
-  const { sim, first, second, third, run } = started();
+  const { sim, first, second, third, run } = logCluster();
   const tokenOfPut = () => run(first, { kind: "put", key: KEY, value: "v" }).token!;
   tokenOfPut();
   const restore = dropMessages(sim, ({ kind }, to) => kind === "commit-log" && to === third);
@@ -575,7 +542,7 @@ test("commit log: fencing tokens increase after a reset to the log of a lagging 
 });
 
 test("commit log: a member that was still in the log expires with its large collection", () => {
-  const { sim, client, first, run } = started({
+  const { sim, client, first, run } = logCluster({
     collections: { rowLimits: { parts: 1, bytes: 1_024 } },
   });
   const list = { kind: "mutate", key: KEY, type: "list" } as const;
@@ -596,7 +563,7 @@ test("commit log: a member that was still in the log expires with its large coll
 });
 
 test("commit log: a read that finds the header of a large collection damaged misses no member", () => {
-  const { sim, client, first, run } = started({
+  const { sim, client, first, run } = logCluster({
     collections: { rowLimits: { parts: 2, bytes: 1_024 } },
   });
   const set = { key: KEY, type: "set" } as const;

@@ -40,7 +40,6 @@ const LIKELY_SEEDS: Readonly<Record<string, number>> = {
   "repair-ignored": 4,
   "reserved-epoch-ignored": 3,
   "retry-unknown-puts": 6,
-  "rows-written-before-chosen": 5,
   "skipped-validation": 3,
   "stale-generation-accepted": 2,
   "write-back-not-awaited": 7,

@@ -8,6 +8,7 @@
  * A promise or an acceptance is reported only once it is durable. The rows are written first, so
  * they are durable by then too.
  */
+import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { isHigherBallot, isSameBallot } from "../../protocol/ballot.ts";
@@ -66,6 +67,8 @@ export class LogAcceptor {
   handle(now: Instant, request: AcceptorRequest, respond: Respond): LogRejection | undefined {
     const { partition, ballot } = request;
     const log = this.#store.log(partition);
+    // Rule L1: The leader of the promised ballot has read this log, and would miss a later change.
+    // A confirmation would let a former leader answer from rows that lack the new leader's writes.
     if (this.isPreempted(request)) return "preempted";
     if (request.kind === "log-confirm") {
       respond(now, { kind: "log-confirmed", partition, ballot, round: request.round });
@@ -90,6 +93,11 @@ export class LogAcceptor {
   onChosen(partition: number, changes: readonly RowChange[] | undefined): boolean {
     const log = this.#store.log(partition);
     const { entry } = log.tail!;
+    assert(!log.isMerged, "entry {} is chosen twice", log.tail!.sequence);
+    assert(
+      changes === undefined || changes.length === entry.rows.length,
+      "a chosen entry has other rows than its leader has planned",
+    );
     const planned = changes && groupsOf(entry, changes);
     return (log.isMerged = groupsOf(entry, entry.rows).every((rows, at) => {
       if (!this.#journal(partition, entry, at, rows, true)) return false;
@@ -139,15 +147,21 @@ export class LogAcceptor {
       respond(at, { kind: "log-accepted", partition, ballot, sequence });
     };
     const last = tail !== undefined && isSameBallot(tail.ballot, ballot) ? tail : undefined;
+    // Rule L3: A late request must not replace a later entry of its ballot, which may be chosen.
     if (last !== undefined && last.sequence >= sequence) {
-      // The first copy of a repeated request may not be durable yet.
+      // Rule L2: The first copy of a repeated request may not be durable yet. Writes complete in
+      // order, so the response waits for another write.
       if (last.sequence === sequence) this.#store.promise(partition, ballot, done);
       return undefined;
     }
+    // The own last entry is the chosen one only if this ballot has proposed it. Another ballot's
+    // entry at that sequence may have been replaced.
     const isNext = last?.sequence === sequence - 1;
     const previous = isNext ? last.entry : request.previous;
     if (previous === undefined) return "gap";
     this.#replies.add(now, partition, sequence - 1, previous);
+    // Rule L4: Once the new entry is chosen, later leaders look for the previous one only in the
+    // rows of a quorum. This acceptance therefore also states that these rows have it.
     if (!(isNext && isMerged) && !this.mergePrevious(partition, previous, canUseReserve)) {
       return "full";
     }

@@ -1,6 +1,7 @@
 /**
  * Orders the commits of linearizable buckets, with one Multi-Paxos log for each partition. This is
- * the entry point of the module. See docs/internals/commit-log.md.
+ * the entry point of the module. See docs/internals/commit-log.md. The comments that start with a
+ * rule refer to docs/internals/safety-rules.md.
  *
  *     coordinator ──▶ leader.ts, term.ts ──▶ acceptor.ts ──▶ log-store.ts
  *                                               │     ▲
@@ -256,6 +257,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
 
   /** The repair of a damaged row may lack the last entry, which a new term merges again. */
   onRowRepaired(now: Instant, partition: number): void {
+    // Rule L16: The term would otherwise go on to trust that row.
     this.#leaders.get(partition)?.term?.end(now);
   }
 
@@ -389,7 +391,8 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       const { tail, acceptedAt } = this.#env.store.log(partition);
       if (tail !== undefined && now < acceptedAt + ABANDONED_MS.first) return undefined;
     }
-    // A term must end before the log that it relies on changes.
+    // Rule L12: A term counts this node in every confirmation, and takes its previous entry from
+    // this log. It must therefore end before the log votes for a higher ballot.
     this.#leaders.get(partition)?.onPromised(now, ballot);
     return this.#env.acceptor.handle(now, request, (_, response) => {
       if (response.kind === "log-accepted" || response.kind === "log-confirmed") {

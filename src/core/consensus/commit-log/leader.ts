@@ -8,6 +8,7 @@
  * Any holder can take the ballot at any time. There is no lease and no election timeout, and the
  * routing of requests normally leaves one contender.
  */
+import { assert } from "../../base/assert.ts";
 import { copyTransient } from "../../base/bytes.ts";
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -103,6 +104,8 @@ export class Leader implements TermOwner, DeadlineTarget {
     }
     const election = this.#election;
     const ballot = election?.request.ballot ?? this.#term?.ballot;
+    // Rule L8: The sender of a vote for an earlier ballot of this node may since have promised a
+    // ballot between the two. Sequences and rounds also repeat from one term to the next.
     if (ballot === undefined || !isSameBallot(ballot, response.ballot)) return;
     if (response.kind === "log-rejected" && response.reason === "preempted") {
       return this.onPromised(now, response.promised);
@@ -110,9 +113,12 @@ export class Leader implements TermOwner, DeadlineTarget {
     if (election === undefined) return this.#term!.onResponse(now, from, response);
     if (response.kind !== "log-promised") return;
     election.promised |= election.voters.bitOf(from);
+    // Rule L9: The latest tail of a quorum has every entry that can be chosen under a lower ballot.
     if (laterTail(election.tail, response.tail) !== election.tail) {
       election.tail = copyTail(response.tail!);
     }
+    // Rule L7: A quorum of promises includes an acceptor of every chosen entry, and leaves no
+    // quorum for a lower ballot.
     if (election.voters.isQuorum(election.promised)) this.#startTerm(now, election);
   }
 
@@ -161,6 +167,7 @@ export class Leader implements TermOwner, DeadlineTarget {
   }
 
   onEnded(now: Instant): void {
+    assert(this.#term?.isOver === true, "log {} has no term that has ended", this.partition);
     this.#term = undefined;
     this.#backOff(now);
   }
@@ -187,6 +194,7 @@ export class Leader implements TermOwner, DeadlineTarget {
   #elect(now: Instant): void {
     const env = this.#env;
     const { partition } = this;
+    assert(!this.#term && !this.#election, "log {} would have two ballots of this node", partition);
     if (!env.canVote(partition)) return env.deadlines.set(this.#deadline, now + BACKOFF_MS.min);
     const voters = new Voters(env.layout(), partition);
     const { counter } = higherBallot(this.#highestSeen, env.store.log(partition).promised);
@@ -194,7 +202,8 @@ export class Leader implements TermOwner, DeadlineTarget {
     const isOptional = this.#waiters.every(({ resume }) => resume === undefined);
     const { epoch } = voters;
     const request = { kind: "log-prepare", partition, ballot, epoch, isOptional } as const;
-    // The own acceptor promises first. A holder that lost its vote learns the ballot from there.
+    // Rule L11: The own acceptor promises first. A holder that promises the ballot and then loses
+    // its disk learns it again from this log.
     if (env.askSelf(now, request) !== undefined) {
       env.onFull(now);
       return this.#backOff(now);
@@ -213,7 +222,9 @@ export class Leader implements TermOwner, DeadlineTarget {
     env.deadlines.set(this.#deadline, now + RESEND_MS.min);
   }
 
-  #startTerm(now: Instant, { request, voters, tail, startedAt }: Election): void {
+  #startTerm(now: Instant, { request, voters, promised, tail, startedAt }: Election): void {
+    assert(voters.isQuorum(promised), "log {} has too few promises for a term", this.partition);
+    assert(this.#term === undefined, "log {} would have two terms on this node", this.partition);
     this.#election = undefined;
     this.#env.deadlines.cancel(this.#deadline);
     // Within one region, an election that had to be resent has measured a fault and not a round.

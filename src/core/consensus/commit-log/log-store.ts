@@ -13,6 +13,7 @@
  * An empty, restored or copied disk has no `intact` row of this actor, so the node knows that it
  * may have forgotten votes.
  */
+import { assert } from "../../base/assert.ts";
 import { allocTransient, ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { type ActorId, sameIdentity } from "../../model/causality/actor.ts";
@@ -21,6 +22,7 @@ import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
 import {
   type Ballot,
   higherBallot,
+  isHigherBallot,
   NO_BALLOT,
   readBallot,
   writeBallot,
@@ -31,10 +33,11 @@ import type { RowDelta } from "../../protocol/messages.ts";
 import {
   DAMAGED,
   type DiskWriteResult,
+  type RowRead,
   type RowReader,
   type RowWrite,
 } from "../../storage/engine.ts";
-import { type LogEntry, type LogTail, entryBytes } from "./messages.ts";
+import { entryBytes, laterTail, type LogEntry, type LogTail } from "./messages.ts";
 
 export const LOG_PARTITION: number = 2 * PARTITION_COUNT_MAX + 3;
 
@@ -143,6 +146,7 @@ export class LogStore {
 
   /** Returns false if the disk has no space. `done` is called once the promise is durable. */
   promise(partition: number, ballot: Ballot, done: Done): boolean {
+    this.#assertNotPreempted(partition, ballot);
     if (!this.#writeLog([promiseWrite(this.log(partition), ballot)], done)) return false;
     this.log(partition).promised = ballot;
     return true;
@@ -150,18 +154,25 @@ export class LogStore {
 
   /** Like `promise`. The log keeps copies of the entries. */
   accept(partition: number, tail: LogTail, canUseReserve: boolean, done: Done): boolean {
+    this.#assertNotPreempted(partition, tail.ballot);
+    assert(laterTail(this.log(partition).tail, tail) === tail, "log {} would go back", partition);
     return this.#storeTail(partition, tail, canUseReserve, [], done);
   }
 
   /** Replaces every row of the log, including unreadable ones. */
   restore(partition: number, promised: Ballot, tail: LogTail | undefined): boolean {
+    this.#assertNotPreempted(partition, promised);
+    assert(laterTail(tail, this.log(partition).tail) === tail, "log {} would go back", partition);
     const writes = [promiseWrite(this.log(partition), promised)];
     const isStored =
       tail === undefined
         ? this.#writeLog([...writes, ...removals(this.log(partition).entryKeys)])
         : this.#storeTail(partition, tail, true, writes);
-    if (isStored) Object.assign(this.log(partition), { promised, isDamaged: false });
-    return isStored;
+    if (!isStored) return false;
+    const log = this.log(partition);
+    log.promised = higherBallot(log.promised, promised);
+    log.isDamaged = false;
+    return true;
   }
 
   /** Removes the log of a partition that this node no longer holds. */
@@ -170,6 +181,11 @@ export class LogStore {
     if (promised.counter === 0 && !isDamaged) return;
     this.#write(removals([promiseKey, ...entryKeys]));
     this.#logs[partition] = new PartitionLog(partition);
+  }
+
+  #assertNotPreempted(partition: number, ballot: Ballot): void {
+    const { promised } = this.log(partition);
+    assert(!isHigherBallot(promised, ballot), "log {} would break its promise", partition);
   }
 
   #storeTail(
@@ -196,6 +212,7 @@ export class LogStore {
     if (!this.#writeLog(writes, done)) return false;
     log.tail = tail;
     log.isMerged = false;
+    // Rule L1: This acceptor may have missed the ballot's election, but must now refuse lower ones.
     log.promised = higherBallot(log.promised, ballot);
     return true;
   }
@@ -216,28 +233,33 @@ export class LogStore {
   }
 
   #load(partition: number): PartitionLog {
-    const log = new PartitionLog(partition);
-    if (!this.#hasLogs) return log;
-    const read = <T>(key: Key, decode: (reader: ByteReader) => T): T | undefined => {
-      const row = this.#rows.get(LOG_PARTITION, key);
-      if (row === undefined) return undefined;
-      const reader = row === DAMAGED ? undefined : new ByteReader(Uint8Array.from(row));
-      const value = reader && decode(reader);
-      log.isDamaged ||= reader?.finished !== true;
-      return reader?.finished ? value : undefined;
-    };
-    log.promised = read(log.promiseKey, readBallot) ?? NO_BALLOT;
-    const [even, odd] = log.entryKeys.map((key) => read(key, decodeEntry));
-    if (even === undefined && odd === undefined) return log;
-    if (even === undefined || odd === undefined || Math.abs(even.sequence - odd.sequence) !== 1) {
-      log.isDamaged = true;
-      return log;
-    }
-    const [last, before] = even.sequence > odd.sequence ? [even, odd] : [odd, even];
-    log.tail = { ...last, previous: before.entry };
-    log.promised = higherBallot(log.promised, last.ballot);
+    if (!this.#hasLogs) return new PartitionLog(partition);
+    return readLog(partition, (key) => this.#rows.get(LOG_PARTITION, key));
+  }
+}
+
+/** Decodes the log of a partition from the rows of `LOG_PARTITION`. */
+export function readLog(partition: number, get: (key: Key) => RowRead): PartitionLog {
+  const log = new PartitionLog(partition);
+  const read = <T>(key: Key, decode: (reader: ByteReader) => T): T | undefined => {
+    const row = get(key);
+    if (row === undefined) return undefined;
+    const reader = row === DAMAGED ? undefined : new ByteReader(Uint8Array.from(row));
+    const value = reader && decode(reader);
+    log.isDamaged ||= reader?.finished !== true;
+    return reader?.finished ? value : undefined;
+  };
+  log.promised = read(log.promiseKey, readBallot) ?? NO_BALLOT;
+  const [even, odd] = log.entryKeys.map((key) => read(key, decodeEntry));
+  if (even === undefined && odd === undefined) return log;
+  if (even === undefined || odd === undefined || Math.abs(even.sequence - odd.sequence) !== 1) {
+    log.isDamaged = true;
     return log;
   }
+  const [last, before] = even.sequence > odd.sequence ? [even, odd] : [odd, even];
+  log.tail = { ...last, previous: before.entry };
+  log.promised = higherBallot(log.promised, last.ballot);
+  return log;
 }
 
 function promiseWrite({ promiseKey }: PartitionLog, ballot: Ballot): RowWrite {
@@ -305,5 +327,6 @@ function decodeEntry(reader: ByteReader): Omit<LogTail, "previous"> {
 }
 
 function onCompleted(now: Instant, result: DiskWriteResult, { done }: { done: Done }): void {
+  // Rule L2: A vote is reported from here, because a crash could undo it until now.
   if (result === "durable") done(now);
 }

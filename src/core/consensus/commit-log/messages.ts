@@ -76,6 +76,7 @@ export interface LogTail {
 export function laterTail(one?: LogTail, other?: LogTail): LogTail | undefined {
   if (one === undefined || other === undefined) return one ?? other;
   if (isSameBallot(one.ballot, other.ballot)) return one.sequence >= other.sequence ? one : other;
+  // Rule L9: A longer log of a lower ballot ends in an entry that the higher ballot has ruled out.
   return isHigherBallot(one.ballot, other.ballot) ? one : other;
 }
 

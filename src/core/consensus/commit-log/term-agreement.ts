@@ -27,6 +27,7 @@ export class TermAgreement {
   }
 
   isReached(): boolean {
+    // Rule L14: Any fewer voters may have missed the same entries as the leader.
     return this.#layoutEpoch === this.#env.layout().epoch && this.#voters.isQuorum(this.#matched);
   }
 

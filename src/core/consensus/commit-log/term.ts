@@ -12,11 +12,12 @@
  * An idle leader proposes empty entries. The first one gets the last commit into the rows of the
  * other holders, and the second one out of their logs, where it would block tombstone GC.
  */
+import { assert } from "../../base/assert.ts";
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { Ballot } from "../../protocol/ballot.ts";
+import { type Ballot, isSameBallot } from "../../protocol/ballot.ts";
 import { type CallId, isSameCall } from "../../protocol/call-id.ts";
 import type {
   LogProposal,
@@ -127,6 +128,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.voters = voters;
     this.agreement = new TermAgreement(env, owner.partition, voters);
     this.#self = voters.bitOf(env.self);
+    assert(this.#self !== 0, "the leader of log {} does not hold it", owner.partition);
     this.#confirmedRounds = voters.nodes.map((node) => (node === env.self ? Infinity : 0));
   }
 
@@ -136,6 +138,7 @@ export class Term implements LogTerm, DeadlineTarget {
 
   /** Proposes the latest tail of a quorum again, because it may have been chosen. */
   complete(now: Instant, { sequence, entry, previous }: Omit<LogTail, "ballot">): void {
+    assert(!this.isLeading, "a term completes its inherited entry only once");
     const commits = { proposals: [], tokens: [], canUseReserve: true };
     this.#start(now, { sequence, entry, previous, ...commits, accepted: 0, full: 0 });
   }
@@ -169,6 +172,8 @@ export class Term implements LogTerm, DeadlineTarget {
   }
 
   propose(proposal: LogProposal): void {
+    assert(this.isLeading && !this.isOver, "a commit is proposed outside of a term");
+    assert(proposal.changes.length === proposal.rows.length, "a commit lacks one of its deltas");
     for (const { call } of proposal.replies) {
       if (call.isResent) this.#resentMs = Math.max(this.#resentMs, call.timeMs);
     }
@@ -178,15 +183,20 @@ export class Term implements LogTerm, DeadlineTarget {
   }
 
   confirm(until: Instant, done: Callback): void {
+    assert(this.isLeading, "a read precedes the inherited entry of its term");
     const last = this.#reads.at(-1);
+    // Rule L13: The votes of a round that is under way may be older than this read. Another node
+    // may have taken the ballot after them, and have acknowledged a write before the read began.
     if (last !== undefined && last.round > this.#sentRound) {
       last.callbacks.push(done);
       last.until = Math.max(last.until, until);
     } else this.#reads.push({ round: this.#sentRound + 1, callbacks: [done], until });
+    assert(this.#reads.at(-1)!.round === this.#sentRound + 1, "a read must await the next round");
     this.#defer();
   }
 
   onResponse(now: Instant, from: NodeId, response: AcceptorResponse): void {
+    assert(!this.isOver && isSameBallot(response.ballot, this.ballot), "a vote has another term");
     const bit = this.voters.bitOf(from);
     if (bit === 0 || response.kind === "log-promised") return;
     if (response.kind === "log-rejected") {
@@ -202,8 +212,10 @@ export class Term implements LogTerm, DeadlineTarget {
       return this.#finishReads(now);
     }
     const round = this.#round;
+    // Rule L8: The acceptance of an earlier entry says nothing about the one in flight.
     if (round?.sequence !== response.sequence) return;
     round.accepted |= bit;
+    // Rule L7: Every later election hears of an entry that a quorum has accepted.
     if (this.voters.isQuorum(round.accepted)) this.#onChosen(now, round);
   }
 
@@ -214,8 +226,8 @@ export class Term implements LogTerm, DeadlineTarget {
     this.agreement.onVoterLost(this.voters.bitOf(peer));
   }
 
-  /** Keys may have been read from rows that the peer had already lost. */
   onVoteLost(now: Instant, peer: NodeId): void {
+    // Rule L15: Keys may have been read from rows that the peer had already lost.
     if ((this.responders & this.voters.bitOf(peer)) !== 0) this.end(now);
   }
 
@@ -267,6 +279,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#env.defer((now) => {
       this.#isDeferred = false;
       if (this.isOver) return;
+      // Rule L10: The next entry tells the acceptors to merge the one before it into their rows.
       if (this.#round === undefined && this.#queue.length > 0) this.#startQueued(now);
       if (this.isOver || (this.#reads.at(-1)?.round ?? 0) <= this.#sentRound) return;
       // Like commits, reads share the next round. Across regions, that wait would be too long.
@@ -303,7 +316,14 @@ export class Term implements LogTerm, DeadlineTarget {
       return false;
     });
     this.#drop(dropped);
-    const previous = this.#env.store.log(this.#owner.partition).tail!.entry;
+    const { tail, isMerged } = this.#env.store.log(this.#owner.partition);
+    assert(
+      this.isLeading && isMerged && tail?.sequence === this.sequence,
+      "entry {} is not chosen and merged before its successor",
+      this.sequence,
+    );
+    const previous = tail.entry;
+    // Rule L20: The clock may be behind that of an earlier leader. It matters only after a reset.
     const token = Math.max(this.token + 1, positionAt(this.#env.wallMs()));
     const { entry, tokens } = entryOf(token, this.#env.stamp(now), this.fenceMs, proposals);
     const canUseReserve = proposals.every(({ onlyDeletes }) => onlyDeletes);
@@ -320,17 +340,22 @@ export class Term implements LogTerm, DeadlineTarget {
     });
   }
 
-  /** The own acceptor stores the entry first. A holder that lost its vote learns it from there. */
   #start(now: Instant, round: Round): void {
+    this.#assertCurrent();
+    assert(this.#round === undefined, "entry {} would be the second in flight", round.sequence);
     this.#env.deadlines.cancel(this.#idle);
     const rejection = this.#env.askSelf(now, this.#acceptOf(round, round.previous));
+    // Rule L11: No other node gets an entry that is not in the own log. A holder that accepts it
+    // and then loses its disk learns it again from this log.
     if (rejection !== undefined) {
-      if (rejection === "full") this.#env.onFull(now);
+      assert(rejection === "full", "a leader's own acceptor has refused with {}", rejection);
+      this.#env.onFull(now);
       this.#queue.unshift(...round.proposals);
       return this.end(now);
     }
     // The log has copied the entries, which may have been views of a receive buffer.
-    const { entry, previous } = this.#env.store.log(this.#owner.partition).tail!;
+    const { sequence, entry, previous } = this.#env.store.log(this.#owner.partition).tail!;
+    assert(sequence === round.sequence, "the leader's log lacks entry {}", round.sequence);
     round.entry = entry;
     round.previous = previous;
     this.#round = round;
@@ -341,6 +366,23 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#sendRound(-1, sentBefore);
     this.#resendMs = this.#firstResendMs;
     this.#setResend(now);
+  }
+
+  /** A term acts only while its own acceptor is bound to its ballot, and its voters are valid. */
+  #assertCurrent(): void {
+    const { store, layout } = this.#env;
+    const { partition } = this.#owner;
+    assert(!this.isOver, "a term of log {} acts after its end", partition);
+    assert(
+      isSameBallot(store.log(partition).promised, this.ballot),
+      "a term of log {} has outlasted its ballot",
+      partition,
+    );
+    assert(
+      layout().epochOf(partition) === this.voters.epoch,
+      "a term of log {} has outlasted its epoch",
+      partition,
+    );
   }
 
   #sendRound(targets: number, havePrevious: number): void {
@@ -385,7 +427,9 @@ export class Term implements LogTerm, DeadlineTarget {
 
   #finishReads(now: Instant): void {
     for (let first = this.#reads[0]; first !== undefined; first = this.#reads[0]) {
+      // Rule L13: A quorum without a higher promise shows that no other node has led meanwhile.
       if (this.isOver || first.round > this.#sentRound || !this.isConfirmed(first.round)) return;
+      this.#assertCurrent();
       this.#reads.shift();
       if (this.#reads.length > 0) this.#defer();
       this.#resendMs = this.#firstResendMs;
@@ -415,6 +459,11 @@ export class Term implements LogTerm, DeadlineTarget {
 
   #onChosen(now: Instant, { sequence, entry, proposals, tokens, accepted }: Round): void {
     const env = this.#env;
+    this.#assertCurrent();
+    assert(this.voters.isQuorum(accepted), "entry {} has too few acceptances", sequence);
+    assert(!this.isLeading || sequence === this.sequence + 1, "entry {} is out of order", sequence);
+    assert(entry.fenceMs >= this.fenceMs, "entry {} would move the call fence back", sequence);
+    assert(entry.token > this.token || !this.isLeading, "entry {} repeats a token", sequence);
     this.#round = undefined;
     this.sequence = sequence;
     this.#roundMs = now - this.#sentAt;
@@ -426,6 +475,7 @@ export class Term implements LogTerm, DeadlineTarget {
     const changes = changesOf(proposals);
     const { skippedChanges } = env.acceptor;
     env.pending.isMerging = this.isLeading;
+    // Rule L5: Only now may the entry reach the rows, from which repair copies it to all replicas.
     const isMerged = env.acceptor.onChosen(
       this.#owner.partition,
       this.isLeading ? changes : undefined,
@@ -436,7 +486,8 @@ export class Term implements LogTerm, DeadlineTarget {
       for (const rows of groupsOf(entry, entry.rows)) env.storeHint(now, rows, node);
     }
     if (!isMerged) env.onFull(now);
-    // A waiting plan may have read a row before it was damaged, and would not see this entry.
+    // Rule L16: The plans of this term would not see an entry that its rows have missed. A waiting
+    // plan may also have read a row before that was damaged.
     if (!isMerged || (this.isLeading && env.acceptor.skippedChanges > skippedChanges)) {
       this.end(now);
       env.pending.drop(changes);

@@ -548,6 +548,7 @@ export class PreparedKeys {
     // Finding the damage takes the row out of a collection's index, so it must come first.
     if (this.row(key) === DAMAGED) return undefined;
     const collection = this.collection(now, key);
+    // Rule L14: The leader may have missed entries of any key that it has not read in this term.
     if (collection === undefined) return term.isCurrent(key) ? -1 : undefined;
     const { syncedIn } = collection;
     const isCurrent = syncedIn?.term === term && syncedIn.generation === generationOf(collection);

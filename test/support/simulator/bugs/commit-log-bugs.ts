@@ -12,12 +12,16 @@ import type { RunOptions } from "../runner/swarm.ts";
 import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";
 import { frequentRebalances } from "./rebalance-bugs.ts";
-import { NO_FAULTS } from "../runner/nemesis.ts";
 import { withOwnClocks } from "./own-clocks.ts";
 import { briefOutages, targetedRun } from "./targeted-run.ts";
 
-function staleBallotAccepted(): Undo {
-  return patchMethod(LogAcceptor.prototype, "isPreempted", () => () => false);
+/** The same bug for a promise or an entry would fail an assertion. */
+function staleBallotConfirmed(): Undo {
+  return patchMethod(LogAcceptor.prototype, "isPreempted", (original) => {
+    return function (this: LogAcceptor, request) {
+      return request.kind !== "log-confirm" && original.call(this, request);
+    };
+  });
 }
 
 function rowsWrittenBeforeChosen(): Undo {
@@ -65,9 +69,7 @@ function expiryNotAgreed(): Undo {
 }
 
 function logNotMoved(): Undo {
-  return withOwnClocks(
-    patchMethod(LogRecovery.prototype, "move", () => (now, _partition, done) => done(now)),
-  );
+  return patchMethod(LogRecovery.prototype, "move", () => (now, _partition, done) => done(now));
 }
 
 function logRecoverySkipped(): Undo {
@@ -127,22 +129,6 @@ function onChangingLeaders(base: RunOptions): RunOptions {
   };
 }
 
-/** A leader that is cut off keeps its connections, and requests soon give up on it. */
-function onSilentPartitions(base: RunOptions): RunOptions {
-  const { simulation, nemesis, ...others } = withCommands(onChangingLeaders(base), {
-    thinkMsMean: 50,
-    commandsMax: 1_500,
-    expiryRate: 0,
-  });
-  const config = { ...simulation.config, requestTimeoutMs: 100, inFlightMax: 4_096 };
-  const partitions = { ...ISOLATION, intervalMsMean: 3_000 };
-  return {
-    ...others,
-    simulation: { ...simulation, config, connections: { timeoutMs: undefined } },
-    nemesis: { ...NO_FAULTS, powerLossRate: nemesis.powerLossRate, partitions },
-  };
-}
-
 function onExpiringValues(base: RunOptions): RunOptions {
   const run = targetedRun(base, {
     simulation: { wall: { offsetMsMax: 10_000 } },
@@ -158,12 +144,8 @@ function onExpiringValues(base: RunOptions): RunOptions {
 
 function onMovingLogs(base: RunOptions): RunOptions {
   const { simulation, ...others } = withLinearizable(frequentRebalances(base));
-  // With more replicas, those that stay would usually still have the log. A new log takes its
-  // fencing tokens from the clock, so they go back on a node whose clock is behind.
-  return {
-    ...others,
-    simulation: { ...simulation, replicas: 1, wall: { offsetMsMax: 600_000 } },
-  };
+  // With more replicas, those that stay would usually still have the log.
+  return { ...others, simulation: { ...simulation, replicas: 1 } };
 }
 
 /** Disks are lost about as fast as they are recovered, while messages are lost too. */
@@ -187,22 +169,35 @@ function bug(description: string, apply: () => Undo, provoke = onChangingLeaders
   return { description, checker: "serializability", apply, provoke };
 }
 
+/** A state checker finds these at once, without waiting for a client to notice. */
+function stateBug(checker: string, ...details: Parameters<typeof bug>): InjectedBug {
+  return { ...bug(...details), checker };
+}
+
 export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
-    "stale-ballot-accepted",
-    bug("an acceptor votes for a ballot below its promise", staleBallotAccepted),
+    "stale-ballot-confirmed",
+    stateBug("log-votes", "an acceptor confirms a ballot below its promise", staleBallotConfirmed),
   ],
   [
     "rows-written-before-chosen",
-    bug("an acceptor merges an entry into its rows when it accepts it", rowsWrittenBeforeChosen),
+    stateBug(
+      "log-entries",
+      "an acceptor merges an entry into its rows when it accepts it",
+      rowsWrittenBeforeChosen,
+    ),
   ],
   [
     "log-entry-dropped-early",
-    bug("an entry leaves the logs before a majority has it in its rows", logEntryDroppedEarly),
+    stateBug(
+      "log-votes",
+      "an entry leaves the logs before a majority has it in its rows",
+      logEntryDroppedEarly,
+    ),
   ],
   [
     "read-not-confirmed",
-    bug("a leader answers reads without a quorum", readNotConfirmed, onSilentPartitions),
+    stateBug("log-responses", "a leader answers reads without a quorum", readNotConfirmed),
   ],
   [
     "leader-trusts-own-rows",
@@ -231,7 +226,10 @@ export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [
       onBusyKeys,
     ),
   ],
-  ["resend-not-recognized", bug("a resent write runs again", resendNotRecognized)],
+  [
+    "resend-not-recognized",
+    stateBug("log-responses", "a resent write runs again", resendNotRecognized),
+  ],
   [
     "replies-forgotten",
     {
@@ -241,9 +239,12 @@ export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [
       checker: "known-outcomes",
     },
   ],
-  ["log-not-moved", bug("new owners start without the log", logNotMoved, onMovingLogs)],
+  [
+    "log-not-moved",
+    stateBug("log-entries", "new owners start without the log", logNotMoved, onMovingLogs),
+  ],
   [
     "log-recovery-skipped",
-    bug("a node with a new disk votes at once", logRecoverySkipped, onLostDisks),
+    stateBug("log-votes", "a node with a new disk votes at once", logRecoverySkipped, onLostDisks),
   ],
 ];

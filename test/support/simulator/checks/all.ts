@@ -24,6 +24,9 @@ import { requestLeaks } from "./traffic/request-leaks.ts";
 import { indexQueries, uniqueIndexes } from "./secondary-indexes.ts";
 import { changeFeeds, restoredStates } from "./journals.ts";
 import { knownOutcomes } from "./commands/known-outcomes.ts";
+import { logEntries } from "./commit-log/log-entries.ts";
+import { logResponses } from "./commit-log/log-responses.ts";
+import { logVotes } from "./commit-log/log-votes.ts";
 import { lostWrites } from "./lost-writes.ts";
 import { monotonicIdentity } from "./storage/monotonic-identity.ts";
 import { placement } from "./storage/placement.ts";
@@ -83,6 +86,14 @@ const VERSION_CHECKERS = [
   conditionalWrites,
 ];
 
+/** The checkers of linearizable buckets. Those that name the broken rule come first. */
+export const LOG_CHECKERS: readonly CheckerFactory[] = [
+  logVotes,
+  logEntries,
+  logResponses,
+  serializability,
+];
+
 /** The checkers for a run with only plain keys. */
 export const ALL_CHECKERS: readonly CheckerFactory[] = checkersFor({});
 
@@ -92,7 +103,7 @@ export function checkersFor(features: RunFeatures): readonly CheckerFactory[] {
     ? []
     : [...VERSION_CHECKERS, ...(features.hasTuples ? [ranges, atomicBatches] : [])];
   const promises: readonly CheckerFactory[] = isLinearizable
-    ? [serializability]
+    ? LOG_CHECKERS
     : [(run) => sequences(run, isPlanned), collections];
   return [
     ...(hasCommands ? versions.map(onPlainKeys) : versions),

@@ -1,0 +1,163 @@
+/**
+ * Checker `log-responses`: a leader has evidence for each response to a linearizable request. It
+ * has either the chosen reply of the request's call, or the votes of a quorum on something that it
+ * sent after the request had arrived. No call is committed twice. A response without that evidence
+ * counts as a violation even if its value happens to be right.
+ */
+import type { LogMessage } from "#src/core/consensus/commit-log/messages.ts";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { CallId } from "#src/core/protocol/call-id.ts";
+import type { Outcome } from "#src/core/protocol/outcomes.ts";
+import type { ClientRequest } from "#src/core/protocol/requests.ts";
+import { decodeReply, STORED_IN_PART } from "#src/core/replication/coordinator/writes/calls.ts";
+import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
+import { LogChecker } from "./log-checker.ts";
+import {
+  type BallotRecord,
+  type ChosenReply,
+  isQuorum,
+  type LogListener,
+  type ProposalRecord,
+  repliesOf,
+} from "./log-tracker.ts";
+
+export const logResponses: CheckerFactory = (run) => new LogResponsesChecker(run);
+
+interface Arrival {
+  readonly request: ClientRequest;
+  readonly partition: number;
+  readonly step: number;
+  /** The highest fencing token that the partition had returned by then. */
+  readonly token: number;
+}
+
+/** The requests of one term. An entry has its sequence as its number, and a round its negative. */
+class Exchanges {
+  /** The step at which each request was first sent. */
+  readonly sent: Map<number, number> = new Map();
+  /** For each voter, that step of the latest request on which it has voted. */
+  readonly answered: Map<NodeId, number> = new Map();
+}
+
+class LogResponsesChecker extends LogChecker implements LogListener {
+  readonly id = "log-responses";
+  readonly rule = "a response rests on a chosen reply, or on a quorum that has voted since";
+  /** Orders the arrivals and the messages, which can have the same virtual time. */
+  #step = 0;
+  /** By the node, the sender and the ID of the request. */
+  readonly #arrivals: Map<string, Arrival> = new Map();
+  readonly #exchanges: Map<BallotRecord, Exchanges> = new Map();
+  /** By node and partition, the step from which on a quorum has confirmed the node's term. */
+  readonly #confirmed: Map<string, number> = new Map();
+  readonly #tokens: Map<number, number> = new Map();
+  /** The last chosen reply of each call, and the name of its entry. */
+  readonly #replies: Map<string, ChosenReply & { readonly entry: string }> = new Map();
+  readonly #chosenNames: Set<string> = new Set();
+
+  constructor(run: RunView) {
+    super(run);
+    this.observe({
+      onRequest: (node, request) => this.#onRequest(node, "client", request),
+      onResponse: (node, id, outcome) => this.#onResponse(node, "client", id, outcome),
+      onReceive: (from, to, message) => {
+        if (message.kind === "forward-request") this.#onRequest(to, from, message.request);
+      },
+      onSend: (from, to, message) => {
+        if (message.kind !== "forward-response") return;
+        this.#onResponse(from, to, message.id, message.outcome);
+      },
+    });
+  }
+
+  onSend(_from: NodeId, _to: NodeId, message: LogMessage): void {
+    if (message.kind !== "log-accept" && message.kind !== "log-confirm") return;
+    const term = this.logs.ballotOf(message.partition, message.ballot);
+    if (term === undefined) return;
+    const exchanges = this.#exchanges.get(term) ?? new Exchanges();
+    const number = message.kind === "log-accept" ? message.sequence : -message.round;
+    if (!exchanges.sent.has(number)) exchanges.sent.set(number, ++this.#step);
+    this.#exchanges.set(term, exchanges);
+  }
+
+  onReceive(from: NodeId, _to: NodeId, message: LogMessage): void {
+    if (message.kind !== "log-accepted" && message.kind !== "log-confirmed") return;
+    const { partition } = message;
+    const term = this.logs.ballotOf(partition, message.ballot);
+    const exchanges = term && this.#exchanges.get(term);
+    if (exchanges === undefined || !this.logs.isCurrent(term!)) return;
+    const { sent, answered } = exchanges;
+    const step = sent.get(message.kind === "log-accepted" ? message.sequence : -message.round) ?? 0;
+    answered.set(from, Math.max(step, answered.get(from) ?? 0));
+    const name = `${term!.leader} ${partition}`;
+    for (const since of answered.values()) {
+      const hasVoted = (node: NodeId): boolean =>
+        node === term!.leader || (answered.get(node) ?? 0) >= since;
+      if (since > (this.#confirmed.get(name) ?? 0) && isQuorum(term!.layout, partition, hasVoted)) {
+        this.#confirmed.set(name, since);
+      }
+    }
+  }
+
+  onChosen({ term: { partition }, name, entry }: ProposalRecord): void {
+    if (this.#chosenNames.has(`${partition} ${name}`)) return;
+    this.#chosenNames.add(`${partition} ${name}`);
+    for (const reply of repliesOf(entry)) {
+      const earlier = this.#replies.get(nameOfCall(reply.call));
+      this.#replies.set(nameOfCall(reply.call), { ...reply, entry: name });
+      if (!this.counts(!this.logs.resets.has(partition))) continue;
+      this.expect(earlier === undefined || isPartial(earlier), "L22", partition, () => {
+        return `a call of ${name} has been committed in ${earlier?.entry} already`;
+      });
+    }
+  }
+
+  #onRequest(node: NodeId, sender: string, request: ClientRequest): void {
+    if (request.mode !== "linearizable") return;
+    const partition = this.run.layoutOf(node).partitioner.of(request.key);
+    const token = this.#tokens.get(partition) ?? 0;
+    const arrival = { request, partition, step: ++this.#step, token };
+    this.#arrivals.set(`${node} ${sender} ${request.id}`, arrival);
+  }
+
+  #onResponse(node: NodeId, sender: string, id: number, outcome: Outcome): void {
+    const arrival = this.#arrivals.get(`${node} ${sender} ${id}`);
+    this.#arrivals.delete(`${node} ${sender} ${id}`);
+    if (arrival === undefined || outcome.kind === "failed") return;
+    const { coordinator, sequence: token } = outcome.receipt;
+    const { request, partition, step } = arrival;
+    const layout = this.run.layoutOf(node);
+    if (coordinator !== node || token === undefined) return;
+    // The request's bucket may have moved to another partition meanwhile.
+    if (!this.counts(layout.partitioner.of(request.key) === partition)) return;
+    this.logs.update();
+    this.#tokens.set(partition, Math.max(token, this.#tokens.get(partition) ?? 0));
+    const reply = request.call && this.#replies.get(nameOfCall(request.call));
+    if (reply?.token === token) return;
+    const what = `${node} answered a ${request.operation} of ${request.key}`;
+    const needsReply =
+      request.call?.isResent === true || (request.call && outcome.kind === "stored");
+    this.expect(needsReply !== true, "L22 or L25", partition, () => {
+      return `${what}, but no chosen entry has that reply`;
+    });
+    const isConfirmed =
+      (this.#confirmed.get(`${node} ${partition}`) ?? 0) > step ||
+      isQuorum(layout, partition, (voter) => voter === node);
+    this.expect(isConfirmed, "L13", partition, () => {
+      return `${what}, but no quorum has voted on a request that it sent afterwards`;
+    });
+    if (!this.counts(!this.logs.resets.has(partition))) return;
+    this.expect(token >= arrival.token, "L20", partition, () => {
+      return `${what} with the token ${token}, after ${arrival.token} had been returned`;
+    });
+  }
+}
+
+function nameOfCall({ timeMs, nonce }: CallId): string {
+  return `${timeMs} ${nonce}`;
+}
+
+/** A removal of a large collection takes several commits, and each has a reply of its call. */
+function isPartial({ outcome }: ChosenReply): boolean {
+  const decoded = decodeReply(outcome);
+  return decoded.kind === "failed" && decoded.detail === STORED_IN_PART;
+}
