@@ -1,4 +1,7 @@
-/** The code that mutation testing changes, and the per-commit tests that must notice. */
+/**
+ * The code that mutation testing changes, and the tests that must notice. Each survivor runs all of
+ * them, so only short tests of the quick suite belong here.
+ */
 
 export interface Target {
   /** Each entry selects the files whose path starts with it. */
@@ -19,9 +22,6 @@ export const TARGETS: readonly Target[] = [
       "src/core/consensus/commit-log/",
       "src/core/protocol/ballot.test.ts",
       "test/quick/consensus/log-",
-      "test/simulation/consistency/commit-log.test.ts",
-      "test/simulation/consistency/linearizable.test.ts",
-      "test/simulation/repair/log-recovery.test.ts",
     ],
   },
   {

@@ -49,6 +49,11 @@ const CLUSTER_FAULTS = [
   // Faults of runs with regions.
   "region-cut",
   "region-down",
+  // Faults that wait for a step of a consensus protocol.
+  "crash-before-sync",
+  "vote-held",
+  "entry-preempted",
+  "cut-in-move",
 ] as const;
 
 /** The name under which an injected fault is counted. */

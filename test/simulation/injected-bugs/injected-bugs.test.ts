@@ -41,6 +41,7 @@ const LIKELY_SEEDS: Readonly<Record<string, number>> = {
   "reserved-epoch-ignored": 3,
   "retry-unknown-puts": 6,
   "skipped-validation": 3,
+  "stale-ballot-confirmed": 2,
   "stale-generation-accepted": 2,
   "write-back-not-awaited": 7,
 };

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { drawElasticRun } from "../../support/simulator/runner/elastic-run.ts";
-import { withLinearizable } from "../../support/simulator/runner/command-run.ts";
+import { withLinearizable, withNarrowWindows } from "../../support/simulator/runner/command-run.ts";
 import { withRegions } from "../../support/simulator/runner/region-run.ts";
 import { runSeed } from "../../support/simulator/runner/run.ts";
 import { drawRun } from "../../support/simulator/runner/swarm.ts";
@@ -18,7 +18,7 @@ for (const [name, draw] of [
   test(`linearizable buckets stay strictly serializable under ${name}`, () => {
     let checked = 0;
     for (let seed = 1; seed <= SEEDS; seed++) {
-      const result = runSeed(seed, draw(seed));
+      const result = runSeed(seed, withNarrowWindows(draw(seed)));
       assert.deepEqual(result.findings, [], `seed ${seed}`);
       checked += result.checked.get("serializability")!;
     }

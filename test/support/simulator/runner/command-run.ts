@@ -4,6 +4,7 @@ import { PARTITION_KEY_PATH } from "#src/core/model/ring/index-definition.ts";
 import { SECOND_BUCKET } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import type { CommandOptions } from "./workload-options.ts";
+import { WINDOW_FAULTS } from "./narrow-windows.ts";
 import { NO_FAULTS, OUTAGE_KINDS } from "./nemesis.ts";
 import { minWriteQuorum, type RunOptions, withDefaultSettings, withModel } from "./swarm.ts";
 
@@ -87,6 +88,18 @@ export function withLinearizable(drawn: RunOptions): RunOptions {
   const mayLoseData = Math.min(nodes, replicas) >= 3 && drawn.nemesis.dataLossNodes > 0;
   const losses = { dataLossNodes: mayLoseData ? nodes : 0, oneLossAtATime: true };
   return { ...run, nemesis: { ...run.nemesis, ...losses, diskSwaps: undefined } };
+}
+
+/** Adds faults that aim at narrow windows to three runs of four. */
+export function withNarrowWindows(drawn: RunOptions): RunOptions {
+  const random = new Random(drawn.simulation.seed).fork("windows");
+  if (random.chance(0.25)) return drawn;
+  const windows = {
+    intervalMsMean: random.pick([200, 1_000]),
+    durationMsMax: random.pick([50, 500, 2_000]),
+    kinds: random.chance(0.5) ? WINDOW_FAULTS : [random.pick(WINDOW_FAULTS)],
+  };
+  return { ...drawn, nemesis: { ...drawn.nemesis, windows } };
 }
 
 /**

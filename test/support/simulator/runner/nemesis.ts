@@ -18,6 +18,7 @@ import type { NodeHandle } from "#src/sim/cluster/node-handle.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import type { RestartKind } from "#src/sim/storage/model-identity.ts";
 import type { Corruption } from "#src/sim/storage/simulated-storage.ts";
+import { NarrowWindows, type WindowFault } from "./narrow-windows.ts";
 
 /** The mean interval between injections of a fault, and its maximum duration. */
 export interface FaultPlan {
@@ -82,6 +83,8 @@ export interface NemesisOptions {
   readonly regionFaults?: FaultPlan | undefined;
   /** One node at a time fails, and keeps its data. */
   readonly outages?: OutagePlan | undefined;
+  /** Faults that wait for a step of a consensus protocol. See `narrow-windows.ts`. */
+  readonly windows?: (FaultPlan & { readonly kinds: readonly WindowFault[] }) | undefined;
   readonly wallJumps: (FaultPlan & { readonly jumpMsMax: number }) | undefined;
   /** The probability that a crash is a power loss. */
   readonly powerLossRate: number;
@@ -112,6 +115,7 @@ export const PLANS = [
   "wallJumps",
   "regionFaults",
   "outages",
+  "windows",
 ] as const;
 
 export const NO_FAULTS: NemesisOptions = {
@@ -202,6 +206,11 @@ export class Nemesis {
     );
     this.#plan("outages", this.#options.outages, (random, plan, ms) =>
       this.#failOneNode(random, plan, Math.max(plan.durationMsMin ?? 0, ms)),
+    );
+    if (this.#options.windows === undefined) return;
+    const windows = new NarrowWindows(this.#sim, (ms, action) => this.#later(ms, action));
+    this.#plan("windows", this.#options.windows, (random, plan, ms) =>
+      windows.arm(random.pick(plan.kinds), random, ms),
     );
   }
 

@@ -9,6 +9,7 @@ import {
   withBlocking,
   withCommands,
   withLinearizable,
+  withNarrowWindows,
   withSecondBucket,
   withSingleFaults,
   withOutagesInMode,
@@ -63,9 +64,9 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
     apply: ({ simulation }) => drawElasticRun(simulation.seed),
   },
   linearizable: {
-    description: "like --commands, in a linearizable bucket",
+    description: "like --commands, in a linearizable bucket, with faults in narrow windows",
     share: 0.25,
-    apply: withLinearizable,
+    apply: (drawn) => withNarrowWindows(withLinearizable(drawn)),
   },
   "long-faults": {
     description: "like --linearizable, with the real client and single faults that outlast a call",

@@ -12,6 +12,7 @@ import type { EventName } from "#src/sim/cluster/recorder.ts";
 import type { RunHooks, RunResult, Verdict } from "./run.ts";
 import { runSeed } from "./run.ts";
 import { drawRun } from "./swarm.ts";
+import { WINDOW_FAULTS } from "./narrow-windows.ts";
 
 /** The totals of a sweep. */
 export interface SweepSummary {
@@ -115,6 +116,7 @@ const RARE_EVENTS: readonly EventName[] = [
 
 /** Faults that only occur in runs with membership changes. */
 const CHANGE_FAULTS: ReadonlySet<FaultKind> = new Set<FaultKind>([
+  "cut-in-move",
   "members-changed",
   "change-amended",
   "change-reverted",
@@ -176,6 +178,7 @@ export class SweepTotals {
   #coveringRuns = 0;
   #isElastic = false;
   #hasRegions = false;
+  #hasWindows = false;
   #hits = 0;
   #fewestHits = Infinity;
   #runs = 0;
@@ -191,6 +194,7 @@ export class SweepTotals {
     }
     if (result.options.nemesis.changes !== undefined) this.#isElastic = true;
     this.#hasRegions ||= result.options.nemesis.regionFaults !== undefined;
+    this.#hasWindows ||= result.options.nemesis.windows !== undefined;
     this.#events += result.events;
     this.#virtualMs += result.virtualMs;
     this.#hits += result.hits;
@@ -237,6 +241,7 @@ export class SweepTotals {
     const faults = FAULT_KINDS.filter((kind) => {
       if (this.#faults.has(kind) || kind === EXEMPT_FAULT) return false;
       if (kind.startsWith("region-") && !this.#hasRegions) return false;
+      if (!this.#hasWindows && WINDOW_FAULTS.some((each) => each === kind)) return false;
       if (!this.#isElastic && CHANGE_FAULTS.has(kind)) return false;
       return isLong || !RARE_FAULTS.has(kind);
     });
