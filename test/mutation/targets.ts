@@ -26,10 +26,6 @@ export const TARGETS: readonly Target[] = [
   },
   {
     sources: ["src/core/consensus/paxos/", "src/core/cluster/rebalance/layout-register.ts"],
-    tests: [
-      "src/core/consensus/paxos/",
-      "src/core/cluster/rebalance/layout-register.test.ts",
-      "test/quick/consensus/layout-",
-    ],
+    tests: ["src/core/consensus/paxos/", "test/quick/consensus/layout-"],
   },
 ];

@@ -123,7 +123,7 @@ test("forced recovery: unblocks a waiting membership change", () => {
   }
 });
 
-test("forced recovery: does not wait for an owner that has been declared lost", () => {
+test("log recovery: does not wait for an owner that has been declared lost", () => {
   const sim = started(4, 3);
   sim.node("n3").crash();
   sim.runFor(1_000);
@@ -132,10 +132,8 @@ test("forced recovery: does not wait for an owner that has been declared lost", 
   assert.ok(sim.runUntil(() => sim.layout.change !== undefined, { within: 5_000 }));
   lose(sim, ["n2"]);
   sim.node("n4").restart();
-  sim.runFor(20_000);
-  assert.ok(!sim.node("n2").hasAcceptorState);
-  sim.node("n2").logRecovery("force");
-  sim.runFor(5_000);
+  const hasRecovered = (): boolean => sim.node("n2").hasAcceptorState && sim.members.length === 3;
+  assert.ok(sim.runUntil(hasRecovered, { within: 30_000 }), sim.layoutBlockers);
   assertKeysKept(sim);
 });
 

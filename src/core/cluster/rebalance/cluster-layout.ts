@@ -420,7 +420,6 @@ export class ClusterLayout implements Subsystem {
       systemRows: this.#systemRows,
       random: this.#deps.random,
       layout: () => this.current,
-      firstElection: () => this.#persisted.firstElection,
       isUp,
       isBehind: () => this.isBehind,
       onFound: (agreed) => this.#onAgreed(agreed),

@@ -7,10 +7,9 @@
  *
  * Acceptor state is stamped with the node's actor ID, which changes when a disk is restored or
  * copied. A voter that finds no state with its own stamp may have lost that state, so it first
- * reads the other voters' copies. If no voter has ever accepted a layout, the cluster is new, and
- * it adopts their promises and votes. Otherwise it votes once its disk has seen a new election and
- * it has stored the others' state. `isVoting` signals to the rebalance leader that an election is
- * needed.
+ * reads the other voters' copies. If they show no ballot, the cluster is new, and it votes at once.
+ * Otherwise it waits for a new election, and then copies and stores the others' state. `isVoting`
+ * signals to the rebalance leader that an election is needed.
  *
  * Any other member prepares an empty state, once most voters have confirmed that it is not one of
  * them. Only then is it elected, so that it can vote at once, whichever voters fail.
@@ -28,10 +27,13 @@
  *
  * A proposer may be the only node that knows that its layout was chosen, and may then crash. A
  * voter that accepted a layout and receives no confirmation therefore reads the register itself.
+ *
+ * The rules that comments name are in docs/internals/safety-rules.md.
  */
+import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
-import { Acceptor, NO_VOTE } from "../../consensus/paxos/acceptor.ts";
+import { Acceptor, NO_VOTE, rejection } from "../../consensus/paxos/acceptor.ts";
 import { decodeEnvelope } from "../../consensus/paxos/envelope.ts";
 import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
 import type { Promised, PaxosMessage, PaxosRequest } from "../../consensus/paxos/messages.ts";
@@ -48,7 +50,7 @@ import {
 import { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { selectVoters } from "../../model/ring/voters.ts";
-import { NO_BALLOT, PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
+import { isHigherBallot, NO_BALLOT, PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
 import { decodeLayoutEpoch, encodeLayoutRow, decodeLayoutRow } from "./persisted-layout.ts";
 import type { SystemRows } from "./system-rows.ts";
 
@@ -57,8 +59,6 @@ export interface LayoutRegisterDeps {
   readonly systemRows: SystemRows;
   readonly random: Random;
   readonly layout: () => Layout;
-  /** See `PersistedLayout.firstElection`. */
-  readonly firstElection: () => number;
   readonly isUp: (peer: NodeId) => boolean;
   /** Whether a later layout is known to exist. */
   readonly isBehind: () => boolean;
@@ -85,7 +85,9 @@ interface OpenProposal {
 }
 
 /** The requests of a forced election carry this plus the epoch of the proposer's layout. */
-const FORCED: number = 2 ** 48;
+export const FORCED: number = 2 ** 48;
+/** The ID of a request for copies is at least this, and the ID of a proposal is lower. */
+export const COPY_ID_MIN: number = 2 ** 49;
 const ROW = "vote";
 const REQUEST_INTERVAL_MS = 1_000;
 const ID_MAX: number = 2 ** 48;
@@ -104,16 +106,18 @@ export class LayoutRegister {
   /** The ID of the open proposal that has started. The others wait for it. */
   #running: number | undefined = undefined;
   #vote: AcceptorState | undefined;
-  /** The number of acceptor state writes in flight. */
-  #storing = 0;
-  /** The last write failed on a full disk, so the state in memory is not durable. */
-  #isUnstored = false;
+  /** The latest state that is known to be durable. */
+  #stored: AcceptorState | undefined;
   #lastId: number;
   /** The other voters' states, collected while this node does not vote. */
-  readonly #copies: Map<NodeId, AcceptorState | undefined> = new Map();
+  readonly #copies: Map<NodeId, AcceptorState> = new Map();
+  /** The `votersSince` to which the copies belong, and the ID under which they are requested. */
   #copiesSince = 0;
-  /** Other voters have voted, and this disk has seen no election since. */
-  #hasLost = false;
+  #copyId = 0;
+  /** Whether no copy has shown a ballot for which this node could have voted. */
+  #isNewCluster = true;
+  /** The latest epoch in which this node may have cast votes that it has lost. */
+  #lostUntil: number | undefined = undefined;
   /** Since when all members have been up without a new layout arriving. */
   #allUpSince: Instant = NEVER;
   #requestAt: Instant = NEVER;
@@ -121,21 +125,24 @@ export class LayoutRegister {
 
   constructor(deps: LayoutRegisterDeps) {
     this.#deps = deps;
+    // Rule P1: a proposer forgets its counter in a restart, so each boot needs an ID of its own.
     this.#proposer = new Proposer(deps.random.integer(PROPOSER_ID_LIMIT));
     this.#lastId = deps.random.integer(ID_MAX);
+    // Rule P11: a row with another stamp is from an old copy of the disk, and may lack later votes.
     const row = deps.systemRows.getStamped(ROW);
-    this.#vote = row === undefined ? undefined : decodeAcceptorState(row);
+    this.#vote = this.#stored = row === undefined ? undefined : decodeAcceptorState(row);
     this.#acceptor.isVoting = this.#vote !== undefined;
+    this.#resetCopies();
   }
 
   /** False for a voter that has lost its acceptor state or does not know yet whether it has. */
   get hasVote(): boolean {
-    return this.#acceptor.isVoting || !this.#isVoter;
+    return this.#stored !== undefined || !this.#isVoter;
   }
 
   /** False for a voter that needs a new election, and for a member that must not be elected yet. */
   get isVoting(): boolean {
-    return this.#acceptor.isVoting || (this.#isVoter && !this.#hasLost);
+    return this.#stored !== undefined || (this.#isVoter && !this.#hasLost);
   }
 
   get nextDeadline(): Instant {
@@ -151,8 +158,7 @@ export class LayoutRegister {
 
   /**
    * Proposes `next` as the successor of the current layout. If `next` is the current layout, a
-   * majority only confirms that it has no successor. A read would not do, because it also counts
-   * voters that have lost their state.
+   * majority only confirms that it has no successor.
    */
   propose(
     now: Instant,
@@ -161,14 +167,16 @@ export class LayoutRegister {
     done: (now: Instant, agreement: LayoutAgreement) => void,
   ): void {
     const base = this.#deps.layout();
+    assert(next.epoch <= base.epoch + 1, "layout {} cannot follow {}", next.epoch, base.epoch);
     if (next === base) {
       const confirm: OpenProposal["done"] = (at, agreement) => {
         const isLatest = agreement.kind === "agreed" && agreement.layout.epoch <= base.epoch;
         done(at, isLatest ? { kind: "agreed", layout: base, isOurs: true } : agreement);
       };
+      // Rule P21: a read would not do, because it also counts voters that have lost their state.
       return this.#start(now, () => "keep", timeoutMs, confirm);
     }
-    this.#start(now, successor(next), timeoutMs, (at, agreement) => {
+    this.#start(now, this.#successor(next), timeoutMs, (at, agreement) => {
       const needed = agreement.kind === "unavailable" ? neededToForce(base, next) : undefined;
       if (needed === undefined) done(at, agreement);
       else this.#force(at, next, needed, done);
@@ -180,6 +188,7 @@ export class LayoutRegister {
     const base = this.#deps.layout();
     if (base.epoch >= next.epoch) return done(now, { kind: "agreed", layout: base, isOurs: false });
     const epoch = FORCED + base.epoch;
+    // Rule P16: the lost voters may have chosen a layout that only one member has received.
     if (unasked.length > 0) {
       const onRead: OpenProposal["done"] = (at, read) => {
         if (read.kind === "agreed") this.#force(at, next, unasked.slice(1), done);
@@ -196,8 +205,19 @@ export class LayoutRegister {
     const elected = selectVoters(candidates, (id) => next.regionOf(id), survivors);
     if (elected.length === 0) return done(now, { kind: "unavailable", needed: 1, got: 0 });
     const forced = new Layout({ ...next.data, voters: [elected], votersSince: next.epoch });
+    // Rule P17: the surviving voters may hold a chosen layout, and the elected ones vote next.
     const voters = survivors.length === 0 ? [elected] : [survivors, elected];
-    this.#start(now, successor(forced), READ_TIMEOUT_MS, done, { epoch, voters });
+    this.#start(now, this.#successor(forced), READ_TIMEOUT_MS, done, { epoch, voters });
+  }
+
+  #successor(next: Layout): Change {
+    return (current) => {
+      const held = current === undefined ? 0 : (decodeLayoutEpoch(current) ?? NEVER);
+      // Rule P9: an epoch has only one layout. An adopted layout was chosen, even if the register
+      // holds an older one because most voters have lost their state.
+      const isTaken = Math.max(held, this.#deps.layout().epoch) >= next.epoch;
+      return isTaken ? "keep" : encodeLayoutRow(next);
+    };
   }
 
   /** Starts a proposal, or a read if `change` is undefined. */
@@ -238,10 +258,11 @@ export class LayoutRegister {
         this.#handleRequest(from, message);
         return this.#scheduleRead(now);
       case "prepare":
-        if (message.id === 0) this.#onCopyRequest(now, from, message.epoch);
+        if (message.id >= COPY_ID_MIN) this.#onCopyRequest(now, from, message.epoch);
         return this.#handleRequest(from, message);
       case "promised":
-        if (message.id === 0) return this.#onCopy(now, from, message);
+        // Rule P13: a response to a request from before the election or the restart is outdated.
+        if (message.id === this.#copyId) return this.#onCopy(now, from, message);
         this.#open.get(message.id)?.proposal.onPromised(now, from, message);
         break;
       case "accepted":
@@ -270,6 +291,8 @@ export class LayoutRegister {
     this.#requestAt = now;
     this.#allUpSince = NEVER;
     const layout = this.#deps.layout();
+    // Rule P13: the copies from before an election lack the votes that were cast since.
+    if (layout.votersSince !== this.#copiesSince) this.#resetCopies();
     const acceptorSet = acceptorsOf(layout);
     for (const [id, { proposal, epoch, done }] of this.#open) {
       if (id === this.#running) {
@@ -292,8 +315,7 @@ export class LayoutRegister {
   }
 
   #scheduleRead(now: Instant): void {
-    const vote = this.#vote;
-    const value = vote && decodeEnvelope(vote.value)?.value;
+    const value = acceptedRow(this.#vote);
     const accepted = value === undefined ? 0 : (decodeLayoutEpoch(value) ?? 0);
     const isUnconfirmed = this.#isVoter && accepted > this.#deps.layout().epoch;
     this.#readAt = isUnconfirmed ? now + UNCONFIRMED_READ_DELAY_MS : NEVER;
@@ -310,6 +332,11 @@ export class LayoutRegister {
 
   get #isVoter(): boolean {
     return allVoters(this.#deps.layout().voters).includes(this.#deps.self);
+  }
+
+  /** Whether this node may have lost votes that it cast since the latest election. */
+  get #hasLost(): boolean {
+    return this.#deps.layout().votersSince <= (this.#lostUntil ?? 0);
   }
 
   #finishProposal(now: Instant, id: number): void {
@@ -331,53 +358,71 @@ export class LayoutRegister {
 
   #handleRequest(from: NodeId, request: PaxosRequest): void {
     const { layout, send, isBehind } = this.#deps;
-    const { id, ballot } = request;
     const isForced = request.epoch >= FORCED;
     const epoch = isForced ? layout().epoch : layout().votersSince;
+    // Rule P16: a member that knows of a later layout may adopt it, so no other may be forced.
+    // Rule P10: a majority of other voters need not intersect a majority of the present ones.
     const isStale = isForced
-      ? epoch + Number(isBehind()) > request.epoch - FORCED
+      ? isBehind() || epoch > request.epoch - FORCED
       : request.epoch !== epoch;
     if (isStale || !(isForced || this.#isVoter)) {
-      const reason = isStale ? "stale-epoch" : "not-owner";
-      const rejection = { kind: "vote-rejected", id, ballot, promise: NO_BALLOT } as const;
-      return send(from, { ...rejection, reason, epoch });
+      return send(from, rejection(request, isStale ? "stale-epoch" : "not-owner", { epoch }));
     }
     // A non-voting acceptor still returns its state, because a read makes no promise.
-    const isReadOnly = request.kind === "prepare" && ballot.counter === 0;
+    const isReadOnly = request.ballot.counter === 0;
     const acceptor = isReadOnly || isForced ? new Acceptor() : this.#acceptor;
-    const { stored: state, response } = acceptor.handle(this.#vote, { ...request, epoch });
-    if (state !== undefined) this.#vote = state;
+    const { stored: state, response } = acceptor.handle(this.#vote, request);
+    if (state !== undefined) this.#setVote(state);
+    // Every member has confirmed that it has no later layout, so no later election has been held.
+    if (isForced && !isReadOnly) this.#lostUntil ??= request.epoch - FORCED;
     if (response === undefined) return;
-    // A copy for a recovering voter has the promise too.
-    const promise = this.#vote?.promise ?? NO_BALLOT;
-    const result = id === 0 ? { ...response, ballot: promise } : response;
-    const isStored = state === undefined && this.#storing === 0 && !this.#isUnstored;
-    // After a restart, a stored state would count as recovered.
-    if (isStored || (isForced && !this.#acceptor.isVoting)) return send(from, result);
-    this.#store(() => send(from, result));
+    // Rule P14: a copy includes the promise, which the recovering voter may have made too.
+    const { promise } = this.#vote ?? NO_VOTE;
+    const result = request.id >= COPY_ID_MIN ? { ...response, ballot: promise } : response;
+    // Rule P19: after a restart, a stored state would count as recovered.
+    if (!this.#acceptor.isVoting) return send(from, result);
+    // Rule P4: even a response that changes nothing may reveal a state that is not durable yet.
+    if (this.#vote === this.#stored) send(from, result);
+    else this.#store(() => send(from, result));
   }
 
-  /** Calls `done` once the state is durable. Even a response that changes nothing must wait. */
-  #store(done: (now: Instant) => void): void {
+  #setVote(vote: AcceptorState): void {
+    const { promise, accepted } = this.#vote ?? NO_VOTE;
+    assert(!isHigherBallot(promise, vote.promise), "the promise must not decrease");
+    assert(!isHigherBallot(accepted, vote.accepted), "the accepted ballot must not decrease");
+    this.#vote = vote;
+  }
+
+  /** Calls `done` once the state is durable, and never if the disk is full. */
+  #store(done?: () => void): void {
     const vote = this.#vote;
-    if (vote === undefined) return;
-    this.#storing++;
+    assert(vote !== undefined && this.#acceptor.isVoting, "only a recovered state may be stored");
     this.#deps.systemRows.putStamped(ROW, encodeAcceptorState(vote), (now, result) => {
-      this.#storing--;
-      this.#isUnstored = result !== "durable";
-      if (result === "durable") done(now);
+      if (result !== "durable") return;
+      const isNowElectable = this.#stored === undefined && !this.#isVoter;
+      this.#stored = vote;
+      this.#requestAt = NEVER;
+      if (isNowElectable) this.#deps.onVotingChanged(now);
+      done?.();
     });
   }
 
+  #resetCopies(): void {
+    this.#copies.clear();
+    this.#copiesSince = this.#deps.layout().votersSince;
+    this.#copyId = COPY_ID_MIN + ++this.#lastId;
+  }
+
+  /** Repeats until this node has a durable state of its own. */
   #requestCopies(now: Instant): void {
     this.#requestAt = NEVER;
     const { layout, self, send } = this.#deps;
-    if (this.#acceptor.isVoting || !layout().workers.has(self)) return;
+    if (this.#stored !== undefined || !layout().workers.has(self)) return;
     this.#requestAt = now + REQUEST_INTERVAL_MS;
+    // The state is recovered, but a full disk may have refused it.
+    if (this.#acceptor.isVoting) return this.#store();
     const { voters, votersSince: epoch } = layout();
-    if (epoch !== this.#copiesSince) this.#copies.clear();
-    this.#copiesSince = epoch;
-    const readRequest = { kind: "prepare", id: 0, epoch, ballot: NO_BALLOT } as const;
+    const readRequest = { kind: "prepare", id: this.#copyId, epoch, ballot: NO_BALLOT } as const;
     for (const voter of allVoters(voters)) if (voter !== self) send(voter, readRequest);
     this.#tryStartVoting(now);
   }
@@ -388,15 +433,19 @@ export class LayoutRegister {
    */
   #onCopyRequest(now: Instant, from: NodeId, epoch: number): void {
     if (this.#acceptor.isVoting || !this.#isVoter || this.#copies.has(from)) return;
-    if (epoch !== this.#copiesSince || epoch !== this.#deps.layout().votersSince) return;
-    this.#copies.set(from, undefined);
+    if (epoch !== this.#copiesSince) return;
+    this.#copies.set(from, NO_VOTE);
     this.#tryStartVoting(now);
   }
 
-  #onCopy(now: Instant, from: NodeId, promised: Promised): void {
-    const { ballot, accepted, value } = promised;
-    if (this.#acceptor.isVoting) return;
-    this.#copies.set(from, { promise: ballot, accepted, value: value.slice() });
+  #onCopy(now: Instant, from: NodeId, { ballot: promise, accepted, value }: Promised): void {
+    // No correct acceptor has accepted a ballot above its promise.
+    if (this.#acceptor.isVoting || isHigherBallot(accepted, promise)) return;
+    // Rule P12: this node may have accepted a promised ballot that the others have yet to accept.
+    // A promise that a voter's first copy lacks was made after this node had started.
+    const shown = this.#copies.has(from) ? accepted : promise;
+    if (shown.counter > 0) this.#isNewCluster = false;
+    this.#copies.set(from, { promise, accepted, value });
     this.#tryStartVoting(now);
   }
 
@@ -404,34 +453,47 @@ export class LayoutRegister {
    * Starts voting once there are enough copies: at once in a new cluster, else after an election.
    */
   #tryStartVoting(now: Instant): void {
-    const { layout, self, firstElection } = this.#deps;
-    const { votersSince, voters, change } = layout();
-    const isEnough = voters.every((set) => {
-      const others = set.filter((voter) => voter !== self && !change?.lost.includes(voter));
-      const needed = Math.min(copiesNeeded(set.length), others.length);
-      return others.filter((voter) => this.#copies.has(voter)).length >= needed;
-    });
-    if (!isEnough || this.#storing > 0) return;
-    const joined = joinCopies([this.#vote, ...(this.#isVoter ? this.#copies.values() : [])]);
-    const isNew = joined === undefined || joined.accepted.counter === 0;
-    this.#hasLost = !isNew && votersSince <= firstElection();
-    if (this.#hasLost && !this.#isElectionOverdue(now)) return this.#deps.onVotingChanged(now);
-    this.#vote = joined ?? NO_VOTE;
-    this.#store((at) => {
-      this.#acceptor.isVoting = true;
-      this.#requestAt = NEVER;
-      if (!this.#isVoter) this.#deps.onVotingChanged(at);
-    });
-    this.#requestAt = now + REQUEST_INTERVAL_MS;
+    const { layout, onVotingChanged } = this.#deps;
+    const { votersSince, voters } = layout();
+    assert(!this.#acceptor.isVoting, "a voting acceptor must not take over copies");
+    assert(votersSince === this.#copiesSince, "the copies are from epoch {}", this.#copiesSince);
+    // Rule P22: a member's layout may be outdated, so only the voters can tell that it is not one.
+    if (!voters.every((set) => this.#hasEnoughCopies(set))) return;
+    const own = this.#vote ?? NO_VOTE;
+    const joined = this.#isVoter ? joinCopies(own, this.#copies.values()) : own;
+    if (this.#isVoter) {
+      // Rule P12: a request that this node acknowledged can reach a majority until the next
+      // election. The one in the accepted layout may have been held before the loss.
+      if (!this.#isNewCluster) this.#lostUntil ??= Math.max(votersSince, electionOf(joined));
+      if (this.#hasLost && !this.#isElectionOverdue(now)) return onVotingChanged(now);
+    }
+    this.#setVote(joined);
+    this.#acceptor.isVoting = true;
+    this.#store();
+  }
+
+  #hasEnoughCopies(set: readonly NodeId[]): boolean {
+    const others = set.filter((voter) => voter !== this.#deps.self && !this.#isLost(voter));
+    const copies = others.flatMap((voter) => this.#copies.get(voter) ?? []);
+    // Rule P14: the copies must intersect every majority that included this node. An empty copy may
+    // be from a voter that has lost its state too, so it counts only in a new cluster.
+    const counted = copies.filter(({ accepted }) => this.#isNewCluster || accepted.counter > 0);
+    return copies.length === others.length || counted.length >= copiesNeeded(set.length);
+  }
+
+  /** Whether an operator has declared the member lost. */
+  #isLost(id: NodeId): boolean {
+    return this.#deps.layout().change?.lost.includes(id) === true;
   }
 
   /** Whether all members have been up for so long that no election can be expected any more. */
   #isElectionOverdue(now: Instant): boolean {
     const { layout, self, isUp } = this.#deps;
     const { nodes, voters } = layout();
-    const allPresent =
-      nodes.every(({ id }) => isUp(id)) &&
-      allVoters(voters).every((voter) => voter === self || this.#copies.has(voter));
+    const hasAnswered = (id: NodeId): boolean =>
+      id === self || this.#copies.has(id) || !allVoters(voters).includes(id);
+    // Rule P15: a member that is down may be the only one that has the latest layout.
+    const allPresent = nodes.every(({ id }) => this.#isLost(id) || (isUp(id) && hasAnswered(id)));
     this.#allUpSince = allPresent ? Math.min(this.#allUpSince, now) : NEVER;
     return now - this.#allUpSince >= NO_ELECTION_MS;
   }
@@ -448,12 +510,15 @@ export function neededToForce(base: Layout, next: Layout): readonly NodeId[] | u
   return base.nodes.map(({ id }) => id).filter((id) => !lost.includes(id));
 }
 
-function successor(next: Layout): Change {
-  return (current) => {
-    const last = current === undefined ? 0 : (decodeLayoutEpoch(current) ?? NEVER);
-    // Any adopted layout was chosen. If the register holds an older one, votes were lost.
-    return last < next.epoch ? encodeLayoutRow(next) : "keep";
-  };
+/** Returns the encoded layout that the acceptor has accepted. */
+function acceptedRow(vote: AcceptorState | undefined): Uint8Array | undefined {
+  return vote && decodeEnvelope(vote.value)?.value;
+}
+
+/** Returns the epoch of the latest election in the accepted layout, or 0 if there is no layout. */
+function electionOf(vote: AcceptorState): number {
+  const row = acceptedRow(vote);
+  return (row && decodeLayoutRow(row)?.votersSince) ?? 0;
 }
 
 function acceptorsOf({ voters, votersSince }: Layout): AcceptorSet {

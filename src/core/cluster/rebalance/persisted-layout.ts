@@ -28,7 +28,6 @@ export class PersistedLayout {
   readonly #onAdopted: (now: Instant, before: Layout) => void;
   #current: Layout;
   #storing: Layout | undefined = undefined;
-  #firstElection: number | undefined;
   #requestedAt: Instant = Number.NEGATIVE_INFINITY;
 
   /** The `configured` layout applies until the cluster has agreed on a later one. */
@@ -37,12 +36,7 @@ export class PersistedLayout {
     rows: SystemRows,
     onAdopted: (now: Instant, before: Layout) => void,
   ) {
-    const row = rows.get(ROW);
-    const reader = new ByteReader(row ?? EMPTY_BYTES);
-    const firstElection = reader.varint();
-    const stored = reader.failed ? undefined : layoutFromRow(reader);
-    const isOwn = stored !== undefined && rows.getStamped(WITNESS_ROW) !== undefined;
-    this.#firstElection = isOwn ? firstElection : undefined;
+    const stored = decodeLayoutRow(rows.get(ROW) ?? EMPTY_BYTES);
     this.#rows = rows;
     this.#onAdopted = onAdopted;
     this.#current = stored !== undefined && stored.epoch > configured.epoch ? stored : configured;
@@ -55,14 +49,6 @@ export class PersistedLayout {
   /** The latest agreed layout, even if it is not durable on this node yet. */
   get latest(): Layout {
     return this.#storing ?? this.#current;
-  }
-
-  /**
-   * The epoch of the first voter election that this actor saw. The node may have lost its votes
-   * from that election and from earlier ones.
-   */
-  get firstElection(): number {
-    return this.#firstElection ?? this.#current.votersSince;
   }
 
   /** Whether to request a peer's later layout now. It is false if a request was sent recently. */
@@ -81,11 +67,8 @@ export class PersistedLayout {
     if (layout.epoch <= latest.epoch || layout.clusterId !== latest.clusterId) return;
     if (layout.partitionCount !== latest.partitionCount) return;
     this.#storing = layout;
-    this.#firstElection ??= layout.votersSince;
-    const writer = new ByteWriter(ROW_BYTES);
-    writer.varint(this.#firstElection);
-    writer.raw(encodeLayoutRow(layout));
-    this.#rows.putVital(ROW, writer.finish(), (now, result) => {
+    // Rule P23: a voter that fell back to an earlier epoch in a crash would vote in it again.
+    this.#rows.putVital(ROW, encodeLayoutRow(layout), (now, result) => {
       if (this.#storing === layout) this.#storing = undefined;
       this.#requestedAt = Number.NEGATIVE_INFINITY;
       // If the disk is full, the node keeps its layout and requests the new one again. Until then
@@ -107,9 +90,7 @@ export function readPersistedLayout(store: Pick<RowStore, "get">): Layout | unde
     { get: store.get.bind(store), persist: () => {} },
     { high: 0, low: 0 },
   );
-  const reader = new ByteReader(rows.get(ROW) ?? EMPTY_BYTES);
-  reader.varint();
-  return reader.failed ? undefined : layoutFromRow(reader);
+  return decodeLayoutRow(rows.get(ROW) ?? EMPTY_BYTES);
 }
 
 export function encodeLayoutRow(layout: Layout): Uint8Array {
@@ -121,7 +102,8 @@ export function encodeLayoutRow(layout: Layout): Uint8Array {
 
 /** Returns undefined for malformed bytes. */
 export function decodeLayoutRow(bytes: Uint8Array): Layout | undefined {
-  return layoutFromRow(new ByteReader(bytes));
+  const reader = new ByteReader(bytes);
+  return reader.u8() === ROW_VERSION ? readLayout(reader) : undefined;
 }
 
 /** Reads only the epoch, without decoding the layout. Returns undefined for malformed bytes. */
@@ -129,8 +111,4 @@ export function decodeLayoutEpoch(bytes: Uint8Array): number | undefined {
   const reader = new ByteReader(bytes);
   const epoch = reader.u8() === ROW_VERSION ? reader.varint() : undefined;
   return reader.failed ? undefined : epoch;
-}
-
-function layoutFromRow(reader: ByteReader): Layout | undefined {
-  return reader.u8() === ROW_VERSION ? readLayout(reader) : undefined;
 }

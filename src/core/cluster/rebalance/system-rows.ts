@@ -32,7 +32,7 @@ import {
 import type { RowStore } from "./row-store.ts";
 import { LOG_PARTITION } from "../../consensus/commit-log/log-store.ts";
 
-const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
+export const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
 
 /** Once this write is durable, all earlier ones are too. */
 export const BARRIER_WRITE: RowWrite = {

@@ -4,7 +4,7 @@ import type { Ballot } from "../../protocol/ballot.ts";
 import { NO_BALLOT } from "../../protocol/ballot.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Accept, Prepare, PaxosResponse } from "./messages.ts";
-import { Acceptor } from "./acceptor.ts";
+import { Acceptor, NO_VOTE } from "./acceptor.ts";
 import { encodeEnvelope } from "./envelope.ts";
 import { copiesNeeded, joinCopies } from "./rejoin.ts";
 import type { AcceptorState } from "./acceptor-state.ts";
@@ -102,12 +102,11 @@ test("rejoin: the required copies intersect every majority that included the los
 });
 
 test("rejoin: joining copies in any order yields the highest promise and the latest value", () => {
-  const copies = [stateWith(b(9), b(3)), stateWith(b(5), b(5)), undefined];
+  const copies = [stateWith(b(9), b(3)), stateWith(b(5), b(5)), NO_VOTE];
   for (const first of copies) {
     for (const second of copies.filter((copy) => copy !== first)) {
       const third = copies.find((copy) => copy !== first && copy !== second);
-      assert.deepEqual(joinCopies([first, second, third]), stateWith(b(9), b(5)));
+      assert.deepEqual(joinCopies(first, [second, third!]), stateWith(b(9), b(5)));
     }
   }
-  assert.equal(joinCopies([undefined, undefined]), undefined);
 });

@@ -43,6 +43,7 @@ export class JointQuorum {
   }
 
   get isMet(): boolean {
+    // Rule P5: only a majority of each set intersects every quorum of the epochs before and after.
     return this.#voters.every((set, index) => countIn(this.#yes, index) >= majorityOf(set));
   }
 

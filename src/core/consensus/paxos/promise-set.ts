@@ -34,6 +34,7 @@ export class PromiseSet {
 
   /** Returns false if the acceptor's envelope cannot be decoded. */
   add(from: NodeId, { accepted, value }: Promised): boolean {
+    // Rule P7: if any value was chosen, the one with the highest ballot includes it.
     if (isHigherBallot(accepted, this.#highest)) {
       // Copy the value, because it outlives the message, whose bytes are a view.
       const envelope = decodeEnvelope(copyTransient(value));

@@ -14,10 +14,11 @@
  * The caller passes in every response, disconnect and deadline, and checks `outcome` and `dueAt`
  * after each.
  */
+import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { type Ballot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
+import { type Ballot, isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
 import {
   type RegisterEnvelope,
   applyOperation,
@@ -31,7 +32,6 @@ import { type AcceptorSet, type PaxosTransport, PaxosRound } from "./round.ts";
 import { PromiseSet } from "./promise-set.ts";
 
 /** Timeouts and backoff for proposals. */
-
 interface RegisterConfig {
   /** A round that takes longer is restarted with a higher ballot and twice the timeout. */
   readonly roundTimeoutMs: number;
@@ -99,11 +99,15 @@ export class Proposal {
   }
 
   start(now: Instant): void {
+    assert(this.#phase === "backoff" && this.#wakeAt === NEVER, "a proposal starts only once");
     if (this.#deps.operation === undefined) this.#sendPrepare(now, "reading", NO_BALLOT);
     else this.#prepare(now);
   }
 
   onPromised(now: Instant, from: NodeId, promised: Promised): void {
+    // Rule P18: a forced election reads each member, and must then exceed all that they accepted.
+    this.#deps.proposer.onSeen(promised.accepted);
+    // Rule P6: a promise is no acceptance, and says nothing about a later ballot.
     if (this.#phase !== "reading" && this.#phase !== "preparing") return;
     if (!isSameBallot(promised.ballot, this.#round.ballot)) return;
     if (this.#promises.add(from, promised)) this.#round.onAck(from);
@@ -112,6 +116,7 @@ export class Proposal {
   }
 
   onAccepted(now: Instant, from: NodeId, accepted: Accepted): void {
+    // Rule P6: an acceptor that accepted an earlier ballot may hold another value.
     if (this.#phase !== "accepting" || !isSameBallot(accepted.ballot, this.#round.ballot)) return;
     this.#round.onAck(from);
     this.#onResponse(now);
@@ -139,6 +144,7 @@ export class Proposal {
   onAcceptorSet(now: Instant, acceptorSet: AcceptorSet): void {
     if (this.#phase === "done" || acceptorSet.epoch <= this.#acceptorSet.epoch) return;
     this.#acceptorSet = acceptorSet;
+    // Rule P10: the promises of the earlier voters do not bind the new ones.
     this.#prepare(now);
   }
 
@@ -162,6 +168,7 @@ export class Proposal {
     if (this.#phase === "accepting") return this.#finish(this.#pending!);
     const isChosen = this.#promises.isChosen;
     if (this.#phase === "preparing") this.#decide(now, ballot, envelope, isChosen);
+    // Rule P8: a value that only a minority holds may still be replaced.
     else if (isChosen) this.#finish({ kind: "kept", value: envelope.value });
     else if (isComplete || !this.#promises.mayBeChosen) this.#prepare(now);
     // The remaining acceptors may hold the value too, or may be down, so wait only briefly.
@@ -176,6 +183,7 @@ export class Proposal {
   #prepare(now: Instant): void {
     const ballot = this.#deps.proposer.next();
     if (ballot === undefined) return this.#fail();
+    assert(isHigherBallot(ballot, this.#round.ballot), "each round needs a higher ballot");
     this.#sendPrepare(now, "preparing", ballot);
   }
 
@@ -194,6 +202,7 @@ export class Proposal {
   #decide(now: Instant, ballot: Ballot, envelope: RegisterEnvelope, isChosen: boolean): void {
     const { operation } = this.#deps;
     const { value } = envelope;
+    // Rule P20: another proposer may have completed an earlier attempt of this operation.
     const isApplied =
       operation !== undefined && findOperation(envelope, operation.id) !== undefined;
     if (!isApplied && this.#since !== undefined && envelope.evictedCounter >= this.#since) {
@@ -203,8 +212,8 @@ export class Proposal {
     const changed = isReadOnly ? "keep" : operation.change(value);
     if (changed === "keep") {
       const outcome = { kind: isApplied ? "changed" : "kept", value } as const;
-      // After an earlier attempt, run the accept phase anyway. A minority may hold that attempt's
-      // value, which a later round could otherwise find and apply.
+      // Rule P8: a value that only a minority holds is accepted again. After an earlier attempt, so
+      // is a chosen one, because a later round could otherwise find that attempt and apply it.
       if (isChosen && (isReadOnly || this.#since === undefined)) return this.#finish(outcome);
       return this.#accept(now, ballot, envelope, outcome);
     }
@@ -220,6 +229,11 @@ export class Proposal {
     envelope: RegisterEnvelope,
     outcome: RegisterOutcome,
   ): void {
+    assert(
+      this.#phase === "preparing" && this.#round.isMet,
+      "an accept needs a quorum of promises",
+    );
+    assert(isSameBallot(ballot, this.#round.ballot), "an accept needs the promised ballot");
     const { id } = this.#deps;
     const { epoch } = this.#acceptorSet;
     this.#pending = outcome;
@@ -244,11 +258,15 @@ export class Proposal {
   }
 
   #fail(): void {
+    // Rule P20: once an accept has carried the change, a later proposer may still complete it.
     if (this.#since === undefined) this.#finish({ kind: "unavailable", ...this.#round.shortfall });
     else this.#finish({ kind: "unknown" });
   }
 
   #finish(outcome: RegisterOutcome): void {
+    const isAgreed = outcome.kind === "changed" || outcome.kind === "kept";
+    assert(this.#phase !== "done", "a proposal ends only once");
+    assert(!isAgreed || this.#round.isMet, "the outcome {} needs a quorum", outcome.kind);
     this.#phase = "done";
     this.#outcome = outcome;
   }

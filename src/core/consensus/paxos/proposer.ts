@@ -19,6 +19,7 @@ export class Proposer {
    */
   next(): Ballot | undefined {
     if (this.#counter >= COUNTER_MAX) return undefined;
+    // Rule P1: a ballot identifies one value, so no two rounds may share it.
     return { counter: ++this.#counter, proposer: this.#id };
   }
 

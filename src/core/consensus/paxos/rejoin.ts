@@ -20,13 +20,11 @@ export function copiesNeeded(acceptors: number): number {
   return acceptors - (acceptors >> 1);
 }
 
-/** Merges copies of the register into the state to store. An acceptor without a vote has none. */
-export function joinCopies(
-  copies: readonly (AcceptorState | undefined)[],
-): AcceptorState | undefined {
-  return copies.reduce((left, right) => {
-    if (left === undefined || right === undefined) return left ?? right;
+/** Merges the other acceptors' copies into this acceptor's own state. */
+export function joinCopies(own: AcceptorState, copies: Iterable<AcceptorState>): AcceptorState {
+  // Rule P14: the highest promise and the latest value include all that this acceptor has lost.
+  return [...copies].reduce((left, right) => {
     const latest = isHigherBallot(left.accepted, right.accepted) ? left : right;
     return { ...latest, promise: higherBallot(left.promise, right.promise) };
-  }, undefined);
+  }, own);
 }

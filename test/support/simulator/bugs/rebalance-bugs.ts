@@ -7,6 +7,8 @@ import { PartitionCleanup } from "#src/core/cluster/rebalance/transfers/partitio
 import { ClusterLayout } from "#src/core/cluster/rebalance/cluster-layout.ts";
 import { Refill } from "#src/core/cluster/rebalance/transfers/refill.ts";
 import { ProgressReporter } from "#src/core/cluster/rebalance/progress-reporter.ts";
+import { SystemRows } from "#src/core/cluster/rebalance/system-rows.ts";
+import { JointQuorum } from "#src/core/consensus/paxos/joint-quorum.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { Undo } from "./patch.ts";
 import { patchGetter, patchMethod, undoAll } from "./patch.ts";
@@ -90,6 +92,26 @@ function refillEndsEarly(): Undo {
   return undoAll([undoStart, undoTake]);
 }
 
+/** A voter of the layout responds as soon as it has written its state. */
+function layoutVoteNotDurable(): Undo {
+  return patchMethod(
+    SystemRows.prototype,
+    "putStamped",
+    (original) =>
+      function (this: SystemRows, name, row, done) {
+        original.call(this, name, row, name === "vote" ? () => {} : done);
+        if (name === "vote") done(0, "durable");
+      },
+  );
+}
+
+/** One vote less than a majority is a quorum of the layout register. */
+function layoutMinorityDecides(): Undo {
+  return patchGetter(JointQuorum.prototype, "isMet", function (this: JointQuorum) {
+    return this.shortfall.got >= Math.max(1, this.shortfall.needed - 1);
+  });
+}
+
 /** Members join and leave frequently, and all operations use quorum. */
 export function frequentRebalances(base: RunOptions): RunOptions {
   const { simulation, workload, nemesis } = base;
@@ -117,6 +139,11 @@ export function frequentRebalances(base: RunOptions): RunOptions {
       changes: { intervalMsMean: 300, durationMsMax: 0, waitsForDownNodes: true },
     },
   };
+}
+
+/** A run that is just long enough for a change of the members. */
+function oneChange(base: RunOptions): RunOptions {
+  return { ...frequentRebalances(targetedRun(base)), safetyMs: 700 };
 }
 
 /** One of three replicas often loses its disk, and hints do not cover for missed writes. */
@@ -182,6 +209,24 @@ export const REBALANCE_BUGS: readonly (readonly [string, InjectedBug])[] = [
       checker: "recovery",
       apply: cleanupSkipped,
       provoke: frequentRebalances,
+    },
+  ],
+  [
+    "layout-vote-not-durable",
+    {
+      description: "a voter of the layout responds before its state is durable",
+      checker: "layout-register",
+      apply: layoutVoteNotDurable,
+      provoke: oneChange,
+    },
+  ],
+  [
+    "layout-minority-decides",
+    {
+      description: "a minority of the voters chooses a layout",
+      checker: "layout-register",
+      apply: layoutMinorityDecides,
+      provoke: oneChange,
     },
   ],
   [

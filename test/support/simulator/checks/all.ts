@@ -9,6 +9,7 @@ import { ackDurability } from "./storage/ack-durability.ts";
 import { atomicBatches } from "./commands/atomic-batches.ts";
 import { collections } from "./commands/collections.ts";
 import { requestBounds } from "./traffic/request-bounds.ts";
+import { layoutRegister } from "./storage/layout-register.ts";
 import { layoutTraffic } from "./traffic/layout-traffic.ts";
 import { replayedValues } from "./replayed-values.ts";
 import { conditionalWrites } from "./conditional-writes.ts";
@@ -64,6 +65,7 @@ const CLUSTER_CHECKERS = [
   fencing,
   storageDurability,
   monotonicIdentity,
+  layoutRegister,
   requestBounds,
   requestLeaks,
   layoutTraffic,

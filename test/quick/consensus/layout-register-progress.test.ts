@@ -1,0 +1,259 @@
+/** Scenarios in which the layout register must make progress, and report it in time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
+import {
+  acceptOnly,
+  attempt,
+  declaration,
+  describe,
+  election,
+  force,
+  kindsOf,
+  labelled,
+  labelOf,
+  layoutOf,
+  prepare,
+  PROPOSAL_TIMEOUT_MS,
+  RegisterCluster,
+  usedCluster,
+  votingCluster,
+} from "../../support/scenarios/register-cluster.ts";
+
+test("layout register: an idle node has no deadline, and stores nothing for a peer's read", () => {
+  const [cluster] = usedCluster("abcd", "abc");
+  for (const name of "abcd") assert.equal(cluster.node(name).register.nextDeadline, Infinity);
+  cluster.restart("a");
+  cluster.node("a").isDiskHeld = true;
+  cluster.loseDisk("d");
+  cluster.pass("d", "a");
+  assert.deepEqual(kindsOf(cluster.take("a", "d")), ["promised"]);
+});
+
+test("layout register: the voters of a new cluster vote although one fails after its requests", () => {
+  const cluster = new RegisterCluster("abc");
+  cluster.pass("c", "ab");
+  assert.equal(attempt(cluster, "ab", labelled(cluster.first, "x")), "ours x@2");
+});
+
+test("layout register: a promise during the start of a new cluster needs no election", () => {
+  const cluster = new RegisterCluster("abc");
+  cluster.run("ab");
+  cluster.run("ac");
+  cluster.propose("a", labelled(cluster.first, "x"));
+  cluster.run("a");
+  cluster.node("b").register.onPeerConnected(0, nodeId("c"));
+  cluster.run("ab", "prepare", "promised");
+  cluster.run("bc");
+  assert.ok(cluster.hasVote("b"));
+});
+
+test("layout register: five new voters do not wait for the fifth", () => {
+  const cluster = new RegisterCluster("abcde");
+  cluster.run("abc");
+  assert.ok(!cluster.hasVote("a"));
+  cluster.run("abcd");
+  assert.ok(cluster.hasVote("a"));
+});
+
+test("layout register: copies are requested every second, and when a voter connects", () => {
+  const cluster = new RegisterCluster("abcd", "abc");
+  const { register } = cluster.node("a");
+  const receivers = (): string =>
+    cluster
+      .take("a", "abcd")
+      .map(({ to }) => to)
+      .join("");
+  assert.equal(receivers(), "bc");
+  register.onPeerConnected(0, nodeId("d"));
+  register.advance(999);
+  assert.equal(receivers(), "");
+  register.onPeerConnected(0, nodeId("b"));
+  assert.equal(receivers(), "bc");
+  cluster.expire("a");
+  assert.deepEqual([cluster.now, receivers()], [1_000, "bc"]);
+});
+
+test("layout register: a member can be elected once its empty state is durable", () => {
+  const cluster = new RegisterCluster("abcd", "abc");
+  const d = cluster.node("d");
+  const state = () => [d.register.hasVote, d.register.isVoting, d.votingChanges];
+  d.isDiskFull = true;
+  cluster.run();
+  assert.deepEqual(state(), [true, false, 0]);
+  d.isDiskFull = false;
+  d.isDiskHeld = true;
+  cluster.wait(2_000);
+  assert.deepEqual(state(), [true, false, 0]);
+  cluster.releaseDisk("d");
+  assert.deepEqual(state(), [true, true, 1]);
+  assert.equal(cluster.node("a").votingChanges, 0);
+});
+
+test("layout register: a member needs no election to be electable in a used cluster", () => {
+  const [cluster] = usedCluster("abcd", "abc");
+  cluster.loseDisk("d");
+  cluster.run("abd");
+  assert.ok(cluster.node("d").register.isVoting);
+});
+
+test("layout register: a voter asks for an election only until one has been held", () => {
+  const [cluster, base] = usedCluster("abc");
+  cluster.loseDisk("c");
+  const c = cluster.node("c");
+  assert.ok(c.register.isVoting);
+  cluster.run();
+  assert.deepEqual([c.register.isVoting, c.votingChanges], [false, 1]);
+  cluster.adopt("abc", cluster.choose("ab", election(base)));
+  assert.deepEqual([c.register.isVoting, c.register.hasVote], [true, false]);
+  cluster.wait(0);
+  assert.ok(c.register.hasVote);
+});
+
+test("layout register: a layout that elects nobody does not discard the copies", () => {
+  const [cluster, base] = usedCluster("abc");
+  cluster.loseDisk("c");
+  cluster.run("ac");
+  cluster.adopt("c", base);
+  cluster.run("bc");
+  assert.ok(!cluster.node("c").register.isVoting);
+});
+
+test("layout register: a member that is no voter refuses requests", () => {
+  const cluster = votingCluster("ab", "a");
+  cluster.propose("a", labelled(cluster.first, "x"));
+  cluster.deliver(cluster.take("a", "a").map((sent) => ({ ...sent, to: nodeId("b") })));
+  assert.deepEqual(kindsOf(cluster.inFlight), ["not-owner"]);
+});
+
+test("layout register: a voter reads an unconfirmed layout after ten seconds, until it succeeds", () => {
+  const cluster = votingCluster("abc");
+  cluster.choose("ab", labelled(cluster.first, "x"));
+  const { found, register } = cluster.node("b");
+  assert.equal(register.nextDeadline, 10_000);
+  cluster.wait(12_000, "b");
+  cluster.drop();
+  assert.equal(register.nextDeadline, 22_000);
+  cluster.wait(11_000, "bc");
+  assert.deepEqual(found.map(labelOf), ["x@2"]);
+});
+
+test("layout register: a read reports no layout that the node has adopted meanwhile", () => {
+  const cluster = votingCluster("abc");
+  const x = cluster.choose("abc", labelled(cluster.first, "x"));
+  cluster.expire("b");
+  cluster.adopt("b", x);
+  cluster.wait(0, "b");
+  cluster.run();
+  assert.deepEqual(cluster.node("b").found, []);
+});
+
+test("layout register: a former voter does not read the layout that it has accepted", () => {
+  const cluster = votingCluster("ab", "a");
+  const joint = cluster.choose("a", election(cluster.first, "b", "a"));
+  cluster.adopt("ab", joint);
+  const handedOver = cluster.choose("ab", election(joint, "b"));
+  cluster.adopt("ab", handedOver);
+  cluster.wait(0);
+  assert.equal(cluster.node("a").register.nextDeadline, Infinity);
+});
+
+test("layout register: one proposal runs at a time, and the newest waiting one runs next", () => {
+  const cluster = votingCluster("abc");
+  const first = cluster.propose("a", cluster.first);
+  const results = ["x", "y"].map((label) => cluster.propose("a", labelled(cluster.first, label)));
+  const expired = cluster.propose("a", labelled(cluster.first, "z"), 0);
+  assert.equal(cluster.inFlight.length, 3);
+  cluster.wait(0);
+  assert.deepEqual([first, ...results, expired].map(describe), [
+    "ours first@1",
+    "other y@2",
+    "ours y@2",
+    "unavailable",
+  ]);
+});
+
+test("layout register: a waiting proposal ends when a later layout is adopted", () => {
+  const cluster = votingCluster("abc");
+  const results = ["x", "y"].map((label) => cluster.propose("a", labelled(cluster.first, label)));
+  cluster.drop();
+  cluster.adopt("a", cluster.choose("bc", labelled(cluster.first, "z")));
+  assert.deepEqual(results.map(describe), ["open", "other z@2"]);
+  assert.deepEqual(cluster.inFlight, []);
+  assert.equal(cluster.finish("abc", results[0]!), "other z@2");
+  cluster.wait(PROPOSAL_TIMEOUT_MS);
+});
+
+test("layout register: a proposal fails at once when most voters disconnect or cannot vote", () => {
+  const cluster = votingCluster("abc");
+  cluster.loseDisk("b");
+  cluster.drop();
+  const x = cluster.propose("a", labelled(cluster.first, "x"));
+  cluster.run("ab");
+  assert.equal(describe(x), "open");
+  cluster.node("a").register.onPeerLost(0, nodeId("c"));
+  assert.equal(describe(x), "unavailable");
+});
+
+test("layout register: a rejected proposer exceeds the promise after a short delay", () => {
+  const cluster = votingCluster("abc");
+  cluster.finish("b", cluster.propose("b", labelled(cluster.first, "x")));
+  prepare(cluster, "bc", labelled(cluster.first, "x"));
+  cluster.drop();
+  cluster.restart("b");
+  const y = cluster.propose("a", labelled(cluster.first, "y"));
+  cluster.wait(4);
+  assert.equal(describe(y), "ours y@2");
+});
+
+test("layout register: a forced election ends when a later layout is adopted", () => {
+  const [cluster, base] = usedCluster("abcd", "abc");
+  const x = cluster.choose("ab", labelled(base, "x"));
+  cluster.down.add("a").add("b");
+  const result = cluster.propose("c", declaration(base, "ab"));
+  cluster.pass("c", "c");
+  cluster.adopt("c", x);
+  assert.equal(cluster.finish("cd", result), "other x@3");
+});
+
+test("layout register: a majority that is up declares a voter lost without a new election", () => {
+  const [cluster] = usedCluster("abc");
+  assert.equal(layoutOf(force(cluster, "bc", "a")).votersSince, 1);
+});
+
+test("layout register: a forced election prefers the surviving voters", () => {
+  const [cluster] = usedCluster("abcd", "bcd");
+  assert.deepEqual(layoutOf(force(cluster, "ad", "bc")).voters, [["d"]]);
+});
+
+for (const isRestarted of [false, true]) {
+  const when = isRestarted ? "ten seconds after a restart" : "at once";
+  test(`layout register: a survivor that has lost its disk votes ${when} if it is forced in`, () => {
+    const cluster = votingCluster("abcde", "abc");
+    acceptOnly(cluster, "ab", "a", labelled(cluster.first, "x"));
+    cluster.loseDisk("c");
+    const forced = layoutOf(force(cluster, "cde", "ab"));
+    cluster.adopt("cde", forced);
+    if (isRestarted) cluster.restart("c");
+    cluster.wait(isRestarted ? 10_000 : 0, "cde");
+    assert.ok(cluster.hasVote("c"));
+  });
+}
+
+test("layout register: a sole survivor that has lost its disk can change the layout again", () => {
+  const cluster = votingCluster("abc");
+  cluster.loseDisk("c");
+  const forced = layoutOf(force(cluster, "c", "ab"));
+  cluster.adopt("c", forced);
+  cluster.wait(0, "c");
+  assert.equal(attempt(cluster, "c", labelled(forced, "x")), "ours x@3");
+});
+
+test("layout register: a recovering voter does not wait for a voter that is declared lost", () => {
+  const [cluster, base] = usedCluster("abc");
+  cluster.adopt("bc", layoutOf(force(cluster, "bc", "a")));
+  cluster.loseDisk("c");
+  cluster.adopt("c", declaration(base, "a"));
+  cluster.wait(11_000, "bc");
+  assert.ok(cluster.hasVote("c"));
+});
