@@ -7,7 +7,6 @@
  * commands, so many calls are the first on their partition since the last layout change.
  */
 import { Random } from "#src/core/base/random.ts";
-import { LEASE_BLOCK } from "#src/core/model/causality/epoch-lease.ts";
 import type { BucketMode } from "#src/core/protocol/requests.ts";
 import { withCommands, withLinearizable } from "./command-run.ts";
 import { NO_FAULTS, OUTAGE_KINDS, type OutageKind } from "./nemesis.ts";
@@ -57,8 +56,8 @@ export function withLongFaults(drawn: RunOptions, mode: BucketMode = "linearizab
   };
   return {
     ...run,
-    // Commands come with smaller limits and other intervals than the defaults.
-    simulation: { ...run.simulation, config: {}, collections: {}, leaseBlock: LEASE_BLOCK },
+    // This undoes the small limits and the unsharded buckets that come with commands.
+    simulation: base.simulation,
     nemesis: { ...NO_FAULTS, powerLossRate: 0.5, outages },
   };
 }

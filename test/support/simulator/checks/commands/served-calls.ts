@@ -26,7 +26,9 @@ class ServedCallsChecker extends BaseChecker {
       onCommand: ({ status, call }) => {
         this.checked++;
         const tookMs = Math.round(call.completedAt! - call.invokedAt);
-        if (status !== "ok") this.#report(call, `ended as ${call.code} after ${tookMs} ms`);
+        // A unique index rejects a write because of the data, and not because of a fault.
+        const hasReply = status === "ok" || call.code === "UNIQUE_VIOLATION";
+        if (!hasReply) this.#report(call, `ended as ${call.code} after ${tookMs} ms`);
         else if (tookMs > CALL_MS_MAX) this.#report(call, `took ${tookMs} ms`);
       },
     });
