@@ -145,7 +145,7 @@ class Instrumenter {
   /** A constructor that fails to set a field is no mistake that a test could miss. */
   #isRemovable(statement: SyntaxNode, { owner }: Scope): boolean {
     const text = this.#text(statement);
-    if (/^(assert|super)\(/.test(text)) return false;
+    if (/^(assert|super|this\.#assert\w+)\(/.test(text)) return false;
     return owner!.name !== "constructor" || !/^this\.#?\w+ = /.test(text);
   }
 

@@ -37,3 +37,11 @@ test("ballot: encoding round-trips, and NO_BALLOT takes one byte", () => {
     assert.ok(part.failed);
   }
 });
+
+test("ballot: a counter above the maximum is malformed", () => {
+  const writer = new ByteWriter();
+  writeBallot(writer, { counter: COUNTER_MAX + 1, proposer: 1 });
+  const reader = new ByteReader(writer.finish());
+  readBallot(reader);
+  assert.ok(reader.failed);
+});

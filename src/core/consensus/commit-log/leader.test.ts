@@ -1,40 +1,141 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nodeId } from "../../model/ring/node-id.ts";
-import { NO_BALLOT } from "../../protocol/ballot.ts";
-import type { CurrentKeys } from "./current-keys.ts";
-import type { LogEnv } from "./env.ts";
-import { Leader } from "./leader.ts";
-import { type AcceptorRequest, NO_ENTRY } from "./messages.ts";
+import { ScriptedLeader, tailOf } from "./leader.fixture.ts";
+
+const HIGHER = { counter: 7, proposer: 2 };
+
+test("leader: an election asks the peers that are up and have not promised, until it has a quorum", () => {
+  const node = new ScriptedLeader(5);
+  node.down.add("e");
+  node.awaitTerm();
+  assert.deepEqual(node.takeSent(), ["b prepare 1", "c prepare 1", "d prepare 1"]);
+  node.promise("b");
+  node.reject("c", "other-epoch", HIGHER);
+  node.reject("d", "full");
+  node.promise("stranger");
+  node.advance(100);
+  assert.deepEqual(node.takeSent(), ["c prepare 1", "d prepare 1"]);
+  node.promise("d");
+  assert.equal(node.takeSent()[0], "b accept 0 [] with previous");
+  assert.ok(node.tail.entry.token > node.tail.sequence);
+});
+
+test("leader: an election stops when no request waits for it any more", () => {
+  const node = new ScriptedLeader();
+  node.awaitTerm(100);
+  node.advance(100);
+  assert.equal(node.takeSent().length, 4);
+  node.advance(1_000);
+  assert.deepEqual(node.takeSent(), []);
+  assert.ok(node.leader.isIdle);
+});
+
+test("leader: a term resumes only the requests that still wait", () => {
+  const node = new ScriptedLeader();
+  node.awaitTerm(10);
+  node.advance(20);
+  node.awaitTerm();
+  node.promise("b");
+  node.accept("b");
+  assert.deepEqual(node.takeEvents(), ["leading"]);
+});
+
+test("leader: a request replaces an optional election, and joins any other", () => {
+  const node = new ScriptedLeader(2);
+  for (let count = 0; count < 2; count++) node.leader.awaitTerm(0, Infinity);
+  assert.deepEqual(node.takeSent(), ["b prepare 1 optional"]);
+  node.awaitTerm();
+  node.awaitTerm();
+  assert.deepEqual(node.takeSent(), ["b prepare 2"]);
+});
+
+test("leader: a higher promise ends the election, and the next ballot is above it", () => {
+  const node = new ScriptedLeader(2);
+  node.awaitTerm();
+  node.takeSent();
+  node.leader.onPromised(0, { counter: 1, proposer: 0 });
+  node.advance(1);
+  assert.deepEqual(node.takeSent(), []);
+  node.reject("b", "preempted", HIGHER);
+  node.advance(1);
+  assert.deepEqual(node.takeSent(), ["b prepare 8"]);
+});
+
+test("leader: a node without a vote or without space sends no ballot", () => {
+  const node = new ScriptedLeader(2);
+  node.canVote = false;
+  node.awaitTerm();
+  node.advance(20);
+  assert.deepEqual(node.takeSent(), []);
+  node.canVote = true;
+  node.logSpace = "none";
+  node.advance(20);
+  assert.deepEqual([node.takeSent(), node.takeEvents()[0]], [[], "full"]);
+  node.logSpace = "reserve";
+  node.advance(300);
+  assert.match(node.takeSent()[0]!, /^b prepare/);
+});
+
+test("leader: a new epoch of its partition ends an election or a term at once, and no other does", () => {
+  for (const isLeading of [false, true]) {
+    const node = new ScriptedLeader(2);
+    if (isLeading) node.lead();
+    node.leader.awaitTerm(0, Infinity, () => {});
+    node.takeSent();
+    for (const ballot of [2, 3]) {
+      node.layout.epoch++;
+      node.leader.onLayout(node.now);
+      node.advance(1);
+      assert.deepEqual(node.takeSent(), []);
+      node.layout.partitionEpoch++;
+      node.leader.onLayout(node.now);
+      node.advance(1);
+      assert.deepEqual(node.takeSent(), [`b prepare ${ballot}`]);
+    }
+  }
+});
+
+test("leader: an election of an expired GC epoch does not propose the tail that it has collected", () => {
+  const node = new ScriptedLeader(5);
+  node.leader.abortBefore(0, 1);
+  node.awaitTerm();
+  node.promise("b", tailOf(0, 5, "x", "y"));
+  node.leader.abortBefore(0, 0);
+  node.advance(1);
+  assert.equal(node.env.store.log(0).promised.counter, 1);
+  node.leader.abortBefore(node.now, 1);
+  node.advance(1);
+  for (const voter of ["c", "d"]) node.promise(voter);
+  assert.deepEqual(node.tail.entry.rows, []);
+});
+
+test("leader: an inherited tail outlasts the buffer in which it has arrived", () => {
+  const node = new ScriptedLeader(5);
+  const tail = tailOf(0, 5, "x", "y");
+  const [replies, result] = [Uint8Array.of(2), Uint8Array.of(3)];
+  const rows = [{ ...tail.entry.rows[0]!, result }];
+  const received = { ...tail, entry: { ...tail.entry, replies, rows, stamp: 1 } };
+  const expected = structuredClone([received.entry, received.previous]);
+  node.awaitTerm();
+  node.promise("b", received);
+  for (const bytes of [replies, result, rows[0]!.delta, tail.previous.rows[0]!.delta])
+    bytes.fill(9);
+  node.promise("c");
+  assert.deepEqual([node.tail.entry, node.tail.previous], expected);
+});
 
 /** Returns the shortest backoff of a leader that wins an election, and is then preempted twice. */
-function backoffMsAfter(electionMs: number, regions: readonly string[]): number {
-  const owners = ["a", "b", "c"].map(nodeId);
-  const holders = () => ({ owners, coOwners: [], all: owners });
-  const tail = { ballot: NO_BALLOT, sequence: 1, entry: NO_ENTRY, previous: NO_ENTRY };
-  let [ballot, dueAt] = [NO_BALLOT, 0];
-  const env = {
-    self: owners[0],
-    proposer: NO_BALLOT.proposer,
-    layout: () => ({ regions, holders, epochOf: () => 1, hasShrunk: () => false }),
-    store: { log: () => ({ promised: ballot, tail }) },
-    deadlines: { set: (_: unknown, at: number) => (dueAt = at), cancel() {} },
-    random: { integer: () => 0 },
-    askSelf: (_: number, request: AcceptorRequest) => void (ballot = request.ballot),
-    canVote: () => true,
-    isUp: () => false,
-    gcEpoch: () => 0,
-    defer() {},
-  };
-  const leader = new Leader(env as unknown as LogEnv, 0, { clear() {} } as unknown as CurrentKeys);
-  leader.awaitTerm(0, Infinity, () => {});
-  for (const node of owners) {
-    leader.onResponse(electionMs, node, { kind: "log-promised", partition: 0, ballot, tail });
-  }
-  leader.resign(electionMs);
-  leader.onDeadline(electionMs);
-  leader.resign(electionMs);
-  return dueAt - electionMs;
+function backoffMsAfter(electionMs: number, regions: string[]): number {
+  const node = new ScriptedLeader();
+  node.layout.regions = regions;
+  node.awaitTerm();
+  node.now = electionMs;
+  node.promise("b");
+  node.leader.resign(electionMs);
+  assert.equal(node.env.deadlines.earliest, electionMs);
+  node.env.deadlines.advance(electionMs);
+  node.leader.resign(electionMs);
+  return node.env.deadlines.earliest! - electionMs;
 }
 
 test("leader: the backoff follows the round trips, and not an election that a fault has delayed", () => {

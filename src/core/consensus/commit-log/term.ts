@@ -56,8 +56,8 @@ const POSITION_MAX = 2 ** 52;
 /** An entry that has been sent, and its commits. In the bitmasks, bit i stands for voter i. */
 interface Round {
   readonly sequence: number;
-  entry: LogEntry;
-  previous: LogEntry;
+  readonly entry: LogEntry;
+  readonly previous: LogEntry;
   readonly proposals: readonly LogProposal[];
   /** The fencing token of each proposal. */
   readonly tokens: readonly number[];
@@ -353,11 +353,8 @@ export class Term implements LogTerm, DeadlineTarget {
       this.#queue.unshift(...round.proposals);
       return this.end(now);
     }
-    // The log has copied the entries, which may have been views of a receive buffer.
-    const { sequence, entry, previous } = this.#env.store.log(this.#owner.partition).tail!;
-    assert(sequence === round.sequence, "the leader's log lacks entry {}", round.sequence);
-    round.entry = entry;
-    round.previous = previous;
+    const { tail } = this.#env.store.log(this.#owner.partition);
+    assert(tail?.sequence === round.sequence, "the leader's log lacks entry {}", round.sequence);
     this.#round = round;
     const sentBefore = this.#sentTo;
     this.#sentTo = 0;
