@@ -1,6 +1,7 @@
 /**
  * Coordinates every request to a linearizable bucket. It runs the same plans as `write.ts`, on the
- * leader of the partition's commit log. See docs/internals/commit-log.md.
+ * leader of the partition's commit log. See docs/internals/commit-log.md. The comments that start
+ * with a rule refer to docs/internals/safety-rules.md.
  *
  *     lead ──▶ prepare ──▶ plan ──changes──▶ propose ──chosen──▶ respond
  *       ▲                   └─ no changes ─▶ confirm the term ─▶ respond
@@ -15,10 +16,12 @@
  * A key that has expired is deleted through the log before a plan may see it as absent. Otherwise
  * it would return under a leader whose clock is behind.
  */
+import { assert } from "../../base/assert.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import { encodeRecord } from "../../model/causality/record-codec.ts";
-import { isDead } from "../../model/causality/register.ts";
+import { isDead, keyExpiryOf } from "../../model/causality/register.ts";
+import { HEADER_ROW } from "../../model/crdt/collection.ts";
 import { routeChanges } from "../../model/crdt/row-router.ts";
 import { type Key, kindOf } from "../../model/ring/key.ts";
 import {
@@ -37,11 +40,11 @@ import type { ClientRequest } from "../../protocol/requests.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED } from "../../storage/engine.ts";
 import { encodeResult } from "../journal/written-row.ts";
-import { Draft, entryBytesMax, entryRowsOf } from "./plans/draft.ts";
+import { Draft, type DraftKey, entryBytesMax, entryRowsOf } from "./plans/draft.ts";
 import { loadRow, mixedModes } from "./local-rows.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "./operation.ts";
-import { type Commit, type Plan, type PlannedWrite } from "./plans/plan.ts";
+import { checkExpiryConfirmed, type Commit, type Plan, type PlannedWrite } from "./plans/plan.ts";
 import { NO_READS, PreparedKeys, type Reads } from "./prepare.ts";
 import { bitCount } from "../../base/bit-count.ts";
 import { QuorumWrite } from "./writes/quorum-write.ts";
@@ -51,6 +54,8 @@ import type { CausalRecord } from "../../model/causality/record.ts";
 const REROUTE_MS = 500;
 /** How long a read of only some replicas waits before it looks for further voters. */
 const VOTERS_MS = 50;
+/** An expiry that has passed by every clock. */
+const LONG_AGO_MS = 1;
 
 export class LinearizableOperation extends CoordinatorOperation implements PlannedWrite {
   readonly plan: Plan;
@@ -117,18 +122,27 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const { plan, keys } = this;
     const term = this.#term!;
     if (term.isOver) return this.#startOver(now);
+    // Rule L15: A replica that has been disconnected may be back with an empty disk.
+    if ((this.#readable & ~term.responders) !== 0 && !this.#hasCommitted) {
+      return this.#startOver(now);
+    }
     let reads!: Reads;
     const isPrepared = keys.prepare(now, () => (reads = this.#readsOf(now)));
     if (!isPrepared) return;
     if (term.isOver) return this.#startOver(now);
     if (keys.proposals([]).length > 0) return this.#finish(now, mixedModes(this.env));
+    // Rule L22: This check precedes every run, because another request of the call may have been
+    // proposed while this one waited.
     if (!this.isFirstOfCall(now)) return;
+    // Rule L19: A range must not leave out a key that only this node's clock has removed.
     if (this.#findsExpiredInRanges(reads)) return this.proceed(now);
     const expired = this.expiredKeys(reads.keys, reads.listedAtMs);
     const writes = expired.length > 0 || plan.writes(this).length > 0;
+    // Rule L18: The commit would follow the pending changes of a range without having seen them.
     if (this.#mustWait(term, reads, writes)) return;
     const removal = expired.length > 0 ? this.#removalOf(now, expired) : [];
     if ("kind" in removal) return this.#finish(now, removal);
+    // Rule L19: The plan runs once the removal is chosen, so no clock can bring the key back.
     if (removal.length > 0) return this.#propose(now, removal, undefined);
     const result = plan.run(now, this);
     if (result === undefined) return;
@@ -179,6 +193,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   override retire(now: Instant): void {
+    assert(this.#phase !== "sent" || !this.#mayHaveWritten, "a sent commit would run again");
     super.retire(now);
     this.plan.end?.(now, undefined);
   }
@@ -204,6 +219,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   expire(now: Instant): void {
     const { writeNeeded: needed } = this.admitted;
+    // Rule L21: A later leader may choose an entry that only this node's log has.
     if (this.#mayHaveWritten) {
       const detail = "the write was sent, but no majority of the replicas confirmed it in time";
       return this.#finish(now, failed("OUTCOME_UNKNOWN", detail, { needed }));
@@ -229,6 +245,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (this.hasResponded) return;
     if (term.isOver) return this.#startOver(now);
     const all = (1 << admitted.replicas.length) - 1;
+    // Rule L15: A replica that has not voted in this term may have lost rows with its disk.
     const mask = (this.#readable = term.responders & all);
     const needed = term.ownersNeeded;
     if (bitCount(mask) < needed) {
@@ -274,12 +291,12 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     return mustWait;
   }
 
-  /** A key that is written is read too, so that its delta covers all earlier ones. */
   #readsOf(now: Instant): Reads {
     const reads = this.plan.reads(now, this);
     // A removal in several commits has locked its key, so a read of it would never end.
     if (this.#hasCommitted) return reads;
     const written = this.plan.writes(this);
+    // Rule L14: A delta replaces only the values that its plan has seen, so even a put must read.
     if (written.length + this.#expiredInRanges.length === 0) return reads;
     const isOneKey = written.length === 1 && reads.keys.length + this.#expiredInRanges.length === 0;
     const keys = isOneKey
@@ -309,21 +326,41 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     });
   }
 
-  /** A collection that is too large for one commit is left to its marker check. */
+  /** Returns the changes for as many of the keys as fit into one commit. */
   #removalOf(now: Instant, expired: readonly Key[]): RowChange[] | Failed {
     const draft = new Draft(this, this.env.wall.ms);
     const removal: RowChange[] = [];
     for (const key of expired) {
-      const opened = draft.open(now, key);
-      if (opened === undefined) continue;
+      // The prepare has waited for the indexes of these keys.
+      const opened = draft.open(now, key)!;
       if ("kind" in opened) return opened;
-      if (removal.length + opened.view.stored.chunkCount > entryRowsOf(this.env, key)) continue;
+      const { chunkCount } = opened.view.stored;
+      const rowsMax = entryRowsOf(this.env, key);
+      const isTooLarge = chunkCount > rowsMax;
+      if (removal.length + (isTooLarge ? 0 : chunkCount) > rowsMax) continue;
       opened.view.clear();
-      const changes = draft.changes(opened, routeChanges(opened.view));
+      const changes = isTooLarge
+        ? this.#backdate(opened)
+        : draft.changes(opened, routeChanges(opened.view));
       if ("kind" in changes) return changes;
       for (const change of changes) removal.push(change);
     }
     return removal;
+  }
+
+  /**
+   * Makes the expiry of a collection final, if it is too large for one commit. Its marker check, or
+   * the next write, then removes the chunks in several commits.
+   */
+  #backdate(opened: DraftKey): RowChange[] | Failed {
+    const { header } = opened.view.stored;
+    if (keyExpiryOf(header) <= LONG_AGO_MS) return [];
+    const rows = [
+      { row: HEADER_ROW, steps: [{ kind: "expire-at", untilMs: LONG_AGO_MS }] },
+    ] as const;
+    // At the time 0, the header is live and keeps its marker.
+    const draft = new Draft(this, 0);
+    return checkExpiryConfirmed(this.env, header, this.env.wall.ms) ?? draft.changes(opened, rows);
   }
 
   /** Only the leader's rows are current, so it tells the acceptors what a change feed must show. */
@@ -350,10 +387,12 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #propose(now: Instant, changes: readonly RowChange[], commit: Commit | undefined): void {
     const { env, admitted } = this;
     const { request, rowId } = admitted;
+    const term = this.#term!;
+    assert(this.#phase === "preparing" && !this.hasResponded, "a plan has run out of turn");
     const rows = changes.map(({ key, delta }) => {
       return { key, delta: encodeRecord(delta), result: EMPTY_BYTES };
     });
-    const onlyDeletes = changes.every(({ isMinted }) => !isMinted);
+    const onlyDeletes = commit === undefined || changes.every(({ isMinted }) => !isMinted);
     const bytes = rows.reduce((sum, { key, delta }) => sum + key.length + delta.length, 0);
     const problem =
       checkSize(env, bytes) ??
@@ -372,20 +411,25 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const reply = outcome && encodeReply(request, outcome, bytesLeft);
     const replies = reply ? [reply] : [];
     if (admitted.followers?.hasRun) replies.push(...admitted.followers.replies());
+    const tokenBefore = term.token;
     const proposal: LogProposal = {
       changes,
       rows: this.#withResults(rows, changes, bytesLeft - (reply?.outcome.length ?? 0), !commit),
       replies,
       onlyDeletes,
+      // Rule L17: The deltas and the reply are wrong without the changes that the plan has seen.
       isDependent: this.keys.hasPending,
       deadlineAt: admitted.deadlineAt,
       onSend: () => {
+        // Rule L21: The request has failed definitely, or has started again elsewhere.
         if (this.hasResponded) return false;
         this.#phase = "sent";
         this.#mayHaveWritten ||= commit !== undefined;
         return true;
       },
       done: (at, fate, token, accepted) => {
+        assert(fate === "dropped" || this.#phase === "sent", "an unsent commit is {}", fate);
+        assert(fate !== "chosen" || token > tokenBefore, "a commit has the old token {}", token);
         if (this.#phase === "sent" || !this.hasResponded) this.#releaseReservations();
         this.#phase = "preparing";
         if (this.hasResponded) return;
@@ -393,12 +437,13 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
         this.#onFate(at, commit, fate, withReceipt(outcome!, this.#receiptOf(token, accepted, 1)));
       },
     };
-    this.#term!.propose(proposal);
+    term.propose(proposal);
     if (commit !== undefined) this.plan.onCommitted?.(now);
   }
 
   #onFate(now: Instant, commit: Commit, fate: ProposalFate, outcome: Outcome): void {
     const { id, request, writeNeeded: needed } = this.admitted;
+    // Rule L21: The next leader may choose the commit, which only its stored reply can show.
     if (fate === "unknown") {
       const canResend = request.call !== undefined && !this.#hasCommitted;
       if (canResend) return this.env.restart(now, id, { isInDoubt: true });
@@ -441,8 +486,10 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   /** An outcome without a commit holds only if no other node has led the log in the meantime. */
   #confirm(now: Instant, outcome: Outcome, { keys, ranges = [] }: Reads): void {
     const term = this.#term!;
+    assert(this.#phase === "preparing" && !this.hasResponded, "a plan has run out of turn");
     if (this.#hasCommitted) return this.#finish(now, outcome);
     const { deadlineAt, timer, request } = this.admitted;
+    // Rule L25: The first request of the call may still arrive, and must then find this reply.
     const reply = this.mustStoreReply()
       ? encodeReply(request, outcome, entryBytesMax(this.env))
       : undefined;
@@ -450,11 +497,13 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       reply && outcome.kind === "failed" ? { ...outcome, isSettled: true } : outcome;
     const done: LogProposal["done"] = (at, fate, token, voters) => {
       if (this.hasResponded) return;
+      // Rule L13: Another node may have led before the plan ran, so its outcome may be stale.
       if (fate !== "chosen") this.#startOver(at);
       else this.#finish(at, withReceipt(result, this.#receiptOf(token, voters, 0)));
     };
     this.#phase = "waiting";
     timer.begin(now, "replicas");
+    // Rule L17: The outcome may show a change that is never chosen, so it waits behind that change.
     // A plain range sees no pending changes, even of the keys that it has read to repair them.
     if (reply || (this.keys.hasPending && (keys.length > 0 || ranges.length === 0))) {
       this.#followProposals(reply, done);
@@ -481,9 +530,14 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   #finish(now: Instant, outcome: Outcome): void {
+    // Rule L21: The earlier commits of a large removal have taken effect.
     const isPartial = outcome.kind === "failed" && this.#hasCommitted;
     const detail = isPartial && `${STORED_IN_PART}: ${outcome.detail}`;
     const result = detail ? failed("OUTCOME_UNKNOWN", detail) : outcome;
+    assert(
+      !this.#mayHaveWritten || result.kind !== "failed" || result.code === "OUTCOME_UNKNOWN",
+      "a write that has been sent would fail definitely",
+    );
     this.respond(now, result);
     this.close(now);
     this.plan.end?.(now, result);
