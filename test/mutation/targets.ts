@@ -21,6 +21,8 @@ export const TARGETS: readonly Target[] = [
     tests: [
       "src/core/consensus/commit-log/",
       "src/core/protocol/ballot.test.ts",
+      "src/core/protocol/pending-rows.test.ts",
+      "src/core/protocol/reply-store.test.ts",
       "test/quick/consensus/log-",
     ],
   },

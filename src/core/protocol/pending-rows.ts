@@ -2,6 +2,7 @@
  * The changes that this node has proposed, and that are not in its rows yet. The next plan sees
  * each row joined with them, so it need not wait for them.
  */
+import { assert } from "../base/assert.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
 import { headerKeyOf, type Key } from "../model/ring/key.ts";
 import type { RowChange } from "./row-change.ts";
@@ -42,6 +43,7 @@ export class PendingRows {
   /** Returns the stored record of a row, joined with its pending changes. */
   joinedWith(key: Key, stored: CausalRecord): CausalRecord {
     const row = this.#keys.size === 0 ? undefined : this.#keys.get(headerKeyOf(key))?.get(key);
+    // Rule L17: A plan comes after the pending changes in the log, so it must build on them.
     if (row === undefined) return stored;
     row.joined ??= row.changes.reduce((all, { delta }) => all.join(delta), EMPTY_RECORD);
     return stored.join(row.joined);
@@ -74,8 +76,10 @@ export class PendingRows {
       const header = headerKeyOf(change.key);
       const rows = this.#keys.get(header)!;
       const row = rows.get(change.key)!;
+      const at = row.changes.indexOf(change);
+      assert(at >= 0, "a change that is not pending would remove another one");
       row.joined = undefined;
-      if (row.changes.length > 1) row.changes.splice(row.changes.indexOf(change), 1);
+      if (row.changes.length > 1) row.changes.splice(at, 1);
       else if (rows.size > 1) rows.delete(change.key);
       else this.#keys.delete(header);
     }

@@ -6,6 +6,7 @@
  * The replies stay encoded, in blocks, and have no index, because a healthy cluster never reads
  * them.
  */
+import { assert } from "../base/assert.ts";
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { Instant } from "../base/instant.ts";
 import { type CallId, isSameCall, readCallId, writeCallId, type CallReply } from "./call-id.ts";
@@ -125,7 +126,8 @@ export class ReplyStore {
       const fits = this.#addedBytes - this.#forgottenBytes <= this.#bytesMax;
       if (fits && now - block.createdAt < RETENTION_MS) return;
       this.#blocks.shift();
-      block.owner.blocks.shift();
+      const oldest = block.owner.blocks.shift();
+      assert(oldest === block, "a source would forget replies without noting their time");
       block.owner.forgottenMs = Math.max(block.owner.forgottenMs, block.latestMs);
       this.#forgottenBytes += bytesOf(block);
     }

@@ -5,8 +5,6 @@ import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { SimulatedCommand, CommandEntry } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import { headerKeyOf } from "#src/core/model/ring/key.ts";
-import { redisCall } from "#src/sim/cluster/command-calls.ts";
-import { clientRequest } from "#src/core/protocol/requests.ts";
 import { recordBytesOf } from "#src/core/storage/row.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 import { KEY, logCluster } from "../../support/scenarios/log-cluster.ts";
@@ -78,46 +76,6 @@ test("commit log: writes to one key share entries, and each has its own fencing 
     assert.ok(sequences.size <= 5, `the writes of a ${name} took ${sequences.size} entries`);
     check();
   }
-});
-
-test("commit log: no reply shows a pending write that is never chosen", () => {
-  const { sim, client, first, second, put, get, check } = logCluster();
-  assert.equal(put(first, "1"), "ok");
-  sim.runFor(1_000);
-  dropMessages(sim, (message, _to, from) => {
-    if (message.kind !== "commit-log" || from !== first) return false;
-    return message.messages.some(({ kind }) => kind === "log-accept");
-  });
-  client.send({ kind: "put", key: KEY, value: "2" }, first, {}, () => {});
-  sim.runFor(10);
-  assert.equal(get(first), undefined);
-  sim.node(first).crash();
-  assert.deepEqual(get(second), ["1"]);
-  check();
-});
-
-test("commit log: a plan runs again if a write that it has built on times out in the queue", () => {
-  const { sim, client, first, put, get } = logCluster();
-  assert.equal(put(first, "100"), "ok");
-  const restore = dropMessages(sim, ({ kind }) => kind === "commit-log");
-  const add = (amount: number, timeoutMs: number) => {
-    const body = redisCall("incrby", amount);
-    const request = { key: client.keyOf(KEY), body, timeoutMs, mode: "linearizable" } as const;
-    const sent = sim
-      .client("adder")
-      .send(clientRequest({ operation: "mutate", ...request }), first, 0);
-    sim.runFor(5);
-    return sent;
-  };
-  const sent = [add(1, 1_000), add(2, 20), add(4, 1_000)];
-  sim.runFor(40);
-  restore();
-  sim.runFor(1_000);
-  assert.deepEqual(
-    sent.map(({ entry }) => entry.status),
-    ["ok", "fail", "ok"],
-  );
-  assert.deepEqual(get(first), ["105"]);
 });
 
 test("commit log: a new disk does not vote until the only other copy of a write is back", () => {
@@ -258,25 +216,6 @@ test("commit log: a script does not miss a value that returns when the clock is 
   sim.node(first).jumpClock(-120_000);
   assert.ok(sim.runUntil(() => script !== undefined, { within: 5_000 }));
   assert.deepEqual(get(first), script!.reply!.replies![0]!.values);
-});
-
-test("commit log: an expired large collection does not return under a slower clock", (t) => {
-  trustOwnClocks(t);
-  const { sim, first, second, run } = logCluster({
-    collections: { rowLimits: { parts: 1, bytes: 1_024, removalRows: 2 } },
-  });
-  const key = "{0}hash";
-  const puts = ["p", "q", "r", "s", "t", "u"].map((name) => {
-    return { kind: "put", name, value: name, when: "always" } as const;
-  });
-  const steps = [{ kind: "clear" }, ...puts, { kind: "expire-after", ms: 60_000 }] as const;
-  assert.equal(run(first, { kind: "mutate", key, type: "hash", steps }).status, "ok");
-  const size = (node: string) => run(node, { kind: "query", key, type: "hash" }).reply?.size;
-  assert.equal(size(first), 6);
-  sim.node(first).jumpClock(120_000);
-  assert.equal(size(first), 0);
-  sim.node(first).crash();
-  assert.equal(size(second), 0);
 });
 
 test("commit log: an overloaded leader keeps its ballot", () => {

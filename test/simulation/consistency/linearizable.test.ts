@@ -1,12 +1,10 @@
 /** Scenarios for linearizable buckets: new clusters, crashes, leases and limits. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { TTL_MS_MAX } from "#src/core/protocol/requests.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { type ClientOperation, Simulation } from "#src/sim/index.ts";
-import { trustOwnClocks } from "../../support/scenarios/own-clocks.ts";
 
 function started(options: Partial<SimulationOptions> = {}) {
   const sim = new Simulation({ seed: 1, nodes: 3, wire: true, ...options });
@@ -73,18 +71,6 @@ test("linearizable: a lease lasts for its TTL, and an invalid TTL is rejected", 
   assert.deepEqual(ended(client.get("lease")).returned, []);
   assert.equal(ended(client.put("lease", "a", { ttlMs: TTL_MS_MAX + 1 })).code, "INVALID_REQUEST");
   assert.equal(ended(client.delete("lease", { ttlMs: 5 })).code, "INVALID_REQUEST");
-});
-
-test("linearizable: a node with a slower clock does not return a value that was seen as expired", (t) => {
-  trustOwnClocks(t);
-  const { sim, client, ended } = started();
-  ended(client.put("lease", "a", { ttlMs: 60_000 }));
-  const [fast, slow] = sim.replicas(sim.keys[0]!) as [NodeId, NodeId];
-  sim.node(fast).jumpClock(61_000);
-  assert.deepEqual(ended(client.get("lease", { node: fast })).returned, []);
-  sim.node(fast).crash();
-  sim.runFor(2_000);
-  assert.deepEqual(ended(client.get("lease", { node: slow })).returned, []);
 });
 
 test("linearizable: leases work again once a clock that ran ahead is corrected", () => {

@@ -8,6 +8,7 @@
  *                          ├── together they have those entries ─▶ absent
  *                          └── some are still missing ───────────▶ unknown
  */
+import { assert } from "../../base/assert.ts";
 import { allocTransient, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import { Deadline, type DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -83,7 +84,10 @@ export class StoredReplies {
     call: CallId,
     resume: (now: Instant) => void,
   ): ReplyLookup | undefined {
+    const last = this.#spans[partition]?.at(-1)?.last ?? -1;
+    assert(last >= sequence, "the leader lacks the replies of its own entry {}", sequence);
     const reply = this.#find(partition, call);
+    // Rule L22: The call has been committed, and must get the outcome that it had then.
     if (reply !== undefined) return reply;
     const own = this.#spansFor(partition, call);
     if (this.#rulesOut(own, sequence, call)) return "absent";
@@ -104,6 +108,8 @@ export class StoredReplies {
   /** Whether spans that are sorted by `last` lead from `sequence` back to before the call. */
   #rulesOut(spans: readonly EntrySpan[], sequence: number, { timeMs }: CallId): boolean {
     let missing = sequence;
+    // Rule L23: The reply may be in any entry that no span covers, back to one whose fence is
+    // before the call. `missing` is the latest entry that has not been searched.
     for (let at = spans.length - 1; at >= 0 && spans[at]!.last >= missing; at--) {
       if (timeMs > spans[at]!.fenceMs) return true;
       missing = Math.min(missing, spans[at]!.first - 1);
@@ -129,6 +135,7 @@ export class StoredReplies {
   }
 
   #spansFor(partition: number, call: CallId): readonly EntrySpan[] {
+    // Rule L24: The spans would claim a search of entries whose replies are gone.
     if (this.#env.replyStore.mayHaveForgotten(partition, call)) return [];
     return this.#spans[partition] ?? [];
   }
@@ -170,6 +177,7 @@ export function encodeReplies(
   proposals: readonly LogProposal[],
   tokens: readonly number[],
 ): Uint8Array {
+  assert(tokens.length === proposals.length, "a proposal has no fencing token");
   let bytes = 0;
   for (const { replies } of proposals) bytes += repliesBytes(replies);
   if (bytes === 0) return EMPTY_BYTES;

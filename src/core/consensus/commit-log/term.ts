@@ -153,6 +153,7 @@ export class Term implements LogTerm, DeadlineTarget {
 
   awaitRanges(prefixes: readonly Key[], resume: Callback): boolean {
     const isInRange = (key: Key): boolean => prefixes.some((prefix) => key.startsWith(prefix));
+    // Rule L18: A range shows only the rows. Later plans wait too, or the first could starve.
     const mustWait =
       this.#waiters.length > 0 ||
       (prefixes.length > 0 && [...this.#env.pending.keys()].some(isInRange));
@@ -164,6 +165,7 @@ export class Term implements LogTerm, DeadlineTarget {
     if (!call.isResent && call.timeMs > this.#resentMs) return false;
     const isOfCall = ({ replies }: LogProposal): boolean =>
       replies.some((reply) => isSameCall(call, reply.call));
+    // Rule L22: Such a proposal has no stored reply yet, but may still be chosen.
     return this.#queue.some(isOfCall) || this.#round?.proposals.some(isOfCall) === true;
   }
 
@@ -250,6 +252,7 @@ export class Term implements LogTerm, DeadlineTarget {
     const sent = this.#round;
     this.#round = undefined;
     this.#owner.onEnded(now);
+    // Rule L21: The next leader may inherit the entry in flight, but never a queued commit.
     this.#drop(sent?.proposals ?? [], "unknown");
     this.#drop(this.#queue.splice(0));
     this.#env.defer((at) => {
@@ -555,6 +558,7 @@ function changesOf(proposals: readonly LogProposal[]): readonly RowChange[] {
 }
 
 function mayDependOn({ isDependent }: LogProposal, dropped: readonly LogProposal[]): boolean {
+  // Rule L17: Its plan may have seen changes that will never be chosen.
   return isDependent && dropped.some(({ rows }) => rows.length > 0);
 }
 
@@ -578,6 +582,7 @@ function entryOf(
       groupSizes.push(isOpen && !proposal.isDependent ? groupSizes.pop()! + size : size);
     }
     isOpen = size > 0;
+    // Rule L23: A search for a call ends at an entry whose fence is before the call.
     for (const { call } of proposal.replies) fenceMs = Math.max(fenceMs, call.timeMs);
     for (const row of proposal.rows) rows.push(row);
     return token + groupSizes.length - 1;
