@@ -13,6 +13,7 @@ import {
   labelled,
   labelOf,
   layoutOf,
+  planned,
   prepare,
   PROPOSAL_TIMEOUT_MS,
   RegisterCluster,
@@ -90,6 +91,15 @@ test("layout register: a member can be elected once its empty state is durable",
   assert.equal(cluster.node("a").votingChanges, 0);
 });
 
+test("layout register: a voter has its vote once its state is durable", () => {
+  const cluster = new RegisterCluster("abc");
+  cluster.node("a").isDiskHeld = true;
+  cluster.run();
+  assert.ok(!cluster.hasVote("a"));
+  cluster.releaseDisk("a");
+  assert.ok(cluster.hasVote("a"));
+});
+
 test("layout register: a member needs no election to be electable in a used cluster", () => {
   const [cluster] = usedCluster("abcd", "abc");
   cluster.loseDisk("d");
@@ -148,14 +158,63 @@ test("layout register: a read reports no layout that the node has adopted meanwh
   assert.deepEqual(cluster.node("b").found, []);
 });
 
-test("layout register: a former voter does not read the layout that it has accepted", () => {
-  const cluster = votingCluster("ab", "a");
-  const joint = cluster.choose("a", election(cluster.first, "b", "a"));
-  cluster.adopt("ab", joint);
-  const handedOver = cluster.choose("ab", election(joint, "b"));
-  cluster.adopt("ab", handedOver);
+test("layout register: a member that is no voter does not read a layout that it has accepted", () => {
+  const [cluster] = usedCluster("abcde", "abc");
+  force(cluster, "cde", "ab");
+  assert.equal(cluster.node("d").register.nextDeadline, Infinity);
+});
+
+test("layout register: a node that is not in the layout requests no copies", () => {
+  const cluster = new RegisterCluster("ab", "a");
+  cluster.adopt("b", cluster.choose("a", planned("a", 2)));
+  cluster.expire("b");
+  assert.deepEqual([cluster.inFlight, cluster.node("b").register.nextDeadline], [[], Infinity]);
+});
+
+test("layout register: a voter without state answers a member's request for copies", () => {
+  const cluster = new RegisterCluster("abcd", "abc");
+  cluster.pass("d", "ab");
+  cluster.pass("ab", "d");
+  assert.ok(cluster.node("d").register.isVoting);
+});
+
+test("layout register: a new layout and a new connection cause no write of the state", () => {
+  const [cluster, base] = usedCluster("abc");
+  cluster.adopt("a", cluster.choose("abc", labelled(base, "x")));
+  const a = cluster.node("a");
+  a.isDiskHeld = true;
   cluster.wait(0);
-  assert.equal(cluster.node("a").register.nextDeadline, Infinity);
+  a.register.onPeerConnected(0, nodeId("b"));
+  assert.deepEqual(a.writes, []);
+});
+
+test("layout register: a proposal that expires while it waits does not start another", () => {
+  const cluster = votingCluster("abc");
+  for (const ms of [1_000, 1_000, 1]) cluster.propose("a", labelled(cluster.first, "x"), ms);
+  cluster.drop();
+  cluster.expire("a");
+  assert.deepEqual([cluster.now, cluster.inFlight], [1, []]);
+});
+
+test("layout register: after an election, only proposals for the new layout start", () => {
+  const cluster = votingCluster("abc");
+  const elected = cluster.choose("bc", election(cluster.first));
+  const results = [cluster.propose("a", labelled(cluster.first, "x"))];
+  cluster.node("a").register.propose(0, labelled(cluster.first, "y"), 1_000, (_at, agreement) => {
+    results.push({ agreement });
+    cluster.down.clear();
+    for (const label of "vw") results.push(cluster.propose("a", labelled(elected, label)));
+  });
+  cluster.down.add("b").add("c");
+  cluster.adopt("a", elected);
+  assert.deepEqual(results.map(describe), ["unavailable", "other election@2", "open", "open"]);
+});
+
+test("layout register: no election can be forced if every member is lost", () => {
+  const cluster = votingCluster("abc");
+  cluster.down.add("b").add("c");
+  const result = cluster.propose("a", declaration(cluster.first, "abc", "z"));
+  assert.deepEqual(result.agreement, { kind: "unavailable", needed: 1, got: 0 });
 });
 
 test("layout register: one proposal runs at a time, and the newest waiting one runs next", () => {

@@ -5,8 +5,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeLayoutRow } from "#src/core/cluster/rebalance/persisted-layout.ts";
-import { decodeEnvelope } from "#src/core/consensus/paxos/envelope.ts";
+import { decodeEnvelope, encodeEnvelope } from "#src/core/consensus/paxos/envelope.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
+import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { NO_BALLOT } from "#src/core/protocol/ballot.ts";
 import {
   acceptOnly,
   attempt,
@@ -245,6 +247,15 @@ test("rule P9: a proposer that has adopted an epoch proposes no other layout for
   assert.equal(cluster.finish("ab", y), "other x@2");
 });
 
+test("rule P9: a proposal does not replace a layout that it cannot read", () => {
+  const cluster = votingCluster("abc");
+  const ballot = { counter: 1, proposer: 0 };
+  const value = encodeEnvelope({ value: Uint8Array.of(99), operations: [], evictedCounter: 0 });
+  const message = { kind: "accept", id: 1, epoch: 1, ballot, value } as const;
+  cluster.deliver([{ from: nodeId("c"), to: nodeId("b"), message }]);
+  assert.equal(attempt(cluster, "ab", labelled(cluster.first, "x")), "other first@1");
+});
+
 test("rule P10: an acceptor refuses requests from earlier and later epochs", () => {
   const cluster = votingCluster("abc");
   const elected = cluster.choose("abc", election(cluster.first));
@@ -331,6 +342,52 @@ test("rule P12: an election that the others have only accepted does not count ei
   cluster.wait(0);
   assert.ok(cluster.hasVote("c"));
 });
+
+test("rule P12: a request that arrives before the copies does not end the wait", () => {
+  const [cluster, base] = usedCluster("abc");
+  cluster.loseDisk("c");
+  const requests = cluster.take("c", "ab");
+  for (const name of "ab") cluster.propose(name, labelled(base, name));
+  cluster.pass("ab", "c");
+  assert.ok(!cluster.hasVote("c"));
+  cluster.deliver(requests);
+  cluster.run();
+  assert.ok(!cluster.hasVote("c"));
+});
+
+test("rule P12: a forced election that is not confirmed does not end the wait", () => {
+  const [cluster, base] = usedCluster("abcd", "abc");
+  const elected = cluster.choose("abc", election(base));
+  cluster.adopt("abc", elected);
+  cluster.loseDisk("c");
+  cluster.drop();
+  cluster.down.add("a").add("b");
+  cluster.propose("d", declaration(base, "ab"));
+  // c receives only the read of the forced election, which follows the regular prepare.
+  cluster.deliver(cluster.take("d", "c").slice(1));
+  cluster.drop();
+  cluster.adopt("c", elected);
+  cluster.wait(0, "abc");
+  assert.ok(!cluster.hasVote("c"));
+});
+
+for (const state of ["lags", "has copied an election"]) {
+  test(`rule P12: a forced election that fails does not end the wait of a voter that ${state}`, () => {
+    const [cluster, used] = usedCluster("abcd", "abc");
+    const elected = cluster.choose("abc", election(used));
+    const base = state === "lags" ? elected : used;
+    cluster.adopt("abd", base);
+    cluster.loseDisk("c");
+    cluster.run();
+    cluster.down.add("a").add("b");
+    cluster.propose("d", declaration(base, "ab"));
+    cluster.run("cd", "prepare", "promised", "vote-rejected");
+    cluster.drop();
+    cluster.adopt("abc", elected);
+    cluster.wait(0, "abc");
+    assert.ok(!cluster.hasVote("c"));
+  });
+}
 
 for (const when of ["before", "after"]) {
   test(`rule P13: copies from before an election do not count if they arrive ${when} it`, () => {
@@ -430,6 +487,37 @@ test("rule P14: the empty copy of another voter that lost its disk does not coun
   assert.equal(attempt(cluster, "bcde", labelled(elected, "y")), "unavailable");
 });
 
+test("rule P14: a copy is kept although its sender loses its disk afterwards", () => {
+  const [cluster, base] = usedCluster("abc");
+  cluster.choose("bc", labelled(base, "x"));
+  cluster.loseDisk("c");
+  cluster.run("bc");
+  cluster.loseDisk("b");
+  cluster.pass("b", "c");
+  cluster.wait(11_000, "ac");
+  assert.equal(attempt(cluster, "ac", labelled(base, "y")), "other x@3");
+});
+
+test("rule P14: a copy without the promise does not count", () => {
+  const [cluster] = usedCluster("abc");
+  cluster.loseDisk("c");
+  cluster.pass("c", "ab");
+  const copies = cluster.take("ab", "c");
+  cluster.deliver(
+    copies.map((sent) => ({ ...sent, message: { ...sent.message, ballot: NO_BALLOT } })),
+  );
+  assert.ok(!cluster.hasVote("c"));
+});
+
+test("rule P14: a voter that is leaving, but is not lost, must send its copy", () => {
+  const [cluster, used] = usedCluster("abc");
+  const base = cluster.choose("abc", declaration(used, "", "bc"));
+  cluster.adopt("abc", base);
+  electAfterLoss(cluster, base, "ab");
+  cluster.wait(20_000, "bc");
+  assert.ok(!cluster.hasVote("c"));
+});
+
 test("rule P15: without a majority, voters wait until every member has been up for ten seconds", () => {
   const [cluster] = usedCluster("abcd", "abc");
   cluster.down.add("d");
@@ -489,10 +577,37 @@ test("rule P16: no election is forced unless a voter is newly declared lost", ()
   cluster.down.clear();
   const declared = cluster.choose("abc", declaration(base, "a"));
   cluster.adopt("abcd", declared);
-  cluster.down.add("a").add("b");
-  const result = cluster.propose("c", labelled(declared, "x"));
+  cluster.down.add("a").add("c");
+  const result = cluster.propose("b", labelled(declared, "x"));
   assert.equal(describe(result), "unavailable");
   assert.deepEqual(kindsOf(cluster.inFlight), ["prepare"]);
+});
+
+test("rule P16: a member that is leaving, but is not lost, must confirm too", () => {
+  const [cluster, base] = usedCluster("abcd", "abc");
+  cluster.down.add("a").add("b");
+  assert.equal(attempt(cluster, "c", declaration(base, "ab", "c")), "unavailable");
+});
+
+test("rule P16: an earlier removal of the voters does not prevent declaring them lost", () => {
+  const [cluster, used] = usedCluster("abc");
+  cluster.adopt("abc", cluster.choose("abc", declaration(used, "", "c")));
+  assert.equal(describe(force(cluster, "c", "ab")), "ours lost@4");
+});
+
+test("rule P17: a voter that is leaving, but is not lost, is a surviving voter", () => {
+  const [cluster, base] = usedCluster("abcd", "abc");
+  cluster.choose("ac", labelled(base, "x"));
+  cluster.down.add("a").add("b");
+  assert.equal(attempt(cluster, "dc", declaration(base, "ab", "d")), "other x@3");
+});
+
+test("rule P17: during a change of voters, the survivors are those of the old set", () => {
+  const [cluster, base] = usedCluster("abcde", "bcd");
+  const joint = cluster.choose("bcd", election(base, "bcd", "e"));
+  cluster.adopt("abcde", joint);
+  cluster.choose("ebd", labelled(joint, "x"));
+  assert.equal(describe(force(cluster, "ad", "bce")), "other x@4");
 });
 
 test("rule P17: a forced election finds a layout that a surviving voter has accepted", () => {
@@ -592,6 +707,14 @@ test("rule P21: a voter without state does not help to confirm the current layou
   assert.equal(attempt(cluster, "ca", base), "other x@3");
 });
 
+test("rule P21: a layout is not confirmed if its successor is adopted meanwhile", () => {
+  const [cluster, base] = usedCluster("abc");
+  const result = cluster.propose("c", base);
+  cluster.drop();
+  cluster.adopt("c", cluster.choose("ab", labelled(base, "x")));
+  assert.equal(cluster.finish("ac", result), "other x@3");
+});
+
 test("rule P21: an empty register is not confirmed by a voter without state", () => {
   const cluster = votingCluster("abc");
   cluster.choose("ab", labelled(cluster.first, "x"));
@@ -610,24 +733,40 @@ test("rule P22: a voter that restarts with a layout from before its election sto
   assert.ok(!cluster.hasVote("d"));
 });
 
-test("rule P22: during a change of voters, a member needs the copies of both sets", () => {
-  const [cluster, base] = usedCluster("abcdef", "abc");
-  const joint = cluster.choose("abc", election(base, "abc", "cde"));
-  cluster.loseDisk("f");
-  cluster.adopt("abcdef", joint);
-  cluster.drop();
-  cluster.wait(0, "abcf");
-  assert.equal(cluster.node("f").register.isVoting, false);
+for (const set of ["abc", "cde"]) {
+  test(`rule P22: during a change of voters, the copies of only ${set} are not enough`, () => {
+    const [cluster, base] = usedCluster("abcdef", "abc");
+    const joint = cluster.choose("abc", election(base, "abc", "cde"));
+    cluster.loseDisk("f");
+    cluster.adopt("abcdef", joint);
+    cluster.drop();
+    cluster.wait(0, `${set}f`);
+    assert.equal(cluster.node("f").register.isVoting, false);
+    cluster.run();
+    assert.equal(cluster.node("f").register.isVoting, true);
+  });
+}
+
+test("rule P22: a member takes over no votes, because no election has preceded its copies", () => {
+  const [cluster, base] = usedCluster("abcd", "abc");
+  cluster.loseDisk("d");
   cluster.run();
-  assert.equal(cluster.node("f").register.isVoting, true);
+  const joint = cluster.choose("abc", election(base, "abc", "d"));
+  cluster.adopt("ad", joint);
+  cluster.propose("a", joint);
+  cluster.pass("a", "d");
+  const { message } = cluster.take("d", "a")[0]!;
+  assert.deepEqual(message.kind === "promised" && message.accepted, NO_BALLOT);
 });
 
-test("rule P23: a voter enters an epoch only once its layout is durable", () => {
-  const [cluster, base] = usedCluster("abc");
-  const elected = cluster.choose("abc", election(base));
-  cluster.node("b").isDiskHeld = true;
-  cluster.adopt("ab", elected);
-  cluster.propose("a", labelled(elected, "x"));
-  cluster.pass("a", "b");
-  assert.deepEqual(kindsOf(cluster.take("b", "a")), ["stale-epoch"]);
-});
+for (const fault of ["isDiskHeld", "isDiskFull"] as const) {
+  test(`rule P23: a voter enters an epoch only once its layout is durable (${fault})`, () => {
+    const [cluster, base] = usedCluster("abc");
+    const elected = cluster.choose("abc", election(base));
+    cluster.node("b")[fault] = true;
+    cluster.adopt("ab", elected);
+    cluster.propose("a", labelled(elected, "x"));
+    cluster.pass("a", "b");
+    assert.deepEqual(kindsOf(cluster.take("b", "a")), ["stale-epoch"]);
+  });
+}

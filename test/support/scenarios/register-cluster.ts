@@ -351,10 +351,10 @@ export function election(base: Layout, ...sets: readonly string[]): Layout {
   return withVoters(new Layout({ ...labelled(base, "election").data, epoch: base.epoch }), voters);
 }
 
-/** Returns the successor that declares these members lost. */
-export function declaration(base: Layout, lost: string): Layout {
+/** Returns the successor that declares members lost. By default, all others form the target. */
+export function declaration(base: Layout, lost: string, target?: string): Layout {
   const others = base.nodes.flatMap(({ id }) => (lost.includes(id) ? [] : id)).join("");
-  const next = withTarget(base, planned(others), idsOf(lost));
+  const next = withTarget(base, planned(target ?? others), idsOf(lost));
   assert.ok(next instanceof Layout);
   return new Layout({ ...labelled(next, "lost").data, epoch: next.epoch });
 }
@@ -373,9 +373,10 @@ function idsOf(names: string): NodeId[] {
   return Array.from(names, (name) => nodeId(name));
 }
 
-function planned(members: string): Layout {
+/** Returns a layout with only these members. */
+export function planned(members: string, epoch = 1): Layout {
   const layout = planLayout(balancedPlacement, {
-    epoch: 1,
+    epoch,
     clusterId: "test",
     replicas: 1,
     partitionCount: 16,

@@ -307,7 +307,7 @@ export class LayoutRegister {
 
   advance(now: Instant): void {
     for (const [id, { proposal }] of this.#open) {
-      if (now >= proposal.dueAt) proposal.onDeadline(now);
+      proposal.onDeadline(now);
       this.#finishProposal(now, id);
     }
     if (now >= this.#requestAt) this.#requestCopies(now);
@@ -432,8 +432,7 @@ export class LayoutRegister {
    * others can therefore vote even if it fails as soon as it has their responses.
    */
   #onCopyRequest(now: Instant, from: NodeId, epoch: number): void {
-    if (this.#acceptor.isVoting || !this.#isVoter || this.#copies.has(from)) return;
-    if (epoch !== this.#copiesSince) return;
+    if (this.#acceptor.isVoting || epoch !== this.#copiesSince || this.#copies.has(from)) return;
     this.#copies.set(from, NO_VOTE);
     this.#tryStartVoting(now);
   }

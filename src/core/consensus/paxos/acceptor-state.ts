@@ -6,7 +6,7 @@
  * The envelope is absent until a value is accepted.  An unreadable row is not the same as an absent
  * one: the acceptor must not vote (see `rejoin.ts`).
  */
-import { allocTransient, ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
+import { allocTransient, ByteReader, ByteWriter } from "../../base/bytes.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
 import { isHigherBallot, readBallot, writeBallot } from "../../protocol/ballot.ts";
 
@@ -36,7 +36,7 @@ export function decodeAcceptorState(row: Uint8Array): AcceptorState | undefined 
   const promise = readBallot(reader);
   const accepted = readBallot(reader);
   if (reader.failed || version !== VERSION || isHigherBallot(accepted, promise)) return undefined;
-  const value = reader.remaining === 0 ? EMPTY_BYTES : reader.raw(reader.remaining);
+  const value = reader.raw(reader.remaining);
   if ((accepted.counter === 0) !== (value.length === 0)) return undefined;
   return { promise, accepted, value };
 }

@@ -101,6 +101,11 @@ test("rejoin: the required copies intersect every majority that included the los
   }
 });
 
+test("rejoin: the proposer ID decides between accepted ballots with the same counter", () => {
+  const [lower, higher] = [stateWith(b(5, 1), b(5, 1)), stateWith(b(5, 2), b(5, 2))];
+  assert.deepEqual([joinCopies(lower, [higher]), joinCopies(higher, [lower])], [higher, higher]);
+});
+
 test("rejoin: joining copies in any order yields the highest promise and the latest value", () => {
   const copies = [stateWith(b(9), b(3)), stateWith(b(5), b(5)), NO_VOTE];
   for (const first of copies) {

@@ -92,7 +92,7 @@ export function decodeEnvelope(bytes: Uint8Array): RegisterEnvelope | undefined 
   while (operations.length < count) {
     const id = reader.u64();
     const counter = reader.varint();
-    if (reader.failed || counter > COUNTER_MAX) return undefined;
+    if (counter > COUNTER_MAX) return undefined;
     operations.push({ id, counter });
   }
   if (reader.failed || evictedCounter > COUNTER_MAX) return undefined;

@@ -6,7 +6,7 @@
  */
 import type { QuorumShortfall } from "./joint-quorum.ts";
 
-/** Must be pure, because it is called again after every rejection. `current` is absent at first. */
+/** It is called again after every rejection, so it must have no effects. */
 export type ChangeFunction = (current: Uint8Array | undefined) => Uint8Array | "keep";
 
 export interface RegisterOperation {

@@ -8,7 +8,6 @@
  * can find an older value. Otherwise the value must be accepted again before it is returned to a
  * client.
  */
-import { copyTransient } from "../../base/bytes.ts";
 import type { Ballot } from "../../protocol/ballot.ts";
 import { isHigherBallot, isSameBallot, NO_BALLOT } from "../../protocol/ballot.ts";
 import type { Promised } from "./messages.ts";
@@ -32,12 +31,11 @@ export class PromiseSet {
     this.#voters = voters;
   }
 
-  /** Returns false if the acceptor's envelope cannot be decoded. */
+  /** Returns false if the acceptor's envelope cannot be decoded. It keeps a view of `value`. */
   add(from: NodeId, { accepted, value }: Promised): boolean {
     // Rule P7: if any value was chosen, the one with the highest ballot includes it.
     if (isHigherBallot(accepted, this.#highest)) {
-      // Copy the value, because it outlives the message, whose bytes are a view.
-      const envelope = decodeEnvelope(copyTransient(value));
+      const envelope = decodeEnvelope(value);
       if (envelope === undefined) return false;
       this.#envelope = envelope;
       this.#highest = accepted;

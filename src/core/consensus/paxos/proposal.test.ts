@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
-import type { PaxosRequest } from "./messages.ts";
+import { COUNTER_MAX } from "../../protocol/ballot.ts";
+import type { PaxosRequest, VoteRejected } from "./messages.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
-import { Acceptor } from "./acceptor.ts";
+import { Acceptor, rejection } from "./acceptor.ts";
 import type { VoterSets } from "./joint-quorum.ts";
 import type { ChangeFunction, RegisterOperation, RegisterOutcome } from "./operation.ts";
 import { Proposal } from "./proposal.ts";
@@ -46,8 +47,11 @@ class Harness {
     return proposal;
   }
 
-  /** Delivers pending requests to `reached`, drops the rest, and delivers the responses. */
-  deliver(target: Proposal, reached: readonly NodeId[] = ALL_ACCEPTORS): readonly string[] {
+  /** Delivers pending requests to `reached`, drops the rest, and gives `target` the responses. */
+  deliver(
+    target: Proposal | undefined,
+    reached: readonly NodeId[] = ALL_ACCEPTORS,
+  ): readonly string[] {
     const kinds = this.sent.map(({ request }) => request.kind);
     for (const { to, request } of this.sent.splice(0)) {
       if (!reached.includes(to)) continue;
@@ -55,7 +59,7 @@ class Harness {
       const decision = new Acceptor().handle(stored, request);
       if (decision.stored !== undefined) this.stored.set(to, decision.stored);
       const { response } = decision;
-      if (response === undefined) continue;
+      if (response === undefined || target === undefined) continue;
       if (response.kind === "promised") target.onPromised(this.now, to, response);
       else if (response.kind === "accepted") target.onAccepted(this.now, to, response);
       else target.onRejected(this.now, to, response);
@@ -216,4 +220,184 @@ test("proposal: responses from an earlier epoch do not count", () => {
   harness.deliver(proposal, [B]);
   assert.equal(harness.sent.length, 0);
   assert.deepEqual(harness.finish(proposal), changed(1));
+});
+
+test("proposal: a change that keeps a chosen value takes one round", () => {
+  const harness = new Harness();
+  const proposer = new Proposer(1);
+  harness.finish(harness.propose(proposer, { id: 1, change: to(1) }));
+  const change = harness.propose(proposer, { id: 2, change: from(7, 8) });
+  harness.deliver(change);
+  assert.deepEqual(change.outcome, unchanged(1));
+});
+
+test("proposal: a change that is reported as not applied cannot be found later", () => {
+  const harness = new Harness();
+  const proposer = new Proposer(1);
+  harness.finish(harness.propose(proposer, { id: 1, change: to(1) }));
+  // Only A accepts 2, and then the change from 2 to 3. B and C still agree on 1.
+  let change!: Proposal;
+  for (const id of [2, 3]) {
+    change = harness.propose(proposer, { id, change: from(id - 1, id) });
+    harness.deliver(change, [A, B]);
+    harness.deliver(change, [A]);
+  }
+  assert.deepEqual(harness.finish(change, [B, C]), unchanged(1));
+  assert.deepEqual(harness.finish(harness.propose(proposer), [A, B]), unchanged(1));
+});
+
+test("proposal: a change that is found chosen needs no further accept", () => {
+  const harness = new Harness();
+  const change = harness.propose(new Proposer(1), { id: 1, change: to(1) });
+  harness.deliver(change);
+  harness.deliver(undefined, [A, B]);
+  change.onDeadline(change.dueAt);
+  harness.deliver(change);
+  assert.deepEqual(change.outcome, changed(1));
+});
+
+for (const [laterChanges, outcome] of [
+  [7, changed(9)],
+  [8, { kind: "unknown" }],
+] as const) {
+  test(`proposal: a second attempt ends as ${outcome.kind} after ${laterChanges} later changes`, () => {
+    const harness = new Harness();
+    const [mine, other] = [new Proposer(1), new Proposer(2)];
+    const change = harness.propose(mine, { id: 1, change: to(2) });
+    harness.deliver(change);
+    harness.deliver(change, []);
+    harness.finish(harness.propose(other, { id: 2, change: to(1) }));
+    change.onDeadline(change.dueAt);
+    harness.deliver(change);
+    harness.deliver(change, [A]);
+    for (let id = 3; id < 3 + laterChanges; id++) {
+      harness.finish(harness.propose(other, { id, change: from(id - 1, id) }), [A, B]);
+    }
+    assert.deepEqual(harness.finish(change), outcome);
+  });
+}
+
+test("proposal: a first attempt may have been evicted although a second one was sent", () => {
+  const harness = new Harness();
+  const [mine, other] = [new Proposer(1), new Proposer(2)];
+  const change = harness.propose(mine, { id: 1, change: to(1) });
+  harness.deliver(change);
+  harness.deliver(change, [A]);
+  change.onDeadline(change.dueAt);
+  harness.deliver(change, [B, C]);
+  harness.deliver(change, []);
+  other.onSeen({ counter: 2, proposer: 1 });
+  for (let id = 2; id < 10; id++) {
+    harness.finish(harness.propose(other, { id, change: from(id - 1, id) }), [A, B]);
+  }
+  assert.deepEqual(harness.finish(change), { kind: "unknown" });
+});
+
+test("proposal: a promise with an unreadable value counts as a rejection", () => {
+  const harness = new Harness();
+  const ballot = { counter: 1, proposer: 0 };
+  for (const acceptor of [A, B]) {
+    harness.stored.set(acceptor, { promise: ballot, accepted: ballot, value: Uint8Array.of(9) });
+  }
+  const change = harness.propose(new Proposer(1), { id: 1, change: to(1) });
+  harness.deliver(change);
+  assert.deepEqual(harness.sent, []);
+  assert.ok(change.dueAt <= CONFIG.backoffMs);
+});
+
+test("proposal: a read of a disputed value waits briefly, and only while it may be chosen", () => {
+  const harness = new Harness();
+  const proposer = new Proposer(1);
+  const change = harness.propose(proposer, { id: 1, change: to(1) });
+  harness.deliver(change);
+  harness.deliver(change, [A]);
+  const waiting = harness.propose(proposer);
+  harness.deliver(waiting, [A, B]);
+  assert.deepEqual([harness.sent, waiting.dueAt], [[], CONFIG.roundTimeoutMs / 8]);
+  waiting.onDisconnected(0, C);
+  assert.deepEqual(harness.deliver(waiting, []), ["prepare"]);
+  // Of four acceptors, three would have to hold the value.
+  const hopeless = harness.propose(proposer, undefined, [ALL_ACCEPTORS]);
+  harness.deliver(hopeless, [A, B, C]);
+  assert.deepEqual(harness.deliver(hopeless, []), ["prepare"]);
+});
+
+test("proposal: the timeout doubles after a silent round, and the backoff after a rejected one", () => {
+  const harness = new Harness();
+  const change = harness.propose(new Proposer(1), { id: 1, change: to(1) });
+  const expire = (): number => {
+    harness.now = change.dueAt;
+    change.onDeadline(harness.now);
+    return change.dueAt - harness.now;
+  };
+  change.onDeadline(CONFIG.roundTimeoutMs - 1);
+  assert.equal(harness.sent.splice(0).length, 3);
+  assert.equal(expire(), 2 * CONFIG.roundTimeoutMs);
+  const random = new Random(1);
+  let late!: VoteRejected;
+  for (const backoffMs of [10, 20, 40, 40]) {
+    late = rejection(harness.sent.splice(0)[0]!.request, "behind");
+    for (const acceptor of [A, B, C]) change.onRejected(harness.now, acceptor, late);
+    change.onDisconnected(harness.now, C);
+    assert.equal(change.dueAt, harness.now + random.fraction() * backoffMs);
+    assert.equal(Math.round(expire()), 2 * CONFIG.roundTimeoutMs);
+  }
+  for (const acceptor of [A, B]) change.onRejected(harness.now, acceptor, late);
+  assert.deepEqual(harness.finish(change), changed(1));
+  assert.ok(harness.sent.length === 0 && harness.stored.get(A)!.promise.counter === 6);
+});
+
+test("proposal: a change in doubt is retried until its deadline while the acceptors are down", () => {
+  const harness = new Harness();
+  const change = harness.propose(new Proposer(1), { id: 1, change: to(1) });
+  harness.down.add(B).add(C);
+  harness.deliver(change);
+  assert.ok(change.dueAt <= CONFIG.backoffMs);
+  harness.down.clear();
+  assert.deepEqual(harness.finish(change), changed(1));
+});
+
+test("proposal: it fails if the ballots are exhausted, and ignores all input once it has ended", () => {
+  const harness = new Harness();
+  const proposer = new Proposer(1);
+  const done = harness.propose(proposer, { id: 1, change: to(1) });
+  harness.finish(done);
+  for (const acceptor of [A, B]) done.onDisconnected(0, acceptor);
+  done.onAcceptorSet(0, { epoch: 2, voters: [[A]] });
+  done.onDeadline(TIMEOUT_MS);
+  assert.deepEqual([done.outcome, done.dueAt, harness.sent], [changed(1), Infinity, []]);
+  proposer.onSeen({ counter: COUNTER_MAX, proposer: 2 });
+  assert.equal(harness.propose(proposer, { id: 2, change: to(2) }).outcome?.kind, "unavailable");
+});
+
+test("proposal: the proposer ID decides between accepted ballots with the same counter", () => {
+  const harness = new Harness();
+  for (const [id, promised, accepted] of [
+    [1, [A, B], [A]],
+    [2, [B, C], [B]],
+  ] as const) {
+    const change = harness.propose(new Proposer(id), { id, change: to(id) });
+    harness.deliver(change, promised);
+    harness.deliver(change, accepted);
+  }
+  assert.deepEqual(harness.finish(harness.propose(new Proposer(3)), [A, B]), unchanged(2));
+  assert.deepEqual(harness.finish(harness.propose(new Proposer(4)), [A, C]), unchanged(2));
+});
+
+test("proposal: a late response to its read is no promise", () => {
+  const harness = new Harness();
+  const read = harness.propose(new Proposer(1));
+  const late = harness.sent.splice(0);
+  read.onDeadline(read.dueAt);
+  harness.sent.splice(0, Infinity, ...late);
+  harness.deliver(read);
+  assert.equal(read.outcome, undefined);
+});
+
+test("proposal: a change that was sent in an earlier epoch stays in doubt", () => {
+  const harness = new Harness();
+  const change = harness.propose(new Proposer(1), { id: 1, change: to(1) });
+  harness.deliver(change);
+  change.onAcceptorSet(harness.now, { epoch: 2, voters: [[A, B, D]] });
+  assert.deepEqual(harness.finish(change, []), { kind: "unknown" });
 });

@@ -205,16 +205,14 @@ export class Proposal {
     // Rule P20: another proposer may have completed an earlier attempt of this operation.
     const isApplied =
       operation !== undefined && findOperation(envelope, operation.id) !== undefined;
-    if (!isApplied && this.#since !== undefined && envelope.evictedCounter >= this.#since) {
-      return this.#fail();
-    }
+    if (!isApplied && envelope.evictedCounter >= (this.#since ?? NEVER)) return this.#fail();
     const isReadOnly = operation === undefined || isApplied;
     const changed = isReadOnly ? "keep" : operation.change(value);
     if (changed === "keep") {
       const outcome = { kind: isApplied ? "changed" : "kept", value } as const;
       // Rule P8: a value that only a minority holds is accepted again. After an earlier attempt, so
       // is a chosen one, because a later round could otherwise find that attempt and apply it.
-      if (isChosen && (isReadOnly || this.#since === undefined)) return this.#finish(outcome);
+      if (isChosen && (isApplied || this.#since === undefined)) return this.#finish(outcome);
       return this.#accept(now, ballot, envelope, outcome);
     }
     const { counter } = ballot;
@@ -264,9 +262,12 @@ export class Proposal {
   }
 
   #finish(outcome: RegisterOutcome): void {
-    const isAgreed = outcome.kind === "changed" || outcome.kind === "kept";
     assert(this.#phase !== "done", "a proposal ends only once");
-    assert(!isAgreed || this.#round.isMet, "the outcome {} needs a quorum", outcome.kind);
+    assert(
+      !("value" in outcome) || this.#round.isMet,
+      "the outcome {} needs a quorum",
+      outcome.kind,
+    );
     this.#phase = "done";
     this.#outcome = outcome;
   }

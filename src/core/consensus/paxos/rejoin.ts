@@ -22,8 +22,8 @@ export function copiesNeeded(acceptors: number): number {
 
 /** Merges the other acceptors' copies into this acceptor's own state. */
 export function joinCopies(own: AcceptorState, copies: Iterable<AcceptorState>): AcceptorState {
-  // Rule P14: the highest promise and the latest value include all that this acceptor has lost.
   return [...copies].reduce((left, right) => {
+    // Rule P14: the highest promise and the latest value include all that this acceptor has lost.
     const latest = isHigherBallot(left.accepted, right.accepted) ? left : right;
     return { ...latest, promise: higherBallot(left.promise, right.promise) };
   }, own);

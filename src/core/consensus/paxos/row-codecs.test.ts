@@ -43,6 +43,18 @@ test("envelope: round-trips, and a prefix decodes only if it is a valid envelope
   }
 });
 
+test("envelope: a counter or a history beyond its limit is malformed", () => {
+  const envelope = { value: undefined, operations: [], evictedCounter: 0 };
+  const counter = COUNTER_MAX + 1;
+  for (const wrong of [{ evictedCounter: counter }, { operations: [{ id: 1, counter }] }]) {
+    assert.equal(decodeEnvelope(encodeEnvelope({ ...envelope, ...wrong })), undefined);
+  }
+  const full = encodeEnvelope({ ...envelope, operations });
+  const ninth = encodeEnvelope({ ...envelope, operations: [{ id: 1, counter: 1 }] }).subarray(4);
+  const long = Uint8Array.of(...full.with(3, OPERATION_HISTORY_MAX + 1), ...ninth);
+  assert.equal(decodeEnvelope(long), undefined);
+});
+
 test("envelope: keeps the last eight operations and the counter of the last evicted one", () => {
   let envelope: RegisterEnvelope = { value: undefined, operations: [], evictedCounter: 3 };
   for (let at = 1; at <= 20; at++) {
