@@ -33,6 +33,7 @@ export const SCHEDULES: Readonly<Record<string, ClusterSchedule>> = {
   kill: { isPlanned: false, rounds: 5, spares: 0, run: kill },
   pause: { isPlanned: false, rounds: 5, spares: 0, run: pause },
   partition: { isPlanned: false, rounds: 5, spares: 0, run: partition },
+  mixed: { isPlanned: false, rounds: 5, spares: 0, run: mixed },
 };
 
 /** Some faults end before the other nodes have detected them, and others long after that. */
@@ -40,10 +41,7 @@ const FAULT_MS = { min: 1_000, max: 7_000 };
 
 /** Follows docs/how-to/rolling-restart.md, without any further wait between the steps. */
 async function rollingRestart(env: ScheduleEnv): Promise<void> {
-  for (const node of env.members) {
-    await stopWhenSafe(env, node);
-    await start(env, node);
-  }
+  for (const node of env.members) await restart(env, node);
 }
 
 /** A node is ready only after its refill, so the next round does not overlap with that. */
@@ -101,6 +99,20 @@ async function partition(env: ScheduleEnv, round: number): Promise<void> {
   await sleep(randomInt(FAULT_MS.min, FAULT_MS.max));
   step(`reconnect ${names(nodes)}`);
   cutLinks(cluster, () => false);
+}
+
+/** Kills, pauses and restarts the same nodes, so that the rounds bring each fault to each node. */
+async function mixed(env: ScheduleEnv, round: number): Promise<void> {
+  for (const fault of [kill, pause]) {
+    await fault(env, round);
+    await env.progress(env.members);
+  }
+  for (const node of minority(env, round)) await restart(env, node);
+}
+
+async function restart(env: ScheduleEnv, node: number): Promise<void> {
+  await stopWhenSafe(env, node);
+  await start(env, node);
 }
 
 async function stopWhenSafe(

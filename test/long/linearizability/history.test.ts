@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { goProgram } from "../../support/programs.ts";
-import { checkWithPorcupine, type RecordedCall } from "../../long/linearizability/history.ts";
+import { checkWithPorcupine, type RecordedCall } from "./history.ts";
 
 /** Each call is `operation:argument:reply:outcome`, and ends before the next one starts. */
 const VERDICTS = {
