@@ -300,6 +300,12 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
   /** The new connection may replace one whose messages are lost. */
   onConnected(now: Instant, peer: NodeId): void {
     this.onPeerLost(now, peer);
+    const layout = this.#env.layout();
+    for (const [partition, leader] of this.#leaders) {
+      // Rule L26: Such a peer votes without recovery. It may have lost a disk on which it was an
+      // owner in a later epoch, and must not complete a quorum with votes from before that epoch.
+      if (layout.isHolder(peer, partition) && !layout.isOwner(peer, partition)) leader.resign(now);
+    }
     this.recovery.schedule(now);
   }
 

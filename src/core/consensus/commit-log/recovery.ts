@@ -16,7 +16,7 @@
  *
  * A new owner leads the log once while old and new owners vote together. The tail is then on a
  * majority of the new owners. Until it is an owner it votes without recovery, because every quorum
- * also has a majority of the old owners.
+ * also has a majority of the old owners, whose votes are later than its last connection.
  */
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -354,9 +354,9 @@ export class LogRecovery implements DeadlineTarget {
   }
 
   /**
-   * There is nothing to move if half of the old owners have no tail in this epoch, because every
-   * later entry needs the new owners too. Owners that may have lost theirs count only as long as
-   * none of them knows of any log, so that they do not block a cluster that has no use for logs.
+   * There is nothing to move if half of the old owners report no promise in this epoch, because
+   * every later term needs the new owners too. Owners that may have lost theirs count only as long
+   * as none of them knows of any log, so that they do not block a cluster that has no use for logs.
    */
   #advanceMove(now: Instant, partition: number, shouldAsk: boolean): void {
     const { layout, self, store } = this.#env;
@@ -372,10 +372,14 @@ export class LogRecovery implements DeadlineTarget {
     };
     const own = this.stateOf(survey.request);
     if (owners.includes(self)) survey.states.set(self, own);
-    if (survey.tail !== undefined || own.tail !== undefined || store.log(partition).isDamaged) {
+    const states = [...survey.states.values()];
+    // Rule L33: A promise counts even without a tail. Its leader may have won, and stored a tail
+    // that no other log has. That tail would outrank the entries of any lower ballot that the new
+    // owners elected without it.
+    const isUsed = [own, ...states].some(({ promised }) => promised.counter > 0);
+    if (isUsed || store.log(partition).isDamaged) {
       return this.#owner.lead(now, partition, now + POLL_MS, finish);
     }
-    const states = [...survey.states.values()];
     const hasLogs = states.some((state) => state.hasLogs);
     const counted = states.filter(({ isIntact }) => isIntact || !hasLogs);
     if (2 * counted.length >= owners.length) finish(now);
