@@ -80,7 +80,7 @@ export interface CommitLogsDeps {
 }
 
 interface OpenEnvelope {
-  /** The GC epoch in which the messages were produced. A later one could hide their age. */
+  /** The GC epoch in which the messages were produced. */
   readonly gcEpoch: number;
   readonly messages: LogMessage[];
   bytes: number;
@@ -135,6 +135,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
         if (this.termOf(partition) === undefined) this.awaitTerm(now, partition, until, done);
         else done(now);
       },
+      resign: (now, partition) => this.#leaders.get(partition)?.resign(now),
       onReset: (partition) => effects.emit({ kind: "log-reset", partition }),
       onRestored: (now, partition) => this.#watch(now, partition),
     });
@@ -201,6 +202,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
 
   /** Whether this node's log has a delta of the row. */
   holds(partition: number, key: Key): boolean {
+    // Rule L34: A later leader merges the delta again, and only the tombstone can then absorb it.
     return this.#unsettled.has(partition) && this.#env.acceptor.holds(partition, key);
   }
 
@@ -332,6 +334,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     if (this.#unsettled.size > 0) deadlines.set(this.#deadline, now + ABANDONED_MS.check);
   }
 
+  /** A holder that is no owner needs no recovery, because a quorum also has most of the owners. */
   #canVote(partition: number): boolean {
     const { owners, all } = this.#env.layout().holders(partition);
     const { self } = this.#env;
@@ -347,6 +350,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
 
   #onLogged(now: Instant, partition: number, rows: readonly RowDelta[]): void {
     if (rows.length === 0) return;
+    // Rule L34: A collection that is under way may have asked `holds` before this entry arrived.
     for (const { key } of rows) this.#deps.onLogged(partition, key);
     this.#unsettled.add(partition);
     if (!this.#deadline.isSet) this.#env.deadlines.set(this.#deadline, now + ABANDONED_MS.check);
@@ -362,6 +366,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       case "log-prepare":
       case "log-accept":
       case "log-confirm": {
+        // Rule L31: The quorums of a leader in another epoch need not overlap the current ones.
         const reason = message.epoch === epoch ? this.#vote(now, from, message) : "other-epoch";
         if (reason === undefined) return;
         const { promised } = this.#env.store.log(partition);
@@ -376,6 +381,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
         });
       }
       case "log-state-request":
+        // Rule L33: A node that is still in an earlier epoch could vote there after its response.
         if (message.epoch === epoch) this.#send(from, this.recovery.stateOf(message));
         return;
       case "log-state-response":
@@ -391,6 +397,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
 
   #vote(now: Instant, from: NodeId, request: AcceptorRequest): LogRejection | undefined {
     const { partition, ballot } = request;
+    // Rule L26: This log may lack a promise or an entry on which a quorum rests.
     if (!this.#canVote(partition)) return "not-voting";
     if (request.kind === "log-prepare" && request.isOptional) {
       // Its sender may only be cut off from the leader.
@@ -401,6 +408,9 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     // this log. It must therefore end before the log votes for a higher ballot.
     this.#leaders.get(partition)?.onPromised(now, ballot);
     return this.#env.acceptor.handle(now, request, (_, response) => {
+      // Rule L30: The node may have lost a row while this vote waited for the disk. The leader
+      // would count its rows again.
+      if (!this.#canVote(partition)) return;
       if (response.kind === "log-accepted" || response.kind === "log-confirmed") {
         response.root = this.#env.rootOf(partition);
       }
@@ -416,6 +426,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
         ("spans" in message ? 24 * message.spans.length + (message.reply?.outcome.length ?? 0) : 0);
     const gcEpoch = this.#env.gcEpoch();
     const open = this.#outbox.get(to);
+    // Rule L35: The receiver judges the age of all messages by the GC epoch of their envelope.
     if (open?.gcEpoch === gcEpoch && open.bytes + bytes <= ENVELOPE_BYTES_MAX) {
       open.messages.push(message);
       open.bytes += bytes;

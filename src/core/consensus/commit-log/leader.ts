@@ -112,6 +112,7 @@ export class Leader implements TermOwner, DeadlineTarget {
     }
     if (election === undefined) return this.#term!.onResponse(now, from, response);
     if (response.kind !== "log-promised") return;
+    const hadOwners = election.voters.hasOwnerQuorum(election.promised);
     election.promised |= election.voters.bitOf(from);
     // Rule L9: The latest tail of a quorum has every entry that can be chosen under a lower ballot.
     if (laterTail(election.tail, response.tail) !== election.tail) {
@@ -120,6 +121,9 @@ export class Leader implements TermOwner, DeadlineTarget {
     // Rule L7: A quorum of promises includes an acceptor of every chosen entry, and leaves no
     // quorum for a lower ballot.
     if (election.voters.isQuorum(election.promised)) this.#startTerm(now, election);
+    else if (!hadOwners && election.voters.hasOwnerQuorum(election.promised)) {
+      this.#sendPrepare(now, election);
+    }
   }
 
   /** Handles a ballot that some acceptor has promised. A higher one ends this node's attempt. */
@@ -143,11 +147,12 @@ export class Leader implements TermOwner, DeadlineTarget {
     if (voters?.epoch === this.#env.layout().epochOf(this.partition)) return;
     // A new epoch is no sign of a contender.
     this.#failedAt = Number.NEGATIVE_INFINITY;
+    // Rule L31: The votes so far were counted among the holders of the earlier epoch.
     this.resign(now);
   }
 
-  /** An election from an old GC epoch may hold deltas whose tombstones are collected. */
   abortBefore(now: Instant, gcEpoch: number): void {
+    // Rule L35: The election may hold a tail whose deltas are in no log any more.
     if (this.#election !== undefined && this.#election.gcEpoch < gcEpoch) this.resign(now);
   }
 
@@ -195,10 +200,13 @@ export class Leader implements TermOwner, DeadlineTarget {
     const env = this.#env;
     const { partition } = this;
     assert(!this.#term && !this.#election, "log {} would have two ballots of this node", partition);
+    // Rule L26: A leader counts its own promise, log and rows in every quorum.
     if (!env.canVote(partition)) return env.deadlines.set(this.#deadline, now + BACKOFF_MS.min);
     const voters = new Voters(env.layout(), partition);
     const { counter } = higherBallot(this.#highestSeen, env.store.log(partition).promised);
     const ballot = { counter: counter + 1, proposer: env.proposer };
+    // Rule L6: The log forgets this ballot if the partition moves away, and it may move back.
+    this.#highestSeen = ballot;
     const isOptional = this.#waiters.every(({ resume }) => resume === undefined);
     const { epoch } = voters;
     const request = { kind: "log-prepare", partition, ballot, epoch, isOptional } as const;
@@ -215,7 +223,12 @@ export class Leader implements TermOwner, DeadlineTarget {
 
   #sendPrepare(now: Instant, { request, voters, promised }: Election): void {
     const env = this.#env;
-    for (const [at, node] of voters.nodes.entries()) {
+    // Rule L40: The other holders vote without recovery. One that loses its disk after this promise
+    // must find the ballot at the owners, or it could later help to elect a lower one.
+    const asked = voters.hasOwnerQuorum(promised)
+      ? voters.nodes
+      : env.layout().holders(this.partition).owners;
+    for (const [at, node] of asked.entries()) {
       const isMissing = node !== env.self && (promised & (1 << at)) === 0;
       if (isMissing && env.isUp(node)) env.send(node, request);
     }

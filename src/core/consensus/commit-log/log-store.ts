@@ -98,6 +98,7 @@ export class LogStore {
     if (typeof row !== "object") return;
     const reader = new ByteReader(row);
     const isOwn = sameIdentity({ high: reader.i32(), low: reader.i32() }, actor);
+    // Rule L26: The row of another actor comes from a backup or a copy, which lacks later votes.
     if (isOwn && reader.remaining === this.#intact.length) {
       this.#intact.set(reader.raw(reader.remaining));
     }
@@ -163,6 +164,7 @@ export class LogStore {
   restore(partition: number, promised: Ballot, tail: LogTail | undefined): boolean {
     this.#assertNotPreempted(partition, promised);
     assert(laterTail(tail, this.log(partition).tail) === tail, "log {} would go back", partition);
+    assert(!isHigherBallot(tail?.ballot ?? NO_BALLOT, promised), "a tail is above its promise");
     const writes = [promiseWrite(this.log(partition), promised)];
     const isStored =
       tail === undefined
@@ -170,7 +172,7 @@ export class LogStore {
         : this.#storeTail(partition, tail, true, writes);
     if (!isStored) return false;
     const log = this.log(partition);
-    log.promised = higherBallot(log.promised, promised);
+    log.promised = promised;
     log.isDamaged = false;
     return true;
   }
@@ -195,6 +197,7 @@ export class LogStore {
     writes: RowWrite[],
     done?: Done,
   ): boolean {
+    assert(ballot.counter > 0 && sequence > 0, "log {} gets a tail of no leader", partition);
     const log = this.log(partition);
     const copy = (at: number, source: LogEntry): LogEntry => {
       const { row, stored } = encodeEntry(ballot, at, source);
@@ -246,6 +249,7 @@ export function readLog(partition: number, get: (key: Key) => RowRead): Partitio
     if (row === undefined) return undefined;
     const reader = row === DAMAGED ? undefined : new ByteReader(Uint8Array.from(row));
     const value = reader && decode(reader);
+    // Rule L26: The unreadable row may have been a vote.
     log.isDamaged ||= reader?.finished !== true;
     return reader?.finished ? value : undefined;
   };

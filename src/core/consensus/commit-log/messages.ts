@@ -161,7 +161,7 @@ export interface LogStateResponse {
   readonly id: number;
   /** Whether the sender remembers all its votes on the partition. */
   readonly isIntact: boolean;
-  /** Whether the sender has the log of any partition. */
+  /** Whether the sender has the log of any partition, or has heard of one. */
   readonly hasLogs: boolean;
   /** Whether the sender loses its logs at every restart. */
   readonly isVolatile: boolean;

@@ -16,8 +16,10 @@
  *
  * A new owner leads the log once while old and new owners vote together. The tail is then on a
  * majority of the new owners. Until it is an owner it votes without recovery, because every quorum
- * also has a majority of the old owners, whose votes are later than its last connection.
+ * also has a majority of the old owners. Those have promised each ballot before it, and their votes
+ * are later than its last connection.
  */
+import { assert } from "../../base/assert.ts";
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -57,6 +59,8 @@ export interface RefillResult {
 export interface RecoveryOwner {
   /** Calls `done` once this node leads the log in the partition's current epoch. */
   lead(now: Instant, partition: number, until: Instant, done: (now: Instant) => void): void;
+  /** Ends this node's election or term. */
+  resign(now: Instant, partition: number): void;
   onReset(partition: number): void;
   onRestored(now: Instant, partition: number): void;
 }
@@ -119,6 +123,7 @@ export class LogRecovery implements DeadlineTarget {
   /** Whether this node remembers all its votes on the partition. A sole owner has no recovery. */
   isIntact(partition: number): boolean {
     const { store, layout, self } = this.#env;
+    // Rule L26: A new disk has no mark, and a damaged log may have lost a vote since it was marked.
     if (store.isIntact(partition) && !store.log(partition).isDamaged) return true;
     const owners = layout().owners(partition);
     return owners.length === 1 && owners[0] === self;
@@ -169,6 +174,7 @@ export class LogRecovery implements DeadlineTarget {
   onRefilled(now: Instant, partitions: readonly number[], result: RefillResult): void {
     const { without, isNewCluster, hasLogs } = result;
     this.#peersHaveLogs ||= hasLogs;
+    // Rule L28: A replica that was skipped may have the only other copy of a chosen entry.
     if (isNewCluster || without.every((node) => this.#isRemoved(node))) {
       if (!hasLogs && !this.#env.store.hasLogs) return this.#env.store.markIntact(partitions);
       const skipped = isNewCluster ? without : [];
@@ -187,8 +193,10 @@ export class LogRecovery implements DeadlineTarget {
     const { store, layout, self, send } = this.#env;
     const { tail, promised } = store.log(partition);
     if (tail === undefined || this.#refill.isRefilling(partition)) return;
+    // Rule L30: Each acceptance of this node has stated that its rows have the previous entry.
     store.markLost(partition);
     this.#refilled.delete(partition);
+    this.#owner.resign(now, partition);
     this.#refill.refillAgain(now, partition);
     // The refill may skip a replica. An idle leader would then count these rows in its next read.
     const vote = { partition, ballot: promised, epoch: layout().epochOf(partition), promised };
@@ -199,6 +207,8 @@ export class LogRecovery implements DeadlineTarget {
 
   /** Calls `done` once the new owners of a moving partition have its log, in this epoch. */
   move(now: Instant, partition: number, done: (now: Instant) => void): void {
+    const { layout, self } = this.#env;
+    assert(layout().isHolder(self, partition), "log {} would move to no holder", partition);
     const survey = this.#newSurvey(partition);
     this.#moves.set(partition, { survey, done });
     this.#advanceMove(now, partition, true);
@@ -208,7 +218,7 @@ export class LogRecovery implements DeadlineTarget {
   stateOf({ partition, id }: LogStateRequest): LogStateResponse {
     const { store, isVolatile } = this.#env;
     const { promised, tail } = store.log(partition);
-    const known = { isIntact: this.isIntact(partition), hasLogs: store.hasLogs, promised, tail };
+    const known = { isIntact: this.isIntact(partition), hasLogs: this.usesLogs, promised, tail };
     return { kind: "log-state-response", partition, id, isVolatile, ...known };
   }
 
@@ -224,9 +234,9 @@ export class LogRecovery implements DeadlineTarget {
     else this.#advanceMove(now, partition, false);
   }
 
-  /** A survey from an old GC epoch may hold deltas whose tombstones are collected. */
   abortBefore(gcEpoch: number): void {
     for (const [partition, survey] of this.#surveys) {
+      // Rule L35: The survey may hold a tail whose deltas are in no log any more.
       if (survey.gcEpoch < gcEpoch) this.#surveys.delete(partition);
     }
   }
@@ -316,7 +326,8 @@ export class LogRecovery implements DeadlineTarget {
     const { store, layout, acceptor, self, isVolatile } = this.#env;
     const { states, request } = survey;
     const { partition } = request;
-    if (this.#isOutdated(survey) || this.#refill.mayBeBehind()) return;
+    if (this.#isOutdated(survey) || this.isIntact(partition) || this.#refill.mayBeBehind()) return;
+    // Rule L27: Any holder may be a leader that still counts a vote of the lost disk.
     if (!this.#awaited(partition).every((node) => states.has(node))) return;
     const log = store.log(partition);
     const tail = laterTail(log.tail, survey.tail);
@@ -326,6 +337,7 @@ export class LogRecovery implements DeadlineTarget {
       node !== self && !states.has(node) && this.#isRemoved(node);
     const isMajorityLost = 2 * lost.length > owners.length;
     if (tail !== undefined) {
+      // Rule L28: The entries before the tail are only in the rows.
       if (!store.isIntact(partition) && !this.#refilled.has(partition)) {
         this.#surveys.delete(partition);
         return this.#refill.refillAgain(now, partition);
@@ -338,15 +350,18 @@ export class LogRecovery implements DeadlineTarget {
       const isAccepted =
         this.#forced.has(partition) ||
         layout().change?.lost.some((id) => lost.includes(id)) === true;
+      // Rule L29: A quorum of the lost logs may have chosen entries that no other log has.
       survey.needsForce = isMajorityLost && mayFindDisk && !isAccepted;
       if (survey.needsForce) return;
       if (!acceptor.mergePrevious(partition, tail.previous, true)) return;
     }
     let { promised } = log;
+    // Rule L27: The lost disk may have promised any of these ballots.
     for (const state of states.values()) promised = higherBallot(promised, state.promised);
     const isEmpty = promised.counter === 0 && !log.isDamaged;
     if (!isEmpty && !store.restore(partition, promised, tail)) return;
     store.markIntact([partition]);
+    assert(this.isIntact(partition), "log {} has no vote after its recovery", partition);
     for (const set of [this.#surveys, this.#refilled, this.#forced]) set.delete(partition);
     const mayMissVotes = isMajorityLost || layout().holders(partition).all.some(isAbandoned);
     if (tail !== undefined && mayMissVotes) this.#owner.onReset(partition);
@@ -354,9 +369,10 @@ export class LogRecovery implements DeadlineTarget {
   }
 
   /**
-   * There is nothing to move if half of the old owners report no promise in this epoch, because
-   * every later term needs the new owners too. Owners that may have lost theirs count only as long
-   * as none of them knows of any log, so that they do not block a cluster that has no use for logs.
+   * There is nothing to move if half of the old owners have no promise in this epoch. No election
+   * has then been won, and every later one needs the new owners too. Once any log is known,
+   * owners that may have lost their promise do not count, and after the loss of a majority all
+   * survivors must. Until then, neither may block a cluster that has no use for logs.
    */
   #advanceMove(now: Instant, partition: number, shouldAsk: boolean): void {
     const { layout, self, store } = this.#env;
@@ -370,19 +386,16 @@ export class LogRecovery implements DeadlineTarget {
       if (!owners.includes(self)) store.markIntact([partition]);
       move.done(at);
     };
-    const own = this.stateOf(survey.request);
-    if (owners.includes(self)) survey.states.set(self, own);
+    if (owners.includes(self)) survey.states.set(self, this.stateOf(survey.request));
     const states = [...survey.states.values()];
-    // Rule L33: A promise counts even without a tail. Its leader may have won, and stored a tail
-    // that no other log has. That tail would outrank the entries of any lower ballot that the new
-    // owners elected without it.
-    const isUsed = [own, ...states].some(({ promised }) => promised.counter > 0);
-    if (isUsed || store.log(partition).isDamaged) {
+    // Rule L33: A promise without a tail counts too. Its leader may have won, and have stored its
+    // first entry on a minority. That tail would later replace the entries of a lower ballot.
+    if (states.some(({ promised }) => promised.counter > 0)) {
       return this.#owner.lead(now, partition, now + POLL_MS, finish);
     }
-    const hasLogs = states.some((state) => state.hasLogs);
-    const counted = states.filter(({ isIntact }) => isIntact || !hasLogs);
-    if (2 * counted.length >= owners.length) finish(now);
+    const counted = states.filter(({ isIntact }) => isIntact || !this.usesLogs);
+    const needsAll = layout().hasShrunk(partition) && this.usesLogs;
+    if (counted.length >= (needsAll ? owners.length : owners.length / 2)) finish(now);
     else if (shouldAsk) this.#ask(survey, owners);
   }
 }

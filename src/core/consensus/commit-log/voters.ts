@@ -2,6 +2,7 @@
  * The holders of a partition in one epoch, and their quorums. While the partition moves, a quorum
  * is a majority of both the old and the new owners. In a bitmask, bit i stands for holder i.
  */
+import { assert } from "../../base/assert.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 
@@ -9,18 +10,17 @@ export class Voters {
   readonly epoch: number;
   /** The owners, followed by the other holders. */
   readonly nodes: readonly NodeId[];
-  /**
-   * The number of owners in a quorum. After most owners were declared lost, a commit may have
-   * reached only one of the survivors, so all of them are needed.
-   */
+  /** The number of owners in a quorum. After most were declared lost, it is all survivors. */
   readonly ownersNeeded: number;
   readonly #owners: number;
   readonly #coOwners: number;
 
   constructor(layout: Layout, partition: number) {
     const { owners, coOwners, all } = layout.holders(partition);
+    assert(all.length < 32, "the holders of partition {} do not fit into a bitmask", partition);
     this.epoch = layout.epochOf(partition);
     this.nodes = all;
+    // Rule L32: A majority of the survivors could miss the one that has a chosen entry.
     this.ownersNeeded = layout.hasShrunk(partition) ? owners.length : (owners.length >> 1) + 1;
     this.#owners = this.maskOf((node) => owners.includes(node));
     this.#coOwners = this.maskOf((node) => coOwners.includes(node));
@@ -38,8 +38,13 @@ export class Voters {
     return mask;
   }
 
+  hasOwnerQuorum(mask: number): boolean {
+    return countOf(mask & this.#owners) >= this.ownersNeeded;
+  }
+
   isQuorum(mask: number): boolean {
-    if (countOf(mask & this.#owners) < this.ownersNeeded) return false;
+    if (!this.hasOwnerQuorum(mask)) return false;
+    // Rule L32: In the epoch before or after this one, the co-owners alone form the quorums.
     return this.#coOwners === 0 || 2 * countOf(mask & this.#coOwners) > countOf(this.#coOwners);
   }
 }
