@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DRAINING, TRANSFERRING } from "#src/core/model/ring/changes/layout-change.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
+import { KEY, logCluster } from "../../support/scenarios/log-cluster.ts";
 import {
   idsOf,
   matches,
@@ -237,6 +238,29 @@ test("rule L27: a node that has a log recovers it although the refill has found 
   assert.ok(!b.hasVote);
 });
 
+test("rule L28: a new disk does not vote until the only other copy of a write is back", () => {
+  const { sim, first, second, third, put, get, check } = logCluster({
+    rebalance: { downTimeoutMs: 2_000 },
+    config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },
+  });
+  assert.equal(put(first, "1"), "ok");
+  sim.node(first).crash();
+  assert.equal(put(second, "2"), "ok");
+  sim.runFor(1_000);
+  for (const node of [second, third]) sim.node(node).crash();
+  sim.node(first).restart();
+  sim.node(second).restart("lost");
+  sim.runFor(10_000);
+  assert.equal(sim.node(second).refillReport?.remaining, 0, "the refill has skipped a replica");
+  assert.equal(get(first), undefined);
+
+  sim.node(third).restart();
+  assert.ok(sim.runUntil(() => sim.node(second).hasAcceptorState, { within: 10_000 }));
+  sim.node(third).crash();
+  assert.deepEqual(get(first), ["2"]);
+  check();
+});
+
 test("rule L28: recovery repeats a refill that has skipped a replica", () => {
   const cluster = written();
   const b = cluster.node("b");
@@ -362,6 +386,26 @@ test("rule L27: recovery asks a holder that was declared lost, as long as that i
   assert.ok(!b.hasVote);
   state.release();
   assert.ok(b.hasVote && !b.reports.includes(RESET));
+});
+
+test("rule L30: a damaged row that is repaired from a lagging replica does not count", () => {
+  const { sim, client, first, second, third, put, get, check } = logCluster({
+    config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },
+  });
+  assert.equal(put(first, "1"), "ok");
+  sim.runFor(1_000);
+  sim.node(first).crash();
+  assert.equal(put(second, "2"), "ok");
+  sim.runFor(1_000);
+  assert.ok(sim.node(second).damage(client.keyOf(KEY)));
+  for (const node of [second, third]) sim.node(node).crash();
+  for (const node of [first, second]) sim.node(node).restart();
+  assert.ok(sim.runUntil(() => !sim.node(second).isDamaged(client.keyOf(KEY)), { within: 60_000 }));
+  assert.equal(get(first), undefined);
+  sim.node(third).restart();
+  sim.runFor(5_000);
+  assert.deepEqual(get(first), ["2"]);
+  check();
 });
 
 test("rule L30: a node that loses a row has no vote until it is refilled, even after a restart", () => {

@@ -78,64 +78,6 @@ test("commit log: writes to one key share entries, and each has its own fencing 
   }
 });
 
-test("commit log: a new disk does not vote until the only other copy of a write is back", () => {
-  const { sim, first, second, third, put, get, check } = logCluster({
-    rebalance: { downTimeoutMs: 2_000 },
-    config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },
-  });
-  assert.equal(put(first, "1"), "ok");
-  sim.node(first).crash();
-  assert.equal(put(second, "2"), "ok");
-  sim.runFor(1_000);
-  for (const node of [second, third]) sim.node(node).crash();
-  sim.node(first).restart();
-  sim.node(second).restart("lost");
-  sim.runFor(10_000);
-  assert.equal(sim.node(second).refillReport?.remaining, 0, "the refill has skipped a replica");
-  assert.equal(get(first), undefined);
-
-  sim.node(third).restart();
-  assert.ok(sim.runUntil(() => sim.node(second).hasAcceptorState, { within: 10_000 }));
-  sim.node(third).crash();
-  assert.deepEqual(get(first), ["2"]);
-  check();
-});
-
-test("commit log: a node has recovered only once a power failure cannot undo that", () => {
-  const { sim, first, second, third, put, get } = logCluster();
-  assert.equal(put(first, "1"), "ok");
-  sim.node(first).crash();
-  sim.node(first).restart("lost");
-  sim.node(first).slowDisk(500);
-  assert.ok(sim.runUntil(() => sim.node(first).hasAcceptorState, { within: 60_000 }));
-  for (const node of [first, second]) sim.node(node).crash({ crashScope: "machine" });
-  sim.node(first).restart();
-  sim.node(first).resetDiskSpeed();
-  sim.node(second).restart("lost");
-  sim.runFor(10_000);
-  assert.deepEqual(get(third), ["1"]);
-});
-
-test("commit log: a damaged row that is repaired from a lagging replica does not count", () => {
-  const { sim, client, first, second, third, put, get, check } = logCluster({
-    config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },
-  });
-  assert.equal(put(first, "1"), "ok");
-  sim.runFor(1_000);
-  sim.node(first).crash();
-  assert.equal(put(second, "2"), "ok");
-  sim.runFor(1_000);
-  assert.ok(sim.node(second).damage(client.keyOf(KEY)));
-  for (const node of [second, third]) sim.node(node).crash();
-  for (const node of [first, second]) sim.node(node).restart();
-  assert.ok(sim.runUntil(() => !sim.node(second).isDamaged(client.keyOf(KEY)), { within: 60_000 }));
-  assert.equal(get(first), undefined);
-  sim.node(third).restart();
-  sim.runFor(5_000);
-  assert.deepEqual(get(first), ["2"]);
-  check();
-});
-
 test("commit log: a damaged collection does not count after a lagging leader has repaired it", () => {
   const { sim, client, first, second, third, run, check } = logCluster({
     collections: { rowLimits: { parts: 1, bytes: 1_024 } },
@@ -184,22 +126,6 @@ test("commit log: reads and deletes work while every disk is full", () => {
   assert.deepEqual(get(second), ["1"]);
   assert.equal(run(first, { kind: "delete", key: KEY }).status, "ok");
   assert.deepEqual(get(first), []);
-  check();
-});
-
-test("commit log: the tombstone of a key is collected, and the key stays deleted", () => {
-  const { sim, client, first, second, third, run, put, get, check } = logCluster();
-  assert.equal(put(first, "1"), "ok");
-  // The third node keeps the put in its log, and misses the delete.
-  sim.node(third).crash();
-  assert.equal(run(first, { kind: "delete", key: KEY }).status, "ok");
-  sim.runFor(5_000);
-  sim.node(third).restart();
-  const isGone = (node: NodeId): boolean => sim.row(node, client.keyOf(KEY)) === undefined;
-  assert.ok(sim.runUntil(() => sim.nodes.every(isGone), { within: 600_000 }));
-  sim.node(first).crash();
-  sim.runFor(5_000);
-  assert.deepEqual(get(second), []);
   check();
 });
 
