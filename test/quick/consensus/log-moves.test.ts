@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { DRAINING, TRANSFERRING } from "#src/core/model/ring/changes/layout-change.ts";
 import { isHigherBallot, NO_BALLOT } from "#src/core/protocol/ballot.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
-import { matches, PARTITION, SteppedLogs } from "../../support/scenarios/stepped-logs.ts";
+import { BUCKET, matches, PARTITION, SteppedLogs } from "../../support/scenarios/stepped-logs.ts";
 
 /** Node d replaces node c. */
 const MOVING = { from: "abc", to: "abd", stage: TRANSFERRING } as const;
@@ -46,6 +46,8 @@ test("rule L31: an acceptor votes neither in an earlier epoch nor in a later one
   a.logs.termOf(PARTITION)!.confirm(Infinity, () => (isConfirmed = true));
   assert.equal(a.write("y"), undefined);
   assert.ok(!isConfirmed);
+  a.restart();
+  assert.ok(!a.lead());
   cluster.changeLayout({ from: "abc" }, "b");
   assert.ok(!b.lead());
   assert.deepEqual([c.log.promised, c.log.tail], [promised, tail]);
@@ -180,9 +182,12 @@ test("rule L33: a move ends only through responses and a term of its own epoch",
     const late = cluster.hold({ kind });
     const move = d.move();
     if (kind !== "log-state-request") cluster.changeLayout(MOVING);
+    // This postpones the timer that would forget the outdated move.
+    d.logs.recovery.move(cluster.now, 0, () => {});
     late.release();
     cluster.runFor(600);
     assert.ok(!move.isDone && !d.hasVote, kind);
+    if (kind !== "log-state-request") assert.equal(d.nextDeadline, Infinity);
   }
 });
 
@@ -232,6 +237,19 @@ test("log move: a partition without a log moves without one, once half of its ow
   assert.ok(cluster.nodes.every(({ logs }) => !logs.hasLogs));
 });
 
+test("log move: an old owner counts itself, and a new one repeats its requests", () => {
+  const cluster = new SteppedLogs("ab");
+  cluster.changeLayout({ from: "abxyz", to: "abd", stage: TRANSFERRING, lost: "xyz" });
+  // Without any log, not even the survivors of a lost majority must all respond.
+  cluster.isolate("b");
+  const lost = cluster.isolate("a");
+  assert.ok(cluster.node("a").move().isDone);
+  const move = cluster.node("d").move();
+  lost.stop();
+  cluster.runFor(300);
+  assert.ok(move.isDone);
+});
+
 test("log move: a new owner that already leads does not take another ballot", () => {
   const cluster = new SteppedLogs();
   const d = cluster.node("d");
@@ -266,4 +284,9 @@ test("log move: a node keeps its log while it holds the partition, and has no vo
   cluster.changeLayout({ from: "abd" });
   assert.ok(!c.lead() && !c.logs.shouldLead(cluster.now, PARTITION));
   assert.deepEqual([c.log.promised, c.log.tail], [NO_BALLOT, undefined]);
+  assert.ok(!c.logs.holdsBucket(BUCKET));
+  assert.deepEqual(c.logs.unmergedRows(BUCKET), []);
+  assert.equal(c.logs.unmergedSequence(cluster.now, PARTITION), 0);
+  cluster.runFor(1_000);
+  assert.equal(c.nextDeadline, Infinity);
 });

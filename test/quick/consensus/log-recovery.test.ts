@@ -78,6 +78,25 @@ test("rule L26: a new disk stays without a vote through restarts and layout chan
   assert.ok(!a.hasVote && !a.logs.recovery.hasAllVotes);
 });
 
+test("rule L26: while a partition moves, only the holders that are not owners vote without recovery", () => {
+  for (const [stage, voter] of [[TRANSFERRING, "d"], [DRAINING, "c"]] as const) {
+    const cluster = written();
+    for (const node of cluster.nodes) node.loseDisk();
+    cluster.changeLayout({ from: "abc", to: "abd", stage });
+    const voters = cluster.nodes.filter(({ logs }) => logs.shouldLead(cluster.now, PARTITION));
+    assert.deepEqual(voters.map(({ id }) => id), [voter]);
+  }
+});
+
+test("rule L26: a new disk gets no lasting vote from an old layout in which it is the sole owner", () => {
+  const cluster = written();
+  const a = cluster.node("a");
+  a.layout = new SteppedLogs("a").layout;
+  a.loseDisk();
+  cluster.changeLayout({ from: "abc" });
+  assert.ok(!a.hasVote);
+});
+
 test("rule L26: a node has all its votes only once a crash cannot undo its recovery", () => {
   const b = written().node("b");
   b.loseDisk();
@@ -105,6 +124,33 @@ for (const slow of "ac") {
     assert.deepEqual([...b.rows], ["y"], "only the entry before the last one is surely chosen");
   });
 }
+
+test("rule L27: recovery adopts the promise and the tail of a holder that has no vote itself", () => {
+  const cluster = written("abcde");
+  const [a, b] = cluster.nodes;
+  cluster.hold({ kind: "log-accept" }, { kind: "log-prepare" });
+  a.write("z");
+  a.restart();
+  a.lead();
+  a.logs.recovery.onRowLost(cluster.now, PARTITION);
+  replaceDisks(b);
+  assert.deepEqual([b.log.promised, b.log.tail], [a.log.promised, a.log.tail]);
+});
+
+test("rule L27: recovery waits again for a skipped owner that no longer leaves", () => {
+  const cluster = written("abcde");
+  const [a, b] = cluster.nodes;
+  a.crash();
+  cluster.changeLayout({ from: "abcde", leaving: "a" });
+  const states = cluster.hold({ kind: "log-state-response" });
+  b.isVolatile = true;
+  b.loseDisk();
+  b.endRefill({ without: idsOf("a") });
+  cluster.changeLayout({ from: "abcde" });
+  states.release();
+  cluster.runFor(POLLS_MS);
+  assert.ok(!b.hasVote);
+});
 
 test("rule L27: recovery adopts a promise although no log has an entry", () => {
   const cluster = new SteppedLogs();
@@ -410,11 +456,13 @@ test("rule L30: a damaged row that is repaired from a lagging replica does not c
 
 test("rule L30: a node that loses a row has no vote until it is refilled, even after a restart", () => {
   const cluster = written();
-  const [a, b] = cluster.nodes;
+  const [, b, , d] = cluster.nodes;
+  cluster.changeLayout({ from: "abc", to: "abd", stage: TRANSFERRING });
+  assert.equal(d.write("z"), "chosen");
   b.logs.recovery.onRowLost(cluster.now, PARTITION);
   cluster.settle();
   assert.ok(!b.hasVote && b.isRefilling);
-  assert.ok(!a.isLeading, "the leader has counted the rows of that node");
+  assert.ok(!d.isLeading, "the leader has counted the rows of that node");
   b.restart();
   assert.ok(!b.hasVote);
   b.endRefill();
@@ -493,9 +541,40 @@ test("log recovery: a node does not wait for a member of a new cluster that has 
   assert.deepEqual(b.logs.recovery.lost(), [PARTITION]);
 });
 
+test("log recovery: late responses do not change the log of a node that has its vote again", () => {
+  const cluster = new SteppedLogs();
+  const [a, b] = cluster.nodes;
+  const requests = cluster.hold({ kind: "log-state-request" });
+  b.loseDisk();
+  b.endRefill({ without: [a.id], hasLogs: false });
+  b.endRefill({ hasLogs: false });
+  assert.equal(b.write("x"), "chosen");
+  requests.release();
+  assert.equal(b.write("y"), "chosen");
+});
+
+test("log recovery: a node that is leaving reports no reset when it recovers", () => {
+  const cluster = written();
+  const b = cluster.node("b");
+  cluster.changeLayout({ from: "abc", leaving: "b" });
+  b.isVolatile = true;
+  replaceDisks(b);
+  assert.ok(b.hasVote && !b.reports.includes(RESET));
+});
+
+test("log recovery: a partition that has moved away no longer waits for the operator", () => {
+  const cluster = written();
+  const [, b, c] = cluster.nodes;
+  replaceDisks(b, c);
+  cluster.changeLayout({ from: "ade" });
+  cluster.runFor(POLLS_MS);
+  assert.ok(!b.logs.recovery.needsForce && b.nextDeadline === Infinity);
+});
+
 test("log recovery: a log that is damaged on every owner starts empty", () => {
   const cluster = written("ab");
   const [a, b] = cluster.nodes;
+  for (const node of [a, b]) node.crash();
   for (const node of [a, b]) {
     for (const key of [node.log.promiseKey, ...node.log.entryKeys]) node.disk.set(key, DAMAGED);
     node.restart();

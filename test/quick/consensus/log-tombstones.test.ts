@@ -101,14 +101,16 @@ for (const oldest of [1, 2]) {
   });
 
   test(`rule L35: a recovery ${title} GC epoch`, () => {
-    const cluster = new SteppedLogs();
+    const cluster = new SteppedLogs("abcd");
     const [a, b] = cluster.nodes;
     for (const name of ["x", "y"]) a.write(name);
     const state = cluster.hold({ from: "c", kind: "log-state-response" });
+    const earlier = cluster.hold({ from: "d", kind: "log-state-response" });
     b.loseDisk();
     b.endRefill();
-    cluster.runFor(1_000);
     b.gcEpoch = 2;
+    cluster.runFor(1_000);
+    earlier.release();
     b.logs.abortBefore(cluster.now, oldest);
     state.release();
     assert.equal(b.hasVote, oldest === 1);

@@ -122,7 +122,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       gcEpoch: deps.gcEpoch,
       wallMs: deps.wallMs,
       canVote: (partition) => this.#canVote(partition),
-      rootOf: (partition) => (this.#canVote(partition) ? deps.rootOf(partition) : undefined),
+      rootOf: deps.rootOf,
       send: (to, message) => this.#send(to, message),
       askSelf: (now, request) => this.#env.acceptor.handle(now, request, respondToSelf),
       defer: (task) => this.#deferred.push(task),
@@ -289,7 +289,6 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     for (let partition = 0; this.hasLogs && partition < before.partitionCount; partition++) {
       if (layout().isHolder(self, partition) || !before.isHolder(self, partition)) continue;
       store.erase(partition);
-      this.#unsettled.delete(partition);
     }
     this.recovery.onLayout(now);
   }

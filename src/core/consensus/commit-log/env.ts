@@ -33,7 +33,6 @@ export interface LogEnv {
   readonly stamp: (now: Instant) => number;
   /** Whether this node's votes on the partition count. */
   readonly canVote: (partition: number) => boolean;
-  /** A node without a vote has no root. */
   readonly rootOf: (partition: number) => PartitionRoot;
   /** Sends the message at the end of the tick. */
   readonly send: (to: NodeId, message: LogMessage) => void;

@@ -165,6 +165,7 @@ test("rule L26: a log with an unreadable row is damaged until it is restored or 
       for (const key of keys as Key[]) disk.rows.set(key, corrupt(disk.rows.get(key) as never));
       const store = disk.open();
       assert.ok(store.log(PARTITION).isDamaged);
+      assert.equal(store.log(PARTITION).tail === undefined, keys[0] !== "log/12");
       const tail = at === 0 ? tailOf(2, 9) : store.log(PARTITION).tail;
       store.restore(PARTITION, ballot(3), tail);
       for (const each of [store, disk.open()]) assertLog(each.log(PARTITION), ballot(3), tail);
@@ -175,6 +176,15 @@ test("rule L26: a log with an unreadable row is damaged until it is restored or 
   disk.rows.set("log/12" as Key, DAMAGED);
   disk.open().erase(PARTITION);
   assertLog(disk.open().log(PARTITION), NO_BALLOT, undefined);
+});
+
+test("rule L26: a log is damaged if an entry is missing", () => {
+  for (const key of ["log/12-0", "log/12-1"] as Key[]) {
+    const disk = new Disk();
+    disk.open().accept(PARTITION, tailOf(1, 5), false, ignore);
+    disk.rows.delete(key);
+    assert.ok(disk.open().log(PARTITION).isDamaged);
+  }
 });
 
 test("rule L26: a log is damaged if its entries are not consecutive", () => {
