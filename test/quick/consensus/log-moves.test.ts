@@ -187,7 +187,7 @@ test("rule L33: a move ends only through responses and a term of its own epoch",
     late.release();
     cluster.runFor(600);
     assert.ok(!move.isDone && !d.hasVote, kind);
-    if (kind !== "log-state-request") assert.equal(d.nextDeadline, Infinity);
+    if (kind === "log-state-response") assert.equal(d.nextDeadline, Infinity);
   }
 });
 

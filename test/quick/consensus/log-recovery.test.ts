@@ -79,12 +79,18 @@ test("rule L26: a new disk stays without a vote through restarts and layout chan
 });
 
 test("rule L26: while a partition moves, only the holders that are not owners vote without recovery", () => {
-  for (const [stage, voter] of [[TRANSFERRING, "d"], [DRAINING, "c"]] as const) {
+  for (const [stage, voter] of [
+    [TRANSFERRING, "d"],
+    [DRAINING, "c"],
+  ] as const) {
     const cluster = written();
     for (const node of cluster.nodes) node.loseDisk();
     cluster.changeLayout({ from: "abc", to: "abd", stage });
     const voters = cluster.nodes.filter(({ logs }) => logs.shouldLead(cluster.now, PARTITION));
-    assert.deepEqual(voters.map(({ id }) => id), [voter]);
+    assert.deepEqual(
+      voters.map(({ id }) => id),
+      [voter],
+    );
   }
 });
 
@@ -580,6 +586,6 @@ test("log recovery: a log that is damaged on every owner starts empty", () => {
     node.restart();
   }
   cluster.runFor(POLLS_MS);
-  assert.ok(!a.log.isDamaged && !a.reports.includes(RESET));
+  for (const node of [a, b]) assert.ok(!node.log.isDamaged && !node.reports.includes(RESET));
   assert.equal(a.write("z"), "chosen");
 });

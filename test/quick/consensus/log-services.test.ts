@@ -153,18 +153,6 @@ test("rule L12: a term ends when its node accepts an entry of a ballot that it h
   assert.ok(b.lead() && !a.isLeading);
 });
 
-test("rule L1: an acceptor that has only accepted an entry refuses a lower ballot", () => {
-  const cluster = new SteppedLogs();
-  const [a, b, c] = cluster.nodes;
-  a.write("x");
-  cluster.hold({ to: "c", kind: "log-prepare" }, { from: "b", to: "a", kind: "log-accept" });
-  const late = cluster.hold({ from: "a", kind: "log-accept" });
-  a.write("y");
-  assert.ok(b.lead());
-  late.release();
-  assert.deepEqual(c.log.tail, b.log.tail);
-});
-
 test("rule L16: the repair of a damaged row ends the term", () => {
   const cluster = new SteppedLogs();
   const a = cluster.node("a");

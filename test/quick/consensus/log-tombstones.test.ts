@@ -110,6 +110,8 @@ for (const oldest of [1, 2]) {
     b.endRefill();
     b.gcEpoch = 2;
     cluster.runFor(1_000);
+    // The responses to the repeated requests have a later tail, without deltas.
+    earlier.held.length = cluster.layout.partitionCount;
     earlier.release();
     b.logs.abortBefore(cluster.now, oldest);
     state.release();

@@ -47,6 +47,10 @@ for (const isRestarted of [false, true]) {
   test(`rule L1: an acceptance counts as a promise${isRestarted ? " after a restart" : ""}`, () => {
     const { sim, first, second, third, put, startPut, hold, lead, logOf, check } = logCluster();
     assert.equal(put(first, "1"), "ok");
+    // After a new connection, the late request carries the previous entry, so it leaves no gap.
+    sim.node(third).crash();
+    sim.node(third).restart();
+    sim.runFor(20);
     const late = hold({ from: first, to: third, kind: "log-accept" });
     startPut(first, "2");
     late.stop();

@@ -209,7 +209,10 @@ test("rule L26: the marks of intact logs count only for the actor that has store
   assert.equal(disk.writes.length, 3);
   for (const each of [store, disk.open()]) assert.deepEqual(intactIn(each), [0, 7, 13, 19]);
   assert.ok(!disk.open().hasLogs);
-  const others = [{ ...ACTOR, high: 3 }, { ...ACTOR, low: 3 }].map((actor) => disk.open(actor));
+  const others = [
+    { ...ACTOR, high: 3 },
+    { ...ACTOR, low: 3 },
+  ].map((actor) => disk.open(actor));
   for (const each of [...others, disk.open(ACTOR, 32)]) assert.deepEqual(intactIn(each), []);
   disk.rows.set("log/intact" as Key, DAMAGED);
   assert.deepEqual(intactIn(disk.open()), []);
