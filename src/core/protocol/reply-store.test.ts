@@ -68,7 +68,7 @@ test("reply store: keeps a reply for most of a minute, and then reports its time
   const forgotten = (source: number): readonly number[] => {
     return [10, 20, 21].filter((timeMs) => store.mayHaveForgotten(source, callAt(timeMs)));
   };
-  add(0, 0, 20);
+  store.addAll(0, 0, encode([5, 20, 6].map((timeMs) => [callAt(timeMs), 255])));
   add(RETENTION_MS / 4, 0, 10);
   add(RETENTION_MS - 1, 1, 10);
   assert.deepEqual(forgotten(0), []);
@@ -100,6 +100,16 @@ test("reply store: stays within its budget, and reports each reply that it has e
   const share = (kept.length * replyBytes) / bytesMax;
   assert.ok(share > 0.6 && share < 1, `the replies take ${share} of the budget`);
   assert.deepEqual(kept.slice(-200), added.slice(-200));
+});
+
+test("reply store: malformed replies end a search", () => {
+  const store = new ReplyStore();
+  const encoded = encode([
+    [callAt(10), 1],
+    [callAt(20), 2],
+  ]);
+  store.addAll(0, 0, encoded.subarray(0, -20));
+  assert.deepEqual(tokensOf(store, 0, callAt(10)), [1]);
 });
 
 test("reply store: the size of replies is never underestimated", () => {

@@ -1,14 +1,27 @@
 /** The rules by which plans keep to the order of the log. See docs/internals/safety-rules.md. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
+import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
+import { Term } from "#src/core/consensus/commit-log/term.ts";
+import { TermAgreement } from "#src/core/consensus/commit-log/term-agreement.ts";
+import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
+import { WallTime } from "#src/core/base/wall-time.ts";
+import { RANGE_END } from "#src/core/protocol/range.ts";
+import { Replica } from "#src/core/replication/replica/replica.ts";
 import { LinearizableOperation } from "#src/core/replication/coordinator/linearizable.ts";
 import type { SimulatedCommand } from "#src/sim/cluster/commands.ts";
-import { type CallCluster, callCluster, resent } from "../../support/scenarios/log-calls.ts";
+import {
+  type CallCluster,
+  callCluster,
+  type RequestFields,
+  resent,
+} from "../../support/scenarios/log-calls.ts";
 import { KEY } from "../../support/scenarios/log-cluster.ts";
 import { trustOwnClocks } from "../../support/scenarios/own-clocks.ts";
 
 const ACCEPTANCES = { kind: "log-accepted" } as const;
 const PREFIX = '["p"]';
+const [INNER_PREFIX, EMPTY_PREFIX] = ['["p","inner"]', '["p","empty"]'];
 const RANGE: SimulatedCommand = { kind: "range", key: PREFIX, reverse: false, limit: 9 };
 /** Each member of a collection has its own row, and an entry has room for six rows. */
 const SMALL_ENTRIES = {
@@ -27,29 +40,87 @@ function rangeOwners({ sim, client }: CallCluster): readonly [string, string] {
   return [leader!, next!];
 }
 
-test("rule L15: a read does not count a replica that has lost its disk since the request began", () => {
-  const { sim, first, second, third, run, put, start, finish, hold, isolate, check } = callCluster({
+/** Returns a batch that writes nothing, and requires these keys or ranges to be absent. */
+function absenceOf({ client }: CallCluster, names: readonly string[]): RequestFields {
+  const checks = names.map((name) => {
+    const bounds = [INNER_PREFIX, EMPTY_PREFIX].includes(name)
+      ? { from: "", to: RANGE_END }
+      : undefined;
+    return { key: client.keyOf(name), bounds, version: ABSENT_VERSION };
+  });
+  return { operation: "batch", key: checks[0]!.key, body: { checks, items: [] } };
+}
+
+/** The first node has missed the value "2", which is in no log any more. No repair reaches it. */
+function withLaggingLeader(): CallCluster {
+  const cluster = callCluster({
     rebalance: { downTimeoutMs: 1_000 },
     config: { hintBytesMax: 0, hintBytesPerTargetMax: 0, requestTimeoutMs: 20_000 },
   });
-  assert.equal(put(first, "1"), "ok");
-  const repairs = hold({ kind: "anti-entropy" });
+  const { first, second, run, put, hold, isolate } = cluster;
+  hold({ kind: "anti-entropy" });
   const cut = isolate(first);
   assert.equal(put(second, "2"), "ok");
   for (const value of ["x", "y"]) run(second, { kind: "put", key: "{0}other", value });
   cut.stop();
+  return cluster;
+}
+
+test("rule L14: a put replaces a value that its leader has missed, whatever the clocks say", (t) => {
+  trustOwnClocks(t);
+  const { sim, first, second, put, get, check } = withLaggingLeader();
+  sim.node(first).jumpClock(-1_500);
+  assert.equal(put(first, "3"), "ok");
+  sim.node(first).crash();
+  assert.deepEqual(get(second), ["3"]);
+  check();
+});
+
+test("rule L14: a batch reads the keys that it only checks", () => {
+  const cluster = withLaggingLeader();
+  const { client, first, key, ask, check } = cluster;
+  const checks = [{ key, version: ABSENT_VERSION }];
+  const item = { key: client.keyOf("{0}own"), context: EMPTY_BYTES, value: EMPTY_BYTES, ttlMs: 0 };
+  const body = { checks, items: [{ ...item, operation: "put" }] } as const;
+  assert.equal(ask(first, "", { operation: "batch", key: item.key, body }), "CONFLICT");
+  check();
+});
+
+test("rule L15: no read counts a replica that has lost its disk, even since the request began", () => {
+  const { sim, first, second, third, run, start, startGet, finish, hold, check } =
+    withLaggingLeader();
   sim.node(third).crash();
   assert.equal(run(first, { kind: "get", key: "{0}other" }).status, "ok");
   sim.runFor(2_000);
-  // The script reads its keys only when it ends. The second node has no rows by then.
-  const commands = Array.from({ length: 1_000 }, () => ({ kind: "get", key: KEY }) as const);
+  // The script reads its keys only when it ends. The second node is back without rows by then.
+  const commands = Array.from({ length: 6_000 }, () => ({ kind: "get", key: KEY }) as const);
   const script = start(first, { kind: "script", commands, commits: true });
   sim.node(second).crash();
   sim.node(second).restart("lost");
-  sim.runFor(400);
+  assert.ok(sim.runUntil(() => sim.node(second).refillReport?.remaining === 0, { within: 5_000 }));
+  sim.runFor(500);
+  // The second node cannot recover, and the only other voter is slow to read.
+  const reads = hold({ to: third, kind: "read" }, { from: third, to: second });
   sim.node(third).restart();
+  sim.runFor(20);
+  const later = startGet(first);
+  sim.runFor(200);
+  reads.release();
   assert.deepEqual(finish(script).reply?.replies![0]!.values, ["2"]);
-  repairs.release();
+  assert.deepEqual(finish(later).reply?.values, ["2"]);
+  check();
+});
+
+test("rule L32: a read needs the rows of as many owners as a quorum of the log", (t) => {
+  const { sim, first, third, startGet, finish, hold, check } = withLaggingLeader();
+  // This is the case after most owners were declared lost.
+  t.mock.getter(Term.prototype, "ownersNeeded", () => 3);
+  const reads = hold({ to: third, kind: "read" });
+  const read = startGet(first);
+  sim.runFor(300);
+  assert.ok(reads.messages.length > 0 && read.entry === undefined);
+  reads.release();
+  assert.deepEqual(finish(read).reply?.values, ["2"]);
   check();
 });
 
@@ -105,6 +176,66 @@ for (const [type, add, read, options] of [
   });
 }
 
+test("rule L17: a script runs again if a write of its second key is dropped", () => {
+  const { first, run, put, startPut, send, start, finish, hold, check } = callCluster();
+  assert.equal(put(first, "1"), "ok");
+  const acceptances = hold(ACCEPTANCES);
+  startPut(first, "2");
+  send(first, "incr", { timeoutMs: 30 });
+  const commands = [
+    { kind: "put", key: "{0}own", value: "v" },
+    { kind: "get", key: KEY },
+  ] as const;
+  const script = start(first, { kind: "script", commands, commits: true });
+  acceptances.release();
+  assert.deepEqual(finish(script).reply?.replies![1]!.values, ["2"]);
+  assert.deepEqual(run(first, { kind: "get", key: "{0}own" }).reply?.values, ["v"]);
+  check();
+});
+
+test("rule L17: a read runs again if the next leader replaces the entry that it shares with a write", () => {
+  const { first, second, send, resultOf, ask, hold, lead, check } = callCluster();
+  assert.equal(ask(first, "incr"), 1);
+  const acceptances = hold(ACCEPTANCES);
+  const sent = ["incr", "incr", "get"].map((line) => send(first, line));
+  const lost = hold({ from: first, kind: "log-accept" }, { from: first, kind: "log-promised" });
+  acceptances.release();
+  lead(second);
+  lost.stop();
+  assert.deepEqual(sent.map(resultOf), [2, "OUTCOME_UNKNOWN", "2"]);
+  check();
+});
+
+test("rule L17: a batch waits for the pending changes that its outcome rests on", () => {
+  const cluster = callCluster(SMALL_ENTRIES);
+  const { run, start, send, hold, check } = cluster;
+  const [leader] = rangeOwners(cluster);
+  const keys = ["a", "b", "c"].map((name) => `["p","${name}"]`);
+  const put = (key: string) => ({ kind: "put", key, value: "x".repeat(1_500) }) as const;
+  for (const key of keys.slice(0, 2)) run(leader, put(key));
+  const entries = hold({ kind: "log-accept" });
+  start(leader, put(keys[2]!));
+  const batches = [keys, [INNER_PREFIX, keys[2]!]].map((names) => absenceOf(cluster, names));
+  const sent = batches.map((batch) => send(leader, "", batch));
+  assert.ok(sent.every(({ result }) => result === undefined));
+  entries.release();
+  assert.deepEqual(
+    sent.map(({ result }) => result),
+    ["VALUE_TOO_LARGE", "CONFLICT"],
+  );
+  check();
+});
+
+test("rule L17: a read does not show a proposal of another mode", () => {
+  const { first, newCall, send, ask, hold, check } = callCluster();
+  assert.equal(ask(first, "incr"), 1);
+  assert.equal(ask(first, "incr", { mode: "overwrite", call: newCall() }), 2);
+  hold({ kind: "write" });
+  send(first, "incr", { mode: "overwrite", call: newCall() });
+  assert.equal(ask(first, "get"), "OVERLOADED");
+  check();
+});
+
 test("rule L17: a plan does not see the changes that an earlier term has left undecided", () => {
   const { first, second, send, ask, hold, lead, check } = callCluster();
   assert.equal(ask(first, "incr"), 1);
@@ -129,6 +260,61 @@ test("rule L18: a batch that checks a range notices a key that is still in the l
   acceptances.release();
   assert.equal(finish(batch).reply?.error, "CONFLICT");
   assert.deepEqual(run(leader, RANGE).reply?.parts, [[other, "v"]]);
+  check();
+});
+
+test("rule L18: a check of a key and a range does not see half of a pending batch", () => {
+  const cluster = callCluster();
+  const { run, start, send, hold, check } = cluster;
+  const [leader] = rangeOwners(cluster);
+  const [from, to] = ['["p","a"]', '["p","inner","a"]'];
+  run(leader, { kind: "put", key: from, value: "v" });
+  const acceptances = hold(ACCEPTANCES);
+  const move = [
+    { kind: "delete", key: from },
+    { kind: "put", key: to, value: "v" },
+  ] as const;
+  start(leader, { kind: "batch", commands: move });
+  const batch = send(leader, "", absenceOf(cluster, [from, EMPTY_PREFIX, INNER_PREFIX]));
+  acceptances.release();
+  assert.equal(batch.result, "CONFLICT");
+  check();
+});
+
+test("rule L18: later writes of a range do not keep a batch waiting", () => {
+  const cluster = callCluster();
+  const { run, start, send, hold, check } = cluster;
+  const [leader] = rangeOwners(cluster);
+  const put = { kind: "put", key: '["p","inner","a"]', value: "v" } as const;
+  run(leader, put);
+  const acceptances = hold(ACCEPTANCES);
+  start(leader, put);
+  const batch = send(leader, "", absenceOf(cluster, ['["p","a"]', INNER_PREFIX]));
+  start(leader, put);
+  assert.equal(start(leader, { kind: "get", key: '["p","b"]' }).entry?.status, "ok");
+  acceptances.deliver();
+  assert.equal(batch.result, "CONFLICT");
+  check();
+});
+
+test("rule L20: a range has a lower token than a write that it misses, also if it repairs a row", (t) => {
+  t.mock.method(TermAgreement.prototype, "isReached", () => false);
+  const cluster = callCluster();
+  const { sim, client, run, start, finish, hold, check } = cluster;
+  const [leader, next] = rangeOwners(cluster);
+  const key = '["p","a"]';
+  run(leader, { kind: "put", key, value: "old" });
+  sim.runFor(200);
+  assert.ok(sim.node(next).damage(client.keyOf(key)));
+  const entries = hold({ kind: "log-accept" });
+  const last = sim.replicas(client.keyOf(key))[2]!;
+  const pages = hold({ to: last, kind: "range-read" });
+  const put = start(leader, { kind: "put", key, value: "new" });
+  const range = start(leader, RANGE, 100);
+  pages.release();
+  entries.release();
+  assert.deepEqual(finish(range).reply?.parts, [[key, "old"]]);
+  assert.ok(finish(range).token! < finish(put).token!);
   check();
 });
 
@@ -175,7 +361,7 @@ test("rule L19: a value that was seen as expired does not return under a slower 
 
 for (const [members, size] of [
   [4, "fits into"],
-  [16, "is too large for"],
+  [64, "is too large for"],
 ] as const) {
   test(`rule L19: an expired collection that ${size} one entry does not return`, (t) => {
     const cluster = callCluster(SMALL_ENTRIES);
@@ -185,6 +371,53 @@ for (const [members, size] of [
     expectNoReturn(t, cluster, [first, second], (node) => ask(node, "scard"), 0);
   });
 }
+
+test("rule L19: a plan waits for the removal of all its expired keys, in any number of commits", (t) => {
+  const cluster = callCluster(SMALL_ENTRIES);
+  const { client, first, second, ask } = cluster;
+  addMembers(cluster, 8);
+  const others = Array.from({ length: 12 }, (_, at) => `{0}${at}`);
+  for (const name of others) ask(first, "sadd a b c d", { key: client.keyOf(name) });
+  const names = [KEY, ...others];
+  for (const name of names) ask(first, "pexpire 60000", { key: client.keyOf(name) });
+  const read = (node: string) => ask(node, "", absenceOf(cluster, names));
+  expectNoReturn(t, cluster, [first, second], read, "result");
+});
+
+test("rule L19: a key that expires after a script has arrived does not return", (t) => {
+  trustOwnClocks(t);
+  const { sim, first, second, start, finish, ask, hold, check } = callCluster();
+  ask(second, "set v PX 60000");
+  sim.node(first).crash();
+  sim.runFor(20);
+  const promises = hold({ kind: "log-promised" });
+  const script = start(second, {
+    kind: "script",
+    commands: [{ kind: "get", key: KEY }],
+    commits: true,
+  });
+  sim.node(second).jumpClock(120_000);
+  promises.release();
+  assert.deepEqual(finish(script).reply?.replies![0]!.values, []);
+  sim.node(first).restart();
+  sim.node(second).crash();
+  sim.runFor(100);
+  assert.equal(ask(first, "get"), null);
+  check();
+});
+
+test("rule L19: a clock that the other nodes have not confirmed makes no key expire", (t) => {
+  for (const members of [1, 8]) {
+    const { sim, first, ask, check } = callCluster(SMALL_ENTRIES);
+    ask(first, `sadd ${Array.from({ length: members }, (_, at) => at).join(" ")}`);
+    ask(first, "pexpire 10");
+    const { mock } = t.mock.getter(WallTime.prototype, "confirmedMs", () => 0);
+    sim.runFor(20);
+    assert.equal(ask(first, "scard"), "UNAVAILABLE");
+    mock.restore();
+    check();
+  }
+});
 
 test("rule L19: the keys that a range has left out as expired do not return", (t) => {
   const cluster = callCluster();
@@ -315,33 +548,78 @@ test("rule L21: a write that has been sent does not run again after a layout cha
 
 const DELETE = { operation: "delete" } as const;
 
-test("rule L21: a removal in several commits ends with one reply, which a resend gets too", () => {
+test("rule L21: a removal in several commits ends with one reply, which its call keeps", () => {
   const cluster = callCluster(SMALL_ENTRIES);
   const { first, newCall, send, ask, check } = cluster;
   addMembers(cluster, 16);
   const call = newCall();
-  const removal = send(first, "", { ...DELETE, call });
+  const removal = send(first, "", { ...DELETE, call: resent(call) });
   assert.deepEqual([removal.result, ask(first, "sadd x")], ["deleted", 1]);
-  const again = send(first, "", { ...DELETE, call: resent(call) });
+  const again = send(first, "", { ...DELETE, call });
   assert.deepEqual([again.result, again.token, ask(first, "scard")], ["deleted", removal.token, 1]);
   check();
 });
 
-for (const step of ["in flight", "queued"]) {
-  test(`rule L21: a removal is unknown if its term ends while its second commit is ${step}`, () => {
-    const cluster = callCluster(SMALL_ENTRIES);
-    const { client, first, second, newCall, send, resultOf, ask, hold, lead, check } = cluster;
-    addMembers(cluster, 16);
-    const acceptances = hold({ to: first, ...ACCEPTANCES });
-    const call = newCall();
-    const removal = send(first, "", { ...DELETE, call });
-    acceptances.deliver();
-    if (step === "queued") send(first, "incr", { key: client.keyOf("{0}other") });
-    acceptances.stop();
-    lead(second);
-    assert.equal(resultOf(removal), "OUTCOME_UNKNOWN");
-    assert.equal(ask(first, "", { ...DELETE, call: resent(call) }), "OUTCOME_UNKNOWN");
-    assert.ok((ask(first, "scard") as number) > 0);
-    check();
-  });
-}
+test("rule L21: a removal in several commits goes on when a replica disconnects", () => {
+  const cluster = callCluster(SMALL_ENTRIES);
+  const { sim, first, third, send, resultOf, ask, hold, check } = cluster;
+  addMembers(cluster, 16);
+  const acceptances = hold(ACCEPTANCES);
+  const removal = send(first, "", DELETE);
+  sim.node(third).crash();
+  sim.runFor(20);
+  acceptances.release();
+  assert.deepEqual([resultOf(removal), ask(first, "scard")], ["deleted", 0]);
+  check();
+});
+
+test("rule L21: a removal is unknown if its term ends while its second commit is in flight", () => {
+  const cluster = callCluster(SMALL_ENTRIES);
+  const { first, second, newCall, send, resultOf, ask, hold, lead, check } = cluster;
+  addMembers(cluster, 16);
+  const acceptances = hold({ to: first, ...ACCEPTANCES });
+  const removal = send(first, "", { ...DELETE, call: newCall() });
+  acceptances.deliver();
+  acceptances.stop();
+  lead(second);
+  assert.equal(resultOf(removal), "OUTCOME_UNKNOWN");
+  assert.ok((ask(first, "scard") as number) > 0);
+  check();
+});
+
+test("rule L21: a removal is unknown if its term ends with its first commit", (t) => {
+  const cluster = callCluster(SMALL_ENTRIES);
+  const { sim, first, ask, check } = cluster;
+  addMembers(cluster, 16);
+  sim.runFor(200);
+  t.mock.method(Replica.prototype, "storeChosen", () => false, { times: 1 });
+  assert.equal(ask(first, "", DELETE), "OUTCOME_UNKNOWN");
+  check();
+});
+
+test("rule L21: a put is unknown if it is refused after it has removed a part of a collection", () => {
+  const cluster = callCluster(SMALL_ENTRIES);
+  const { first, newCall, send, ask, check } = cluster;
+  addMembers(cluster, 16);
+  const put = { operation: "put", value: new Uint8Array(3_000), call: resent(newCall()) } as const;
+  assert.deepEqual(
+    [ask(first, "", put), ask(first, "", put)],
+    ["OUTCOME_UNKNOWN", "OUTCOME_UNKNOWN"],
+  );
+  assert.equal(typeof send(first, "scard").result, "number", "the collection is not locked");
+  check();
+});
+
+test("rule L21: a write that has been sent does not run again when a further replica votes", () => {
+  const { sim, client, first, third, send, ask, hold, check } = callCluster();
+  const missed = hold({ to: third, kind: "log-accept" });
+  assert.equal(ask(first, "incr"), 1);
+  const acceptances = hold(ACCEPTANCES);
+  const write = send(first, "incr");
+  send(first, "get", { key: client.keyOf("{0}other") });
+  sim.runFor(40);
+  missed.stop();
+  acceptances.release();
+  assert.deepEqual([write.result, ask(first, "get")], [2, "2"]);
+  check();
+});

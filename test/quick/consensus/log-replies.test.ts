@@ -2,6 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RETENTION_MS, ReplyStore } from "#src/core/protocol/reply-store.ts";
+import { commandRequest } from "#src/core/protocol/requests.ts";
+import { redisCall } from "#src/sim/cluster/command-calls.ts";
+import { encodeScript } from "#src/sim/cluster/script.ts";
 import { callCluster, resent } from "../../support/scenarios/log-calls.ts";
 
 const ACCEPTANCES = { kind: "log-accepted" } as const;
@@ -56,6 +59,29 @@ test("rule L22: a call that is resent while its first request reads the key acts
   check();
 });
 
+test("rule L22: a call that is resent while its first request removes an expired key acts once", () => {
+  const { sim, first, newCall, send, resultOf, ask, hold, check } = callCluster();
+  ask(first, "set 5 PX 10");
+  sim.runFor(20);
+  const acceptances = hold(ACCEPTANCES);
+  const call = newCall();
+  const requests = [call, resent(call)].map((each) => send(first, "incr", { call: each }));
+  acceptances.release();
+  assert.deepEqual([...requests.map(resultOf), ask(first, "get")], [1, 1, "1"]);
+  check();
+});
+
+test("rule L22: a script that is resent while it runs commits once", () => {
+  const { first, key, newCall, send, resultOf, ask, check } = callCluster();
+  const value = encodeScript([commandRequest(key, redisCall("incr"))], true);
+  const call = newCall();
+  const requests = [call, resent(call)].map((each) => {
+    return send(first, "", { operation: "transaction", value, call: each }, 0);
+  });
+  assert.deepEqual([...requests.map(resultOf), ask(first, "get")], ["result", "result", "1"]);
+  check();
+});
+
 test("rule L22: a resent call runs if the proposal of its first request is dropped", () => {
   const { first, newCall, send, resultOf, ask, hold, check } = callCluster();
   assert.equal(ask(first, "incr"), 1);
@@ -103,12 +129,12 @@ test("rule L22: the next leader finds a reply in either entry that it inherits",
 
 /** The second node leads. It has missed the entry of `call`, and has those before and after it. */
 function withMissedCall() {
-  const cluster = callCluster();
+  const cluster = callCluster({ turnMsMax: 2 });
   const { sim, first, second, newCall, send, hold } = cluster;
   for (let count = 0; count < 2; count++) send(first, "incr", { call: newCall() });
   const missed = hold({ to: second, kind: "log-accept" });
   const [call, lost] = [newCall(), newCall()];
-  const { token } = send(first, "incr", { call });
+  const { token } = send(first, "incr", { call: resent(call) });
   // The fence must not go back with these calls, and must outlast entries without a call.
   for (let count = 0; count < 2; count++) send(first, "incr", { call: newCall(-500) });
   missed.stop();
@@ -130,6 +156,14 @@ test("rule L23: a leader that has missed the entry of a call gets its reply from
   check();
 });
 
+test("rule L23: a late first request does not run in a group while its search is open", () => {
+  const { second, call, newCall, send, resultOf, ask, check } = withMissedCall();
+  const group = [newCall(), call, newCall()].map((each) => send(second, "incr", { call: each }, 0));
+  assert.deepEqual([...group.map(resultOf), ask(second, "get")], [8, 3, 9, "9"]);
+  assert.equal(group[0]!.token, group[2]!.token);
+  check();
+});
+
 test("rule L23: a call does not run while no node has searched one of its possible entries", () => {
   const { sim, second, third, call, lost, newCall, ask, check } = withMissedCall();
   sim.node(third).crash();
@@ -138,6 +172,16 @@ test("rule L23: a call does not run while no node has searched one of its possib
   assert.equal(ask(second, "incr", { call: resent(call) }), "OUTCOME_UNKNOWN");
   assert.equal(ask(second, "incr", { call: lost }), "STALE_CALL");
   assert.equal(ask(second, "incr", { call: newCall() }), 8);
+  check();
+});
+
+test("rule L23: the refusal of a call ID offers a time after the fence", () => {
+  const { first, newCall, send, ask, check } = callCluster();
+  const ahead = newCall(1_500);
+  assert.equal(ask(first, "incr", { call: ahead }), 1);
+  const { outcome } = send(first, "incr", { call: newCall(-60_000) });
+  assert.ok(outcome?.kind === "failed");
+  assert.deepEqual([outcome.code, outcome.needed], ["STALE_CALL", ahead.timeMs + 1]);
   check();
 });
 

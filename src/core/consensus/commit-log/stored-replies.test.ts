@@ -233,6 +233,11 @@ test("stored replies: a node keeps its latest spans, and reports only those that
   assert.deepEqual([firstsFor(callOf(1)).length, firstsFor(callOf(1)).at(-1)], [256, 600]);
 });
 
+test("stored replies: any number of consecutive entries are one span", () => {
+  const leader = new TestNode(Array.from({ length: 300 }, (_, at) => at + 1));
+  assert.equal(leader.lookUp(300, callOf(2, { nonce: 1 })).result, "absent");
+});
+
 test("stored replies: each reply of a proposal has the token of that proposal", () => {
   const proposals = [[1], [], [2, 3]].map((numbers) => {
     return { replies: numbers.map((n) => ({ call: callOf(n), outcome: Uint8Array.of(n) })) };

@@ -238,6 +238,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #releaseReservations(): void {
     this.#freeRoom?.();
     this.#freeEntries?.();
+    this.#freeRoom = this.#freeEntries = undefined;
   }
 
   #begin(now: Instant, term: LogTerm): void {
@@ -430,7 +431,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       done: (at, fate, token, accepted) => {
         assert(fate === "dropped" || this.#phase === "sent", "an unsent commit is {}", fate);
         assert(fate !== "chosen" || token > tokenBefore, "a commit has the old token {}", token);
-        if (this.#phase === "sent" || !this.hasResponded) this.#releaseReservations();
+        this.#releaseReservations();
         this.#phase = "preparing";
         if (this.hasResponded) return;
         if (commit === undefined) return this.proceed(at);
@@ -445,8 +446,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const { id, request, writeNeeded: needed } = this.admitted;
     // Rule L21: The next leader may choose the commit, which only its stored reply can show.
     if (fate === "unknown") {
-      const canResend = request.call !== undefined && !this.#hasCommitted;
-      if (canResend) return this.env.restart(now, id, { isInDoubt: true });
+      if (request.call !== undefined) return this.env.restart(now, id, { isInDoubt: true });
       const detail = "another node took over the key's log before the write was confirmed";
       return this.#finish(now, failed("OUTCOME_UNKNOWN", detail, { needed }));
     }
