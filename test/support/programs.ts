@@ -28,6 +28,12 @@ export function goProgram(): Program {
   return firstOf(["go"], ["version"], "see https://go.dev/doc/install");
 }
 
+/** Spin generates a verifier in C, so it needs gcc too. */
+export function spinProgram(): Program {
+  const gcc = debianProgram("gcc");
+  return gcc.skip === false ? firstOf(["spin"], ["-V"], "apt install spin") : gcc;
+}
+
 export function minioProgram(): Program {
   return firstOf(["minio"], ["--version"], "micromamba install --channel conda-forge minio-server");
 }
