@@ -162,6 +162,17 @@ test("rule L33: an old owner that has lost its log does not show that there is n
   assert.ok(!move.isDone);
 });
 
+test("rule L33: another new owner does not show that there is no log", () => {
+  const cluster = new SteppedLogs("abce");
+  cluster.changeLayout({ from: "abc" });
+  const cut = cluster.isolate("b");
+  assert.equal(cluster.node("a").write("x"), "chosen");
+  cut.stop();
+  cluster.isolate("ac");
+  cluster.changeLayout({ from: "abc", to: "bde", stage: TRANSFERRING });
+  assert.ok(!cluster.node("d").move().isDone);
+});
+
 test("rule L33: an old owner whose log is damaged does not show that there is none", () => {
   const cluster = new SteppedLogs("ab");
   const [a, b] = cluster.nodes;

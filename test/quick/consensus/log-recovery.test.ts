@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DRAINING, TRANSFERRING } from "#src/core/model/ring/changes/layout-change.ts";
+import { higherBallot } from "#src/core/protocol/ballot.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import { KEY, logCluster } from "../../support/scenarios/log-cluster.ts";
 import {
@@ -142,6 +143,31 @@ test("rule L27: recovery adopts the promise and the tail of a holder that has no
   replaceDisks(b);
   assert.deepEqual([b.log.promised, b.log.tail], [a.log.promised, a.log.tail]);
 });
+
+test("rule L27: recovery replaces its own tail with a later one", () => {
+  const cluster = written();
+  const [a, b] = cluster.nodes;
+  cluster.hold({ to: "b", kind: "log-accept" });
+  for (const name of ["z", "after the first recovery"]) {
+    assert.equal(a.write(name), "chosen");
+    b.logs.recovery.onRowLost(cluster.now, PARTITION);
+    b.endRefill();
+    assert.deepEqual(b.log.tail, a.log.tail);
+  }
+});
+
+for (const slow of "ac") {
+  test(`rule L27: recovery adopts the higher of two ballots with one counter (${slow} is slow)`, () => {
+    const cluster = new SteppedLogs();
+    const [a, b, c] = cluster.nodes;
+    cluster.hold({ kind: "log-prepare" });
+    for (const node of [a, c]) node.lead();
+    const state = cluster.hold({ from: slow, kind: "log-state-response" });
+    replaceDisks(b);
+    state.release();
+    assert.deepEqual(b.log.promised, higherBallot(a.log.promised, c.log.promised));
+  });
+}
 
 test("rule L27: recovery waits again for a skipped owner that no longer leaves", () => {
   const cluster = written("abcde");
@@ -320,7 +346,7 @@ test("rule L28: recovery repeats a refill that has skipped a replica", () => {
   cluster.runFor(POLLS_MS);
   assert.ok(!cluster.sent.some((sent) => matches({ kind: "log-state-request" }, sent)));
   // The only replica that the refill has read may have missed every log.
-  b.endRefill({ without: idsOf("a"), hasLogs: false });
+  b.endRefill({ without: idsOf("a"), hasLogs: false, isEmpty: true });
   assert.ok(!b.hasVote && b.isRefilling);
   cluster.runFor(POLLS_MS);
   assert.ok(!b.hasVote);
@@ -376,6 +402,18 @@ test("rule L29: after most owners have lost their logs, each of them waits for t
   a.logs.recovery.onRowLost(cluster.now, PARTITION);
   for (const node of [a, b]) node.endRefill();
   assert.ok(!a.hasVote && !b.hasVote);
+});
+
+test("rule L29: the operator accepts only the losses that have already happened", () => {
+  const cluster = written();
+  const [, b, c] = cluster.nodes;
+  cluster.hold({ partition: 0 });
+  replaceDisks(b);
+  assert.equal(b.logs.recovery.execute(cluster.now, "force").forced, 1);
+  c.loseDisk();
+  b.logs.recovery.onRowLost(cluster.now, PARTITION);
+  b.endRefill();
+  assert.ok(!b.hasVote);
 });
 
 test("rule L29: half of the owners are enough, because they overlap every majority", () => {
@@ -475,12 +513,33 @@ test("rule L30: a node that loses a row has no vote until it is refilled, even a
   assert.ok(b.hasVote);
 });
 
+test("rule L30: a refill does not count if a row is lost while it runs", () => {
+  const cluster = written();
+  const b = cluster.node("b");
+  b.loseDisk();
+  b.logs.recovery.onRowLost(cluster.now, PARTITION);
+  b.endRefill();
+  assert.ok(!b.hasVote && b.isRefilling);
+  b.endRefill();
+  assert.ok(b.hasVote);
+});
+
+test("rule L30: a new owner that loses a row before its move has ended must recover", () => {
+  const cluster = written("abcd");
+  const d = cluster.node("d");
+  cluster.changeLayout({ from: "abc" });
+  cluster.changeLayout({ from: "abc", to: "abd", stage: TRANSFERRING });
+  d.logs.recovery.onRowLost(cluster.now, PARTITION);
+  assert.ok(d.move().isDone && !d.hasVote);
+});
+
 test("rule L30: a refill from before the loss of a row does not count", () => {
-  for (const isRecovered of [false, true]) {
+  for (const hasNewDisk of [false, true]) {
     const cluster = written();
     const b = cluster.node("b");
     const states = cluster.hold({ kind: "log-state-response" });
-    if (!isRecovered) b.logs.recovery.onRowLost(cluster.now, PARTITION);
+    if (hasNewDisk) b.loseDisk();
+    else b.logs.recovery.onRowLost(cluster.now, PARTITION);
     b.endRefill();
     b.logs.recovery.onRowLost(cluster.now, PARTITION);
     states.release();

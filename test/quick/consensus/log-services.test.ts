@@ -75,8 +75,12 @@ test("commit logs: a bucket that moves waits until a term has settled the earlie
   const [a, b] = cluster.nodes;
   assert.ok(b.logs.complete(cluster.now, PARTITION));
   a.write("x");
-  assert.ok(!b.logs.complete(cluster.now, PARTITION));
-  cluster.settle();
+  const acceptances = cluster.hold({ kind: "log-accepted" });
+  for (let call = 0; call < 2; call++) {
+    assert.ok(!b.logs.complete(cluster.now, PARTITION));
+    cluster.settle();
+  }
+  acceptances.release();
   assert.ok(b.logs.complete(cluster.now, PARTITION) && b.rows.has("x"));
 });
 
@@ -164,7 +168,9 @@ test("rule L16: the repair of a damaged row ends the term", () => {
 test("commit logs: a message about a partition that does not exist is ignored", () => {
   const cluster = new SteppedLogs();
   const [a, b] = cluster.nodes;
-  const message = { kind: "log-state-request", partition: PARTITION + 1, epoch: 1, id: 1 } as const;
+  const partition = PARTITION + 1;
+  const epoch = cluster.layout.epochOf(partition);
+  const message = { kind: "log-state-request", partition, epoch, id: 1 } as const;
   a.receive({ from: b.id, to: a.id, gcEpoch: 1, message });
   cluster.settle();
   assert.deepEqual(cluster.sent, []);

@@ -1,6 +1,7 @@
 /** The rules that keep a log from undoing a delete. See docs/internals/safety-rules.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { DRAINING } from "#src/core/model/ring/changes/layout-change.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { FAST_GC } from "../../support/scenarios/gc-cluster.ts";
 import { KEY, type LogCluster, logCluster } from "../../support/scenarios/log-cluster.ts";
@@ -55,11 +56,13 @@ for (const [afterMs, keys] of [
   [100, "y"],
 ] as const) {
   test(`rule L34: a node blocks ${keys} for as long as its log stays, also after a restart or a recovery`, () => {
-    const cluster = new SteppedLogs();
+    const cluster = new SteppedLogs("abcd");
     const [a, b, c] = cluster.nodes;
     for (const name of ["x", "y"]) a.write(name);
     cluster.runFor(afterMs);
     cluster.hold({ kind: "log-accept" }, { kind: "log-prepare" });
+    // Node b is then a holder, but no owner.
+    cluster.changeLayout({ from: "abcd", to: "acd", stage: DRAINING });
     b.restart();
     c.loseDisk();
     c.reports.length = 0;

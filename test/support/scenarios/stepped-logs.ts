@@ -28,7 +28,7 @@ import { ReplyStore } from "#src/core/protocol/reply-store.ts";
 import type { RowChange } from "#src/core/protocol/row-change.ts";
 import type { RowRead, RowWrite } from "#src/core/storage/engine.ts";
 
-/** The partition of the scenarios. Partition 0 has the same holders, and never has a log. */
+/** The partition of the scenarios. Partition 0 has the same holders, and no entries. */
 export const PARTITION = 1;
 export const BUCKET = "bucket";
 const WALL_MS = 1_000_000;
@@ -47,6 +47,7 @@ export interface LogFilter {
   readonly from?: string;
   readonly to?: string;
   readonly kind?: LogMessage["kind"];
+  readonly partition?: number;
 }
 
 export interface SentMessage {
@@ -358,9 +359,11 @@ export function idsOf(letters: string): NodeId[] {
   return letters.split("") as NodeId[];
 }
 
-export function matches({ from, to, kind }: LogFilter, sent: SentMessage): boolean {
+export function matches({ from, to, kind, partition }: LogFilter, sent: SentMessage): boolean {
   const isLink = (from ?? sent.from).includes(sent.from) && (to ?? sent.to).includes(sent.to);
-  return isLink && (kind ?? sent.message.kind) === sent.message.kind;
+  const { message } = sent;
+  const isOfPartition = (partition ?? message.partition) === message.partition;
+  return isLink && isOfPartition && (kind ?? message.kind) === message.kind;
 }
 
 /** Returns the part of a layout that the commit logs use. */
@@ -373,13 +376,14 @@ function layoutOf(sketch: LayoutSketch, epoch: number): Layout {
     return shared;
   };
   const layout = {
-    epoch,
+    // The three epochs differ, so that a node cannot take one for another.
+    epoch: epoch + 200,
     partitionCount: PARTITION + 1,
     regions: [],
     catalogue: { logFenceMs: 0 },
     change: { leaving: idsOf(leaving), lost: idsOf(lost) },
     holders,
-    epochOf: () => epoch,
+    epochOf: (partition: number) => (partition === PARTITION ? epoch : epoch + 100),
     hasShrunk: () => shared.owners === survivors && survivors.length < from.length,
     owners: (partition: number) => holders(partition).owners,
     isOwner: (node: NodeId, partition: number) => holders(partition).owners.includes(node),

@@ -178,6 +178,13 @@ test("rule L26: a log with an unreadable row is damaged until it is restored or 
   assertLog(disk.open().log(PARTITION), NO_BALLOT, undefined);
 });
 
+test("log store: the logs are read although the row that marks their use is damaged", () => {
+  const disk = new Disk();
+  disk.open().promise(PARTITION, ballot(1), ignore);
+  disk.rows.set("log/used" as Key, DAMAGED);
+  assertLog(disk.open().log(PARTITION), ballot(1), undefined);
+});
+
 test("rule L26: a log is damaged if an entry is missing", () => {
   for (const key of ["log/12-0", "log/12-1"] as Key[]) {
     const disk = new Disk();

@@ -93,6 +93,8 @@ export class LogRecovery implements DeadlineTarget {
   readonly #moves: Map<number, Move> = new Map();
   /** The partitions whose refill has missed no data in this boot, and the nodes that it skipped. */
   readonly #refilled: Map<number, readonly NodeId[]> = new Map();
+  /** The partitions that have lost a row which their refill or transfer may already have passed. */
+  readonly #lostMeanwhile: Set<number> = new Set();
   readonly #forced: Set<number> = new Set();
   #lastId: number;
   #peersHaveLogs = false;
@@ -174,11 +176,12 @@ export class LogRecovery implements DeadlineTarget {
   onRefilled(now: Instant, partitions: readonly number[], result: RefillResult): void {
     const { without, isNewCluster, hasLogs } = result;
     this.#peersHaveLogs ||= hasLogs;
+    const whole = partitions.filter((partition) => !this.#lostMeanwhile.delete(partition));
     // Rule L28: A replica that was skipped may have the only other copy of a chosen entry.
     if (isNewCluster || without.every((node) => this.#isRemoved(node))) {
       if (!hasLogs && !this.#env.store.hasLogs) return this.#env.store.markIntact(partitions);
       const skipped = isNewCluster ? without : [];
-      for (const partition of partitions) this.#refilled.set(partition, skipped);
+      for (const partition of whole) this.#refilled.set(partition, skipped);
     }
     this.#env.defer((at) => partitions.forEach((partition) => this.#recover(at, partition)));
     if (!this.#deadline.isSet) this.#env.deadlines.set(this.#deadline, now + POLL_MS);
@@ -192,10 +195,13 @@ export class LogRecovery implements DeadlineTarget {
   onRowLost(now: Instant, partition: number): void {
     const { store, layout, self, send } = this.#env;
     const { tail, promised } = store.log(partition);
-    if (tail === undefined || this.#refill.isRefilling(partition)) return;
+    const isRefilling = this.#refill.isRefilling(partition);
+    this.#refilled.delete(partition);
+    // Rule L30: The refill or the transfer that is under way does not read that row again.
+    if (isRefilling || !layout().isOwner(self, partition)) this.#lostMeanwhile.add(partition);
+    if (tail === undefined || isRefilling) return;
     // Rule L30: Each acceptance of this node has stated that its rows have the previous entry.
     store.markLost(partition);
-    this.#refilled.delete(partition);
     this.#owner.resign(now, partition);
     this.#refill.refillAgain(now, partition);
     // The refill may skip a replica. An idle leader would then count these rows in its next read.
@@ -383,7 +389,10 @@ export class LogRecovery implements DeadlineTarget {
     const finish = (at: Instant): void => {
       if (this.#moves.get(partition) !== move || this.#isOutdated(survey)) return;
       this.#moves.delete(partition);
-      if (!owners.includes(self)) store.markIntact([partition]);
+      if (!owners.includes(self)) {
+        if (this.#lostMeanwhile.has(partition)) store.markLost(partition);
+        else store.markIntact([partition]);
+      }
       move.done(at);
     };
     if (owners.includes(self)) survey.states.set(self, this.stateOf(survey.request));
