@@ -165,6 +165,33 @@ test("rule L16: the repair of a damaged row ends the term", () => {
   assert.ok(!a.isLeading);
 });
 
+test("commit logs: the messages of one tick share an envelope of at most 128 KiB", () => {
+  const cluster = new SteppedLogs();
+  const [a, b] = cluster.nodes;
+  const call = { timeMs: 1, nonce: 1, isResent: false, ageMs: 0 };
+  a.write("x", [{ call, outcome: new Uint8Array(50 * 1_024) }]);
+  const message = { kind: "log-state-request", partition: PARTITION, epoch: 1, id: 1 } as const;
+  cluster.envelopeCount = 0;
+  for (let count = 0; count < 3; count++) a.receive({ from: b.id, to: a.id, gcEpoch: 1, message });
+  cluster.settle();
+  assert.equal(cluster.envelopeCount, 2);
+});
+
+test("commit logs: a connection to a node that holds nothing leaves the term alone", () => {
+  const [a, , , d] = new SteppedLogs().nodes;
+  a.lead();
+  d.restart();
+  assert.ok(a.isLeading);
+});
+
+test("commit logs: a holder without entries promises a ballot that no request needs", () => {
+  const cluster = new SteppedLogs();
+  const a = cluster.node("a");
+  a.logs.awaitTerm(cluster.now, PARTITION, cluster.now);
+  cluster.settle();
+  assert.ok(a.isLeading);
+});
+
 test("commit logs: a message about a partition that does not exist is ignored", () => {
   const cluster = new SteppedLogs();
   const [a, b] = cluster.nodes;

@@ -75,6 +75,7 @@ export class SteppedLogs {
   readonly nodes: Five<SteppedNode>;
   /** All messages so far, including the held ones. */
   readonly sent: SentMessage[] = [];
+  envelopeCount = 0;
   readonly #inFlight: SentMessage[] = [];
   #holds: { readonly filters: readonly LogFilter[]; readonly held: SentMessage[] }[] = [];
 
@@ -116,6 +117,7 @@ export class SteppedLogs {
 
   send(from: NodeId, to: NodeId, { gcEpoch, messages }: LogEnvelope): void {
     assert.notEqual(from, to);
+    this.envelopeCount++;
     for (const message of messages) {
       const sent = { from, to, gcEpoch, message: copyOf(message, []) };
       const hold = this.#holds.find(({ filters }) => filters.some((each) => matches(each, sent)));
