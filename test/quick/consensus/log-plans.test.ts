@@ -176,6 +176,20 @@ for (const [type, add, read, options] of [
   });
 }
 
+test("rule L17: a key is not removed as expired if the write of its TTL is dropped", () => {
+  const { first, send, resultOf, ask, hold, check } = callCluster();
+  assert.equal(ask(first, "incr"), 1);
+  const acceptances = hold(ACCEPTANCES);
+  const sent = [
+    send(first, "incr"),
+    send(first, "pexpire 5", { timeoutMs: 30 }),
+    send(first, "get"),
+  ];
+  acceptances.release();
+  assert.deepEqual(sent.map(resultOf), [2, "QUORUM_NOT_MET", "2"]);
+  check();
+});
+
 test("rule L17: a script runs again if a write of its second key is dropped", () => {
   const { first, run, put, startPut, send, start, finish, hold, check } = callCluster();
   assert.equal(put(first, "1"), "ok");
@@ -430,6 +444,14 @@ test("rule L19: the keys that a range has left out as expired do not return", (t
   expectNoReturn(t, cluster, owners, read, ["b"]);
 });
 
+test("rule L19: a key that a batch has checked as absent from a range does not return", (t) => {
+  const cluster = callCluster();
+  const owners = rangeOwners(cluster);
+  cluster.run(owners[0], { kind: "put", key: '["p","inner","a"]', value: "v", ttlMs: 60_000 });
+  const batch = absenceOf(cluster, [EMPTY_PREFIX, INNER_PREFIX]);
+  expectNoReturn(t, cluster, owners, (node) => cluster.ask(node, "", batch), "result");
+});
+
 test("rule L19: no read sees a key as expired while its removal may still be lost", (t) => {
   trustOwnClocks(t);
   const cluster = callCluster();
@@ -469,6 +491,14 @@ test("rule L21: a write that times out is unknown if it has been sent, and else 
   assert.deepEqual(sent.map(resultOf), ["OUTCOME_UNKNOWN", "QUORUM_NOT_MET"]);
   acceptances.release();
   assert.equal(ask(first, "get"), "11");
+  check();
+});
+
+test("rule L21: a delete that times out after it has been sent is unknown", () => {
+  const { first, ask, hold, check } = callCluster();
+  assert.equal(ask(first, "incr"), 1);
+  hold(ACCEPTANCES);
+  assert.equal(ask(first, "", { operation: "delete", timeoutMs: 30 }), "OUTCOME_UNKNOWN");
   check();
 });
 

@@ -27,6 +27,18 @@ test("rule L22: a resent call gets the reply and the token of its chosen commit"
   check();
 });
 
+test("rule L22: a resent put or delete does not undo a later write", () => {
+  const { first, newCall, ask, check } = callCluster();
+  for (const operation of ["put", "delete"] as const) {
+    const call = newCall();
+    const result = ask(first, "", { operation, call });
+    assert.equal(ask(first, "set later"), "OK");
+    assert.equal(ask(first, "", { operation, call: resent(call) }), result);
+    assert.equal(ask(first, "get"), "later");
+  }
+  check();
+});
+
 for (const place of ["in flight", "queued"]) {
   for (const order of ["first", "resent"]) {
     test(`rule L22: a call waits for its ${order} request, which is ${place}`, () => {

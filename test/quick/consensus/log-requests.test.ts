@@ -1,7 +1,8 @@
 /** What the coordinator of a linearizable request does beside the safety rules of the log. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { utf8Encode } from "#src/core/base/utf8.ts";
+import { TermAgreement } from "#src/core/consensus/commit-log/term-agreement.ts";
 import { partPath } from "#src/core/model/crdt/data-type.ts";
 import { OpenKeys } from "#src/core/replication/coordinator/open-keys.ts";
 import { rowOfResult } from "#src/core/replication/journal/written-row.ts";
@@ -45,6 +46,53 @@ test("log requests: a request that waits for an election follows a layout change
   assert.equal(resultOf(open), 1);
   assert.ok(open.outcome?.kind === "reply" && open.outcome.receipt.epoch > epoch);
   check();
+});
+
+/** The first node reads `KEY` from the replicas. The third one votes only in confirmations. */
+function withQuorumRead(t: TestContext, hasThirdVoted: boolean) {
+  t.mock.method(TermAgreement.prototype, "isReached", () => false);
+  const cluster = callCluster();
+  const { sim, first, third, send, hold, lead, second } = cluster;
+  send(first, "incr", {}, 200);
+  if (!hasThirdVoted) hold({ from: third, ...ACCEPTANCES });
+  for (const node of [second, first]) lead(node);
+  hold({ kind: "anti-entropy" }, { kind: "read-repair" });
+  sim.runFor(20);
+  return cluster;
+}
+
+test("log requests: a read turns to a replica that votes later, if the other one is silent", (t) => {
+  const { sim, first, second, third, send, hold } = withQuorumRead(t, false);
+  hold({ to: second, kind: "read" });
+  const confirmations = hold({ from: third, kind: "log-confirmed" });
+  const read = send(first, "get", {}, 120);
+  assert.equal(read.result, undefined);
+  confirmations.release();
+  sim.runFor(50);
+  assert.equal(read.result, "1");
+});
+
+for (const [hasThirdVoted, isThirdUp, expected] of [
+  [false, true, "1"],
+  [false, false, "QUORUM_NOT_MET"],
+  [true, true, "QUORUM_NOT_MET"],
+] as const) {
+  const state = hasThirdVoted ? "has failed too" : isThirdUp ? "votes by now" : "is down";
+  test(`log requests: a read that fails ends at once, if the third replica ${state}`, (t) => {
+    const { sim, key, first, second, third, send } = withQuorumRead(t, hasThirdVoted);
+    for (const node of hasThirdVoted ? [second, third] : [second]) sim.node(node).damage(key);
+    if (!isThirdUp) sim.node(third).crash();
+    assert.equal(send(first, "get").result, expected);
+  });
+}
+
+test("log requests: a script that is refused lets the next one of its key run", () => {
+  const { first, run } = callCluster({ config: { recordBytesMax: 4_096 } });
+  const statuses = [3_000, 1].map((bytes) => {
+    const commands = [{ kind: "put", key: KEY, value: "x".repeat(bytes) }] as const;
+    return run(first, { kind: "script", commands, commits: true }).status;
+  });
+  assert.deepEqual(statuses, ["fail", "ok"]);
 });
 
 test("log requests: a request releases its keys, however it ends", (t) => {
@@ -108,10 +156,10 @@ test("log requests: a write reserves room in its bucket for as long as it may be
   entries.release();
   assert.deepEqual(later.map(resultOf), [1, 1, "BUCKET_FULL"]);
   for (const name of ["a", "b", "c", "d"]) send(first, "getdel", { key: client.keyOf(name) });
-  assert.deepEqual(
-    ["f", "g", "h", "i"].map((name) => resultOf(add(name))),
-    [1, 1, 1, 1],
-  );
+  const added = ["f", "g", "h", "i", "j"].map((name) => {
+    return send(first, "incr", { key: client.keyOf(name) }, 0);
+  });
+  assert.deepEqual(added.map(resultOf), [1, 1, 1, 1, "BUCKET_FULL"]);
 });
 
 test("log requests: full disks refuse writes, but not deletes, expiry and stored replies", () => {
