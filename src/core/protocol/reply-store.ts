@@ -66,7 +66,7 @@ export class ReplyStore {
   addAll(now: Instant, source: number, replies: Uint8Array): void {
     const block = this.#blockFor(now, source, replies.length);
     block.writer.raw(replies);
-    for (const reader = new ByteReader(replies); reader.remaining > 0 && !reader.failed;) {
+    for (const reader = new ByteReader(replies); reader.remaining > 0;) {
       noteCall(block, readCallId(reader));
       skipReply(reader);
     }
@@ -79,7 +79,7 @@ export class ReplyStore {
     for (const block of call.isResent || call.timeMs <= resentMs ? blocks : []) {
       if (call.timeMs < block.earliestMs || call.timeMs > block.latestMs) continue;
       const reader = new ByteReader(block.writer.bytes, 0, block.writer.length);
-      while (reader.remaining > 0 && !reader.failed) {
+      while (reader.remaining > 0) {
         if (!isSameCall(call, readCallId(reader))) skipReply(reader);
         else found.push({ token: reader.u64(), payload: reader.blob() });
       }
