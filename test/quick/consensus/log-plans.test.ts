@@ -7,6 +7,7 @@ import { TermAgreement } from "#src/core/consensus/commit-log/term-agreement.ts"
 import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
 import { WallTime } from "#src/core/base/wall-time.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
+import { ProgramPlan } from "#src/core/replication/coordinator/plans/program-plan.ts";
 import { Replica } from "#src/core/replication/replica/replica.ts";
 import { LinearizableOperation } from "#src/core/replication/coordinator/linearizable.ts";
 import type { SimulatedCommand } from "#src/sim/cluster/commands.ts";
@@ -86,19 +87,23 @@ test("rule L14: a batch reads the keys that it only checks", () => {
   check();
 });
 
-test("rule L15: no read counts a replica that has lost its disk, even since the request began", () => {
+test("rule L15: no read counts a replica that has lost its disk, even since the request began", (t) => {
   const { sim, first, second, third, run, start, startGet, finish, hold, check } =
     withLaggingLeader();
   sim.node(third).crash();
   assert.equal(run(first, { kind: "get", key: "{0}other" }).status, "ok");
   sim.runFor(2_000);
   // The script reads its keys only when it ends. The second node is back without rows by then.
-  const commands = Array.from({ length: 6_000 }, () => ({ kind: "get", key: KEY }) as const);
+  const { mock } = t.mock.method(ProgramPlan.prototype, "endProgram", () => {}, { times: 1 });
+  const [commands, startedAt] = [[{ kind: "get", key: KEY }] as const, sim.now];
   const script = start(first, { kind: "script", commands, commits: true });
   sim.node(second).crash();
   sim.node(second).restart("lost");
   assert.ok(sim.runUntil(() => sim.node(second).refillReport?.remaining === 0, { within: 5_000 }));
-  sim.runFor(500);
+  sim.runFor(300);
+  const { this: plan, arguments: ending } = mock.calls[0]!;
+  (plan as ProgramPlan).endProgram(ending[0]! + sim.now - startedAt, ending[1]!);
+  sim.runFor(200);
   // The second node cannot recover, and the only other voter is slow to read.
   const reads = hold({ to: third, kind: "read" }, { from: third, to: second });
   sim.node(third).restart();
