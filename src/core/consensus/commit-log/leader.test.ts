@@ -118,8 +118,8 @@ test("leader: an inherited tail outlasts the buffer in which it has arrived", ()
   const expected = structuredClone([received.entry, received.previous]);
   node.awaitTerm();
   node.promise("b", received);
-  for (const bytes of [replies, result, rows[0]!.delta, tail.previous.rows[0]!.delta])
-    bytes.fill(9);
+  const views = [replies, result, rows[0]!.delta, tail.previous.rows[0]!.delta];
+  for (const bytes of views) bytes.fill(9);
   node.promise("c");
   assert.deepEqual([node.tail.entry, node.tail.previous], expected);
 });
@@ -135,7 +135,7 @@ function backoffMsAfter(electionMs: number, regions: string[]): number {
   assert.equal(node.env.deadlines.earliest, electionMs);
   node.env.deadlines.advance(electionMs);
   node.leader.resign(electionMs);
-  return node.env.deadlines.earliest! - electionMs;
+  return node.env.deadlines.earliest - electionMs;
 }
 
 test("leader: the backoff follows the round trips, and not an election that a fault has delayed", () => {
