@@ -648,3 +648,16 @@ test("log recovery: a log that is damaged on every owner starts empty", () => {
   for (const node of [a, b]) assert.ok(!node.log.isDamaged && !node.reports.includes(RESET));
   assert.equal(a.write("z"), "chosen");
 });
+
+test("rule L15: a leader that has missed the news of a lost row hears it when the refill ends", () => {
+  const cluster = written();
+  const [a, b, c] = cluster.nodes;
+  c.crash();
+  const lost = cluster.hold({ kind: "log-rejected" });
+  b.logs.recovery.onRowLost(cluster.now, PARTITION);
+  cluster.settle();
+  lost.stop();
+  assert.ok(a.isLeading);
+  b.endRefill({ without: [c.id] });
+  assert.ok(!a.isLeading);
+});

@@ -193,8 +193,8 @@ export class LogRecovery implements DeadlineTarget {
    * partition then count again only once they are refilled.
    */
   onRowLost(now: Instant, partition: number): void {
-    const { store, layout, self, send } = this.#env;
-    const { tail, promised } = store.log(partition);
+    const { store, layout, self } = this.#env;
+    const { tail } = store.log(partition);
     const isRefilling = this.#refill.isRefilling(partition);
     this.#refilled.delete(partition);
     // Rule L30: The refill or the transfer that is under way does not read that row again.
@@ -204,7 +204,13 @@ export class LogRecovery implements DeadlineTarget {
     store.markLost(partition);
     this.#owner.resign(now, partition);
     this.#refill.refillAgain(now, partition);
-    // The refill may skip a replica. An idle leader would then count these rows in its next read.
+    this.#announceLoss(partition);
+  }
+
+  /** A refill may skip a replica. An idle leader would then count these rows in its next read. */
+  #announceLoss(partition: number): void {
+    const { store, layout, self, send } = this.#env;
+    const { promised } = store.log(partition);
     const vote = { partition, ballot: promised, epoch: layout().epochOf(partition), promised };
     for (const node of layout().holders(partition).all) {
       if (node !== self) send(node, { kind: "log-rejected", reason: "not-voting", ...vote });
@@ -318,6 +324,9 @@ export class LogRecovery implements DeadlineTarget {
 
   #recover(now: Instant, partition: number): void {
     if (this.isIntact(partition) || !this.#isRefilled(partition)) return;
+    // Rule L15: The first announcement may have been lost. A new disk has no tail, and needs none,
+    // because its leader has seen the connection end.
+    if (this.#env.store.log(partition).tail !== undefined) this.#announceLoss(partition);
     const awaited = this.#awaited(partition);
     let survey = this.#surveys.get(partition);
     if (survey === undefined || this.#isOutdated(survey)) {
