@@ -13,7 +13,6 @@ import { type Target, TARGETS } from "./targets.ts";
 const HELP = `usage: npm run test:mutation -- [OPTIONS] [PART OF A PATH ...]
 
   --changed COMMIT  only the files that differ from this commit
-  --quick           only the tests of the quick suite
   --fresh           repeat the trials of earlier runs, for example after a change to a checker
   --jobs N          the number of worker processes (default: 1)
 
@@ -50,7 +49,6 @@ interface Result {
 const { values: options, positionals } = parseArgs({
   options: {
     changed: { type: "string" },
-    quick: { type: "boolean" },
     fresh: { type: "boolean" },
     jobs: { type: "string", default: "1" },
     help: { type: "boolean" },
@@ -86,9 +84,7 @@ async function testTarget(target: Target): Promise<void> {
     .filter((path) => positionals.length === 0 || positionals.some((part) => path.includes(part)))
     .filter((path) => changed?.includes(path) !== false);
   if (sources.length === 0) return;
-  const files = select(target.tests, /\.test\.ts$/).filter((path) => {
-    return options.quick !== true || !path.startsWith("test/simulation/");
-  });
+  const files = select(target.tests, /\.test\.ts$/);
   const all: Mutant[] = [];
   const modules = Object.fromEntries(
     sources.map((path) => [urlOf(path), instrument(path, readFileSync(path, "utf8"), all)]),

@@ -576,7 +576,7 @@ export class Node extends Subsystems {
   }
 
   #onLogEnvelope(now: Instant, from: NodeId, envelope: LogEnvelope): void {
-    // Rule L35: An entry in these messages may have a delta whose tombstone is collected.
+    // Rule L36: An entry in these messages may have a delta whose tombstone is collected.
     if (this.isGcEpochExpired(from, envelope.gcEpoch)) return this.drop(from, "late");
     // A node that serves only linearizable buckets may get no other response from a replica.
     this.peers.onLateResponse(from);

@@ -210,7 +210,7 @@ test("rule L33: the move of an old owner does not give it back a vote that it ha
   assert.ok(a.move().isDone && !a.hasVote);
 });
 
-test("rule L40: a new owner that has lost its disk outbids an election that counts its promise", () => {
+test("rule L34: a new owner that has lost its disk outbids an election that counts its promise", () => {
   const cluster = new SteppedLogs();
   const [a, , , d] = cluster.nodes;
   cluster.changeLayout(MOVING);
@@ -225,7 +225,7 @@ test("rule L40: a new owner that has lost its disk outbids an election that coun
   assert.equal(a.log.tail, undefined);
 });
 
-test("rule L40: an election asks a new owner as soon as a majority of the owners has promised", () => {
+test("rule L34: an election asks a new owner as soon as a majority of the owners has promised", () => {
   const cluster = new SteppedLogs();
   cluster.changeLayout(MOVING);
   cluster.isolate("b");

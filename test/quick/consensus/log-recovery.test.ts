@@ -661,3 +661,21 @@ test("rule L15: a leader that has missed the news of a lost row hears it when th
   b.endRefill({ without: [c.id] });
   assert.ok(!a.isLeading);
 });
+
+test("rule L27: recovery keeps the promise and the tail of a holder that loses them afterwards", () => {
+  const cluster = written();
+  const [a, b, c] = cluster.nodes;
+  const missed = cluster.hold({ to: "c" });
+  a.restart();
+  assert.equal(a.write("z"), "chosen");
+  missed.stop();
+  const { promised, tail } = b.log;
+  b.logs.recovery.onRowLost(cluster.now, PARTITION);
+  replaceDisks(a);
+  b.loseDisk();
+  cluster.runFor(POLLS_MS);
+  assert.notDeepEqual(c.log.promised, promised);
+  a.logs.recovery.execute(cluster.now, "force");
+  cluster.runFor(1);
+  assert.deepEqual([a.log.promised, a.log.tail], [promised, tail]);
+});

@@ -23,7 +23,7 @@ function blockedBy({ logs }: SteppedNode): string {
   return ["x", "y", "z"].filter((name) => logs.holds(PARTITION, keyOf(BUCKET, name))).join("");
 }
 
-test("rule L34: a tombstone stays while a node that has missed the delete has the put in its log", () => {
+test("rule L35: a tombstone stays while a node that has missed the delete has the put in its log", () => {
   const cluster = logCluster(OPTIONS);
   const { sim, first, second, third, run, put, get, hold, check } = cluster;
   assert.equal(put(first, "1"), "ok");
@@ -37,7 +37,7 @@ test("rule L34: a tombstone stays while a node that has missed the delete has th
   check();
 });
 
-test("rule L34: a node blocks the keys of both entries, and reports them when they arrive", () => {
+test("rule L35: a node blocks the keys of both entries, and reports them when they arrive", () => {
   const cluster = new SteppedLogs();
   const [a, b, c] = cluster.nodes;
   c.crash();
@@ -55,7 +55,7 @@ for (const [afterMs, keys] of [
   [0, "xy"],
   [100, "y"],
 ] as const) {
-  test(`rule L34: a node blocks ${keys} for as long as its log stays, also after a restart or a recovery`, () => {
+  test(`rule L35: a node blocks ${keys} for as long as its log stays, also after a restart or a recovery`, () => {
     const cluster = new SteppedLogs("abcd");
     const [a, b, c] = cluster.nodes;
     for (const name of ["x", "y"]) a.write(name);
@@ -76,7 +76,7 @@ for (const [afterMs, keys] of [
   });
 }
 
-test("rule L35: an entry that arrives after the collection does not bring the value back", () => {
+test("rule L36: an entry that arrives after the collection does not bring the value back", () => {
   const cluster = logCluster(OPTIONS);
   const { sim, key, first, third, run, put, hold, lead, check } = cluster;
   lead(first);
@@ -92,7 +92,7 @@ test("rule L35: an entry that arrives after the collection does not bring the va
 for (const oldest of [1, 2]) {
   const title = oldest === 1 ? "goes on in the oldest valid" : "ends with its";
 
-  test(`rule L35: an election ${title} GC epoch`, () => {
+  test(`rule L36: an election ${title} GC epoch`, () => {
     const cluster = new SteppedLogs();
     const b = cluster.node("b");
     const promises = cluster.hold({ kind: "log-promised" });
@@ -103,7 +103,7 @@ for (const oldest of [1, 2]) {
     assert.equal(b.isLeading, oldest === 1);
   });
 
-  test(`rule L35: a recovery ${title} GC epoch`, () => {
+  test(`rule L36: a recovery ${title} GC epoch`, () => {
     const cluster = new SteppedLogs("abcd");
     const [a, b] = cluster.nodes;
     for (const name of ["x", "y"]) a.write(name);
@@ -125,7 +125,7 @@ for (const oldest of [1, 2]) {
   });
 }
 
-test("rule L35: a message has the GC epoch in which it was produced", () => {
+test("rule L36: a message has the GC epoch in which it was produced", () => {
   const cluster = new SteppedLogs();
   const [a, b] = cluster.nodes;
   const message = { kind: "log-state-request", partition: PARTITION, epoch: 1, id: 1 } as const;

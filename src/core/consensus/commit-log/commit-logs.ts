@@ -202,7 +202,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
 
   /** Whether this node's log has a delta of the row. */
   holds(partition: number, key: Key): boolean {
-    // Rule L34: A later leader merges the delta again, and only the tombstone can then absorb it.
+    // Rule L35: A later leader merges the delta again, and only the tombstone can then absorb it.
     return this.#unsettled.has(partition) && this.#env.acceptor.holds(partition, key);
   }
 
@@ -349,7 +349,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
 
   #onLogged(now: Instant, partition: number, rows: readonly RowDelta[]): void {
     if (rows.length === 0) return;
-    // Rule L34: A collection that is under way may have asked `holds` before this entry arrived.
+    // Rule L35: A collection that is under way may have asked `holds` before this entry arrived.
     for (const { key } of rows) this.#deps.onLogged(partition, key);
     this.#unsettled.add(partition);
     if (!this.#deadline.isSet) this.#env.deadlines.set(this.#deadline, now + ABANDONED_MS.check);
@@ -425,7 +425,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
         ("spans" in message ? 24 * message.spans.length + (message.reply?.outcome.length ?? 0) : 0);
     const gcEpoch = this.#env.gcEpoch();
     const open = this.#outbox.get(to);
-    // Rule L35: The receiver judges the age of all messages by the GC epoch of their envelope.
+    // Rule L36: The receiver judges the age of all messages by the GC epoch of their envelope.
     if (open?.gcEpoch === gcEpoch && open.bytes + bytes <= ENVELOPE_BYTES_MAX) {
       open.messages.push(message);
       open.bytes += bytes;

@@ -152,7 +152,7 @@ export class Leader implements TermOwner, DeadlineTarget {
   }
 
   abortBefore(now: Instant, gcEpoch: number): void {
-    // Rule L35: The election may hold a tail whose deltas are in no log any more.
+    // Rule L36: The election may hold a tail whose deltas are in no log any more.
     if (this.#election !== undefined && this.#election.gcEpoch < gcEpoch) this.resign(now);
   }
 
@@ -223,7 +223,7 @@ export class Leader implements TermOwner, DeadlineTarget {
 
   #sendPrepare(now: Instant, { request, voters, promised }: Election): void {
     const env = this.#env;
-    // Rule L40: The other holders vote without recovery. One that loses its disk after this promise
+    // Rule L34: The other holders vote without recovery. One that loses its disk after this promise
     // must find the ballot at the owners, or it could later help to elect a lower one.
     const asked = voters.hasOwnerQuorum(promised)
       ? voters.nodes

@@ -23,7 +23,7 @@ import { assert } from "../../base/assert.ts";
 import { Deadline, type DeadlineTarget } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import { higherBallot } from "../../protocol/ballot.ts";
+import { type Ballot, higherBallot, NO_BALLOT } from "../../protocol/ballot.ts";
 import type { LogRecoveryCommand, LogRecoveryReport, LogRecoveryWait } from "./admin.ts";
 import type { LogEnv } from "./env.ts";
 import { copyTail } from "./leader.ts";
@@ -70,6 +70,8 @@ class Survey {
   readonly request: LogStateRequest;
   readonly gcEpoch: number;
   readonly states: Map<NodeId, Omit<LogStateResponse, "tail">> = new Map();
+  /** These two cover all responses, because a holder may lose its log after it has responded. */
+  promised: Ballot = NO_BALLOT;
   tail: LogTail | undefined = undefined;
   needsForce = false;
 
@@ -219,8 +221,6 @@ export class LogRecovery implements DeadlineTarget {
 
   /** Calls `done` once the new owners of a moving partition have its log, in this epoch. */
   move(now: Instant, partition: number, done: (now: Instant) => void): void {
-    const { layout, self } = this.#env;
-    assert(layout().isHolder(self, partition), "log {} would move to no holder", partition);
     const survey = this.#newSurvey(partition);
     this.#moves.set(partition, { survey, done });
     this.#advanceMove(now, partition, true);
@@ -241,6 +241,8 @@ export class LogRecovery implements DeadlineTarget {
     if (survey === undefined) return;
     this.#peersHaveLogs ||= state.hasLogs;
     survey.states.set(from, state);
+    // Rule L27: The lost disk may have promised any ballot that another holder has.
+    survey.promised = higherBallot(survey.promised, state.promised);
     if (laterTail(survey.tail, tail) !== survey.tail) survey.tail = copyTail(tail!);
     if (survey === surveys[0]) this.#finishRecovery(now, survey);
     else this.#advanceMove(now, partition, false);
@@ -248,7 +250,7 @@ export class LogRecovery implements DeadlineTarget {
 
   abortBefore(gcEpoch: number): void {
     for (const [partition, survey] of this.#surveys) {
-      // Rule L35: The survey may hold a tail whose deltas are in no log any more.
+      // Rule L36: The survey may hold a tail whose deltas are in no log any more.
       if (survey.gcEpoch < gcEpoch) this.#surveys.delete(partition);
     }
   }
@@ -370,9 +372,7 @@ export class LogRecovery implements DeadlineTarget {
       if (survey.needsForce) return;
       if (!acceptor.mergePrevious(partition, tail.previous, true)) return;
     }
-    let { promised } = log;
-    // Rule L27: The lost disk may have promised any of these ballots.
-    for (const state of states.values()) promised = higherBallot(promised, state.promised);
+    const promised = higherBallot(log.promised, survey.promised);
     const isEmpty = promised.counter === 0 && !log.isDamaged;
     if (!isEmpty && !store.restore(partition, promised, tail)) return;
     store.markIntact([partition]);

@@ -43,7 +43,7 @@ export class TermAgreement {
       this.#matched = 0;
       this.#lastRoot = undefined;
     }
-    if (this.#matched === ~(-1 << this.#voters.nodes.length)) return;
+    if (this.#matched === ~(-2 << (this.#voters.nodes.length - 1))) return;
     const own = rootOf(this.#partition);
     if (own === undefined) return;
     this.#matched |= this.#voters.bitOf(self);

@@ -143,6 +143,15 @@ test("term: one entry starts if a commit expires in the tick of a read", () => {
   assert.deepEqual(node.takeSent().toSorted(), ["b accept 1 [y]", "b confirm 1"]);
 });
 
+test("term: the idle timer does not send a commit that has expired", () => {
+  const node = busyLeader();
+  node.accept("b");
+  node.now = 200;
+  node.propose("late", { deadlineAt: 150 });
+  node.env.deadlines.advance(node.now);
+  assert.deepEqual(fatesOf(node), ["chosen [first] 1", "dropped [late]"]);
+});
+
 test("term: nothing is sent if the term ends before its next entry starts", () => {
   const node = new ScriptedLeader().lead();
   const { term } = node;

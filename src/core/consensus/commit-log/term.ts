@@ -98,7 +98,7 @@ export class Term implements LogTerm, DeadlineTarget {
   readonly #owner: TermOwner;
   readonly #self: number;
   readonly #deadline: Deadline = new Deadline(this);
-  readonly #idle: Deadline = new Deadline({ onDeadline: (now) => this.#startNext(now) });
+  readonly #idle: Deadline = new Deadline({ onDeadline: (now) => this.#startQueued(now) });
   #resendMs: number = RESEND_MS.min;
   /** The time that the last entry, or else the election, has taken. */
   #roundMs: number;

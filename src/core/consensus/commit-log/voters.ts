@@ -17,7 +17,7 @@ export class Voters {
 
   constructor(layout: Layout, partition: number) {
     const { owners, coOwners, all } = layout.holders(partition);
-    assert(all.length < 32, "the holders of partition {} do not fit into a bitmask", partition);
+    assert(all.length <= 32, "the holders of partition {} do not fit into a bitmask", partition);
     this.epoch = layout.epochOf(partition);
     this.nodes = all;
     // Rule L32: A majority of the survivors could miss the one that has a chosen entry.
