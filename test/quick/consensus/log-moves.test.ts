@@ -241,8 +241,7 @@ test("log move: a partition without a log moves without one, once half of its ow
   cluster.runFor(600);
   assert.ok(!move.isDone);
   assert.ok(!cluster.sent.some((sent) => matches({ to: "abc" }, sent)));
-  // In a cluster without any log, an owner counts even if it has lost its disk.
-  a.loseDisk();
+  a.restart();
   cluster.runFor(1);
   assert.ok(move.isDone && d.hasVote && d.logs.recovery.hasAllVotes);
   assert.ok(cluster.nodes.every(({ logs }) => !logs.hasLogs));
@@ -251,10 +250,8 @@ test("log move: a partition without a log moves without one, once half of its ow
 test("log move: an old owner counts itself, and a new one repeats its requests", () => {
   const cluster = new SteppedLogs("ab");
   cluster.changeLayout({ from: "abxyz", to: "abd", stage: TRANSFERRING, lost: "xyz" });
-  // Without any log, not even the survivors of a lost majority must all respond.
-  cluster.isolate("b");
-  const lost = cluster.isolate("a");
   assert.ok(cluster.node("a").move().isDone);
+  const lost = cluster.isolate("a");
   const move = cluster.node("d").move();
   lost.stop();
   cluster.runFor(300);
@@ -300,4 +297,37 @@ test("log move: a node keeps its log while it holds the partition, and has no vo
   assert.equal(c.logs.unmergedSequence(cluster.now, PARTITION), 0);
   cluster.runFor(1_000);
   assert.equal(c.nextDeadline, Infinity);
+});
+
+test("rule L26: a new disk gets no vote from an old layout in which others join its sole copy", () => {
+  const cluster = new SteppedLogs("a");
+  const [a, , c] = cluster.nodes;
+  assert.equal(a.write("x"), "chosen");
+  cluster.changeLayout({ from: "a", to: "abc", stage: TRANSFERRING });
+  const joint = cluster.layout;
+  cluster.isolate("b");
+  assert.ok(c.move().isDone);
+  cluster.changeLayout({ from: "abc" }, "ac");
+  assert.equal(c.write("y"), "chosen");
+  // The node learns its layout from b, which has missed the end of the change.
+  a.layout = joint;
+  a.loseDisk();
+  assert.ok(!a.hasVote);
+  a.adopt(cluster.layout);
+  assert.ok(!a.hasVote);
+});
+
+test("rule L33: an owner with a new disk does not count, even if no node that is up knows of a log", () => {
+  const cluster = new SteppedLogs();
+  const [a, , c, d] = cluster.nodes;
+  const missed = cluster.isolate("b");
+  assert.equal(a.write("x"), "chosen");
+  a.crash();
+  missed.stop();
+  c.loseDisk();
+  c.endRefill({ without: [a.id], hasLogs: false });
+  cluster.changeLayout({ from: "abc", to: "bcd", stage: TRANSFERRING });
+  const move = d.move();
+  cluster.runFor(1_000);
+  assert.ok(!move.isDone);
 });

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { TRANSFERRING } from "#src/core/model/ring/changes/layout-change.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { assessCluster } from "#src/core/node/reports/cluster-health.ts";
+import type { RemovalAdvice } from "#src/core/node/reports/removal-advice.ts";
 import { HEALTHY } from "#src/core/node/condition.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
@@ -16,13 +17,21 @@ function status(sim: Simulation): string {
   return sim.nodes.flatMap((id) => sim.node(id).condition?.replacements ?? []).join();
 }
 
+function advice(sim: Simulation): RemovalAdvice {
+  const up = sim.members.filter((id) => sim.isUp(id));
+  const conditions = up.map((id) => ({ ...HEALTHY, ...sim.node(id).condition! }));
+  return assessCluster(sim.layout, conditions).removal!;
+}
+
 /** Runs the command that the status advises, which must remove the dead nodes. */
 function acceptLoss(sim: Simulation, dead: readonly string[]): void {
-  const up = sim.members.filter((id) => !dead.includes(id));
-  const conditions = up.map((id) => ({ ...HEALTHY, ...sim.node(id).condition! }));
-  const { change, text } = assessCluster(sim.layout, conditions).removal!;
+  const { change, text } = advice(sim);
   assert.match(text, /--accept-data-loss/);
-  sim.applyTarget(change!.target, change!.lost, up[0]!);
+  sim.applyTarget(
+    change!.target,
+    change!.lost,
+    sim.members.find((id) => sim.isUp(id))!,
+  );
   sim.runFor(5_000);
   assert.deepEqual(sim.layout.removed, dead);
 }
@@ -122,7 +131,11 @@ for (const [loss, end] of [
     if (loss === "its disk twice") scenario.loseData(survivor);
     sim.runFor(15_000);
     assert.deepEqual(sim.layout.removed, []);
-    assert.match(status(sim), new RegExp(`not remove ${dead}, .* writes that ${survivor} lost`));
+    assert.match(advice(sim).text, new RegExp(`--accept-data-loss ${dead} .*loses the writes`));
+    // A new disk already stops the moves, because the dead node may have the only commit log.
+    const isMoving = sim.layout.change!.stages.includes(TRANSFERRING);
+    if (loss !== "a row") assert.ok(isMoving);
+    else assert.match(status(sim), new RegExp(`not remove ${dead}, .* that ${survivor} lost`));
     if (end === "the loss is accepted") return acceptLoss(sim, [dead]);
     sim.node(dead).restart();
     assert.ok(sim.runUntil(() => sim.layout.removed.includes(dead), { within: 60_000 }));

@@ -124,13 +124,21 @@ export class LogRecovery implements DeadlineTarget {
     return this.lost().length === 0 && !this.#env.store.isMarking;
   }
 
-  /** Whether this node remembers all its votes on the partition. A sole owner has no recovery. */
+  /** Whether this node remembers all its votes on the partition. */
   isIntact(partition: number): boolean {
-    const { store, layout, self } = this.#env;
+    const { store } = this.#env;
     // Rule L26: A new disk has no mark, and a damaged log may have lost a vote since it was marked.
     if (store.isIntact(partition) && !store.log(partition).isDamaged) return true;
-    const owners = layout().owners(partition);
-    return owners.length === 1 && owners[0] === self;
+    return this.#hasOnlyCopy(partition);
+  }
+
+  /** A sole owner needs no recovery, because no other node could have more of its log. */
+  #hasOnlyCopy(partition: number): boolean {
+    const { store, layout, self } = this.#env;
+    const { owners, coOwners } = layout().holders(partition);
+    // Rule L26: A disk without any log may be new, and may have learned this layout from a node
+    // that is behind. The other holders may have chosen entries with the votes of the old disk.
+    return owners.length === 1 && owners[0] === self && (coOwners.length === 0 || store.hasLogs);
   }
 
   execute(now: Instant, command: LogRecoveryCommand): LogRecoveryReport {
@@ -163,13 +171,11 @@ export class LogRecovery implements DeadlineTarget {
   }
 
   onLayout(now: Instant): void {
-    const { layout, self, store } = this.#env;
+    const { layout, store } = this.#env;
     const soleCopies: number[] = [];
     for (let partition = 0; partition < layout().partitionCount; partition++) {
-      const { owners, coOwners } = layout().holders(partition);
-      if (coOwners.length > 0 && owners.length === 1 && owners[0] === self) {
-        soleCopies.push(partition);
-      }
+      const isMoving = layout().holders(partition).coOwners.length > 0;
+      if (isMoving && this.#hasOnlyCopy(partition)) soleCopies.push(partition);
     }
     store.markIntact(soleCopies);
     this.schedule(now);
@@ -385,9 +391,8 @@ export class LogRecovery implements DeadlineTarget {
 
   /**
    * There is nothing to move if half of the old owners have no promise in this epoch. No election
-   * has then been won, and every later one needs the new owners too. Once any log is known,
-   * owners that may have lost their promise do not count, and after the loss of a majority all
-   * survivors must. Until then, neither may block a cluster that has no use for logs.
+   * has then been won, and every later one needs the new owners too. Owners that may have lost
+   * their promise do not count, and after the loss of a majority all survivors must.
    */
   #advanceMove(now: Instant, partition: number, shouldAsk: boolean): void {
     const { layout, self, store } = this.#env;
@@ -411,8 +416,8 @@ export class LogRecovery implements DeadlineTarget {
     if (states.some(({ promised }) => promised.counter > 0)) {
       return this.#owner.lead(now, partition, now + POLL_MS, finish);
     }
-    const counted = states.filter(({ isIntact }) => isIntact || !this.usesLogs);
-    const needsAll = layout().hasShrunk(partition) && this.usesLogs;
+    const counted = states.filter(({ isIntact }) => isIntact);
+    const needsAll = layout().hasShrunk(partition);
     if (counted.length >= (needsAll ? owners.length : owners.length / 2)) finish(now);
     else if (shouldAsk) this.#ask(survey, owners);
   }

@@ -158,11 +158,12 @@ class Assessment {
 
   #adviseRemoval(): RemovalAdvice | undefined {
     const down = [...this.#layout.workers.keys()].filter((id) => this.#states.get(id) === "down");
-    const { running, reads, votes } = this.#replicas;
+    const { running, votes } = this.#replicas;
     if (down.length === 0 || running.length === 0) return undefined;
     const kept = running.flatMap(({ replacements }) => replacements.map(([node]) => node));
     return adviseRemoval(this.#layout, down, kept, {
-      isIntact: running.some((each) => each.usesLogs) ? votes : reads,
+      // A move needs the votes of the old owners even without a log, to learn that there is none.
+      isIntact: votes,
       hasVote: (id) => this.#replicas.get(id)?.hasVote === true,
     });
   }
