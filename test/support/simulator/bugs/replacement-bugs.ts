@@ -1,10 +1,11 @@
 /** Injected bugs in the replacement of dead nodes, and in their return. */
 import { Refill } from "#src/core/cluster/rebalance/transfers/refill.ts";
+import { LogRecovery } from "#src/core/consensus/commit-log/recovery.ts";
 import { PeerEventDispatcher } from "#src/core/node/peer-events.ts";
 import { withDeaths } from "../runner/death-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
-import { patchGetter, patchMethod } from "./patch.ts";
+import { patchGetter, patchMethod, undoAll } from "./patch.ts";
 import { targetedRun } from "./targeted-run.ts";
 
 function deathRun(base: RunOptions, losesOtherCopy: boolean): RunOptions {
@@ -18,7 +19,12 @@ export const REPLACEMENT_BUGS: readonly (readonly [string, InjectedBug])[] = [
     {
       description: "a dead node is replaced although a refill has skipped it",
       checker: "replacement",
-      apply: () => patchGetter(Refill.prototype, "skipped", () => []),
+      // The move of the commit logs would also wait for the dead node.
+      apply: () =>
+        undoAll([
+          patchGetter(Refill.prototype, "skipped", () => []),
+          patchMethod(LogRecovery.prototype, "move", () => (now, _partition, done) => done(now)),
+        ]),
       provoke: (base) => deathRun(base, true),
     },
   ],
