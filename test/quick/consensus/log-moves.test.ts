@@ -274,6 +274,7 @@ test("log move: a sole owner votes without recovery, and keeps that vote when ot
   a.loseDisk();
   assert.equal(a.write("x"), "chosen");
   cluster.changeLayout({ from: "a", to: "ab", stage: TRANSFERRING });
+  assert.ok(a.lead() && b.logs.hasLogs);
   assert.ok(!b.hasVote && b.move().isDone);
   cluster.hold({ kind: "log-state-request" });
   cluster.changeLayout({ from: "ab" });
