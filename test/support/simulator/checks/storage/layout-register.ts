@@ -108,8 +108,13 @@ class LayoutRegisterChecker extends BaseChecker {
     const before = disk.vote;
     disk.vote = vote;
     disk.hasLostVote = false;
-    // The first state is copied from the others, so it is not a vote.
-    if (before === undefined) return;
+    if (before === undefined) {
+      // The first state is copied from the others. Its value counts as accepted, because no quorum
+      // that is still being counted includes the lost state. See rules P12 and P15.
+      const copied = this.#rounds.get(formatBallot(vote.accepted));
+      if (copied?.row !== undefined) disk.pending.push(copied);
+      return;
+    }
     this.checked++;
     const change = `${node} changed its state from ${formatVote(before)} to ${formatVote(vote)}`;
     if (isHigherBallot(before.promise, vote.promise)) this.violations.push(change);
