@@ -150,12 +150,15 @@ class UniqueChecker extends IndexChecker {
     if (put.mode === "lww" || !this.livePuts(put.key).includes(put)) return;
     const { name } = parseDocument(put.value)!;
     if (name === undefined) return;
-    const isIntact = countSince(put, losses.lossTimes(put.key)) === 0;
+    // A linearizable put acts once, whatever faults and attempts it has met.
+    const isJudged =
+      put.mode === "linearizable" ||
+      (countSince(put, losses.lossTimes(put.key)) === 0 && put.attempts.length === 1);
     for (const key of this.keys) {
       const isNear = kindOf(key) === "tuple" && partitionKeyOf(key) === partitionKeyOf(put.key);
       const isInScope = bucketOf(key) === bucket && (settings.sharded === false || isNear);
       if (key === put.key || !isInScope) continue;
-      if (!this.counts(isIntact && put.attempts.length === 1)) continue;
+      if (!this.counts(isJudged)) continue;
       const other = this.livePuts(key).find((each) => parseDocument(each.value)!.name === name);
       if (other === undefined || !this.#mustSee(put, other)) continue;
       this.violations.push(`${put.value} and ${other.value} have the same name in ${bucket}`);
