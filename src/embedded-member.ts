@@ -9,7 +9,7 @@ import type { Key } from "./core/model/ring/key.ts";
 import type { Layout } from "./core/model/ring/layout.ts";
 import type { NodeStatus } from "./core/node/reports/status.ts";
 import type { LocalValue } from "./core/protocol/outcomes.ts";
-import type { BucketMode, ClientRequest } from "./core/protocol/requests.ts";
+import type { ClientRequest } from "./core/protocol/requests.ts";
 import { unavailable } from "./core/retry/call-outcome.ts";
 import type { RunningNode } from "./server/lifecycle/start-node.ts";
 
@@ -69,8 +69,8 @@ export class EmbeddedMember implements Backend, StoreRows {
     return id;
   }
 
-  readLocal(key: Key, mode: BucketMode): LocalValue {
-    return this.#member.node.host.readLocal(key, mode);
+  readLocal(key: Key): LocalValue {
+    return this.#member.node.host.readLocal(key);
   }
 
   cancel(id: number): void {

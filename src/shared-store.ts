@@ -14,7 +14,7 @@ import type { Key } from "./core/model/ring/key.ts";
 import type { Layout } from "./core/model/ring/layout.ts";
 import type { NodeStatus } from "./core/node/reports/status.ts";
 import type { LocalValue } from "./core/protocol/outcomes.ts";
-import type { BucketMode, ClientRequest } from "./core/protocol/requests.ts";
+import type { ClientRequest } from "./core/protocol/requests.ts";
 import { unavailable } from "./core/retry/call-outcome.ts";
 import { Drain } from "./net/tcp/drain.ts";
 import { loadTelemetry } from "./net/telemetry.ts";
@@ -141,8 +141,8 @@ class Handle implements Backend, StoreRows {
     return id;
   }
 
-  readLocal(key: Key, mode: BucketMode): LocalValue {
-    return this.#shared.directHost?.readLocal(key, mode);
+  readLocal(key: Key): LocalValue {
+    return this.#shared.directHost?.readLocal(key);
   }
 
   cancel(id: number): void {

@@ -53,7 +53,6 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
       "key-watch admission secondary-index",
     "journal",
   ],
-  "src/core/consensus": ["commit-log", "paxos"],
   "src/core/model": ["ring crdt", "causality"],
 };
 

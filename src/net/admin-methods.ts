@@ -15,7 +15,7 @@ import type {
   LayoutReport,
   Standby,
 } from "../core/cluster/rebalance/admin.ts";
-import type { LogRecoveryReport } from "../core/consensus/commit-log/admin.ts";
+import type { LogRecoveryReport } from "../core/replication/coordinator/log/admin.ts";
 import type { BucketSettingsChange, MoveFailure } from "../core/model/ring/catalogue.ts";
 import type { Contact, KademliaReply, KademliaRequest } from "../core/kademlia/messages.ts";
 import type { NodeId } from "../core/model/ring/node-id.ts";

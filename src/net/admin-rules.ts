@@ -10,7 +10,8 @@
 import * as v from "valibot";
 import {
   type BucketSettingsChange,
-  DECLARED_MODES,
+  BUCKET_KINDS,
+  CONFLICT_RULES,
   LIMIT_POLICIES,
   QUORUM_KINDS,
 } from "../core/model/ring/catalogue.ts";
@@ -87,7 +88,8 @@ const LEVEL = v.nullish(v.union([v.picklist(NAMED_LEVELS), COUNT]));
 
 /** The catalogue checks the ranges and the combinations. */
 export const BUCKET_SETTINGS_CHANGE: RuleSchema<BucketSettingsChange> = v.strictObject({
-  mode: v.nullish(v.picklist(DECLARED_MODES)),
+  kind: v.nullish(v.picklist(BUCKET_KINDS)),
+  conflicts: v.nullish(v.picklist(CONFLICT_RULES)),
   sharded: v.nullish(v.boolean()),
   group: v.nullish(v.string()),
   r: LEVEL,

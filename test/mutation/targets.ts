@@ -12,17 +12,17 @@ export interface Target {
 export const TARGETS: readonly Target[] = [
   {
     sources: [
-      "src/core/consensus/commit-log/",
+      "src/core/replication/coordinator/log/",
       "src/core/protocol/ballot.ts",
       "src/core/protocol/pending-rows.ts",
-      "src/core/protocol/reply-store.ts",
-      "src/core/replication/coordinator/linearizable.ts",
+      "src/core/replication/coordinator/log/reply-store.ts",
+      "src/core/replication/coordinator/log/linearizable.ts",
     ],
     tests: [
-      "src/core/consensus/commit-log/",
+      "src/core/replication/coordinator/log/",
       "src/core/protocol/ballot.test.ts",
       "src/core/protocol/pending-rows.test.ts",
-      "src/core/protocol/reply-store.test.ts",
+      "src/core/replication/coordinator/log/reply-store.test.ts",
       "test/quick/consensus/log-",
     ],
   },

@@ -14,7 +14,8 @@ import type { CausalRecord } from "../../core/model/causality/record.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { clientRequest, type ClientRequestInit } from "../../core/protocol/requests.ts";
-import { CONSUMERS_BUCKET, FROM_NOW } from "../../core/replication/journal/reads.ts";
+import { FROM_NOW } from "../../core/replication/journal/reads.ts";
+import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
 
 /** The cluster access that backup and restore need. `RemoteClient` provides it. */
 export interface BackupBackend extends Backend, RowBackend {}

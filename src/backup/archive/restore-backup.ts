@@ -25,7 +25,6 @@ import { isSelected } from "../../core/model/ring/tuple.ts";
 import { LISTED_ROWS_MAX, listingPosition } from "../../core/storage/key-listing.ts";
 import { sizeOfRows } from "../../core/stream/block.ts";
 import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
-import { CONSUMERS_BUCKET } from "../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type BackupBackend, KeyClient } from "./key-client.ts";
 import { DAMAGED_LISTED_MAX, isIncomplete, lostRows, printableKey } from "./manifest.ts";
@@ -36,6 +35,7 @@ import { type KeyRestoreResult, RestoreTally } from "./restore-tally.ts";
 import { sendInBlocks } from "./send-in-blocks.ts";
 import { type SavedKey, type Snapshot, stateOf } from "./snapshot.ts";
 import { walkPartitions } from "./walk-partitions.ts";
+import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
 
 export interface RestoreOptions {
   /** Replaces the current state of keys that were changed or deleted since the backup. */

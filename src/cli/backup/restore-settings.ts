@@ -36,7 +36,7 @@ export async function restorePlacements(
 ): Promise<void> {
   for (const [bucket, { sharded, group }] of entries) {
     const isPlaced = sharded === false || (sharded === true && databaseOf(bucket) !== undefined);
-    if (!isPlaced || client.layout().catalogue.declared(bucket) !== undefined) continue;
+    if (!isPlaced || client.layout().catalogue.get(bucket) !== undefined) continue;
     await restoreBucket(client, [bucket, changedSettings({}, { sharded, group })], { dryRun });
   }
 }
@@ -59,7 +59,7 @@ async function restoreBucket(
   [bucket, saved]: CatalogueEntry,
   { overwrite = false, dryRun = false }: SettingsOptions,
 ): Promise<SettingsResult> {
-  const current = client.layout().catalogue.declared(bucket);
+  const current = client.layout().catalogue.get(bucket);
   if (JSON.stringify(current) === JSON.stringify(changedSettings(saved, {}))) {
     return { bucket, result: "present" };
   }

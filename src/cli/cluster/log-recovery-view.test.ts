@@ -8,7 +8,7 @@ import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import {
   EMPTY_LOG_RECOVERY_REPORT,
   type LogRecoveryReport,
-} from "../../core/consensus/commit-log/admin.ts";
+} from "../../core/replication/coordinator/log/admin.ts";
 import { LogRecoveryView } from "./log-recovery-view.ts";
 
 const NO_RESPONSE = unavailable("it does not answer");

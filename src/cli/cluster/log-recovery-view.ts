@@ -8,7 +8,7 @@ import type {
   LogRecoveryCommand,
   LogRecoveryReport,
   LogRecoveryWait,
-} from "../../core/consensus/commit-log/admin.ts";
+} from "../../core/replication/coordinator/log/admin.ts";
 
 /** One node in the `--json` output. */
 export interface LogRecoveryDocument extends LogRecoveryReport {

@@ -234,7 +234,7 @@ function journalTable({ journals }: ClusterView): TextTable {
 function formatUnsharded(layout: Layout, nodes: readonly NodeStatus[]): string[] {
   const stored = new Set(nodes.flatMap(({ unsharded }) => unsharded.map(({ bucket }) => bucket)));
   const buckets = allUnsharded(layout).filter(({ bucket }) => {
-    return stored.has(bucket) || layout.catalogue.declared(bucket) !== undefined;
+    return stored.has(bucket) || layout.catalogue.get(bucket) !== undefined;
   });
   if (buckets.length === 0 || nodes.length === 0) return [];
   const meanBytes = nodes.reduce((sum, { bytes }) => sum + bytes, 0) / nodes.length;

@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import { formatCount } from "../../core/base/format-count.ts";
-import { DECLARED_MODES, type DeclaredMode } from "../../core/model/ring/catalogue.ts";
+import { BUCKET_KINDS, type DeclaredMode } from "../../core/model/ring/catalogue.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples, type ClusterFlags, clusterFlags } from "../shared/flags.ts";
@@ -17,7 +17,7 @@ interface KeyFilter {
 }
 
 export function defineCount(command: Command): void {
-  modeFlag(clusterFlags(command.argument("<bucket>")), DECLARED_MODES).addOption(
+  modeFlag(clusterFlags(command.argument("<bucket>")), BUCKET_KINDS).addOption(
     prefixOption("count only"),
   );
   addExamples(command, [["gramme bucket count carts -p user:", ""]]);

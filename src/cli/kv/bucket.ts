@@ -6,7 +6,7 @@ import {
   type BucketSettings,
   type BucketSettingsChange,
   DATABASES,
-  DECLARED_MODES,
+  BUCKET_KINDS,
   JOURNAL_BYTES_DEFAULT,
   type JournalSettings,
   LIMIT_POLICIES,
@@ -108,7 +108,7 @@ function defineShow(command: Command): void {
 
 function defineSet(command: Command): void {
   clusterFlags(command.argument("<bucket>"))
-    .addOption(new Option("-m, --mode <mode>", "conflict resolution mode").choices(DECLARED_MODES))
+    .addOption(new Option("-m, --mode <mode>", "conflict resolution mode").choices(BUCKET_KINDS))
     .option("--sharded <boolean>", "false moves the bucket to one set of replicas", parseBoolean)
     .option("--group <name>", "unsharded buckets of one group share transactions")
     .option(

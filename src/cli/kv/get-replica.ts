@@ -9,7 +9,6 @@ import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import { siblingsOf } from "../../core/model/causality/register.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { readsNewest } from "../../core/protocol/requests.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
@@ -40,7 +39,7 @@ export async function getFromReplica(
     return { mode: modeOf(client, flags), record: await fetchCopy(client, fullKey, flags) };
   });
   const siblings = siblingsOf(record, Date.now()).map(({ value }) => value);
-  const shown = readsNewest(mode) || raw ? siblings.slice(0, 1) : siblings;
+  const shown = mode === "linearizable" || raw ? siblings.slice(0, 1) : siblings;
   const found = shown.length > 0;
   const isTombstone = record !== EMPTY_RECORD && record.isTombstone;
   if (!found) process.exitCode = EXIT.notFound;

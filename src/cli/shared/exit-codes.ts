@@ -58,7 +58,7 @@ export function exitCodeOf(code: ErrorCode): ExitCode {
     case "UNMERGED_SIBLINGS":
     case "WRONG_TYPE":
     case "NOT_A_NUMBER":
-    case "MODE_MISMATCH":
+    case "KIND_MISMATCH":
     case "CROSS_PARTITION":
     case "FORBIDDEN":
       return EXIT.usage;

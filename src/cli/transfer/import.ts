@@ -80,7 +80,7 @@ const MIB = 2 ** 20;
 const PENDING_ROWS = { first: 16, step: 1 / 16, max: 256 };
 const PENDING_BYTES_MAX = 4 * MIB;
 /** These errors would reject every row alike. */
-const FATAL_CODES: ReadonlySet<string> = new Set(["INVALID_REQUEST", "FORBIDDEN", "MODE_MISMATCH"]);
+const FATAL_CODES: ReadonlySet<string> = new Set(["INVALID_REQUEST", "FORBIDDEN", "KIND_MISMATCH"]);
 
 export function defineImport(command: Command): void {
   command.argument("<file>", "an NDJSON or CSV file, or - for stdin");

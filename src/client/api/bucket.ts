@@ -8,7 +8,11 @@ import type { DataType, KeyType } from "../../core/model/crdt/data-type.ts";
 import { isEmptySealedContext } from "../../core/model/causality/sealed-context.ts";
 import type { BucketMode, ClientRequest } from "../../core/protocol/requests.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import type { BucketSettings, BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
+import {
+  type BucketSettings,
+  type BucketSettingsChange,
+  CONSUMERS_BUCKET,
+} from "../../core/model/ring/catalogue.ts";
 import type { AdminBackend, CatalogueClient } from "./catalogue-client.ts";
 import { declaredSettings, defaultMode } from "../request/declared-settings.ts";
 import {
@@ -99,7 +103,7 @@ import { Changes } from "./changes.ts";
 import type { ChangesOptions, ChangesSource, WatchOptions } from "./feed-contract.ts";
 import { type ConsumerState, NamedConsumer } from "./named-consumer.ts";
 import { json } from "../request/json-codec.ts";
-import { CONSUMERS_BUCKET, WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
+import { WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
 import { activeTraceparent } from "../../net/telemetry.ts";
 import { removalOf } from "../../core/model/ring/catalogue.ts";
 import type { TransactionOptions } from "../request/call-options.ts";
@@ -913,7 +917,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   }
 
   async #drop(options: DropOptions): Promise<number> {
-    const isDeclared = this.#scope.backend.layout?.()?.catalogue.declared(this.name) !== undefined;
+    const isDeclared = this.#scope.backend.layout?.()?.catalogue.get(this.name) !== undefined;
     // An empty change checks the grant before any key is deleted.
     const { mode = this.mode } = isDeclared ? await this.configure({}) : {};
     const bucket = new Bucket(this.#scope, this.name, this.#codec, {

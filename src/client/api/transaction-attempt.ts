@@ -22,12 +22,11 @@ import {
   type AtomicItem,
   type AtomicCheck,
   decodePreviewResult,
-  needsLinearizable,
   commandItem,
 } from "../../core/protocol/atomic-batch.ts";
 import type { IndexSelection } from "../../core/protocol/index-page.ts";
 import type { RangeQuery, RangeResult, RangeResultEntry } from "../../core/protocol/range.ts";
-import { type BucketMode, readsNewest } from "../../core/protocol/requests.ts";
+import { type BucketMode } from "../../core/protocol/requests.ts";
 import { callOf, type CommandCall } from "../../core/commands/command.ts";
 import type { DataType } from "../../core/model/crdt/data-type.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
@@ -44,6 +43,7 @@ import {
   CLEAR_SIGNATURE,
   READ_PARTS_SIGNATURE,
 } from "../../core/commands/signatures.ts";
+import { needsLinearizable } from "../../core/model/ring/catalogue.ts";
 
 /** A stored value, as a get or a conflict has returned it. */
 export interface KeyRead {
@@ -127,7 +127,7 @@ export class TransactionAttempt {
     if (writes === undefined) return (await this.#read(key)).values;
     if (writes.values !== undefined) return writes.values;
     const values = valuesOf((await this.query(key, TEXT_QUERY, {})).parts[0]);
-    return readsNewest(this.bucket.mode) ? values.slice(0, 1) : values;
+    return values.slice(0, 1);
   }
 
   /** Runs a command that only reads, after the writes that this attempt has made so far. */
@@ -291,7 +291,7 @@ export class TransactionAttempt {
   }
 
   #refuseMode(bucket: string): never {
-    const error = new GrammeError("INVALID_ARGUMENT", needsLinearizable(bucket));
+    const error = new GrammeError("KIND_MISMATCH", needsLinearizable(bucket, "a transaction"));
     this.#failure ??= { error };
     throw error;
   }

@@ -11,7 +11,7 @@ import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { LocalValue } from "../../core/protocol/outcomes.ts";
-import type { BucketMode, ClientRequest } from "../../core/protocol/requests.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { CallLimits } from "./call-queue.ts";
 import type { ClientClock } from "./clock.ts";
 
@@ -36,7 +36,7 @@ export interface RequestBackend {
    * Returns the result of a get without options at once, if a node in this process can. Otherwise
    * the get must be submitted.
    */
-  readLocal?(key: Key, mode: BucketMode): LocalValue;
+  readLocal?(key: Key): LocalValue;
   /**
    * Drops the request's callback. A write in flight may still take effect. Unknown IDs are ignored.
    */

@@ -14,7 +14,6 @@ import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure, CallOutcome } from "../../core/retry/call-outcome.ts";
 import { Retries } from "../../core/retry/retries.ts";
-import { DECLARED_MODES } from "../../core/model/ring/catalogue.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
 import {
@@ -45,8 +44,6 @@ export interface CallScope {
   readonly isClosed: boolean;
   /** The client for which a gateway makes the calls. */
   readonly client?: RequestClient | undefined;
-  /** Whether the program opened this bucket without stating a mode. */
-  usesDefaultMode?(bucket: string): boolean;
 }
 
 export function clockOf({ backend }: CallScope): ClientClock {
@@ -62,9 +59,6 @@ export interface ResultHandler<T> {
   readonly reject: (reason: unknown) => void;
 }
 
-/** A resent request may reach another node, which may disagree again. */
-const MODE_CHANGES_MAX = 8;
-
 export class Call<T> implements QueuedCall {
   readonly #scope: CallScope;
   #request: ClientRequest;
@@ -79,7 +73,6 @@ export class Call<T> implements QueuedCall {
   #retries: Retries | undefined = undefined;
   #callMadeAt = 0;
   #id = 0;
-  #modeChanges = 0;
   #cancelRetry: (() => void) | undefined = undefined;
   #isDone = false;
 
@@ -171,26 +164,7 @@ export class Call<T> implements QueuedCall {
     return this.#retries?.failure.code !== "OUTCOME_UNKNOWN";
   }
 
-  /**
-   * Resends a request in the node's mode. While a change of the mode spreads, either side may be
-   * the first to have it.
-   */
-  #followDeclaredMode({ context, isSettled }: CallFailure): boolean {
-    const scope = this.#scope;
-    const before = this.#request;
-    const mode = DECLARED_MODES[context[0] ?? -1];
-    if (mode === undefined) return false;
-    if (scope.usesDefaultMode?.(bucketOf(before.key)) !== true || scope.isClosed) return false;
-    if (++this.#modeChanges > MODE_CHANGES_MAX) return false;
-    if (!isSettled && this.#retries?.failure.code === "OUTCOME_UNKNOWN") return false;
-    this.#request = { ...before, mode, call: undefined };
-    this.#retries = undefined;
-    this.#submitFirst(true);
-    return true;
-  }
-
   #onFailed(failure: CallFailure): void {
-    if (failure.code === "MODE_MISMATCH" && this.#followDeclaredMode(failure)) return;
     if (failure.code === "STALE_CALL") onStaleCall(this.#scope.backend, failure);
     const retries = (this.#retries ??= new Retries(
       this.#request,

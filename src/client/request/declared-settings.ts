@@ -2,7 +2,7 @@
  * Reads a bucket's settings from the layout that a backend already has. Nodes send their clients a
  * new layout whenever the settings change, so no request is needed.
  */
-import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
+import { type BucketSettings, Catalogue } from "../../core/model/ring/catalogue.ts";
 import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { RequestBackend } from "./backend.ts";
 
@@ -19,5 +19,6 @@ export function defaultMode(
   backend: Pick<RequestBackend, "layout">,
   bucket: string,
 ): Exclude<BucketMode, "merge"> {
-  return declaredSettings(backend, bucket)?.mode ?? "overwrite";
+  const rules = (backend.layout?.()?.catalogue ?? Catalogue.EMPTY).rules(bucket);
+  return rules.isLinearizable ? "linearizable" : rules.keepsSiblings ? "siblings" : "overwrite";
 }

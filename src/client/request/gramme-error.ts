@@ -200,7 +200,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
     "Delete keys, raise --max-memory, or add nodes. On the log engine, you can also run " +
     "gramme convert --engine rocksdb",
   DISK_FULL: "Delete keys, enlarge the volumes, or add nodes",
-  MODE_MISMATCH: "Omit the mode to use the declared one (see gramme bucket show)",
+  KIND_MISMATCH: "Omit the mode to use the declared one (see gramme bucket show)",
   BUCKET_FULL: "Delete keys, or raise the limit with gramme bucket set",
   CROSS_PARTITION:
     'Use tuple keys with the same first part, such as ["ada",1] and ["ada",2], plain keys ' +

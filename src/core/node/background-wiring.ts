@@ -125,13 +125,13 @@ export function createSizeLimits(
     hasCapacity: (now) => coordinator().hasCapacity(now),
     delete: (now, key, context, isWanted, done) => {
       const settings = layout().catalogue.of(key);
-      const mode = settings?.mode ?? "overwrite";
+      const { isLinearizable } = layout().catalogue.rulesOf(key);
       // Writes wait for eviction, so it must not wait for another region if they do not.
       const r = isLocalLevel(settings?.w) ? "local-quorum" : "default";
       // Eviction must keep up with writes at any level, so it needs only the local replica.
-      const w = context === undefined || mode === "linearizable" ? r : "one";
+      const w = context === undefined || isLinearizable ? r : "one";
       const wallMs = coordinator().wall.ms;
-      const request = clientRequest({ operation: "delete", key, mode, r, w, wallMs });
+      const request = clientRequest({ operation: "delete", key, r, w, wallMs });
       coordinator().requestInternal(now, request, {
         context,
         isWanted,
@@ -238,15 +238,14 @@ function tombstoneGcStore(
       if (!isChunk && access.hasCommitFeed(key)) return "log";
       if (!absent.some((id) => layout().isHolder(id, partition))) return "round";
       // The absent replica may have a log entry of the key that can still be chosen.
-      const mode = layout().catalogue.of(key)?.mode;
-      if (mode === "linearizable" && !isChunk) return "log";
-      const mayUseLog = mode === undefined || mode === "linearizable";
-      return !mayUseLog || access.completeLog(now, partition) ? "round" : "later";
+      if (!layout().catalogue.rulesOf(key).isLinearizable) return "round";
+      if (!isChunk) return "log";
+      return access.completeLog(now, partition) ? "round" : "later";
     },
     expireInLog: (now, key, onOutcome) => {
       // Any linearizable request first deletes the expired keys that it finds.
       const wallMs = access.wallMs();
-      const request = clientRequest({ operation: "get", key, mode: "linearizable", wallMs });
+      const request = clientRequest({ operation: "get", key, wallMs });
       access.coordinator().requestInternal(now, request, { context: undefined, onOutcome });
     },
     match: (partition, key, digest) => kindOf(replica().rowWithDigest({ partition, key }, digest)),

@@ -28,8 +28,7 @@ export function createCollections(
   node: CollectionsDeps,
 ): Collections {
   const { rows, effects } = deps;
-  const { replica, mergeCopy, wallMs, confirmedWallMs, completeLog, canExpireWithout } =
-    node.keepers;
+  const { replica, mergeCopy, wallMs, confirmedWallMs, canExpireWithout } = node.keepers;
   const env = {
     ...node,
     self: deps.id,
@@ -57,12 +56,9 @@ export function createCollections(
       },
       send: (to, payload) => effects.send(to, { kind: "collection", payload }),
       normalize: (now, key, asOfMs, r, done) => {
-        const { catalogue, partitioner } = node.layout();
-        const mode = catalogue.of(key)?.mode;
-        // Without a declared mode, the key may have a linearizable write that no row shows yet.
-        if (mode === undefined && !completeLog(now, partitioner.of(key))) return done(now);
-        const isLinearizable = mode === "linearizable";
-        const reading = isLinearizable ? { mode: "linearizable" as const } : { r, pr: r };
+        const { catalogue } = node.layout();
+        const { isLinearizable } = catalogue.rulesOf(key);
+        const reading = isLinearizable ? {} : { r, pr: r };
         const request = clientRequest({
           operation: "mutate",
           key,

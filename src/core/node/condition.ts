@@ -22,9 +22,6 @@ export interface CoreCondition {
   /** The levels of the requests that set none. */
   readonly r: DefaultLevel;
   readonly w: DefaultLevel;
-  readonly sloppyQuorums: boolean;
-  /** The hashes of the buckets that are known to have had a write in a mode with siblings. */
-  readonly sloppyBuckets: readonly number[];
   /** The members that this one cannot send requests to. */
   readonly disconnected: readonly string[];
   readonly full: Shortage | null;
@@ -82,8 +79,6 @@ export interface NodeCondition extends CoreCondition {
 export const HEALTHY: Omit<NodeCondition, "id"> = {
   r: "quorum",
   w: "quorum",
-  sloppyQuorums: false,
-  sloppyBuckets: [],
   disconnected: [],
   full: null,
   isSlow: false,

@@ -1,6 +1,6 @@
 /**
  * Holds back requests while the node does not know the cluster's layout (see `LayoutFreshness`).
- * They would otherwise run with the wrong mode, TTL or partition. It also holds them while a node
+ * They would otherwise run with the wrong kind, TTL or partition. It also holds them while a node
  * that has missed GC epochs stores the current one, because its peers would reject its writes,
  * and while its peers contradict its clock, because TTLs and timestamps could be wrong.
  *

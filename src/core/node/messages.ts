@@ -7,14 +7,13 @@ import type {
 } from "../cluster/rebalance/messages.ts";
 import { digestMatch, type ReplicationMessage, writeAck } from "../protocol/messages.ts";
 import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
-import type { HandoverEnvelope } from "../replication/handover/messages.ts";
 import type { JournalMessage } from "../replication/journal/messages.ts";
 import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
 import type { SizeLimitEnvelope } from "../replication/size-limit/messages.ts";
 import type { CollectionEnvelope } from "../replication/collections/messages.ts";
 import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
 import type { StreamEnvelope } from "../stream/messages.ts";
-import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
+import type { LogEnvelope } from "../replication/coordinator/log/messages.ts";
 
 /** A member's `NodeCondition` as JSON. The host exchanges these, and the core ignores them. */
 export interface ConditionMessage {
@@ -34,7 +33,6 @@ export type Message =
   | SizeLimitEnvelope
   | CollectionEnvelope
   | KeyWatchEnvelope
-  | HandoverEnvelope
   | StreamEnvelope
   | RebalanceEnvelope
   | LogEnvelope

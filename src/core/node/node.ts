@@ -21,12 +21,10 @@ import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import {
-  type ReadResponse,
   type RequestBatch,
   requestBatch,
   type WriteRelay,
   writeRelay,
-  type ProposalMessage,
   type AckBatch,
   type Forwarded,
   forwarded,
@@ -34,12 +32,7 @@ import {
 import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
 import type { ListedKeys, ListQuery, ProgramEnd, ProgramReply } from "../protocol/transaction.ts";
 import type { Failed, LocalValue } from "../protocol/outcomes.ts";
-import {
-  type BucketMode,
-  canResend,
-  type ClientRequest,
-  isOrderedMode,
-} from "../protocol/requests.ts";
+import { canResend, type ClientRequest } from "../protocol/requests.ts";
 import type { RepairCommand, RepairReport } from "../replication/anti-entropy/admin.ts";
 import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
 import type { JournalQuery, JournalReport, JournalResult } from "../replication/journal/reads.ts";
@@ -51,7 +44,7 @@ import type { Message, FrequentMessage } from "./messages.ts";
 import type { CoreSettings } from "./node-deps.ts";
 import { type RegionLag, regionLag } from "./reports/region-lag.ts";
 import type { HeldInput, HeldRequest } from "./held-input.ts";
-import type { LogEnvelope } from "../consensus/commit-log/messages.ts";
+import type { LogEnvelope } from "../replication/coordinator/log/messages.ts";
 import { checkSpace } from "./reports/check-space.ts";
 import {
   type CoreCondition,
@@ -95,15 +88,9 @@ export class Node extends Subsystems {
       // A request with a stale epoch does not fail, but is sent again under the newer layout.
       if (reason !== "stale-epoch") this.coordinator.onRejected(now, from, id, reason);
     },
-    handover: (now, from, { payload }) => {
-      this.peers.onLateResponse(from);
-      this.handover.receive(now, from, payload);
-    },
     "anti-entropy": (now, from, { payload }) => this.#onAntiEntropy(now, from, payload),
     "commit-log": (now, from, envelope) => this.#onLogEnvelope(now, from, envelope),
-    "proposal-refused": (now, from, message) => this.#onProposalMessage(now, from, message),
-    "settle-request": (now, from, message) => this.#onProposalMessage(now, from, message),
-    "settle-response": (now, from, message) => this.#onProposalMessage(now, from, message),
+    "conflict-ack": (now, from, { id }) => this.coordinator.onConflictAck(now, from, id),
   };
   #isStarted = false;
 
@@ -111,7 +98,6 @@ export class Node extends Subsystems {
   start(now: Instant): void {
     this.#isStarted = true;
     this.now = now;
-    this.sloppyBuckets.load(this.layouts.systemRows.get("sloppy"));
     for (const subsystem of this.subsystems) subsystem.start?.(now);
   }
 
@@ -130,11 +116,6 @@ export class Node extends Subsystems {
     this.background.shareMax = config.backgroundPercentMax / 100;
     this.coordinator.onReconfigured();
     if (isRepairSooner) this.antiEntropy.onIntervalShortened(now);
-  }
-
-  /** A node that is asked to stop should not call `leave` before this time. It can grow. */
-  get mayLeaveAt(): Instant {
-    return this.votes.neededUntil;
   }
 
   /** Announces a graceful shutdown, so that peers do not have to detect it as a failure. */
@@ -167,10 +148,7 @@ export class Node extends Subsystems {
   #startRequests(now: Instant, requests: readonly ClientRequest[]): void {
     if (requests.length === 0) return;
     this.background.onClientOperation(now, requests.length);
-    for (const request of requests) {
-      this.sizeLimits.onRequest(now, request);
-      if (this.sloppyBuckets.onRequest(request)) this.journals.activation.onSloppyBucket();
-    }
+    for (const request of requests) this.sizeLimits.onRequest(now, request);
     // A single request has nothing to share.
     if (requests.length === 1) this.coordinator.request(now, requests[0]!, undefined);
     else {
@@ -189,10 +167,9 @@ export class Node extends Subsystems {
 
   #startForwarded(now: Instant, batch: readonly Forwarded[]): void {
     const timely = batch.filter(({ from, request }) => {
-      const { timeoutMs, mode } = request;
-      if (this.sloppyBuckets.onRequest(request)) this.journals.activation.onSloppyBucket();
+      const { timeoutMs, key } = request;
       // A forwarder sends no such request to a silent node, so it is probably new.
-      if (mode === "linearizable" || (isOrderedMode(mode) && canResend(request))) return true;
+      if (canResend(request) || this.layout.catalogue.rulesOf(key).isLinearizable) return true;
       // A timeout of 0 selects the default. It does not mean that the request has expired.
       const isLate = timeoutMs > 0 && this.load.hasExpired(now, timeoutMs);
       if (isLate) this.drop(from, "expired");
@@ -206,10 +183,10 @@ export class Node extends Subsystems {
   }
 
   /** See `CoordinatorFastPath.readLocal`. */
-  readLocal(now: Instant, row: RowAddress, mode: BucketMode): LocalValue {
+  readLocal(now: Instant, row: RowAddress): LocalValue {
     this.now = now;
     if (this.loader.isActive || !this.gate.isOpen) return undefined;
-    const value = this.coordinator.readLocal(now, row, mode);
+    const value = this.coordinator.readLocal(now, row);
     if (value !== undefined) this.background.onClientOperation(now);
     return value;
   }
@@ -346,7 +323,7 @@ export class Node extends Subsystems {
       case "digest-match":
         return this.coordinator.onDigestMatch(now, from, message.id);
       case "read-response":
-        return this.#onReadResponse(now, from, message);
+        return this.coordinator.onReadResponse(now, from, message);
       case "forward-request":
         return this.receiveForwarded(now, [forwarded(from, message)]);
       case "forward-response":
@@ -395,8 +372,6 @@ export class Node extends Subsystems {
       id,
       r: this.deps.config.r,
       w: this.deps.config.w,
-      sloppyQuorums: this.deps.config.sloppyQuorums,
-      sloppyBuckets: this.sloppyBuckets.seen,
       disconnected,
       full: this.deps.rows.isFull === true ? "disk" : null,
       isSlow: this.slowNodes.isSlow(now, id),
@@ -422,16 +397,6 @@ export class Node extends Subsystems {
     return this.layout.nodes.flatMap(({ id }) =>
       id === this.id || this.peers.isConnected(id) ? [] : id,
     );
-  }
-
-  /** Takes the field `sloppyBuckets` of a peer's condition. */
-  onSloppyBuckets(now: Instant, seen: readonly number[]): void {
-    const row = this.#isStarted ? this.sloppyBuckets.merge(seen) : undefined;
-    if (row === undefined) return;
-    this.now = now;
-    this.layouts.systemRows.putVital("sloppy", row, () => {});
-    this.journals.activation.onSloppyBucket();
-    this.#endInput(now);
   }
 
   /** Removes a damaged row, so that its key is absent. Returns whether there was such a row. */
@@ -557,22 +522,11 @@ export class Node extends Subsystems {
     return this.coordinator.openCount + this.heldRequests + this.peerEvents.leaveUnackedCount;
   }
 
-  /** Whether only other replicas may have some dots of this node. A shutdown is not clean then. */
-  get hasUnstoredDots(): boolean {
-    return this.deps.epochs.hasRetired || !this.coordinator.proposals.isEmpty;
-  }
-
   #onRequestBatch(now: Instant, from: NodeId, { requests }: RequestBatch): void {
     this.outbox.open();
     this.background.onClientOperation(now, requests.length);
     this.replicaHandler.onBatch(from, requests);
     this.outbox.close();
-  }
-
-  #onProposalMessage(now: Instant, from: NodeId, message: ProposalMessage): void {
-    this.layouts.onPeerEpoch(now, from, message.epoch);
-    if (message.kind !== "settle-request") this.coordinator.onProposalMessage(now, from, message);
-    else this.effects.send(from, this.votes.settle(now, message));
   }
 
   #onLogEnvelope(now: Instant, from: NodeId, envelope: LogEnvelope): void {
@@ -588,12 +542,6 @@ export class Node extends Subsystems {
     const passedOn = writeRelay(origin, [], writes);
     for (const target of targets) this.effects.send(target, passedOn);
     this.admit(now, origin, requestBatch(writes));
-  }
-
-  /** A Merkle root lets all waiting plans of its partition commit. */
-  #onReadResponse(now: Instant, from: NodeId, response: ReadResponse): void {
-    this.outbox.open();
-    this.coordinator.onReadResponse(now, from, response);
   }
 
   #onAckBatch(now: Instant, from: NodeId, batch: AckBatch): void {

@@ -22,7 +22,6 @@ import {
   type WriteRelay,
   writeRelay,
 } from "../protocol/messages.ts";
-import { repliesBytes } from "../protocol/reply-store.ts";
 import type { CoreEvent } from "./events.ts";
 import type { Message } from "./messages.ts";
 
@@ -89,10 +88,6 @@ export class Outbox {
       this.#addRequest(to, message, 0);
     } else if (message.kind === "write-relay" && message.targets.length > 0) {
       this.#addRelay(to, message);
-    } else if (message.kind === "root-read") {
-      // The root must include the earlier writes.
-      this.#sendRequests(to, this.#batchFor(to));
-      this.#target.send(to, message);
     } else if (message.kind !== "write") {
       this.#target.send(to, message);
     } else if (bytesOf(message) <= BATCHED_BYTES_MAX) {
@@ -158,8 +153,8 @@ export class Outbox {
   }
 }
 
-function bytesOf({ delta, more, terms }: WriteMessage): number {
-  let bytes = delta.length + (terms?.reply.length ?? 0);
+function bytesOf({ delta, more }: WriteMessage): number {
+  let bytes = delta.length;
   for (const row of more) bytes += row.key.length + row.delta.length;
-  return bytes + (terms?.followers ? repliesBytes(terms.followers) : 0);
+  return bytes;
 }

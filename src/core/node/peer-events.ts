@@ -29,7 +29,6 @@ const ALLOWED_FROM_REMOVED: ReadonlySet<Message["kind"]> = new Set([
   "layout-response",
   "forward-request",
   "ping",
-  "handover",
 ] as const);
 
 /** The ID of the pings sent on shutdown. No request uses it. */

@@ -10,8 +10,6 @@
  *     it reads a refilling partition      rejected: the row may be missing or outdated
  *     a record is malformed               dropped; so are rows of different partitions
  *     otherwise                           served; a write is acknowledged once it is durable
- *
- * A proposal is refused instead of being rejected or dropped, and also if its terms are not met.
  */
 import type { Instant } from "../base/instant.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
@@ -24,29 +22,21 @@ import {
   type HintMessage,
   type HintReadMessage,
   type RangeReadMessage,
-  type RootReadMessage,
   type IndexReadMessage,
   type ReadMessage,
   type ReadRepairMessage,
   type WriteMessage,
   type RejectReason,
   type WrittenRows,
-  type ProposalTerms,
-  type Refusal,
-  proposalRefused,
-  writeAck,
   rowsOf,
   readResponse,
   rejected,
   digestMatch,
 } from "../protocol/messages.ts";
-import { type LocalRoles, roleOf } from "../protocol/coordinator-role.ts";
-import type { Vote, Votes } from "../replication/coordinator/writes/votes.ts";
 import type { Handoff } from "../replication/handoff/handoff.ts";
 import type { Replica } from "../replication/replica/replica.ts";
 import type { LocalIndexes } from "../replication/secondary-index/local-indexes.ts";
 import { encodeKeys } from "../codec/key-codec.ts";
-import { encodeRoot, type PartitionRoot } from "../protocol/partition-root.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import { detached, type FrequentMessage } from "./messages.ts";
 import type { MessageHandlers } from "../protocol/subsystem.ts";
@@ -54,16 +44,9 @@ import type { BackgroundScheduler } from "../base/background-scheduler.ts";
 
 export interface ReplicaHandlerDeps {
   readonly self: NodeId;
-  /** The generation with which this node has started. */
-  readonly generation: number;
   readonly effects: Effects;
   readonly background: BackgroundScheduler;
   readonly replica: Replica;
-  readonly votes: Votes;
-  readonly roles: Pick<LocalRoles, "coordinatorOf" | "isClaimedBy" | "isUnusedSince" | "onRequest">;
-  readonly hasProposal: (key: Key) => boolean;
-  readonly hasProposalIn: (partition: number) => boolean;
-  readonly rootOf: (partition: number) => PartitionRoot;
   readonly handoff: Handoff;
   readonly indexes: LocalIndexes;
   readonly layout: () => Layout;
@@ -83,10 +66,6 @@ export class ReplicaHandler {
     "range-read": (now, from, message) => {
       this.#deps.background.onClientOperation(now);
       this.onRangeRead(from, message);
-    },
-    "root-read": (now, from, message) => {
-      this.#deps.background.onClientOperation(now);
-      this.onRootRead(from, message);
     },
     "index-read": (_now, from, message) => this.onIndexRead(from, message),
     "read-repair": (_now, from, message) => this.onReadRepair(from, message),
@@ -119,88 +98,30 @@ export class ReplicaHandler {
     message: WriteMessage,
     partition: number = this.#partitionOf(message.key),
   ): void {
-    const { id, epoch, gcEpoch, remainingMs, terms } = message;
-    const { hasExpired, isGcEpochExpired, votes } = this.#deps;
-    if (terms !== undefined) {
-      if ((terms.generation ?? Infinity) < this.#deps.generation) return this.#drop(from, "late");
-      const answer = votes.answerTo(from, terms.number);
-      if (answer === undefined) return this.#onProposal(from, message, terms, partition);
-      if (answer !== "accepted") return this.#drop(from, "late");
-    }
+    const { id, epoch, gcEpoch, remainingMs } = message;
+    const { hasExpired, isGcEpochExpired } = this.#deps;
     if (hasExpired(remainingMs)) return this.#drop(from, "expired");
     if (isGcEpochExpired(from, gcEpoch)) return this.#reject(from, id, "late");
     const misplaced = this.#placementError(partition, epoch);
-    if (misplaced === undefined) this.#store(from, message, partition, undefined, false);
+    if (misplaced === undefined) this.#store(from, message, partition);
     else if (!this.#bufferIfEarly(from, partition, message)) this.#reject(from, id, misplaced);
   }
 
-  #onProposal(from: NodeId, message: WriteMessage, terms: ProposalTerms, partition: number): void {
-    const { votes, effects, layout, now } = this.#deps;
-    if (this.#bufferIfEarly(from, partition, message)) return;
-    this.#deps.roles.onRequest(roleOf(partition, false), from);
-    let refusal = this.checkProposal(from, message, terms, partition);
-    if (refusal === undefined) {
-      const rows = rowsOf(message);
-      const { call, reply, followers } = terms;
-      const vote = call && votes.add(now(), partition, call, reply, rows, true, followers);
-      refusal = this.#store(from, message, partition, vote, terms.isOverwrite);
-      if (refusal !== undefined) vote?.retract();
-    }
-    votes.onAnswered(from, terms.number, refusal === undefined);
-    if (refusal === undefined) return;
-    effects.emit({ kind: "proposal-refused", key: message.key, from, reason: refusal });
-    effects.send(from, proposalRefused(message.id, layout().epoch, refusal));
-  }
-
-  checkProposal(
-    from: NodeId,
-    { epoch, gcEpoch, remainingMs, key }: WriteMessage,
-    { call, ballot, after, isOverwrite, hasLocalRole, isDeposed, followers }: ProposalTerms,
-    partition: number,
-  ): Refusal | undefined {
-    const { hasExpired, isGcEpochExpired, hasUnmarkedChunks, votes, roles, now } = this.#deps;
-    if (hasExpired(remainingMs) || isGcEpochExpired(from, gcEpoch)) return "outdated";
-    if (this.#placementError(partition, epoch) !== undefined) return "outdated";
-    const { self, layout } = this.#deps;
-    const isClaimedHere = !hasLocalRole || layout().regionOf(from) === layout().regionOf(self);
-    const role = roleOf(partition, false);
-    const hasRole = isDeposed
-      ? roles.isUnusedSince(role, from)
-      : !isClaimedHere || roles.coordinatorOf(role) === from;
-    if (call && !hasRole) return "deposed";
-    for (const number of after) if (votes.answerTo(from, number) !== "accepted") return "outdated";
-    if (isOverwrite && hasUnmarkedChunks(partition, key)) return "conflict";
-    let refusal = call && votes.check(now(), partition, call, ballot);
-    if (followers === undefined) return refusal;
-    for (const each of followers) refusal ??= votes.check(now(), partition, each.call, ballot);
-    return refusal;
-  }
-
-  /** Stores or rejects the rows of a write, and responds unless an overwrite has a conflict. */
-  #store(
-    from: NodeId,
-    message: WriteMessage,
-    partition: number,
-    vote: Vote | undefined,
-    isOverwrite: boolean,
-  ): "conflict" | undefined {
-    const { replica, effects } = this.#deps;
+  /**
+   * A value that leaves other data of its key in place is acknowledged as a conflict. The replica
+   * finds the other dots of the row itself, but knows nothing of chunks without a marker.
+   */
+  #store(from: NodeId, message: WriteMessage, partition: number): void {
+    const { replica, hasUnmarkedChunks } = this.#deps;
     const { id, key, delta, stamp } = message;
-    if (delta.length === 0 && message.terms !== undefined) {
-      vote?.onDurable();
-      effects.send(from, writeAck(id));
-      return undefined;
-    }
-    const waiter = { to: from, id, stamp, vote };
+    const waiter = { to: from, id, stamp, hasConflict: hasUnmarkedChunks(partition, key) };
     const problem =
       message.more.length === 0
-        ? replica.receive({ partition, key }, delta, waiter, isOverwrite)
+        ? replica.receive({ partition, key }, delta, waiter)
         : (this.#partitionError(partition, message) ??
           replica.receiveRows(partition, rowsOf(message), waiter));
-    if (problem === undefined || problem === "conflict") return problem;
     if (problem === "malformed") this.#drop(from, problem);
-    else this.#reject(from, id, problem);
-    return undefined;
+    else if (problem !== undefined) this.#reject(from, id, problem);
   }
 
   onRead(
@@ -211,13 +132,6 @@ export class ReplicaHandler {
     const { id, key, digestHigh, digestLow } = message;
     const { replica, effects } = this.#deps;
     if (!this.#admitRead(from, partition, message)) return;
-    // The row may lack a chosen write, for which the next coordinator has not waited.
-    if (
-      this.#deps.hasProposal(key) &&
-      this.#deps.roles.isClaimedBy(roleOf(partition, false), from)
-    ) {
-      return this.#reject(from, id, "late");
-    }
     const digest = replica.digest(partition, key);
     if (digest === DAMAGED) return this.#reject(from, id, "damaged");
     const hasChunks = this.#deps.hasUnmarkedChunks(partition, key);
@@ -239,16 +153,6 @@ export class ReplicaHandler {
     const [page, digest] = [local.page, local.digest()];
     const isSame = digest.high === digestHigh && digest.low === digestLow;
     effects.send(from, isSame ? digestMatch(id) : readResponse(id, page.encode()));
-  }
-
-  onRootRead(from: NodeId, message: RootReadMessage): void {
-    const { id, partition } = message;
-    const { layout, hasProposalIn, rootOf, effects } = this.#deps;
-    if (partition >= layout().partitionCount) return this.#drop(from, "malformed");
-    if (!this.#admitRead(from, partition, message)) return;
-    // The rows may lack a chosen write of this node.
-    const root = hasProposalIn(partition) ? undefined : rootOf(partition);
-    effects.send(from, readResponse(id, encodeRoot(root)));
   }
 
   onIndexRead(from: NodeId, message: IndexReadMessage): void {
@@ -325,7 +229,7 @@ export class ReplicaHandler {
   #admitRead(
     from: NodeId,
     partition: number,
-    message: ReadMessage | RangeReadMessage | RootReadMessage | IndexReadMessage,
+    message: ReadMessage | RangeReadMessage | IndexReadMessage,
   ): boolean {
     if (this.#deps.hasExpired(message.remainingMs)) {
       this.#drop(from, "expired");
@@ -334,8 +238,7 @@ export class ReplicaHandler {
     const misplaced = this.#placementError(partition, message.epoch);
     if (misplaced !== undefined && this.#bufferIfEarly(from, partition, message)) return false;
     const problem = misplaced ?? (this.#deps.isRefilling(partition) ? "refilling" : undefined);
-    if (problem === undefined) this.#deps.roles.onRequest(roleOf(partition, false), from);
-    else this.#reject(from, message.id, problem);
+    if (problem !== undefined) this.#reject(from, message.id, problem);
     return problem === undefined;
   }
 
@@ -391,7 +294,6 @@ type PartitionMessage =
   | WriteMessage
   | ReadMessage
   | RangeReadMessage
-  | RootReadMessage
   | IndexReadMessage
   | ReadRepairMessage
   | HintMessage

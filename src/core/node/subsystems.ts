@@ -18,10 +18,9 @@ import type { NodeId } from "../model/ring/node-id.ts";
 import { Completions } from "../protocol/completions.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { DropReason } from "../protocol/events.ts";
-import { rejected, writeAck } from "../protocol/messages.ts";
+import { conflictAck, rejected, writeAck } from "../protocol/messages.ts";
 import { type PartitionRoot, partitionRoot } from "../protocol/partition-root.ts";
 import { PendingRows } from "../protocol/pending-rows.ts";
-import { SloppyBuckets } from "../protocol/sloppy-buckets.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
 import { BackgroundScheduler } from "../base/background-scheduler.ts";
 import { LoadMonitor } from "../replication/admission/load-monitor.ts";
@@ -29,11 +28,9 @@ import { SlowNodes } from "../replication/admission/slow-nodes.ts";
 import { hasOtherRecord } from "../storage/row-index.ts";
 import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
 import type { Collections } from "../replication/collections/collections.ts";
-import { ReplyStore } from "../protocol/reply-store.ts";
-import { Votes } from "../replication/coordinator/writes/votes.ts";
+import { ReplyStore } from "../replication/coordinator/log/reply-store.ts";
 import { Coordinator } from "../replication/coordinator/coordinator.ts";
 import { Handoff } from "../replication/handoff/handoff.ts";
-import { Handover } from "../replication/handover/handover.ts";
 import { Journals } from "../replication/journal/journals.ts";
 import { KeyWatches } from "../replication/key-watch/key-watches.ts";
 import { Replica } from "../replication/replica/replica.ts";
@@ -67,7 +64,7 @@ import type { HeldInput, HeldRequest } from "./held-input.ts";
 import { LayoutGate } from "./layout-gate.ts";
 import { RowLoader, unloadedFailure } from "./row-loader.ts";
 import { ReplicaHandler } from "./replica-handler.ts";
-import { CommitLogs } from "../consensus/commit-log/commit-logs.ts";
+import { CommitLogs } from "../replication/coordinator/log/commit-logs.ts";
 import type { AddressedRecord } from "../stream/block.ts";
 import type { OnBlockStored } from "../stream/stream-receiver.ts";
 import { Pushes } from "../stream/pushes.ts";
@@ -77,7 +74,6 @@ import { partitionsWhere } from "./quorums.ts";
 
 export abstract class Subsystems {
   readonly id: NodeId;
-  readonly sloppyBuckets: SloppyBuckets;
   generation: number;
   /** Schedules all background work, including that of the host. */
   readonly background: BackgroundScheduler;
@@ -100,10 +96,8 @@ export abstract class Subsystems {
   protected readonly indexes: LocalIndexes;
   protected readonly replica: Replica;
   protected readonly handoff: Handoff;
-  protected readonly handover: Handover;
   /** Orders the commits of linearizable buckets. */
   readonly logs: CommitLogs;
-  protected readonly votes: Votes;
   protected readonly replicaHandler: ReplicaHandler;
   readonly coordinator: Coordinator;
   readonly load: LoadMonitor;
@@ -174,7 +168,6 @@ export abstract class Subsystems {
     this.background = new BackgroundScheduler(deps.config.backgroundPercentMax / 100);
     this.streams = this.#createStreams(deps);
     this.#pushes = this.#createPushes(deps);
-    this.sloppyBuckets = new SloppyBuckets(deps.config, () => this.layout);
     this.layouts = this.#createLayouts(deps);
     this.background.setMemberCount(this.layout.nodes.length);
     this.membership = this.#createMembership(deps);
@@ -197,17 +190,14 @@ export abstract class Subsystems {
     this.antiEntropy = this.#createAntiEntropy(deps);
     this.sizeLimits = createSizeLimits(deps, this.#backgroundDeps());
     this.collections = this.#createCollections(deps);
-    const replies = new ReplyStore(deps.replyBytesMax);
-    this.logs = this.#createLogs(deps, replies);
-    this.votes = this.#createVotes(deps, replies);
+    this.logs = this.#createLogs(deps);
     this.handoff = this.#createHandoff(deps);
-    this.handover = this.#createHandover(deps);
     this.replicaHandler = this.#createHandler(deps);
     this.coordinator = this.#createCoordinator(deps);
     this.load = this.#createLoadMonitor(deps);
     // The order matters twice. The recovery of the commit logs needs the refill, which starts with
     // the layouts. The coordinator retries operations when a layout or a peer changes, so the
-    // members, journals, indexes, logs and roles that they use must have handled that change.
+    // members, journals, indexes and logs that they use must have handled that change.
     this.subsystems = [
       this.membership,
       this.clocks,
@@ -216,8 +206,6 @@ export abstract class Subsystems {
       this.indexes,
       this.layouts,
       this.logs,
-      this.votes,
-      this.handover,
       this.coordinator,
       this.handoff,
       this.antiEntropy,
@@ -259,13 +247,19 @@ export abstract class Subsystems {
    * Acknowledges or rejects a replica write after the disk has stored it or reported that it is
    * full.
    */
-  onStored(now: Instant, to: NodeId, id: number, answer: DiskWriteResult): void {
+  onStored(
+    now: Instant,
+    to: NodeId,
+    id: number,
+    answer: DiskWriteResult,
+    hasConflict = false,
+  ): void {
     const isOwn = to === this.id;
     if (answer === "full") {
       if (isOwn) this.coordinator.onRejected(now, this.id, id, "full");
       else this.effects.send(to, rejected(id, "full", this.layout.epoch));
     } else if (isOwn) this.coordinator.onWriteAck(now, this.id, id);
-    else this.effects.send(to, writeAck(id));
+    else this.effects.send(to, hasConflict ? conflictAck(id) : writeAck(id));
   }
 
   protected get heldRequests(): number {
@@ -305,7 +299,7 @@ export abstract class Subsystems {
     const owners = layout.owners(partition);
     if (2 * owners.filter((id) => absent.includes(id)).length >= owners.length) return false;
     const sets = copysetsOf(layout, bucket, this.deps.config.w, partition);
-    return neededMembers(sets, absent, this.sloppyBuckets.has(bucket)).length === 0;
+    return neededMembers(sets, absent, layout.catalogue.rules(bucket).isSloppy).length === 0;
   }
 
   /** A member that has lost data cannot tell which writes it has shared with the absent ones. */
@@ -346,7 +340,7 @@ export abstract class Subsystems {
     return {
       afterMs: () => config.replaceAfterMs,
       freeBytes: () => (rows.isFull === true ? 0 : (freeBytes?.() ?? Infinity)),
-      hasSloppyBuckets: () => this.sloppyBuckets.hasAny,
+      hasSloppyBuckets: () => this.layout.catalogue.hasSloppyBuckets,
       undamaged: () => {
         const { recovery } = this.logs;
         const damaged = new Set(recovery.usesLogs ? recovery.lost() : []);
@@ -416,7 +410,6 @@ export abstract class Subsystems {
       replacement: this.#replacementEnv(deps),
       onRefilled: (now, partitions, result) => {
         for (const partition of partitions) this.antiEntropy.onRefilled(now, partition);
-        if (result.isEmpty) this.votes.onEmptyCluster();
         this.logs.recovery.onRefilled(now, partitions, result);
       },
       onPeerRefilling: (now, peer) => this.antiEntropy.onPeerRefilling(now, peer),
@@ -437,7 +430,6 @@ export abstract class Subsystems {
         canMoveWithout: (bucket, absent) => this.#canMoveWithout(bucket, absent),
         completeLog: this.#rowAccess.completeLog,
         callFences: () => ({
-          voteFenceMs: this.votes.latestCallMs,
           logFenceMs: this.logs.latestMs,
         }),
       },
@@ -543,7 +535,6 @@ export abstract class Subsystems {
         const hasLostLogs = recovery.usesLogs && recovery.lost().length > 0;
         return { logs: this.logs.progress(bucket), hasLostLogs };
       },
-      sloppyBuckets: this.sloppyBuckets,
       isClockDisputed: () => this.clocks.waitReason !== undefined,
       now: () => this.now,
       wall: this.wall,
@@ -581,16 +572,10 @@ export abstract class Subsystems {
 
   #createHandler(deps: NodeDeps): ReplicaHandler {
     return new ReplicaHandler({
-      generation: deps.generation,
       self: deps.id,
       effects: this.effects,
       replica: this.replica,
-      votes: this.votes,
-      roles: this.handover,
       background: this.background,
-      hasProposal: (key) => this.coordinator.proposals.has(key),
-      hasProposalIn: (partition) => this.coordinator.proposals.hasIn(partition),
-      rootOf: (partition) => this.#rootOf(deps, partition),
       handoff: this.handoff,
       indexes: this.indexes,
       layout: () => this.layout,
@@ -615,12 +600,11 @@ export abstract class Subsystems {
       completions: this.completions,
       onAwaited: (token) => this.load.disk.onSubmitted(this.now, token),
       onRejected: (now) => {
-        this.coordinator.agreements.rowsLostAt = now;
+        this.coordinator.rowsLostAt = now;
         for (const subsystem of this.subsystems) subsystem.onWriteRejected?.(now);
       },
       journals: this.journals.appender,
       acknowledger: this,
-      proposed: (key) => this.coordinator.proposals.changesOf(key),
       recordBytesMax: deps.config.recordBytesMax,
       hasLostKeys: (partition) => this.#lostKeys.affects(partition),
       onDamaged: (partition, key) => {
@@ -637,8 +621,7 @@ export abstract class Subsystems {
         if (!this.#pending.isMerging) this.coordinator.openKeys.onRow(key);
         if (before === DAMAGED) {
           this.logs.onRowRepaired(this.now, partition);
-          this.coordinator.agreements.rowsLostAt = this.now;
-          this.votes.onRowLost(partition);
+          this.coordinator.rowsLostAt = this.now;
           this.layouts.onRowReplaced(this.now, partition);
         }
         onCollectionRow(this.collections, this.now, rowId, before, row, delta);
@@ -707,19 +690,6 @@ export abstract class Subsystems {
     });
   }
 
-  #createHandover(deps: NodeDeps): Handover {
-    return new Handover({
-      self: deps.id,
-      config: deps.config,
-      effects: deps.effects,
-      deadlines: this.deadlines,
-      random: deps.random.fork("handover"),
-      layout: () => this.layout,
-      latencyMs: (peer) => this.peers.latencyMs(peer),
-      busyRoles: (peer) => this.coordinator.busyRoles(peer),
-    });
-  }
-
   #createCollections(deps: NodeDeps): Collections {
     return createCollections(deps, this.settings.collections, {
       ...this.#backgroundDeps(),
@@ -730,23 +700,10 @@ export abstract class Subsystems {
     });
   }
 
-  #createVotes(deps: NodeDeps, replies: ReplyStore): Votes {
-    return new Votes({
-      self: deps.id,
-      config: deps.config,
-      replies,
-      wall: this.wall,
-      layout: () => this.layout,
-      recordBytes: (partition, key) => this.replica.recordBytes(partition, key),
-      journals: this.journals.appender,
-      gcEpoch: () => this.tombstoneGc.gcEpoch,
-    });
-  }
-
-  #createLogs(deps: NodeDeps, replyStore: ReplyStore): CommitLogs {
+  #createLogs(deps: NodeDeps): CommitLogs {
     return new CommitLogs({
       ...deps,
-      replyStore,
+      replyStore: new ReplyStore(deps.replyBytesMax),
       ...this.#backgroundDeps(),
       self: deps.id,
       replica: this.replica,
@@ -773,7 +730,6 @@ export abstract class Subsystems {
       effects: this.effects,
       liveness: this.peers,
       localReplica: this.replica,
-      rootOf: (partition) => this.#rootOf(deps, partition),
       hints: this.handoff,
       journals: this.journals.appender,
       indexes: this.indexes,
@@ -781,22 +737,18 @@ export abstract class Subsystems {
       collections: this.collections,
       logs: this.logs,
       pending: this.#pending,
-      roles: this.handover,
-      votes: this.votes,
       deadlines: this.deadlines,
       layout: () => this.layout,
       wall: this.wall,
       gcEpoch: () => this.tombstoneGc.gcEpoch,
       oldestGcEpoch: () => this.tombstoneGc.oldestGcEpoch,
       scheduler: this.background,
-      repairSoon: (now, peer) => this.antiEntropy.onWriteMissed(now, peer),
       onSlowPong: (now, peer, ms) => this.slowNodes.onProbed(now, peer, ms),
       checkSpace: deps.checkSpace,
       mayRepair: (now) => this.load.pressure.mayRepair(now),
       isRefilling: (partition) => this.layouts.isRefilling(partition),
       mayBeBehind: () => this.layouts.mayBeBehind(),
       heldRequests: () => this.heldRequests,
-      reconcileLayouts: (now, peer) => this.layouts.reconcile(now, peer),
       inputSource: () => this.inputSource,
     });
   }

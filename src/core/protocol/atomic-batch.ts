@@ -112,15 +112,6 @@ export function writtenItemsOf(batch: AtomicBatch): readonly AtomicItem[] {
   return batch.preview !== undefined ? [] : batch.items;
 }
 
-/** Returns the error message for a bucket whose mode does not allow a transaction's scope. */
-export function needsLinearizable(bucket: string): string {
-  return (
-    "a transaction can use several buckets, or an index, only if they are linearizable: declare " +
-    `bucket ${bucket} with configure({ mode: "linearizable" }), and add sharded: false and the ` +
-    "group if the other buckets have one"
-  );
-}
-
 export function encodeAtomicResults(results: readonly AtomicItemResult[]): Uint8Array {
   const writer = new ByteWriter();
   for (const { existed, context, version } of results) {

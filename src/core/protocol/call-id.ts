@@ -23,10 +23,6 @@ export interface CallReply {
 
 export const NO_REPLIES: readonly CallReply[] = [];
 
-/** `got` of a STALE_CALL whose `needed` is 0, if a default of the nodes allows no call ID. */
-export const SLOPPY_DEFAULT = 1;
-export const LOW_DEFAULT = 2;
-
 const NONCE_END = 2 ** 53;
 const TIME_MS_MAX = 2 ** 48 - 1;
 const AGE_MS_MAX = 2 ** 27 - 1;

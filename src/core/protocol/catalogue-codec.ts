@@ -3,12 +3,13 @@
  *
  *     │ count u16 │ buckets, sorted by name … │ keyspace event flags │ count u16 │ placements │
  *
- *     bucket      name · mode, sharded, r, w, quorums (u8) · ttlMs, maxBytes, maxKeys (varint)
+ *     bucket      name · kind, conflicts, sharded, r, w, quorums (u8)
+ *                 · ttlMs, maxBytes, maxKeys (varint)
  *                 · policy u8 · journal · count u8 · indexes, sorted by name …
  *                 · the database plus 1 (u8) · if sharded is false, the group or an empty text
  *     index       name · the position in `UNIQUE_STAGES` (u8) · count u8 · paths …
  *     journal     retentionMs, and unless that is 0, maxBytes (varint)
- *     placement   name · the partition plus 1 (u16) · movedAt, endedAt, partialAt, voteFenceMs,
+ *     placement   name · the partition plus 1 (u16) · movedAt, endedAt, partialAt,
  *                 logFenceMs (varint) · move · failure
  *     move        stage u8, and unless that is 0: the partition plus 1 (u16) · the group or an
  *                 empty text · startedAt, stageAt (varint)
@@ -24,7 +25,8 @@ import {
   type CatalogueEntry,
   changedSettings,
   checkCatalogue,
-  DECLARED_MODES,
+  BUCKET_KINDS,
+  CONFLICT_RULES,
   type DeclaredLevel,
   type JournalSettings,
   KEYSPACE_EVENT_FLAGS,
@@ -50,9 +52,10 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
   const { entries, keyspaceEvents, placements } = catalogue;
   writer.u16(entries.length);
   for (const [bucket, settings] of entries) {
-    const { mode, sharded, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
+    const { sharded, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
     writer.binary(bucket);
-    writer.u8(codeOf(DECLARED_MODES, mode));
+    writer.u8(codeOf(BUCKET_KINDS, settings.kind));
+    writer.u8(codeOf(CONFLICT_RULES, settings.conflicts));
     writer.u8(codeOf(BOOLEANS, sharded));
     writer.u8(levelCodeOf(r));
     writer.u8(levelCodeOf(w));
@@ -81,7 +84,8 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
   for (let left = reader.u16(); left > 0 && !reader.failed; left--) {
     const bucket = readName(reader);
     const fields = {
-      mode: readChoice(reader, DECLARED_MODES),
+      kind: readChoice(reader, BUCKET_KINDS),
+      conflicts: readChoice(reader, CONFLICT_RULES),
       sharded: readChoice(reader, BOOLEANS),
       r: readLevel(reader),
       w: readLevel(reader),
@@ -110,18 +114,9 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
 }
 
 function writePlacement(writer: ByteWriter, placement: BucketPlacement): void {
-  const {
-    partition = -1,
-    movedAt,
-    endedAt,
-    partialAt,
-    voteFenceMs,
-    logFenceMs,
-    move,
-    failure,
-  } = placement;
+  const { partition = -1, movedAt, endedAt, partialAt, logFenceMs, move, failure } = placement;
   writer.u16(partition + 1);
-  for (const each of [movedAt, endedAt, partialAt, voteFenceMs, logFenceMs]) writer.varint(each);
+  for (const each of [movedAt, endedAt, partialAt, logFenceMs]) writer.varint(each);
   writer.u8(codeOf(MOVE_STAGES, move?.stage));
   if (move !== undefined) {
     writer.u16((move.partition ?? -1) + 1);
@@ -136,7 +131,7 @@ function writePlacement(writer: ByteWriter, placement: BucketPlacement): void {
 /** The fields must keep their order, because catalogues are compared as JSON. */
 function readPlacement(reader: ByteReader): BucketPlacement {
   const [partition, movedAt, endedAt] = [readPartition(reader), reader.varint(), reader.varint()];
-  const [partialAt, voteFenceMs, logFenceMs] = [reader.varint(), reader.varint(), reader.varint()];
+  const [partialAt, logFenceMs] = [reader.varint(), reader.varint()];
   const stage = readChoice(reader, MOVE_STAGES);
   const move = stage && {
     partition: readPartition(reader),
@@ -147,7 +142,7 @@ function readPlacement(reader: ByteReader): BucketPlacement {
   };
   const reason = readChoice(reader, MOVE_FAILURES);
   const failure = reason && { node: readName(reader) as NodeId, reason };
-  return { partition, movedAt, endedAt, partialAt, voteFenceMs, logFenceMs, move, failure };
+  return { partition, movedAt, endedAt, partialAt, logFenceMs, move, failure };
 }
 
 function readPartition(reader: ByteReader): number | undefined {

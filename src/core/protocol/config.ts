@@ -9,8 +9,6 @@ export interface NodeConfig {
   /** Default number of replicas that must respond to a read (`r`) or store a write (`w`). */
   readonly r: number | NamedLevel;
   readonly w: number | NamedLevel;
-  /** Whether `overwrite` and `lww` buckets without the setting `quorums` use sloppy quorums. */
-  readonly sloppyQuorums: boolean;
   readonly requestTimeoutMs: number;
   readonly requestTimeoutMsMax: number;
   /** Time to wait for the first replicas before a read also queries the others. */
@@ -73,7 +71,6 @@ export interface NodeConfig {
 export const DEFAULT_CONFIG: NodeConfig = {
   r: "quorum",
   w: "quorum",
-  sloppyQuorums: false,
   requestTimeoutMs: 1_000,
   requestTimeoutMsMax: 60_000,
   speculativeReadDelayMs: 20,
@@ -107,7 +104,7 @@ const DAY = 24 * 60 * MINUTE;
 
 type IntegerField = Exclude<
   keyof NodeConfig,
-  "r" | "w" | "sloppyQuorums" | "hedgeRatio" | "readRepair" | "hintedHandoff"
+  "r" | "w" | "hedgeRatio" | "readRepair" | "hintedHandoff"
 >;
 
 /** The inclusive range of each integer field. */
@@ -157,7 +154,6 @@ function unmetExpectation(field: keyof NodeConfig, value: unknown): string | und
     case "hedgeRatio":
       if (typeof value === "number" && value >= 0 && value <= 1) return undefined;
       return "a number from 0 to 1";
-    case "sloppyQuorums":
     case "readRepair":
     case "hintedHandoff":
       return typeof value === "boolean" ? undefined : "true or false";

@@ -2,7 +2,6 @@
  * The events of the read and write path. `node/events.ts` combines them with the events of the
  * other subsystems. An event has no timestamp or node ID; the host adds those.
  */
-import type { Refusal } from "./messages.ts";
 import type { CausalContext } from "../model/causality/context.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
@@ -10,13 +9,7 @@ import type { FailureCode } from "./outcomes.ts";
 import type { OperationKind } from "./requests.ts";
 
 /** The reason why a replica allocated a new actor epoch for a key. See `replica/replica.ts`. */
-export type EpochReason =
-  | "first"
-  | "context-ahead"
-  | "boot-floor"
-  | "unknown-fate"
-  | "replica-ahead"
-  | "damaged";
+export type EpochReason = "first" | "context-ahead" | "boot-floor" | "replica-ahead" | "damaged";
 
 export type DropReason =
   | "expired"
@@ -57,12 +50,6 @@ export type ReplicationEvent =
       /** The entries that are removed from the context of a live row. */
       readonly context: CausalContext;
     }
-  | {
-      readonly kind: "proposal-refused";
-      readonly key: Key;
-      readonly from: NodeId;
-      readonly reason: Refusal;
-    }
   | { readonly kind: "row-damaged"; readonly key: Key }
   | { readonly kind: "digest-mismatch"; readonly key: Key; readonly peer: NodeId }
   | {
@@ -98,7 +85,6 @@ export type ReplicationEvent =
     }
   | { readonly kind: "siblings-seen"; readonly key: Key; readonly count: number }
   /** A batch with checks has replaced the concurrent values of a key in an `overwrite` bucket. */
-  | { readonly kind: "siblings-overwritten"; readonly key: Key }
   /** The host must run the program of a transaction. See `transaction.ts`. */
   | {
       readonly kind: "program-due";

@@ -1,6 +1,6 @@
 /**
  * The interface between the coordinator of a linearizable request and the commit log of its
- * partition, which `consensus/commit-log/` implements.
+ * partition, which `coordinator/log/` implements.
  */
 import type { Instant } from "../base/instant.ts";
 import type { Key } from "../model/ring/key.ts";

@@ -4,13 +4,10 @@
  *
  *     coordinator                          replica
  *        │── write (delta) ──────────────────▶│  merges and persists it
- *        │◀──── write-ack │ proposal-refused ─│
- *        │── settle-request (call) ──────────▶│  returns the call's write, or fences the call
- *        │◀───────────────── settle-response ─│
+ *        │◀──────── write-ack │ conflict-ack ─│
  *        │── read (digest) ──────────────────▶│  compares the digest with its own
  *        │◀──── digest-match │ read-response ─│  returns the record only if it differs
  *        │── range-read (digest) ────────────▶│  like read, for a page of rows
- *        │── root-read (partition) ──────────▶│  returns its root in a read-response
  *        │── read-repair (record) ───────────▶│  merges it; there is no response
  *        │── request-batch ──────────────────▶│  several writes and reads
  *        │◀─────────────────────── ack-batch ─│  several write-acks and digest-matches
@@ -43,7 +40,6 @@
 import { copyTransient } from "../base/bytes.ts";
 import type { Key, KeyBounds } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
-import type { CallId, CallReply } from "./call-id.ts";
 import type { Outcome } from "./outcomes.ts";
 import type { RangeQuery } from "./range.ts";
 import type { RequestTiming } from "./request-timing.ts";
@@ -88,42 +84,14 @@ export interface WrittenRows extends RowDelta {
 
 export const NO_ROWS: readonly RowDelta[] = [];
 
-/** The proposal of a reply alone has no rows. */
 export function rowsOf({ key, delta, more }: WrittenRows): readonly RowDelta[] {
-  return delta.length + more.length === 0 ? NO_ROWS : [{ key, delta }, ...more];
+  return [{ key, delta }, ...more];
 }
 
 export function inlineFirst(rows: readonly RowDelta[]): WrittenRows {
   const { key, delta } = rows[0]!;
   return { key, delta, more: rows.length === 1 ? NO_ROWS : rows.slice(1) };
 }
-
-/** The conditions on which a replica may accept a write that its coordinator has not stored. */
-export interface ProposalTerms {
-  /** The proposals of a coordinator have increasing numbers. */
-  readonly number: number;
-  /** The proposals that this one builds on. The replica must have accepted them. */
-  readonly after: readonly number[];
-  /** The row must keep no other live dots beside the one of this write. */
-  readonly isOverwrite: boolean;
-  /** The sender has claimed the role only in its own region. */
-  readonly hasLocalRole: boolean;
-  /**
-   * The replica must have last granted the role to the sender, and must not have fenced this call
-   * with a higher ballot. It remembers the reply.
-   */
-  readonly call: CallId | undefined;
-  readonly ballot: number;
-  readonly reply: Uint8Array;
-  /** The other calls of a command group. The replica votes for all calls or for none. */
-  readonly followers?: readonly CallReply[];
-  /** Without a call, this names the boot of the replica. A later one has forgotten its answer. */
-  readonly generation?: number;
-  /** The sender has lost the role. The replica accepts only if the successor has not used it. */
-  readonly isDeposed?: true;
-}
-
-export const NO_NUMBERS: readonly number[] = [];
 
 export interface WriteMessage extends WrittenRows {
   readonly kind: "write";
@@ -132,8 +100,6 @@ export interface WriteMessage extends WrittenRows {
   /** The GC epoch in which the operation started. See `replication/tombstone-gc/`. */
   readonly gcEpoch: number;
   readonly remainingMs: number;
-  /** Set for a proposal. Its delta is empty if it only has a reply. */
-  readonly terms: ProposalTerms | undefined;
   /** See `JournalEntry.stamp`. It is 0 for a copy, and while no journal is on. */
   readonly stamp: number;
 }
@@ -143,54 +109,11 @@ export interface WriteAck {
   readonly id: number;
 }
 
-/** The index of an entry is its wire encoding. docs/internals/exactly-once.md explains them. */
-export const REFUSALS = ["outdated", "conflict", "deposed", "fenced", "early"] as const;
-export type Refusal = (typeof REFUSALS)[number];
-
-/** The replica will never store the proposal. Any other response to a proposal is a vote for it. */
-export interface ProposalRefused {
-  readonly kind: "proposal-refused";
+/** Like `write-ack`, for a value beside which the replica's row has kept other data. */
+export interface ConflictAck {
+  readonly kind: "conflict-ack";
   readonly id: number;
-  /** The layout epoch of the replica. */
-  readonly epoch: number;
-  readonly refusal: Refusal;
 }
-
-export interface SettleRequest {
-  readonly kind: "settle-request";
-  readonly id: number;
-  readonly partition: number;
-  readonly epoch: number;
-  readonly call: CallId;
-  readonly ballot: number;
-  /** The bucket has moved since the call, so any member may have voted for it. */
-  readonly hasMoved: boolean;
-}
-
-export interface ChosenWrite {
-  readonly reply: Uint8Array;
-  /** The bitmask of the replicas with which the write has reached its quorum, or else 0. */
-  readonly replicas: number;
-  /** The GC epoch in which the replica had the rows. */
-  readonly gcEpoch: number;
-  /** The rows that a quorum has yet to store. */
-  readonly rows: readonly RowDelta[];
-}
-
-export interface SettleResponse {
-  readonly kind: "settle-response";
-  readonly id: number;
-  /** The layout epoch of the replica. */
-  readonly epoch: number;
-  /** The replica has not voted for the call, and has promised the ballot of the request. */
-  readonly isFenced: boolean;
-  readonly promised: number;
-  /** The fence counts only if all but one of these nodes have set one too. */
-  readonly formerOwners: readonly NodeId[];
-  readonly write: ChosenWrite | undefined;
-}
-
-export type ProposalMessage = ProposalRefused | SettleRequest | SettleResponse;
 
 export interface ReadMessage {
   readonly kind: "read";
@@ -209,12 +132,6 @@ export interface RangeReadMessage extends Omit<ReadMessage, "kind"> {
   /** Rows that have expired at this time do not count toward the limit. */
   readonly wallMs: number;
   readonly query: RangeQuery;
-}
-
-/** Asks for the root of a partition. See `partition-root.ts`. */
-export interface RootReadMessage extends Pick<ReadMessage, "id" | "epoch" | "remainingMs"> {
-  readonly kind: "root-read";
-  readonly partition: number;
 }
 
 /** Selects candidates from the secondary index with these paths. */
@@ -241,8 +158,8 @@ export interface ReadResponse {
   readonly kind: "read-response";
   readonly id: number;
   /**
-   * An encoded record. It is empty if the key is absent. A `range-read` gets a page instead, a
-   * `root-read` a root, and an `index-read` keys.
+   * An encoded record. It is empty if the key is absent. A `range-read` gets a page instead, and
+   * an `index-read` keys.
    */
   readonly record: Uint8Array;
   /** The replica has live chunks of the key, although the record has no marker. */
@@ -385,10 +302,9 @@ export type ReplicationMessage =
   | Located
   | WriteMessage
   | WriteAck
-  | ProposalMessage
+  | ConflictAck
   | ReadMessage
   | RangeReadMessage
-  | RootReadMessage
   | IndexReadMessage
   | DigestMatch
   | ReadResponse
@@ -429,18 +345,17 @@ export function write(
   key: Key,
   delta: Uint8Array,
   more: readonly RowDelta[] = NO_ROWS,
-  terms?: ProposalTerms,
   stamp = 0,
 ): WriteMessage {
-  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, terms, stamp };
+  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, stamp };
 }
 
 export function writeAck(id: number): WriteAck {
   return { kind: "write-ack", id };
 }
 
-export function proposalRefused(id: number, epoch: number, refusal: Refusal): ProposalRefused {
-  return { kind: "proposal-refused", id, epoch, refusal };
+export function conflictAck(id: number): ConflictAck {
+  return { kind: "conflict-ack", id };
 }
 
 export function read(

@@ -2,14 +2,11 @@
  * The digest of all rows that a replica has of a partition. If a read quorum has equal roots, a
  * quorum read of any key would add nothing to the local rows. See docs/internals/agreement.md.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
 import type { IndexReader } from "../storage/engine.ts";
 
 /** It is undefined for a replica whose rows may be incomplete. */
 export type PartitionRoot = RecordDigest | undefined;
-
-const ROOT_BYTES = 8;
 
 /** The roots of different layouts differ, because a layout can change the keys of a partition. */
 export function partitionRoot(
@@ -24,17 +21,4 @@ export function partitionRoot(
 
 export function isSameRoot(one: PartitionRoot, other: PartitionRoot): boolean {
   return one !== undefined && one.high === other?.high && one.low === other.low;
-}
-
-export function encodeRoot(root: PartitionRoot): Uint8Array {
-  if (root === undefined) return EMPTY_BYTES;
-  const writer = new ByteWriter(ROOT_BYTES);
-  writer.u32(root.high);
-  writer.u32(root.low);
-  return writer.finishExact();
-}
-
-export function decodeRoot(bytes: Uint8Array): PartitionRoot {
-  const reader = new ByteReader(bytes);
-  return bytes.length === ROOT_BYTES ? { high: reader.u32(), low: reader.u32() } : undefined;
 }

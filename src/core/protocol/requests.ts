@@ -6,12 +6,12 @@
  */
 import type { Key } from "../model/ring/key.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
-import type { Layout } from "../model/ring/layout.ts";
-import { isLocalLevel, type NamedLevel } from "../model/ring/level.ts";
+import { type NamedLevel } from "../model/ring/level.ts";
 import type { CommandCall } from "../commands/command.ts";
 import type { AtomicBatch } from "./atomic-batch.ts";
 import type { CallId } from "./call-id.ts";
 import type { RangeQuery } from "./range.ts";
+import type { Catalogue } from "../model/ring/catalogue.ts";
 
 /**
  * `query` runs a command that only reads, and `mutate` any other; see `commands/command.ts`.
@@ -39,24 +39,6 @@ export function isReadOnly(operation: OperationKind): boolean {
  */
 export type Level = number | "default" | NamedLevel;
 
-/**
- * How a bucket handles concurrent writes.
- *
- * - `overwrite`: a put without a context replaces the values that the coordinator has. A put with a
- *   context replaces exactly the values that the context covers.
- * - `siblings`: a put without a context is concurrent with all existing values.
- * - `lww`: a put replaces the values that the coordinator has, and a read returns only the newest
- *   of any concurrent values.
- * - `merge`: like `siblings`, but the client merges the siblings with the bucket's resolver.
- * - `linearizable`: the commit log of the partition orders all requests, so none are concurrent.
- */
-export type BucketMode = "overwrite" | "siblings" | "lww" | "merge" | "linearizable";
-
-/** Whether a read returns only the newest sibling. Writes in another mode can leave several. */
-export function readsNewest(mode: BucketMode): boolean {
-  return mode === "lww" || mode === "linearizable";
-}
-
 export interface RequestOf<Operation, Body> {
   /** The caller's ID for the request, which is returned with the outcome. */
   readonly id: number;
@@ -67,7 +49,6 @@ export interface RequestOf<Operation, Body> {
   readonly body: Body;
   /** A sealed causal context, or an empty array for none. */
   readonly context: Uint8Array;
-  readonly mode: BucketMode;
   readonly r: Level;
   readonly w: Level;
   readonly pr: Level;
@@ -96,41 +77,14 @@ export interface RequestOf<Operation, Body> {
   readonly call: CallId | undefined;
 }
 
-/**
- * Whether the request is a write whose repetition the replicas can recognize by its call ID. In an
- * available bucket, it needs a strict majority of several replicas.
- */
-export function takesCallId(
-  { operation, mode, key, w, pw }: ClientRequest,
-  layout: Layout | undefined,
-  defaults: QuorumDefaults = STRICT_QUORUM,
-): boolean {
-  if (isReadOnly(operation)) return false;
-  if (mode === "linearizable") return true;
-  if (!isOrderedMode(mode) || pw !== "default" || (layout?.ownersEach ?? 1) === 1) return false;
-  const settings = layout!.catalogue.of(key);
-  if (settings?.quorums ? settings.quorums === "sloppy" : defaults.sloppyQuorums) return false;
-  const level = w === "default" ? (settings?.w ?? defaults.w) : w;
-  if (typeof level === "number") return 2 * level > layout!.ownersEach;
-  return level !== "one" && !isLocalLevel(level);
+/** Whether the request is a write to a linearizable bucket, whose log recognizes a repetition. */
+export function takesCallId({ operation, key }: ClientRequest, catalogue: Catalogue): boolean {
+  return !isReadOnly(operation) && catalogue.rulesOf(key).isLinearizable;
 }
-
-/** The settings of the nodes that apply where a request and its bucket have none. */
-export interface QuorumDefaults {
-  readonly w: number | NamedLevel;
-  readonly sloppyQuorums: boolean;
-}
-
-const STRICT_QUORUM: QuorumDefaults = { w: "quorum", sloppyQuorums: false };
 
 /** Whether the request may be sent again although its outcome is unknown. */
 export function canResend({ operation, call }: ClientRequest): boolean {
   return call !== undefined || isReadOnly(operation);
-}
-
-/** Whether the bucket is available, and its operations act as on one server. */
-export function isOrderedMode(mode: BucketMode): boolean {
-  return mode === "overwrite" || mode === "lww";
 }
 
 /** Whether the write depends on the key's current state, so that it can miss a concurrent one. */
@@ -152,7 +106,6 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
     value: init.value ?? EMPTY_BYTES,
     body: init.body,
     context: init.context ?? EMPTY_BYTES,
-    mode: init.mode ?? "overwrite",
     r: init.r ?? "default",
     w: init.w ?? "default",
     pr: init.pr ?? "default",
@@ -192,7 +145,6 @@ export function withEnvelope(
     value: request.value,
     body: request.body,
     context: request.context,
-    mode: request.mode,
     r: request.r,
     w: request.w,
     pr: request.pr,

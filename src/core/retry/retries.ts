@@ -15,8 +15,8 @@
  * after a lost connection is exempt, because one node failure can fail very many requests.
  *
  * A write with a call ID is resent with that ID while its outcome is unknown. After a failure that
- * rules out any effect of the call, it starts again with a new ID. In an available bucket, it goes
- * on without one if the nodes keep refusing its IDs.
+ * rules out any effect of the call, it starts again with a new ID. It goes on without one if its
+ * bucket turns out to be a Dynamo bucket.
  */
 import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
@@ -94,8 +94,7 @@ export class Retries {
     this.#recordFailure(failure);
     const needsNewId = this.#call !== undefined && this.#failure!.code === "STALE_CALL";
     if (needsNewId && failure.needed > 0 && this.#renewalsLeft-- > 0) return 0;
-    if (needsNewId && this.#request.mode !== "linearizable") {
-      // An available bucket must stay writable while the clocks disagree.
+    if (needsNewId && failure.needed === 0) {
       this.#call = undefined;
       return 0;
     }

@@ -3,7 +3,7 @@
  *
  *     request-batch   │ lowest id u64 │ entry … │
  *       entry         │ flags u8 │ id - lowest id │ epoch │ remainingMs │ key │
- *                       then │ gcEpoch │ stamp │ terms │ more rows │ delta blob │
+ *                       then │ gcEpoch │ stamp │ more rows │ delta blob │
  *                       or │ digest 2 × u32 │
  *     ack-batch       │ runs of written ids │ runs of matched ids │
  *       runs          │ count │ then each: │ first id u64 │ length │
@@ -27,7 +27,6 @@ import {
   write,
   type WriteMessage,
 } from "../protocol/messages.ts";
-import { readTerms, writeTerms } from "./proposal-codec.ts";
 
 const FLAG_WRITE = 1;
 
@@ -44,7 +43,6 @@ export function writeRequestBatch(writer: ByteWriter, { requests }: RequestBatch
     if (request.kind === "write") {
       writer.varint(request.gcEpoch);
       writer.varint(request.stamp);
-      writeTerms(writer, request.terms);
       writeMoreRows(writer, request.more);
       writer.blob(request.delta);
     } else {
@@ -68,11 +66,10 @@ export function readRequestBatch(reader: ByteReader): RequestBatch | undefined {
     if (isWrite) {
       const gcEpoch = reader.varint();
       const stamp = reader.varint();
-      const terms = readTerms(reader);
       const more = readMoreRows(reader);
       if (repeatsKey(key, more)) return undefined;
       const delta = readBytes(reader);
-      requests.push(write(id, epoch, gcEpoch, remainingMs, key, delta, more, terms, stamp));
+      requests.push(write(id, epoch, gcEpoch, remainingMs, key, delta, more, stamp));
     } else {
       requests.push(read(id, epoch, remainingMs, key, { high: reader.u32(), low: reader.u32() }));
     }

@@ -7,7 +7,7 @@ import {
   type LogEnvelope,
   type LogMessage,
   type LogTail,
-} from "../consensus/commit-log/messages.ts";
+} from "../replication/coordinator/log/messages.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
 import { type Ballot, readBallot, writeBallot } from "../protocol/ballot.ts";
 import { type CallId, readCallId, writeCallId } from "../protocol/call-id.ts";

@@ -42,7 +42,6 @@ export const FRAME_KIND = {
   read: 18,
   digestMatch: 19,
   readResponse: 20,
-  proposalEnvelope: 25,
 
   clientRequest: 32,
   clientResponse: 33,

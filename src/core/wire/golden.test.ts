@@ -58,7 +58,7 @@ import { readFixtures } from "./payload-codec.fixture.ts";
 import { type ConnectionRejection, decodeRejection, encodeRejection } from "./rejection.ts";
 import { decodeFormatVersion, encodeFormatVersion } from "./format-version.ts";
 import { decodeRouting, encodeRouting } from "./routing-codec.ts";
-import { type LogMessage, NO_ENTRY } from "../consensus/commit-log/messages.ts";
+import { type LogMessage, NO_ENTRY } from "../replication/coordinator/log/messages.ts";
 import { CLEAR_SIGNATURE } from "../commands/signatures.ts";
 import * as messages from "../protocol/messages.ts";
 import { PEER_MESSAGES } from "./peer-messages.ts";

@@ -2,7 +2,7 @@
  * Encodes and decodes the core's messages as frames. The frequent messages have hand-written
  * codecs, which are faster. The others are declared in `peer-messages.ts`.
  *
- *     write          │ terms │ id u64 │ epoch │ gcEpoch │ remainingMs │ stamp │ rows │
+ *     write          │ id u64 │ epoch │ gcEpoch │ remainingMs │ stamp │ rows │
  *     read           │ id u64 │ epoch │ remainingMs │ key │ digestHigh u32 │ digestLow u32 │
  *     write-relay    │ origin │ count u8 │ targets │ frames of writes … │
  *     read-response  │ flags u8 │ id u64 │ record … │
@@ -43,7 +43,6 @@ import {
   BATCH_ENTRIES_MAX,
   digestMatch,
   writeAck,
-  type ProposalMessage,
   writeRelay,
 } from "../protocol/messages.ts";
 import {
@@ -66,7 +65,6 @@ import {
 import { FRAME_KIND, beginFrame, endFrame, encodeFrame } from "./frame.ts";
 import type { JournalMessage } from "../replication/journal/messages.ts";
 import { JOURNAL_MESSAGES } from "./journal-codec.ts";
-import { PROPOSAL_MESSAGES, readTerms, writeTerms } from "./proposal-codec.ts";
 import { PEER_MESSAGES } from "./peer-messages.ts";
 
 const READ_FLAG_CHUNKS = 1;
@@ -102,18 +100,13 @@ export function encodeMessage(writer: ByteWriter, message: Message): void {
       return assert(false, "{} is not a frame", message.kind);
     default:
       if (PEER_MESSAGES.has(message)) return encodeFrame(writer, PEER_MESSAGES, message);
-      return encodeInEnvelope(writer, message);
+      return encodeJournalMessage(writer, message);
   }
 }
 
-function encodeInEnvelope(writer: ByteWriter, message: JournalMessage | ProposalMessage): void {
-  const isJournal = JOURNAL_MESSAGES.has(message);
-  const frame = beginFrame(
-    writer,
-    isJournal ? FRAME_KIND.journalEnvelope : FRAME_KIND.proposalEnvelope,
-  );
-  if (isJournal) JOURNAL_MESSAGES.write(writer, message);
-  else PROPOSAL_MESSAGES.write(writer, message);
+function encodeJournalMessage(writer: ByteWriter, message: JournalMessage): void {
+  const frame = beginFrame(writer, FRAME_KIND.journalEnvelope);
+  JOURNAL_MESSAGES.write(writer, message);
   endFrame(writer, frame);
 }
 
@@ -135,8 +128,6 @@ export function decodeMessage(
       return decodeWriteRelay(reader);
     case FRAME_KIND.writeAck:
       return decodeId(reader, writeAck);
-    case FRAME_KIND.proposalEnvelope:
-      return PROPOSAL_MESSAGES.read(reader);
     case FRAME_KIND.read:
       return decodeRead(reader);
     case FRAME_KIND.digestMatch:
@@ -171,7 +162,6 @@ function encodeWrite(writer: ByteWriter, message: WriteMessage): void {
 /** Encodes the frame of a write up to `message.delta`, which the caller must send next. */
 export function encodeWriteHead(writer: ByteWriter, message: WriteMessage): void {
   const frame = beginFrame(writer, FRAME_KIND.write);
-  writeTerms(writer, message.terms);
   writer.u64(message.id);
   writer.varint(message.epoch);
   writer.varint(message.gcEpoch);
@@ -183,7 +173,6 @@ export function encodeWriteHead(writer: ByteWriter, message: WriteMessage): void
 }
 
 function decodeWrite(reader: ByteReader): WriteMessage | undefined {
-  const terms = readTerms(reader);
   const id = reader.u64();
   const epoch = reader.varint();
   const gcEpoch = reader.varint();
@@ -193,7 +182,7 @@ function decodeWrite(reader: ByteReader): WriteMessage | undefined {
   const key = readKey(reader);
   const delta = readRest(reader);
   if (!reader.finished || repeatsKey(key, more)) return undefined;
-  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, terms, stamp };
+  return { kind: "write", id, epoch, gcEpoch, remainingMs, key, delta, more, stamp };
 }
 
 function encodeWriteRelay(writer: ByteWriter, { origin, targets, writes }: WriteRelay): void {

@@ -11,8 +11,6 @@ import {
   nodeName,
   oneOf,
   rest,
-  restList,
-  u16,
   u32,
   u64,
   varint,
@@ -20,12 +18,9 @@ import {
 } from "../codec/schema.ts";
 import { kindOf } from "../model/ring/key.ts";
 import type { FrequentMessage, Message } from "../node/messages.ts";
-import { type ProposalMessage, REJECT_REASONS } from "../protocol/messages.ts";
+import { REJECT_REASONS } from "../protocol/messages.ts";
 import { decodeRangeQuery, encodeRangeQuery, type RangeQuery } from "../protocol/range.ts";
 import type { JournalMessage } from "../replication/journal/messages.ts";
-import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
-import { ROLES_PER_PARTITION } from "../protocol/coordinator-role.ts";
-import type { HandoverMessage } from "../replication/handover/messages.ts";
 import type { KeyWatchMessage } from "../replication/key-watch/messages.ts";
 import { ANTI_ENTROPY_MESSAGES } from "./anti-entropy-codec.ts";
 import { readMoreRows, repeatsKey, writeMoreRows } from "./batch-codec.ts";
@@ -42,7 +37,6 @@ import { GC_MESSAGES } from "./tombstone-gc-codec.ts";
 type PeerMessage = Exclude<
   Message,
   | FrequentMessage
-  | ProposalMessage
   | JournalMessage
   | { kind: "hello" | "goodbye" | "located" | "layout-request" | "layout-response" }
 >;
@@ -79,13 +73,6 @@ const KEY_WATCH_MESSAGES = new MessageTable<KeyWatchMessage>({
   "key-watch-response": { code: 2, fields: { key, version: u64 } },
 });
 
-const roles = restList(varint, PARTITION_COUNT_MAX * ROLES_PER_PARTITION);
-const HANDOVER_MESSAGES = new MessageTable<HandoverMessage>({
-  "handover-claim": { code: 1, fields: { id: u64, roles } },
-  "handover-grant": { code: 2, fields: { id: u64, roles } },
-  "handover-revoke": { code: 3, fields: { id: u64, roles } },
-});
-
 export const PEER_MESSAGES: MessageTable<PeerMessage> = new MessageTable<PeerMessage>({
   rejected: { code: 21, fields: { id: u64, reason: oneOf(REJECT_REASONS), epoch: varint } },
   "read-repair": { code: 22, fields: { epoch: varint, gcEpoch: varint, key, record: rest } },
@@ -105,6 +92,7 @@ export const PEER_MESSAGES: MessageTable<PeerMessage> = new MessageTable<PeerMes
     isValid: (hint) => !repeatsKey(hint.key, hint.more),
   },
   "hint-read": { code: 24, fields: { ...readHead, target: nodeName, key } },
+  "conflict-ack": { code: 25, fields: { id: u64 } },
   ping: { code: 28, fields: { id: u64 } },
   pong: { code: 29, fields: { id: u64 } },
   "range-read": {
@@ -133,8 +121,6 @@ export const PEER_MESSAGES: MessageTable<PeerMessage> = new MessageTable<PeerMes
   collection: { code: 50, fields: { payload: tail(COLLECTION_MESSAGES) } },
   "commit-log": { code: 51, fields: LOG_ENVELOPE },
   "key-watch": { code: 55, fields: { payload: tail(KEY_WATCH_MESSAGES) } },
-  handover: { code: 58, fields: { payload: tail(HANDOVER_MESSAGES) } },
   stream: { code: 59, fields: { payload: tail(STREAM_MESSAGES) } },
   "index-read": { code: 96, fields: { ...readHead, ...INDEX_LOOKUP } },
-  "root-read": { code: 97, fields: { ...readHead, partition: u16 } },
 });

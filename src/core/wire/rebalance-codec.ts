@@ -57,7 +57,6 @@ const MESSAGES = new MessageTable<Exclude<LayoutMessage, PaxosMessage>>({
     fields: {
       stageAt: varint,
       state: oneOf(MOVE_STATES),
-      voteFenceMs: varint,
       logFenceMs: varint,
       absent: list(u16, nodeName),
     },

@@ -1,10 +1,10 @@
 /**
  * The encoding of a request in a `clientRequest` frame.
  *
- *     ├────┼───────────┼──────┼───────┼───┼───┼────┼────┼───────────┼─────┼─────────┼───────┤
- *     │ id │ operation │ mode │ flags │ r │ w │ pr │ pw │ timeoutMs │ key │ context │ value │
- *     └────┴───────────┴──────┴───────┴───┴───┴────┴────┴───────────┴─────┴─────────┴───────┘
- *       u64  u8          u8     u8      varint each       varint      blob  blob      rest
+ *     ├────┼───────────┼───────┼───┼───┼────┼────┼───────────┼─────┼─────────┼───────┤
+ *     │ id │ operation │ flags │ r │ w │ pr │ pw │ timeoutMs │ key │ context │ value │
+ *     └────┴───────────┴───────┴───┴───┴────┴────┴───────────┴─────┴─────────┴───────┘
+ *       u64  u8          u8      varint each       varint      blob  blob      rest
  *
  *     ttlMs (varint), traceparent (blob), declined (varint) and the call ID follow timeoutMs if
  *     their flags are set
@@ -43,12 +43,12 @@ import {
 } from "../protocol/atomic-batch.ts";
 import { encodeRangeQuery, readBounds, writeBounds } from "../protocol/range.ts";
 import { isUndecodable } from "../protocol/undecodable-body.ts";
-import type { BucketMode, ClientRequest, Level, OperationKind } from "../protocol/requests.ts";
+import type { ClientRequest, Level, OperationKind } from "../protocol/requests.ts";
 import { writeCallId } from "../protocol/call-id.ts";
 import { readKeyOrPrefix, writeKey } from "../codec/key-codec.ts";
 import { NAMED_LEVELS } from "../model/ring/level.ts";
 
-/** In these three lists the index is the wire code. Append only. */
+/** In these two lists the index is the wire code. Append only. */
 export const OPERATIONS: readonly OperationKind[] = [
   "get",
   "put",
@@ -58,13 +58,6 @@ export const OPERATIONS: readonly OperationKind[] = [
   "range",
   "batch",
   "transaction",
-];
-export const MODES: readonly BucketMode[] = [
-  "overwrite",
-  "siblings",
-  "lww",
-  "merge",
-  "linearizable",
 ];
 export const LEVEL_NAMES: readonly Level[] = ["default", ...NAMED_LEVELS];
 
@@ -97,7 +90,6 @@ export const TURN: WireField<TurnRequest> = struct<TurnRequest>({
 export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   writer.u64(request.id);
   writer.u8(OPERATIONS.indexOf(request.operation));
-  writer.u8(MODES.indexOf(request.mode));
   writer.u8(flagsOf(request));
   writeLevel(writer, request.r);
   writeLevel(writer, request.w);

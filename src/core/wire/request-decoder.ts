@@ -20,7 +20,6 @@ import { commandNamed } from "../commands/table.ts";
 import { COMMAND_NAME } from "../protocol/outcome-codec.ts";
 import {
   OPERATIONS,
-  MODES,
   LEVEL_NAMES,
   FORWARDED,
   SESSION,
@@ -40,7 +39,6 @@ import type { ForwardRequest } from "../protocol/messages.ts";
 export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const id = reader.u64();
   const operation = OPERATIONS[reader.u8()];
-  const mode = MODES[reader.u8()];
   const flags = reader.u8();
   const r = readLevel(reader);
   const w = readLevel(reader);
@@ -56,7 +54,7 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const key = readKeyOrPrefix(reader, operation === "range" || operation === "batch");
   const context = readBytes(reader);
   const rest = readRest(reader);
-  if (reader.failed || operation === undefined || mode === undefined) return undefined;
+  if (reader.failed || operation === undefined) return undefined;
   if (flags >= 2 * HAS_CALL || ((flags & DECLINED) !== 0 && declined === 0)) return undefined;
   if ((expires && ttlMs === 0) || (isTraced && !isTraceparent(traceparent))) return undefined;
   const forwarded = (flags & FORWARDED) !== 0;
@@ -71,7 +69,6 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
     value: body === undefined ? rest : EMPTY_BYTES,
     body: body ?? undecodable,
     context,
-    mode,
     r,
     w,
     pr,

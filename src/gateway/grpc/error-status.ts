@@ -22,7 +22,7 @@ const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   WRONG_TYPE: Code.FailedPrecondition,
   OUT_OF_MEMORY: Code.ResourceExhausted,
   DISK_FULL: Code.ResourceExhausted,
-  MODE_MISMATCH: Code.FailedPrecondition,
+  KIND_MISMATCH: Code.FailedPrecondition,
   BUCKET_FULL: Code.ResourceExhausted,
   NOT_A_NUMBER: Code.FailedPrecondition,
   UNIQUE_VIOLATION: Code.AlreadyExists,

@@ -38,7 +38,7 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   TOO_MANY_SIBLINGS: 409,
   WRONG_TYPE: 409,
   NOT_A_NUMBER: 409,
-  MODE_MISMATCH: 409,
+  KIND_MISMATCH: 409,
   UNIQUE_VIOLATION: 409,
   OUT_OF_MEMORY: 507,
   DISK_FULL: 507,

@@ -15,7 +15,7 @@ import {
   type LogRecoveryReport,
   EMPTY_LOG_RECOVERY_REPORT,
   type LogRecoveryCommand,
-} from "../../core/consensus/commit-log/admin.ts";
+} from "../../core/replication/coordinator/log/admin.ts";
 import {
   revertChange,
   withBucketSettings,

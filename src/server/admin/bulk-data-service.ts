@@ -24,7 +24,7 @@
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { IdTable } from "../../core/base/id-table.ts";
-import { MERGE_WAIT_MS_MAX } from "../../core/consensus/commit-log/commit-logs.ts";
+import { MERGE_WAIT_MS_MAX } from "../../core/replication/coordinator/log/commit-logs.ts";
 import { recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
 import { OLDEST_STAMP } from "../../core/replication/journal/entry.ts";
 import { isImportable } from "../../core/protocol/imported-record.ts";
@@ -318,7 +318,7 @@ export class BulkDataService {
       if (record !== undefined) records.push({ key, record: recordMetadataAt(record, wallMs) });
     }
     const next = binaryToBytes(listed.next);
-    const isStrict = !node.sloppyBuckets.has(bucketOf(request.prefix));
+    const isStrict = !node.layout.catalogue.rules(bucketOf(request.prefix)).isSloppy;
     requester.respond({ kind: "rows-response", id, isStrict, next, damaged, records });
   }
 

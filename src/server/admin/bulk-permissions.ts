@@ -1,7 +1,6 @@
 /** The grants that each bulk request needs. */
 import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
 import {
-  CONSUMERS_BUCKET,
   FROM_NOW,
   type JournalQuery,
   WATCH_LEASE_MS,
@@ -10,6 +9,7 @@ import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import type { Permission } from "../../net/auth/grant.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
+import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
 
 /**
  * Returns undefined if the token allows the request. Raw rows bypass quorums and cover all buckets,

@@ -72,12 +72,6 @@ export const REQUEST = section({
     flag: "--w <level>",
     helpAll: "Cluster-wide settings",
   }),
-  sloppyQuorums: coreSetting(
-    "sloppyQuorums",
-    BOOLEAN,
-    "Count fallback nodes toward R and W in every available bucket that does not set quorums",
-    { ...CLUSTER_WIDE, flag: "--sloppy-quorums", helpAll: "Cluster-wide settings" },
-  ),
   timeoutMs: boundedSetting(
     "requestTimeoutMs",
     duration,

@@ -27,7 +27,6 @@ export interface HealthMonitorDeps {
   readonly shortage: () => Shortage | null;
   readonly isConnected: (peer: NodeId) => boolean;
   readonly send: (to: NodeId, message: ConditionMessage) => void;
-  readonly onSloppyBuckets: (seen: readonly number[]) => void;
   readonly emit: (event: NodeEvent) => void;
 }
 
@@ -70,8 +69,6 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   id: v.string(),
   r: LEVEL,
   w: LEVEL,
-  sloppyQuorums: v.boolean(),
-  sloppyBuckets: v.array(v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(2 ** 32 - 1))),
   disconnected: NAMES,
   full: v.nullable(v.picklist(["disk", "memory"])),
   isSlow: v.boolean(),
@@ -201,7 +198,6 @@ export class HealthMonitor {
     if (condition?.id !== from || this.#deps.layout().node(from) === undefined) return;
     // A repeated condition keeps its identity, so that the cluster is not assessed again.
     if (!isDeepStrictEqual(condition, this.#peers.get(from))) this.#peers.set(from, condition);
-    if (condition.sloppyBuckets.length > 0) this.#deps.onSloppyBuckets(condition.sloppyBuckets);
     if (condition.full === null) this.fullPeers.delete(from);
     else this.fullPeers.set(from, condition.full);
     if (!isRequest) return this.#polls.get(id)?.(from);

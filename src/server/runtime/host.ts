@@ -12,7 +12,6 @@
  * state is unknown: the host stops everything, reports the error, and gives the node no further
  * input (fail stop).
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
 import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
 import { assert } from "../../core/base/assert.ts";
@@ -44,7 +43,6 @@ import { LOCAL_CLIENT, type RequestClient } from "../../core/protocol/request-cl
 import { NO_WAITS, type RequestTiming } from "../../core/protocol/request-timing.ts";
 import {
   canResend,
-  type BucketMode,
   type ClientRequest,
   commandRequest,
   isReadOnly,
@@ -162,7 +160,6 @@ interface IdentityStore {
 export interface NodeQueries extends Pick<
   Node,
   | "background"
-  | "sloppyBuckets"
   | "layoutWaitReason"
   | "openRequests"
   | "regionLag"
@@ -202,8 +199,6 @@ const BATCH_REQUESTS_MAX = 64;
 /** An alarm that is this late follows a pause, and waits up to `GRACE_MS` for embedded writes. */
 const PAUSE_MS = 400;
 const GRACE_MS = 1_000;
-/** At least this share of the drain follows the announcement of a shutdown. */
-const LEAVE_DRAIN_SHARE = 1 / 5;
 /** A node reports an overload for this long after it has refused a request. */
 const OVERLOAD_REPORT_MS = 5_000;
 /** More requests in flight would only add latency. */
@@ -386,7 +381,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       layout: () => this.layout(),
       condition: () => this.condition(),
       shortage: () => this.shortage,
-      onSloppyBuckets: (seen) => this.input((node, now) => node.onSloppyBuckets(now, seen)),
       isConnected: (peer) => this.isConnected(peer),
       send: (to, message) => this.send(to, message),
       emit: (event) => this.emit(event),
@@ -676,7 +670,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   /** See `RequestBackend.readLocal`. */
-  readLocal(key: Key, mode: BucketMode): LocalValue {
+  readLocal(key: Key): LocalValue {
     // A get must not overtake an earlier write.
     if (this.state !== "running" || this.#batch.length > 0 || !this.#gate.isEmpty) return undefined;
     const now = performance.now();
@@ -685,7 +679,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const partition = this.#node.layout.partitioner.of(key);
     if ((this.#engine.rowLength?.(partition, key) ?? 0) >= SMALL_ROW_BYTES) return undefined;
     try {
-      const value = this.#node.readLocal(now, { partition, key }, mode);
+      const value = this.#node.readLocal(now, { partition, key });
       if (value !== undefined) this.hotKeys.count(now, key, false);
       return value;
     } catch (error) {
@@ -1103,12 +1097,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.health.stop();
     this.#startBatch();
     const endsAt = performance.now() + this.#drainMs;
-    const leaveBy = endsAt - this.#drainMs * LEAVE_DRAIN_SHARE;
-    while (this.#stopped === undefined) {
-      const waitMs = Math.min(leaveBy, this.#node.mayLeaveAt) - performance.now();
-      if (waitMs <= 0) break;
-      await sleep(waitMs);
-    }
     this.#transport?.stopAccepting();
     if (this.#stopped === undefined && !this.#isSuspended) this.#node.leave(performance.now());
     if (this.#stopped === undefined && !this.isIdle) {
@@ -1119,8 +1107,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#stop("the node was closed");
     await this.#transport?.close();
     if (!isPoisoned) await new Promise<void>((closed) => this.#engine.close(closed));
-    const hasUnstoredDots = this.#hadRejectedWrite || this.#node.hasUnstoredDots;
-    await this.#identityStore?.close(!isPoisoned && !hasUnstoredDots);
+    await this.#identityStore?.close(!isPoisoned && !this.#hadRejectedWrite);
   }
 
   #crash(error: unknown): void {

@@ -12,7 +12,7 @@
  * disk engine, only new keys add data.
  */
 import { getHeapStatistics } from "node:v8";
-import { LOG_PARTITION } from "../../core/consensus/commit-log/log-store.ts";
+import { LOG_PARTITION } from "../../core/replication/coordinator/log/log-store.ts";
 import { PARTITION_COUNT_MAX } from "../../core/model/ring/slot.ts";
 import type { MemoryStatus } from "../../core/node/reports/status.ts";
 import { isDeadRow } from "../../core/storage/row.ts";

@@ -113,7 +113,6 @@ function reads(registry: MetricRegistry): Handlers {
   );
   return {
     "siblings-seen": () => siblings.add(1),
-    "siblings-overwritten": () => conflicts.add(1),
     "read-repaired": ({ late }) => repairs.add(1, late ? "background" : "foreground"),
     "row-damaged": () => damaged.add(1),
   };

@@ -21,7 +21,7 @@ import { DAMAGED, type RowEntry } from "../../core/storage/engine.ts";
 import type {
   LogRecoveryCommand,
   LogRecoveryReport,
-} from "../../core/consensus/commit-log/admin.ts";
+} from "../../core/replication/coordinator/log/admin.ts";
 import type { Clients } from "./clients.ts";
 import type { Connections } from "./connections.ts";
 import type {

@@ -185,7 +185,12 @@ export function clusterLayout(
     previous,
   });
   assert(!("problem" in layout), "problem" in layout ? layout.problem : "");
-  const { catalogue } = Object.entries(settings.buckets).reduce((before, [bucket, change]) => {
+  const buckets = { ...settings.buckets };
+  for (const name of ["overwrite", "lww"])
+    buckets[name] = { kind: "dynamo", quorums: "strict", ...buckets[name] };
+  for (const name of ["siblings", "merge"])
+    buckets[name] = { kind: "dynamo", conflicts: "siblings", ...buckets[name] };
+  const { catalogue } = Object.entries(buckets).reduce((before, [bucket, change]) => {
     const sharded = change.sharded ?? before.catalogue.isSharded(bucket);
     const placed = withBucketPlaced(before, bucket, { sharded, group: change.group ?? undefined });
     const next = "problem" in placed ? placed : withBucketSettings(placed, bucket, change);

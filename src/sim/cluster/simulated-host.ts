@@ -27,7 +27,7 @@ import type { RefillReport } from "../../core/cluster/rebalance/transfers/refill
 import type {
   LogRecoveryCommand,
   LogRecoveryReport,
-} from "../../core/consensus/commit-log/admin.ts";
+} from "../../core/replication/coordinator/log/admin.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
@@ -437,7 +437,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     // A queued disk failure may have stopped the node.
     if (!this.isUp) return;
     this.#node!.endTick(this.#scheduler.now + this.#originMs);
-    const isClean = !this.#hadRejectedWrite && !this.#node!.hasUnstoredDots;
+    const isClean = !this.#hadRejectedWrite;
     this.leave();
     this.#resetProcessState();
     this.storage.close(isClean);

@@ -18,7 +18,7 @@ import { Dev } from "../../support/clusters/cli.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
 import { RawRedisClient } from "../../support/redis/raw-redis-client.ts";
 
-const MISMATCH = { code: "MODE_MISMATCH" };
+const MISMATCH = { code: "KIND_MISMATCH" };
 const HOUR_MS = 3_600_000;
 
 const dir = mkdtempSync(join(tmpdir(), "gramme-settings-"));
@@ -184,7 +184,7 @@ test("settings: HTTP, gRPC and Redis clients use the declared mode", async () =>
   await http("kv/db3/n", { method: "PUT", body: "1" });
   using redis = new RawRedisClient(redisPort + 1);
   assert.equal(await redis.send("SELECT 3", "INCR n", "KEYS *"), "+OK\r\n:2\r\n*1\r\n$1\r\nn\r\n");
-  assert.match(await redis.send("GRAMME.OPTIONS mode lww", "GET n"), /-MODE_MISMATCH /);
+  assert.match(await redis.send("GRAMME.OPTIONS mode lww", "GET n"), /-KIND_MISMATCH /);
   await http("buckets/db2/settings", { ...patch, body: `{"ttlMs":${HOUR_MS}}` });
   await redis.send("GRAMME.OPTIONS mode default", "SELECT 2", "SET d 1 EX 9", "SET d 2 XX GET");
   await redis.send("SET a 1", "SET b 1 NX", "RPUSH c 1", "INCR e", "APPEND f 1");

@@ -5,7 +5,7 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test, type TestContext } from "node:test";
-import { LOG_PARTITION } from "#src/core/consensus/commit-log/log-store.ts";
+import { LOG_PARTITION } from "#src/core/replication/coordinator/log/log-store.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import type { BuiltInEngineKind } from "#src/core/storage/engine.ts";
 import { connect, open, text } from "#src/index.ts";

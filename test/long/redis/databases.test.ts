@@ -29,7 +29,7 @@ test("databases: both listeners are linearizable, and other clients need not say
     });
     assert.match(
       await client.send("GRAMME.OPTIONS mode overwrite", "DEL name", "DEL name"),
-      /MODE_MISMATCH/,
+      /KIND_MISMATCH/,
     );
   }
   assert.equal(db.bucket("default").mode, "overwrite");

@@ -1,7 +1,7 @@
 /** The rules by which a call acts at most once. See docs/internals/safety-rules.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RETENTION_MS, ReplyStore } from "#src/core/protocol/reply-store.ts";
+import { RETENTION_MS, ReplyStore } from "#src/core/replication/coordinator/log/reply-store.ts";
 import { commandRequest } from "#src/core/protocol/requests.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import { encodeScript } from "#src/sim/cluster/script.ts";

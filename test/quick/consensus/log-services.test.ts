@@ -1,7 +1,7 @@
 /** What the commit logs tell scans, change feeds, bucket moves and the coordinator. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MERGE_WAIT_MS_MAX } from "#src/core/consensus/commit-log/commit-logs.ts";
+import { MERGE_WAIT_MS_MAX } from "#src/core/replication/coordinator/log/commit-logs.ts";
 import { userKeyOf } from "#src/core/model/ring/key.ts";
 import {
   BUCKET,

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { open, text } from "gramme";
 import { temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
-import { LOG_PARTITION } from "#src/core/consensus/commit-log/log-store.ts";
+import { LOG_PARTITION } from "#src/core/replication/coordinator/log/log-store.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { PARTITION_COUNT_MAX } from "#src/core/model/ring/slot.ts";
 import { JOURNAL_PARTITION } from "#src/core/storage/engine.ts";

@@ -4,19 +4,19 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { StoredReplies } from "#src/core/consensus/commit-log/stored-replies.ts";
+import { StoredReplies } from "#src/core/replication/coordinator/log/stored-replies.ts";
 import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
 import { bucketOf, type Key } from "#src/core/model/ring/key.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
 import { type CallId, newCallId } from "#src/core/protocol/call-id.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
-import { LinearizableOperation } from "#src/core/replication/coordinator/linearizable.ts";
-import { PreparedKeys } from "#src/core/replication/coordinator/prepare.ts";
+import { LinearizableOperation } from "#src/core/replication/coordinator/log/linearizable.ts";
+import { PreparedKeys } from "#src/core/replication/coordinator/plans/prepare.ts";
 import { ProposalRound } from "#src/core/replication/coordinator/writes/proposal-round.ts";
 import { Proposals } from "#src/core/replication/coordinator/writes/proposals.ts";
 import { Votes } from "#src/core/replication/coordinator/writes/votes.ts";
-import { WriteOperation } from "#src/core/replication/coordinator/writes/write.ts";
+import { WriteOperation } from "#src/core/replication/coordinator/dynamo/put.ts";
 import { scriptIsolation } from "../../support/simulator/checks/commands/scripts.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { SimulatedCommand } from "#src/sim/cluster/commands.ts";
@@ -447,7 +447,7 @@ testModes("a resent call has a known outcome after its bucket has changed its mo
   sim.changeBucket(bucketOf(key), { mode: "siblings" }, "n1", () => {});
   sim.runFor(1_000);
   assert.equal(deleteAs(cluster, { ...call, isResent: true }), true);
-  assert.equal(deleteAs(cluster, { ...call, nonce: 1, isResent: true }), "MODE_MISMATCH");
+  assert.equal(deleteAs(cluster, { ...call, nonce: 1, isResent: true }), "KIND_MISMATCH");
 });
 
 testModes("a call does not run again in the partition to which its bucket has moved", (mode) => {

@@ -66,7 +66,7 @@ test("catalogue: settings reach a node that was down or lost its disk, and survi
   for (const node of sim.nodes) {
     sim.node(node).restart("unclean");
     sim.runFor(100);
-    assert.equal(finish(sim, sim.client("c1").put("k", "v", { node })).code, "MODE_MISMATCH", node);
+    assert.equal(finish(sim, sim.client("c1").put("k", "v", { node })).code, "KIND_MISMATCH", node);
   }
 });
 

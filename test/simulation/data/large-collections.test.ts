@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { callOf } from "#src/core/commands/command.ts";
 import { CHECK_MARKER } from "#src/core/commands/keys.ts";
-import { Term } from "#src/core/consensus/commit-log/term.ts";
+import { Term } from "#src/core/replication/coordinator/log/term.ts";
 import { kindOf } from "#src/core/model/ring/key.ts";
 import type { LogProposal } from "#src/core/protocol/log-term.ts";
 import { rowsOf } from "#src/core/protocol/messages.ts";

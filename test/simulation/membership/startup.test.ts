@@ -126,7 +126,7 @@ test("startup: a forwarder with an old mode is refused, and fetches the layout",
   sim.runFor(500);
   deliver();
   const put = sim.client("c1").put("k", "v", { node: forwarder });
-  assert.equal(finish(sim, put).code, "MODE_MISMATCH");
+  assert.equal(finish(sim, put).code, "KIND_MISMATCH");
   assert.equal(sim.node(forwarder).layoutEpoch, sim.layout.epoch);
 });
 

@@ -4,8 +4,8 @@ import {
   LOG_PARTITION,
   type PartitionLog,
   readLog,
-} from "#src/core/consensus/commit-log/log-store.ts";
-import type { LogMessage } from "#src/core/consensus/commit-log/messages.ts";
+} from "#src/core/replication/coordinator/log/log-store.ts";
+import type { LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";

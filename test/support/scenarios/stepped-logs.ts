@@ -6,10 +6,10 @@ import assert from "node:assert/strict";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { DeadlineWheel } from "#src/core/base/deadlines.ts";
 import { Random } from "#src/core/base/random.ts";
-import { CommitLogs } from "#src/core/consensus/commit-log/commit-logs.ts";
-import { type PartitionLog, readLog } from "#src/core/consensus/commit-log/log-store.ts";
-import type { LogEnvelope, LogMessage } from "#src/core/consensus/commit-log/messages.ts";
-import type { RefillResult } from "#src/core/consensus/commit-log/recovery.ts";
+import { CommitLogs } from "#src/core/replication/coordinator/log/commit-logs.ts";
+import { type PartitionLog, readLog } from "#src/core/replication/coordinator/log/log-store.ts";
+import type { LogEnvelope, LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
+import type { RefillResult } from "#src/core/replication/coordinator/log/recovery.ts";
 import { EMPTY_RECORD } from "#src/core/model/causality/record.ts";
 import {
   holdersOf,
@@ -24,7 +24,7 @@ import { Completions } from "#src/core/protocol/completions.ts";
 import type { LogProposal, ProposalFate } from "#src/core/protocol/log-term.ts";
 import type { RowDelta } from "#src/core/protocol/messages.ts";
 import { PendingRows } from "#src/core/protocol/pending-rows.ts";
-import { ReplyStore } from "#src/core/protocol/reply-store.ts";
+import { ReplyStore } from "#src/core/replication/coordinator/log/reply-store.ts";
 import type { RowChange } from "#src/core/protocol/row-change.ts";
 import type { RowRead, RowWrite } from "#src/core/storage/engine.ts";
 

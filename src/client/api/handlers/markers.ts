@@ -13,11 +13,11 @@
  */
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type Partitioner, slotOf } from "../../../core/model/ring/slot.ts";
-import { CONSUMERS_BUCKET } from "../../../core/replication/journal/reads.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { toFullKey } from "../../request/user-key.ts";
 import type { ConsumerRecords } from "../consumer-records.ts";
 import type { Transaction } from "../transaction.ts";
+import { CONSUMERS_BUCKET } from "../../../core/model/ring/catalogue.ts";
 
 /** Identifies a change among those that share a marker. */
 export interface MarkedChange {

@@ -30,7 +30,7 @@ import {
   JOURNAL_PARTITION,
 } from "../../storage/engine.ts";
 import type { RowStore } from "./row-store.ts";
-import { LOG_PARTITION } from "../../consensus/commit-log/log-store.ts";
+import { LOG_PARTITION } from "../../replication/coordinator/log/log-store.ts";
 
 export const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
 

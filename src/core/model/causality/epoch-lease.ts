@@ -17,7 +17,6 @@ import { assert } from "../../base/assert.ts";
 import { EPOCH_MAX } from "./actor.ts";
 
 export const LEASE_BLOCK = 100_000;
-const RETIRED_MAX = 10_000;
 
 export class EpochLease {
   readonly bootFloor: number;
@@ -25,8 +24,6 @@ export class EpochLease {
   readonly followsCrash: boolean;
   #next: number;
   #end: number;
-  readonly #retired: Set<number> = new Set();
-  #retiredBelow = 0;
 
   /** This boot may issue the epochs from `next` up to, but not including, `end`. */
   constructor(lease: { readonly next: number; readonly end: number; readonly bootFloor: number }) {
@@ -60,21 +57,6 @@ export class EpochLease {
   take(): number | undefined {
     if (this.#next >= this.#end) return undefined;
     return this.#next++;
-  }
-
-  /** Ends an epoch for the rest of this boot. If too many have ended, all that were issued do. */
-  retire(epoch: number): void {
-    if (this.#retired.add(epoch).size <= RETIRED_MAX) return;
-    this.#retired.clear();
-    this.#retiredBelow = this.#next;
-  }
-
-  isRetired(epoch: number): boolean {
-    return epoch < this.#retiredBelow || (this.#retired.size > 0 && this.#retired.has(epoch));
-  }
-
-  get hasRetired(): boolean {
-    return this.#retiredBelow + this.#retired.size > 0;
   }
 
   get end(): number {

@@ -269,7 +269,8 @@ export function survivingSiblings(
   return { count, bytes };
 }
 
-function isValue(dot: Dot, path: string): boolean {
+/** Whether the dot is a plain value at this path. The value of a whole key has the empty path. */
+export function isValue(dot: Dot, path: string): boolean {
   return (dot.kind === REGISTER || dot.kind === EXPIRING) && dot.path === path;
 }
 

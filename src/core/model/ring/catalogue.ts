@@ -20,12 +20,21 @@ import { NAMED_LEVELS, type NamedLevel } from "./level.ts";
 import type { NodeId } from "./node-id.ts";
 
 /** The index in each of these lists is the stored encoding, so only append to them. */
-export const DECLARED_MODES = ["overwrite", "siblings", "lww", "linearizable"] as const;
+export const BUCKET_KINDS = ["dynamo", "linearizable"] as const;
+export const CONFLICT_RULES = ["newest", "siblings"] as const;
 export const QUORUM_KINDS = ["strict", "sloppy"] as const;
 export const LIMIT_POLICIES = ["reject", "lru"] as const;
 
-/** A conflict mode that a bucket can declare. A `merge` bucket is declared as `siblings`. */
-export type DeclaredMode = (typeof DECLARED_MODES)[number];
+/**
+ * A Dynamo bucket stays writable through faults, and keeps concurrent writes. A linearizable bucket
+ * acts as one server, and needs a majority of the replicas.
+ */
+export type BucketKind = (typeof BUCKET_KINDS)[number];
+/**
+ * What a put without a context does in a Dynamo bucket. With `newest`, it replaces the earlier
+ * values. With `siblings`, it is concurrent with all of them.
+ */
+export type ConflictRule = (typeof CONFLICT_RULES)[number];
 /** A strict quorum counts only the replicas of a key. A sloppy one also counts fallback nodes. */
 export type QuorumKind = (typeof QUORUM_KINDS)[number];
 /** What happens to a write when a bucket is at its size limit. */
@@ -35,8 +44,10 @@ export type DeclaredLevel = number | NamedLevel;
 
 /** The settings of a declared bucket. Every setting is optional. */
 export interface BucketSettings {
-  /** The conflict mode. Requests in another mode fail with `MODE_MISMATCH`. */
-  readonly mode?: DeclaredMode;
+  /** The bucket `default` is a Dynamo bucket. Any other is linearizable unless this is set. */
+  readonly kind?: BucketKind;
+  /** The conflict rule of a Dynamo bucket. The default is `newest`. */
+  readonly conflicts?: ConflictRule;
   /**
    * False keeps all keys on one set of replicas with one coordinator, so that a transaction can
    * cover any of them. A change moves the existing keys.
@@ -52,8 +63,8 @@ export interface BucketSettings {
   /** The write quorum of requests that specify none. */
   readonly w?: DeclaredLevel;
   /**
-   * Whether fallback nodes count toward R and W in place of replicas that are down. The default is
-   * `sloppy` in the modes `siblings` and `merge` or with `--sloppy-quorums`, or else `strict`.
+   * Whether fallback nodes count toward R and W in place of the replicas of a Dynamo bucket that
+   * are down. The default is `sloppy`.
    */
   readonly quorums?: QuorumKind;
   /** The time to live, in milliseconds, of keys that are written without one. */
@@ -68,7 +79,7 @@ export interface BucketSettings {
   readonly journal?: JournalSettings;
   /** The secondary indexes by name. A change adds to them. */
   readonly indexes?: IndexDefinitions;
-  /** The Redis database (0 to 15) that this bucket holds in place of `dbN`. It needs `mode`. */
+  /** The Redis database (0 to 15) that this bucket holds in place of `dbN`. */
   readonly database?: number;
 }
 
@@ -89,7 +100,8 @@ export type BucketSettingsChange = {
 };
 
 export const SETTING_NAMES = [
-  "mode",
+  "kind",
+  "conflicts",
   "sharded",
   "group",
   "r",
@@ -121,12 +133,24 @@ const DATABASE_OF_BUCKET = new Map(
 );
 /** The sharded bucket that is database 0 of the Redis Cluster listener. */
 const CLUSTER_DATABASE_BUCKET = "db-cluster";
-/**
- * These buckets are linearizable unless they declare another mode, because Redis clients assume one
- * server. This depends only on the name, so that no mapping of a database changes a bucket's mode.
- */
-const REDIS_BUCKETS = new Set([...DATABASE_OF_BUCKET.keys(), CLUSTER_DATABASE_BUCKET]);
-const REDIS_DEFAULTS: BucketSettings = { mode: "linearizable" };
+/** The bucket of the calls that name none. It is always a Dynamo bucket. */
+export const DEFAULT_BUCKET = "default";
+const DEFAULT_PREFIX = `${DEFAULT_BUCKET}/`;
+/** The internal bucket of the named consumers of change feeds. It is always linearizable. */
+export const CONSUMERS_BUCKET = "_consumers";
+
+/** How the nodes run the requests of a bucket, which follows from its name and its settings. */
+export interface BucketRules {
+  readonly isLinearizable: boolean;
+  /** Whether it is a Dynamo bucket with the conflict rule `siblings`. */
+  readonly keepsSiblings: boolean;
+  /** Whether it is a Dynamo bucket with sloppy quorums. */
+  readonly isSloppy: boolean;
+}
+
+const LINEARIZABLE: BucketRules = { isLinearizable: true, keepsSiblings: false, isSloppy: false };
+/** The rules of the bucket `default`, unless it has settings. */
+export const DYNAMO: BucketRules = { isLinearizable: false, keepsSiblings: false, isSloppy: true };
 
 export const MOVE_STAGES = ["copying", "closed", "fenced"] as const;
 export const MOVE_FAILURES = ["down", "full", "damaged", "slow"] as const;
@@ -157,9 +181,7 @@ export interface BucketPlacement {
   readonly endedAt: number;
   /** The layout epoch of the last switch that has left members out, or 0. */
   readonly partialAt: number;
-  /** No call with a later time was accepted by a replica before the last switch. */
-  readonly voteFenceMs: number;
-  /** The same for the calls and fencing tokens of commit logs. */
+  /** No commit log had a later call or fencing token before the last switch. */
   readonly logFenceMs: number;
   readonly move: BucketMove | undefined;
   readonly failure: MoveFailure | undefined;
@@ -170,7 +192,6 @@ const NEVER_MOVED: BucketPlacement = {
   movedAt: 0,
   endedAt: 0,
   partialAt: 0,
-  voteFenceMs: 0,
   logFenceMs: 0,
   move: undefined,
   failure: undefined,
@@ -197,6 +218,7 @@ export class Catalogue {
   /** The same for the Redis Cluster listener, which has only database 0. */
   readonly clusterDatabases: readonly string[];
   readonly #byBucket: ReadonlyMap<string, BucketSettings>;
+  readonly #rules: ReadonlyMap<string, BucketRules>;
   readonly #uniqueIndexes: Map<string, IndexDefinitions> = new Map();
 
   /** Takes trusted entries. Use `checkCatalogue` first for other input. */
@@ -213,10 +235,8 @@ export class Catalogue {
     const problem = checkCatalogue(entries);
     assert(problem === undefined, problem ?? "");
     this.entries = entries.map(([bucket, settings]) => [bucket, changedSettings(settings, {})]);
-    this.#byBucket = new Map([
-      ...[...REDIS_BUCKETS].map((bucket) => [bucket, REDIS_DEFAULTS] as const),
-      ...this.entries.map(([bucket, each]) => [bucket, withDefaultMode(bucket, each)] as const),
-    ]);
+    this.#byBucket = new Map(this.entries);
+    this.#rules = new Map(this.entries.map(([name, each]) => [name, rulesFor(name, each)]));
     const mapped = new Map(this.entries.map(([bucket, { database }]) => [database, bucket]));
     this.databases = [...DATABASE_OF_BUCKET].map(([bucket, at]) => mapped.get(at) ?? bucket);
     this.clusterDatabases = [mapped.get(0) ?? CLUSTER_DATABASE_BUCKET];
@@ -232,20 +252,38 @@ export class Catalogue {
     return this.keyspaceEvents.includes(eventClass) && /[KE]/.test(this.keyspaceEvents);
   }
 
-  /** Returns the settings that apply to a bucket, with the default mode of a Redis database. */
+  /** Returns the settings that have been declared for a bucket. */
   get(bucket: string): BucketSettings | undefined {
     return this.#byBucket.get(bucket);
   }
 
-  /** Like `get`, for the key's bucket. Without declared buckets, most keys need no lookup. */
+  /** Like `get`, for the key's bucket. Without declared buckets, it needs no lookup. */
   of(key: Key): BucketSettings | undefined {
-    if (this.entries.length === 0 && !key.startsWith("db")) return undefined;
-    return this.#byBucket.get(bucketOf(key));
+    return this.entries.length === 0 ? undefined : this.#byBucket.get(bucketOf(key));
   }
 
-  /** Returns only the settings that have been declared for a bucket. */
-  declared(bucket: string): BucketSettings | undefined {
-    return this.entries.find(([name]) => name === bucket)?.[1];
+  kindOf(bucket: string): BucketKind {
+    return this.rules(bucket).isLinearizable ? "linearizable" : "dynamo";
+  }
+
+  rules(bucket: string): BucketRules {
+    return this.#rules.get(bucket) ?? (bucket === DEFAULT_BUCKET ? DYNAMO : LINEARIZABLE);
+  }
+
+  /** Like `rules`, for the key's bucket. */
+  rulesOf(key: Key): BucketRules {
+    if (this.entries.length > 0) return this.rules(bucketOf(key));
+    return key.startsWith(DEFAULT_PREFIX) ? DYNAMO : LINEARIZABLE;
+  }
+
+  get hasSloppyBuckets(): boolean {
+    return [this.rules(DEFAULT_BUCKET), ...this.#rules.values()].some(({ isSloppy }) => isSloppy);
+  }
+
+  /** Whether either Redis listener serves the key's bucket as a database. */
+  isInDatabase(key: Key): boolean {
+    const bucket = bucketOf(key);
+    return this.databases.includes(bucket) || this.clusterDatabases.includes(bucket);
   }
 
   /** Returns the unique indexes of the key's bucket, or undefined if it has none. */
@@ -290,7 +328,7 @@ export class Catalogue {
 
   /** Applies a change to one bucket. A bucket that is left without settings is not declared. */
   with(bucket: string, change: BucketSettingsChange): Catalogue | { readonly problem: string } {
-    const settings = changedSettings(this.declared(bucket) ?? {}, change);
+    const settings = changedSettings(this.get(bucket) ?? {}, change);
     const entries = this.entries.filter(([name]) => name !== bucket);
     if (Object.keys(settings).length > 0) entries.push([bucket, settings]);
     entries.sort(([one], [other]) => (one < other ? -1 : 1));
@@ -314,11 +352,12 @@ export class Catalogue {
 
   /** Whether the change names settings, and the bucket has all of them already. */
   satisfies(bucket: string, change: BucketSettingsChange): boolean {
-    const current = this.get(bucket) ?? {};
+    const current = { ...this.get(bucket), kind: this.kindOf(bucket) };
     return (
       Object.keys(change).length > 0 &&
       !this.contradictsMove(bucket, change) &&
-      JSON.stringify(changedSettings(current, change)) === JSON.stringify(current)
+      JSON.stringify(changedSettings(current, change)) ===
+        JSON.stringify(changedSettings(current, {}))
     );
   }
 
@@ -358,8 +397,19 @@ export function databaseOf(bucket: string): number | undefined {
   return DATABASE_OF_BUCKET.get(bucket);
 }
 
-function withDefaultMode(bucket: string, settings: BucketSettings): BucketSettings {
-  return REDIS_BUCKETS.has(bucket) ? changedSettings(REDIS_DEFAULTS, settings) : settings;
+function rulesFor(bucket: string, { kind, conflicts, quorums }: BucketSettings): BucketRules {
+  if (kind !== "dynamo" && bucket !== DEFAULT_BUCKET) return LINEARIZABLE;
+  const keepsSiblings = conflicts === "siblings";
+  return { isLinearizable: false, keepsSiblings, isSloppy: quorums !== "strict" };
+}
+
+/** Returns the message that refuses a feature in a Dynamo bucket, with its remedy. */
+export function needsLinearizable(bucket: string, feature: string): string {
+  const remedy =
+    bucket === DEFAULT_BUCKET
+      ? "Use a bucket with another name, which is linearizable"
+      : `Use another bucket, or run gramme bucket set ${bucket} --kind linearizable`;
+  return `${feature} needs a linearizable bucket, but ${bucket} is a Dynamo bucket. ${remedy}`;
 }
 
 export function hasSizeLimit({ maxBytes, maxKeys }: BucketSettings): boolean {
@@ -426,9 +476,10 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
     const isSharded = settings.sharded ?? databaseOf(bucket) === undefined;
     const problem =
       checkKey(bucket, "any") ??
-      checkSettings(withDefaultMode(bucket, settings)) ??
+      checkSettings(settings) ??
+      checkKind(bucket, settings) ??
       checkGroup(bucket, settings) ??
-      checkDatabase(bucket, withDefaultMode(bucket, settings), entries) ??
+      checkDatabase(bucket, settings, entries) ??
       checkIndexes(settings.indexes ?? {}, isSharded);
     if (problem !== undefined) return problem;
     if (bucket <= previous) return `buckets must be unique and sorted, got ${bucket} too late`;
@@ -452,7 +503,7 @@ function checkGroup(bucket: string, { group, sharded }: BucketSettings): string 
 
 function checkDatabase(
   bucket: string,
-  { database, mode }: BucketSettings,
+  { database }: BucketSettings,
   entries: readonly CatalogueEntry[],
 ): string | undefined {
   if (database === undefined) return undefined;
@@ -462,12 +513,6 @@ function checkDatabase(
   if ((databaseOf(bucket) ?? database) !== database) {
     return `bucket ${bucket} cannot hold Redis database ${database}: use another bucket`;
   }
-  if (mode === undefined) {
-    return (
-      `bucket ${bucket} needs a mode to hold a Redis database: set mode to linearizable, or to ` +
-      "overwrite for an available database"
-    );
-  }
   const other = entries.find(([name, each]) => name !== bucket && each.database === database);
   if (other === undefined) return undefined;
   return (
@@ -476,16 +521,35 @@ function checkDatabase(
   );
 }
 
-function checkSettings(settings: BucketSettings): string | undefined {
-  const { mode, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
-  if (mode === "linearizable" && (r ?? w ?? quorums) !== undefined) {
+/** Refuses the settings that only the other kind of bucket has. */
+function checkKind(bucket: string, settings: BucketSettings): string | undefined {
+  const { kind, conflicts, r, w, quorums, indexes = {} } = settings;
+  if (bucket === DEFAULT_BUCKET && kind === "linearizable") {
+    return `bucket ${bucket} is always a Dynamo bucket: use a bucket with another name`;
+  }
+  if (bucket === CONSUMERS_BUCKET && kind === "dynamo") {
+    return `the internal bucket ${bucket} is always linearizable`;
+  }
+  if (rulesFor(bucket, settings).isLinearizable) {
+    if ((conflicts ?? r ?? w ?? quorums) === undefined) return undefined;
     return (
-      "a linearizable bucket always uses a majority, so it cannot have r, w or quorums: " +
-      "remove them, or set another mode"
+      `bucket ${bucket} is linearizable, so it cannot have conflicts, r, w or quorums: ` +
+      "remove them, or set kind to dynamo"
     );
   }
+  const [unique] = Object.entries(indexes).find(([, each]) => each.unique === true) ?? [];
+  if (unique === undefined) return undefined;
   return (
-    checkChoice("mode", mode, DECLARED_MODES) ??
+    `a Dynamo bucket cannot have the unique index ${unique}: use a plain index in bucket ` +
+    `${bucket}, or a linearizable bucket`
+  );
+}
+
+function checkSettings(settings: BucketSettings): string | undefined {
+  const { kind, conflicts, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
+  return (
+    checkChoice("kind", kind, BUCKET_KINDS) ??
+    checkChoice("conflicts", conflicts, CONFLICT_RULES) ??
     checkLevel("r", r) ??
     checkLevel("w", w) ??
     checkChoice("quorums", quorums, QUORUM_KINDS) ??

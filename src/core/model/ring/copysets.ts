@@ -28,8 +28,16 @@ export function copysetsOf(
     keyspace(bucket, "plain"),
   ),
 ): readonly Copyset[] {
-  const settings = layout.catalogue.get(bucket);
-  const level = settings?.mode === "linearizable" ? "quorum" : (settings?.w ?? w);
+  const { catalogue } = layout;
+  const level = catalogue.rules(bucket).isLinearizable ? "quorum" : (catalogue.get(bucket)?.w ?? w);
+  return copysetsAt(layout, level, partition);
+}
+
+function copysetsAt(
+  layout: Layout,
+  level: DeclaredLevel,
+  partition: number | undefined,
+): readonly Copyset[] {
   const ownerLists =
     partition === undefined
       ? new Set(Array.from(layout.epochs, (_, each) => layout.owners(each)))
@@ -56,11 +64,11 @@ export function copysetsOf(
 /** Returns the copysets of all buckets together, which are regional if those of any bucket are. */
 export function copysetsOfAll(layout: Layout, w: DeclaredLevel): readonly Copyset[] {
   const isLocal = layout.catalogue.entries.some(([, settings]) => {
-    return settings.mode !== "linearizable" && isLocalLevel(settings.w);
+    return isLocalLevel(settings.w);
   });
   const levels = new Set(isLocal && layout.regions.length > 1 ? [w, "local-quorum" as const] : [w]);
-  // No bucket has this name, so only the level applies.
-  const sets = [...levels].flatMap((level) => copysetsOf(layout, "*", level));
+  // A linearizable bucket needs a majority, and no level needs more copies than that.
+  const sets = [...levels].flatMap((level) => copysetsAt(layout, level, undefined));
   const sloppy = sets
     .filter(({ isSloppy }) => isSloppy)
     .sort((one, other) => one.copies - other.copies);

@@ -7,19 +7,25 @@ import type { Layout } from "../../model/ring/layout.ts";
 import { formatNames, type NodeId } from "../../model/ring/node-id.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
-import { withBucketDefaults } from "../../replication/coordinator/bucket-defaults.ts";
-import { resolveReplicaSet } from "../../replication/coordinator/replica-set.ts";
+import { withBucketDefaults } from "../../replication/coordinator/routing/bucket-rules.ts";
+import { resolveReplicaSet } from "../../replication/coordinator/routing/replica-set.ts";
 import type { Shortage } from "../condition.ts";
 
 export function checkSpace(
   layout: Layout,
   request: ClientRequest,
-  resolver: Parameters<typeof resolveReplicaSet>[3],
+  resolver: Parameters<typeof resolveReplicaSet>[4],
   full: ReadonlyMap<NodeId, Shortage>,
 ): Failed | undefined {
   const settings = layout.catalogue.of(request.key);
   const resolved = settings === undefined ? request : withBucketDefaults(request, settings);
-  const set = resolveReplicaSet(layout, layout.partitioner.of(request.key), resolved, resolver);
+  const set = resolveReplicaSet(
+    layout,
+    layout.partitioner.of(request.key),
+    resolved,
+    layout.catalogue.rulesOf(request.key),
+    resolver,
+  );
   // The coordinator reports an invalid request.
   if ("kind" in set) return undefined;
   const { writeReplicas, quorumSets, writeNeeded, writePrimaries } = set;

@@ -134,7 +134,6 @@ class Assessment {
     this.#checkLinks();
     this.#checkJournals();
     this.#checkHints();
-    this.#checkQuorumKinds();
     for (const { id } of this.#layout.nodes) this.#checkMember(id);
     const rank = ({ code }: Problem): number => PROBLEM_CODES.indexOf(code);
     const removal = this.#adviseRemoval();
@@ -197,7 +196,9 @@ class Assessment {
     });
     const usesLogs =
       running.some((each) => each.usesLogs) ||
-      this.#layout.catalogue.entries.some(([, { mode }]) => mode === "linearizable");
+      this.#layout.catalogue.entries.some(
+        ([name]) => this.#layout.catalogue.rules(name).isLinearizable,
+      );
     if (usesLogs) {
       const isLost = running.some(({ hasLostLogs }) => hasLostLogs);
       report(isLost ? "logs-lost" : "votes-lost", rulesOf(["quorum"], votes), (keys) => {
@@ -246,7 +247,7 @@ class Assessment {
     });
     if (unreadable.length === 0) return;
     const nodes = unreadable.flatMap(({ ids }) => ids).sort();
-    // While a link is down, that depends on the coordinator, and so on the mode of the request.
+    // While a link is down, that depends on the coordinator, and so on the kind of the bucket.
     const verb = links.down.length > 0 ? "can fail" : "fail";
     const message =
       `Reads of ${formatCount(unreadable.length, "key")} ${verb}, because the copies on ` +
@@ -331,14 +332,6 @@ class Assessment {
       const message = `${nodeName(target)} has yet to receive ${formatCount(count, "hint")}.`;
       this.#add("hints-waiting", target, [target], message);
     }
-  }
-
-  #checkQuorumKinds(): void {
-    const { running } = this.#replicas;
-    const sloppy = running.filter((each) => each.sloppyQuorums).map(({ id }) => nodeOf(id));
-    if (sloppy.length === 0 || sloppy.length === running.length) return;
-    const message = `--sloppy-quorums is set only on ${formatNames([...new Set(sloppy)].sort())}.`;
-    this.#add("quorums-differ", "", sloppy, message);
   }
 
   #checkMember(id: string): void {

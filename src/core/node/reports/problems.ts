@@ -27,7 +27,6 @@ export type ProblemCode =
   | "logs-recovering"
   | "rows-damaged"
   | "clock-wrong"
-  | "quorums-differ"
   | "node-slow"
   | "disk-slow"
   | "write-stall"
@@ -108,7 +107,6 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   "logs-recovering": kind("warning", "LogsRecovering", "See gramme log-recovery status."),
   "rows-damaged": kind("warning", "RowsDamaged", "Run gramme repair, and check the disk."),
   "clock-wrong": kind("warning", "ClockWrong", "Check the time synchronization of the machine."),
-  "quorums-differ": kind("warning", "QuorumsDiffer", "Start all nodes with the flag, or none."),
   "node-slow": kind("warning", "NodeSlow", "Check its CPU limits, its machine and its network."),
   "disk-slow": kind("warning", "DiskSlow", "Check the disk and its I/O limits."),
   "write-stall": kind("warning", "WriteStall", "Write less, or add nodes."),

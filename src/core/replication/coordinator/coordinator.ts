@@ -31,26 +31,22 @@ import {
   type ReadResponse,
   type Forwarded,
   type ForwardResponse,
-  type ProposalRefused,
-  type SettleResponse,
 } from "../../protocol/messages.ts";
 import { type Failed, type LocalValue, failed } from "../../protocol/outcomes.ts";
 import { NO_WAITS } from "../../protocol/request-timing.ts";
 import {
-  type BucketMode,
   type ClientRequest,
   commandRequest,
   isReadOnly,
   type Level,
-  takesCallId,
   TTL_MS_MAX,
   withCallId,
 } from "../../protocol/requests.ts";
 import { checkBody } from "../../protocol/request-body.ts";
 import { excessValueBytes, inputSizeOf, payloadBytes } from "../../protocol/request-size.ts";
-import { checkMoveFence } from "./writes/calls.ts";
+import { checkMoveFence } from "./log/calls.ts";
 import { BatchPlan } from "./plans/batch-plan.ts";
-import { checkDeclaredMode, withBucketDefaults } from "./bucket-defaults.ts";
+import { checkKind, rulesOf, withBucketDefaults } from "./routing/bucket-rules.ts";
 import { CollectionRead } from "./reads/collection-read.ts";
 import type {
   RequestSpan,
@@ -65,35 +61,27 @@ import type {
   RowId,
   RequestChanges,
 } from "./env.ts";
-import { isCollectionQuery, isLarge } from "./local-rows.ts";
+import { isCollectionQuery, isLarge } from "./plans/local-rows.ts";
 import { CommandGroups, Follower } from "./plans/command-group.ts";
 import { CommandPlan } from "./plans/command-plan.ts";
-import { OpenKeys } from "./open-keys.ts";
+import { OpenKeys } from "./plans/open-keys.ts";
 import type { Plan } from "./plans/plan.ts";
 import { RUN_AGAIN, ProgramPlan } from "./plans/program-plan.ts";
 import { PlanQueues } from "./plans/plan-queues.ts";
 import { timeoutMsOf } from "./request-timeout.ts";
-import { DeferredRequest } from "./deferred-request.ts";
-import { CoordinatorFastPath, FastRequest } from "./fast-path.ts";
-import { firstResponsive, ForwardOperation } from "./forward.ts";
-import {
-  canConflict,
-  HandoverWait,
-  hasLocalRole,
-  isConnecting,
-  roleOfRequest,
-} from "./handover-wait.ts";
-import { type LocalRoles, roleOf } from "../../protocol/coordinator-role.ts";
+import { DeferredRequest } from "./routing/deferred-request.ts";
+import { CoordinatorFastPath, FastRequest } from "./dynamo/fast-path.ts";
+import { canConflict, firstResponsive, ForwardOperation } from "./routing/forward.ts";
 import { InFlightLimit } from "./in-flight-limit.ts";
 import { type AdmittedRequest, type CoordinatorOperation, failureFor } from "./operation.ts";
-import { resolveReplicaSet, needsCoordinator } from "./replica-set.ts";
+import { closedBucket, needsCoordinator, resolveReplicaSet } from "./routing/replica-set.ts";
 import { bucketOf, isKeyspace, type Key, kindOf } from "../../model/ring/key.ts";
 import { checkRangePrefix } from "../../protocol/range.ts";
-import { AgreedRange, RangeOperation } from "./reads/range.ts";
+import { RangeOperation } from "./reads/range.ts";
 import { RequestTimer } from "./request-timer.ts";
-import { GetOperation } from "./reads/get.ts";
-import { SilentPeers } from "./silence.ts";
-import { StalledWrite } from "./writes/stalled-write.ts";
+import { GetOperation } from "./dynamo/get.ts";
+import { SilentPeers } from "./routing/silence.ts";
+import { StalledWrite } from "./routing/stalled-write.ts";
 import type {
   ListedKeys,
   ListQuery,
@@ -101,28 +89,20 @@ import type {
   ProgramReply,
 } from "../../protocol/transaction.ts";
 import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
-import { Turns } from "./turns.ts";
+import { Turns } from "./plans/turns.ts";
 import { UniquePlan } from "./plans/unique-plan.ts";
 import { ValuePlan } from "./plans/value-plan.ts";
-import { WriteOperation } from "./writes/write.ts";
+import { WriteOperation } from "./dynamo/put.ts";
 import type { LocalLogs } from "../../protocol/log-term.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 import type { PendingRows } from "../../protocol/pending-rows.ts";
-import { checkLinearizable, LinearizableOperation } from "./linearizable.ts";
-import { type CallId, LOW_DEFAULT, SLOPPY_DEFAULT } from "../../protocol/call-id.ts";
-import { changesOf, type WriteProposal, Proposals } from "./writes/proposals.ts";
-import { SettleOperation } from "./writes/settle.ts";
-import type { Votes } from "./writes/votes.ts";
-import { Agreements } from "./reads/agreements.ts";
-import { shouldCompareRoots } from "./reads/root-read.ts";
-import { WaitingRead } from "./reads/waiting-read.ts";
-import { NO_READS } from "./prepare.ts";
+import { LinearizableOperation } from "./log/linearizable.ts";
+import { NO_READS } from "./plans/prepare.ts";
 import { ReadPlan } from "./plans/read-plan.ts";
 
 /** The members of `CoordinatorEnv` that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<
   CoordinatorEnv,
-  | "agreements"
   | "fallbacks"
   | "hedges"
   | "isBusy"
@@ -137,8 +117,7 @@ export interface CoordinatorDeps extends Omit<
   | "close"
   | "onResponded"
   | "restart"
-  | "proposals"
-  | "earlierRequestOf"
+  | "hasStoredAllWrites"
 > {
   /** The number of requests that the node holds back. They count toward the in-flight limit. */
   readonly heldRequests: () => number;
@@ -163,9 +142,6 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly indexes: LocalUniqueIndexes;
   readonly logs: LocalLogs;
   readonly pending: PendingRows;
-  readonly proposals: Proposals;
-  readonly votes: Votes;
-  readonly roles: LocalRoles;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
   readonly fallbacks: Fallbacks = new Fallbacks();
@@ -176,14 +152,10 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly gcEpoch: () => number;
   readonly oldestGcEpoch: () => number;
   readonly mayRepair: (now: Instant) => boolean;
-  readonly repairSoon: (now: Instant, peer: NodeId) => void;
   readonly onSlowPong: CoordinatorEnv["onSlowPong"];
   readonly mayBeBehind: () => boolean;
-  readonly reconcileLayouts: (now: Instant, peer: NodeId) => void;
   readonly isRefilling: (partition: number) => boolean;
   readonly inputSource: () => NodeId | undefined;
-  readonly rootOf: CoordinatorEnv["rootOf"];
-  readonly agreements: Agreements = new Agreements();
   readonly openKeys: OpenKeys = new OpenKeys();
   readonly silence: SilentPeers = new SilentPeers(this);
   readonly programs: PlanQueues = new PlanQueues();
@@ -195,8 +167,6 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly #heldRequests: () => number;
   readonly #checkSpace: CoordinatorDeps["checkSpace"];
   readonly #scheduler: BackgroundScheduler;
-  /** The operations by the nonce of their call, for all the resends that one input brings. */
-  #openCalls: { readonly at: Instant; readonly ids: Map<number, number[]> } | undefined;
   #inFlight = 0;
   #inFlightBytes = 0;
   /**
@@ -208,6 +178,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   #stalledBytes = 0;
   /** When a request was last refused because of the limits on requests in flight. */
   refusedAt: Instant = Number.NEGATIVE_INFINITY;
+  /** When the disk last rejected a write, or a damaged row was replaced. */
+  rowsLostAt: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(deps: CoordinatorDeps) {
     this.self = deps.self;
@@ -222,8 +194,6 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.indexes = deps.indexes;
     this.logs = deps.logs;
     this.pending = deps.pending;
-    this.votes = deps.votes;
-    this.roles = deps.roles;
     this.sizeLimits = deps.sizeLimits;
     this.collections = deps.collections;
     this.deadlines = deps.deadlines;
@@ -232,13 +202,10 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.wall = deps.wall;
     this.gcEpoch = deps.gcEpoch;
     this.oldestGcEpoch = deps.oldestGcEpoch;
-    this.repairSoon = deps.repairSoon;
     this.onSlowPong = deps.onSlowPong;
     this.mayRepair = deps.mayRepair;
-    this.rootOf = deps.rootOf;
     this.isRefilling = deps.isRefilling;
     this.mayBeBehind = deps.mayBeBehind;
-    this.reconcileLayouts = deps.reconcileLayouts;
     this.inputSource = deps.inputSource;
     this.#checkSpace = deps.checkSpace;
     this.#scheduler = deps.scheduler;
@@ -247,22 +214,12 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     // Responses may arrive after a restart. A random 48-bit start keeps the IDs of two boots apart.
     const start = deps.random.next() * 0x1_0000 + deps.random.integer(0x1_0000);
     this.#operations = new IdTable(start);
-    this.proposals = new Proposals(
-      {
-        pending: this.pending,
-        openKeys: this.openKeys,
-        store: (proposal) => this.#storeChosen(proposal),
-        retireDots: (changes) => this.localReplica.retireDots(changes),
-      },
-      Math.floor(start / 2),
-    );
     this.#fastPath = new CoordinatorFastPath(this, {
       admit: (now, request, bytes, timeoutMs) => this.#admitFast(now, request, bytes, timeoutMs),
       add: (fast) => {
         this.#count(fast);
         this.#operations.set(fast.id, fast);
       },
-      onWriteAck: (now, from, id) => this.onWriteAck(now, from, id),
       replace: (operation) => {
         this.#operations.take(operation.admitted.id);
         this.#operations.set(operation.admitted.id, operation);
@@ -335,8 +292,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.#fastPath.start(now, requests, start, forwarders);
   }
 
-  readLocal(now: Instant, rowId: RowId, mode: BucketMode): LocalValue {
-    return this.#fastPath.readLocal(now, rowId, mode);
+  readLocal(now: Instant, rowId: RowId): LocalValue {
+    return this.#fastPath.readLocal(now, rowId);
   }
 
   request(
@@ -384,6 +341,10 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.#programOf(run)?.endProgram(now, end);
   }
 
+  hasStoredAllWrites(now: Instant): boolean {
+    return now >= this.rowsLostAt + this.config.requestTimeoutMsMax;
+  }
+
   nextId(): number {
     return this.#operations.nextId();
   }
@@ -391,20 +352,6 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   startPart(now: Instant, part: CoordinatorOperation): void {
     this.#add(now, part);
     part.start(now);
-  }
-
-  #storeChosen(proposal: WriteProposal): WriteProposal["stored"] {
-    const { localReplica, self } = this;
-    const { id, partition, rows, stamp, vote, overwrite } = proposal;
-    if (rows.length === 0) vote?.onDurable();
-    if (rows.length === 0 || !this.layout().isHolder(self, partition)) return "impossible";
-    const waiter = { to: self, id, stamp, vote };
-    const isSubmitted =
-      (overwrite &&
-        localReplica.storeOverwrite({ partition, key: rows[0]!.key }, overwrite, waiter)) ||
-      typeof localReplica.storeRows(partition, changesOf(proposal), waiter, rows) !== "string";
-    if (!isSubmitted) return "impossible";
-    return localReplica.wasRejected ? "rejected" : "submitted";
   }
 
   #programOf(run: number): ProgramPlan | undefined {
@@ -519,18 +466,10 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     else operation.onHintAck(now, from);
   }
 
-  onProposalMessage(now: Instant, from: NodeId, message: ProposalRefused | SettleResponse): void {
-    const operation = this.#operation(now, message.id);
-    if (operation === undefined) return this.#dropLateReply(from);
-    const replica = operation.admitted.writeReplicas.indexOf(from);
-    if (message.kind === "settle-response") {
-      if (operation instanceof SettleOperation) operation.onResponse(now, from, message);
-    } else if (operation instanceof WriteOperation && replica >= 0) {
-      if (message.refusal === "deposed") {
-        this.roles.onDeposed(roleOfRequest(operation.admitted), from);
-      }
-      operation.onRefused(now, replica, message.refusal);
-    }
+  onConflictAck(now: Instant, from: NodeId, id: number): void {
+    const operation = this.#operation(now, id);
+    if (operation instanceof WriteOperation) operation.onConflict();
+    this.onWriteAck(now, from, id);
   }
 
   onDigestMatch(now: Instant, from: NodeId, id: number): void {
@@ -588,25 +527,6 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     return oldest;
   }
 
-  /** Returns the roles with requests that must end before this peer may coordinate. */
-  busyRoles(peer: NodeId): ReadonlySet<number> {
-    const layout = this.layout();
-    const isNear = layout.regionOf(peer) === layout.regionOf(this.self);
-    const roles = new Set<number>();
-    for (const id of this.#operations.ids()) {
-      const open = this.#operations.get(id)!;
-      const isFast = open instanceof FastRequest;
-      const hasPlan = open instanceof WriteOperation || open instanceof LinearizableOperation;
-      if (open.hasResponded || !(isFast ? open.isWrite : hasPlan)) continue;
-      const { request } = isFast ? open : open.admitted;
-      const route = isFast ? open.route : open.admitted;
-      if (!needsCoordinator(layout, request, route)) continue;
-      if (!isNear && hasLocalRole(request, route)) continue;
-      roles.add(isFast ? roleOf(open.route.partition, false) : roleOfRequest(open.admitted));
-    }
-    return roles;
-  }
-
   hasWritesOf(bucket: string): boolean {
     for (const id of this.#operations.ids()) {
       const open = this.#operations.get(id)!;
@@ -616,31 +536,8 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     return false;
   }
 
-  earlierRequestOf(now: Instant, own: number, call: CallId): CoordinatorOperation | undefined {
-    if (this.#openCalls?.at !== now) {
-      const ids = new Map<number, number[]>();
-      for (const id of this.#operations.ids()) {
-        const open = this.#operations.get(id)!;
-        const nonce = (open instanceof FastRequest ? open : open.admitted).request.call?.nonce;
-        if (nonce !== undefined && !ids.get(nonce)?.push(id)) ids.set(nonce, [id]);
-      }
-      this.#openCalls = { at: now, ids };
-    }
-    for (const id of this.#openCalls.ids.get(call.nonce) ?? []) {
-      const operation = this.#operation(now, id);
-      if (operation?.hasResponded !== false) continue;
-      if (operation instanceof WriteOperation || operation instanceof Follower) return operation;
-      if (operation instanceof SettleOperation && id < own) return operation;
-    }
-    return undefined;
-  }
-
   onConnected(now: Instant, peer: NodeId): void {
     this.silence.onConnected(now, peer);
-    for (const id of this.#operations.ids()) {
-      const operation = this.#operation(now, id);
-      if (operation instanceof WriteOperation) operation.onReconnected(now, peer);
-    }
   }
 
   /** Notifies all open operations that this peer will not respond. */
@@ -678,11 +575,14 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
 
   restart(now: Instant, id: number, changes?: RequestChanges): void {
     const before = this.#operation(now, id)!;
-    const { request, rowId } = before.admitted;
-    const replicaSet =
-      this.layout().partitioner.of(rowId.key) === rowId.partition
-        ? resolveReplicaSet(this.layout(), rowId.partition, request, this)
-        : failed("NOT_OWNER", "the bucket has moved; repeat the request");
+    const { request, rules, rowId } = before.admitted;
+    const layout = this.layout();
+    const isSameBucket =
+      layout.partitioner.of(rowId.key) === rowId.partition &&
+      rulesOf(layout, request).isLinearizable === rules.isLinearizable;
+    const replicaSet = isSameBucket
+      ? resolveReplicaSet(layout, rowId.partition, request, rules, this)
+      : failed("NOT_OWNER", "the bucket has moved, or has changed its kind; repeat the request");
     before.retire(now);
     before.admitted.timer.begin(now, "queue");
     if ("kind" in replicaSet) {
@@ -694,8 +594,6 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       runsHere: false,
       passesOn: false,
       asksLater: false,
-      skipsHandover: false,
-      ballot: undefined,
     };
     const admitted = { ...before.admitted, ...replicaSet, ...routing, ...changes };
     if (changes?.isInDoubt) {
@@ -759,7 +657,6 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     isNew: boolean,
   ): CoordinatorOperation | Failed {
     const { request, replicas, epoch } = admitted;
-    if (admitted.isDeferred === true) return new DeferredRequest(this, admitted);
     if (!replicas.includes(this.self)) {
       if (!request.forwarded) return new ForwardOperation(this, admitted);
       return failed(
@@ -767,62 +664,40 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
         `${this.self} is not a replica of this key at layout epoch ${epoch}`,
       );
     }
-    const isLinearizable = request.mode === "linearizable";
-    const isFenced = isLinearizable || request.call !== undefined;
-    const mayPassOn = isFenced && !admitted.runsHere && admitted.onOutcome === undefined;
-    if (mayPassOn && isLinearizable && !this.logs.shouldLead(now, admitted.rowId.partition)) {
-      return new ForwardOperation(this, { ...admitted, passesOn: true });
-    }
-    const needsRole =
-      admitted.onOutcome === undefined && needsCoordinator(this.layout(), request, admitted);
-    const lacksRole =
-      needsRole && !this.roles.holds(roleOfRequest(admitted), hasLocalRole(request, admitted));
-    if (lacksRole && !admitted.runsHere && isConnecting(now, this, admitted)) {
-      return new ForwardOperation(this, { ...admitted, passesOn: true });
-    }
-    if (mayPassOn && !this.#isFirstResponsive(admitted)) {
-      return new ForwardOperation(this, admitted);
-    }
-    if (mayPassOn && this.needsSecondView(admitted)) {
-      return new ForwardOperation(this, { ...admitted, asksLater: true });
-    }
-    if (lacksRole && !isFenced && this.#isHandedOver(now, admitted)) {
-      return new ForwardOperation(this, admitted);
-    }
-    if (!isFenced && this.#shouldForward(now, admitted)) {
-      return new ForwardOperation(this, admitted);
-    }
+    const { isLinearizable } = admitted.rules;
+    const passedOn = isLinearizable
+      ? this.#routeToLeader(now, admitted)
+      : this.#shouldForward(now, admitted)
+        ? admitted
+        : undefined;
+    if (passedOn !== undefined) return new ForwardOperation(this, passedOn);
     if (!isReadOnly(request.operation) && admitted.skipsStall !== true) {
       const stall = this.#checkWrite(now, admitted, isNew ? this.#scheduler.writeDelayMs(now) : 0);
       if (stall !== undefined && "kind" in stall) return stall;
       if (isNew) this.#scheduler.onClientWrite(now, admitted.bytes);
       if (stall !== undefined) return stall;
     }
-    if (lacksRole && this.#shouldClaim(admitted)) return new HandoverWait(this, admitted);
     const follower = isNew ? this.groups.follow(admitted) : undefined;
     if (follower !== undefined) return follower;
     if (isLinearizable) return new LinearizableOperation(this, admitted, this.#planFor(admitted));
     if (isReadOnly(request.operation)) return this.#readFor(now, admitted);
-    if (isFenced && !lacksRole) this.roles.onTakenOver(roleOfRequest(admitted));
-    if (this.mustSettle(admitted)) return new SettleOperation(this, admitted);
     const plan = this.#planFor(admitted);
     return new WriteOperation(this, admitted, { plan, sent: undefined, hasCommitted: false });
   }
 
-  mustSettle({ request, ballot }: AdmittedRequest): boolean {
-    return request.call?.isResent === true && ballot === undefined;
+  /** Returns the request to forward, unless this replica should lead the partition's log. */
+  #routeToLeader(now: Instant, admitted: AdmittedRequest): AdmittedRequest | undefined {
+    if (admitted.runsHere === true || admitted.onOutcome !== undefined) return undefined;
+    if (!this.logs.shouldLead(now, admitted.rowId.partition))
+      return { ...admitted, passesOn: true };
+    if (!this.#isFirstResponsive(admitted)) return admitted;
+    return this.needsSecondView(admitted) ? { ...admitted, asksLater: true } : undefined;
   }
 
   #readFor(now: Instant, admitted: AdmittedRequest): CoordinatorOperation {
     const { request, rowId, readNeeded, needsIndex } = admitted;
     if (readNeeded === 1 && this.mayBeBehind()) return new DeferredRequest(this, admitted);
-    if (request.operation === "range") {
-      if (shouldCompareRoots(now, this, admitted)) return new AgreedRange(this, admitted);
-      return new RangeOperation(this, admitted);
-    }
-    if (readNeeded > 1 && !admitted.hasAwaitedKey && this.proposals.has(rowId.key)) {
-      return new WaitingRead(this, admitted);
-    }
+    if (request.operation === "range") return new RangeOperation(this, admitted);
     if (needsIndex || (isCollectionQuery(request) && isLarge(now, this, rowId))) {
       return new CollectionRead(this, admitted);
     }
@@ -832,17 +707,12 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   #planFor(admitted: AdmittedRequest): Plan {
     const { request } = admitted;
     if (isReadOnly(request.operation)) return new ReadPlan(admitted);
-    const refusal = request.call?.isResent ? this.#refusalOf(request) : undefined;
+    // A resent write may have run already, so only its plan may refuse it for lack of space.
+    const refusal = request.call?.isResent ? this.#checkSpace?.(request) : undefined;
     if (refusal !== undefined) {
       return { reads: () => NO_READS, writes: () => [], run: () => refusal };
     }
     return UniquePlan.around(this.#writePlanFor(admitted), request, this.layout().catalogue);
-  }
-
-  /** Returns the failure that a resent write would have had on admission, if it were a new one. */
-  #refusalOf(request: ClientRequest): Failed | undefined {
-    const settings = this.layout().catalogue.of(request.key);
-    return (settings && checkDeclaredMode(request, settings)) ?? this.#checkSpace?.(request);
   }
 
   #writePlanFor(admitted: AdmittedRequest): Plan {
@@ -862,7 +732,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const { liveness, self } = this;
     if (admitted.runsHere === true) return false;
     // A node that passes a write on may have skipped the coordinator, which it cannot reach.
-    if (request.declined !== 0 && canConflict(request)) return !this.#isFirstResponsive(admitted);
+    if (request.declined !== 0 && canConflict(admitted)) return !this.#isFirstResponsive(admitted);
     // A node without the key could not know that the put needs the preferred coordinator.
     const isUnrouted =
       admitted.needsIndex && forwarder !== undefined && !replicas.includes(forwarder);
@@ -871,7 +741,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const needsIndex =
       admitted.needsIndex ??
       (replicas[0] !== self && isCollectionQuery(request) && isLarge(now, this, admitted.rowId));
-    const isOrdered = needsCoordinator(this.layout(), request, admitted);
+    const isOrdered = needsCoordinator(this.layout(), request, admitted.rules, admitted.readNeeded);
     if (needsIndex || isOrdered) return !this.#isFirstResponsive(admitted);
     if (!liveness.isDegraded(self)) return false;
     return coordinatorsOf(admitted).some((replica) => {
@@ -880,20 +750,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   }
 
   /**
-   * Whether an earlier replica has just taken over, which the request's forwarder did not know.
-   * A request from an earlier replica stays here, so that it cannot circle.
-   */
-  #isHandedOver(now: Instant, admitted: AdmittedRequest): boolean {
-    const { forwarder, runsHere } = admitted;
-    if (forwarder === undefined || runsHere === true) return false;
-    const successor = this.roles.successorOf(now, roleOfRequest(admitted));
-    const replicas = coordinatorsOf(admitted);
-    const earlier = replicas.slice(0, Math.max(0, replicas.indexOf(this.self)));
-    return successor !== undefined && earlier.includes(successor) && !earlier.includes(forwarder);
-  }
-
-  /**
-   * Whether this node would take a role from an earlier replica that others may still reach. The
+   * Whether this node would take the log from an earlier replica that others may still reach. The
    * request then goes to a later replica, which relays it to that one, or sends it back.
    */
   needsSecondView(admitted: AdmittedRequest): boolean {
@@ -901,24 +758,11 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const replicas = coordinatorsOf(admitted);
     const own = replicas.indexOf(this.self);
     if (own <= 0 || replicas.indexOf(forwarder!) > own) return false;
-    const isCoordinator =
-      request.mode === "linearizable"
-        ? this.logs.termOf(rowId.partition) !== undefined
-        : this.roles.coordinatorOf(roleOfRequest(admitted)) === this.self;
-    if (isCoordinator) return false;
+    if (this.logs.termOf(rowId.partition) !== undefined) return false;
     return replicas.slice(0, own).some((node) => {
       const hasDeclined = (request.declined & (1 << admitted.replicas.indexOf(node))) !== 0;
       return !hasDeclined && !this.liveness.isDown(node) && !this.liveness.isDegraded(node);
     });
-  }
-
-  /** A read leaves the role with a coordinator that is only late, which may be overloaded. */
-  #shouldClaim(admitted: AdmittedRequest): boolean {
-    const { liveness, self } = this;
-    const { request, skipsHandover } = admitted;
-    if (skipsHandover === true) return false;
-    if (request.mode === "linearizable" || !isReadOnly(request.operation)) return true;
-    return coordinatorsOf(admitted).find((id) => id === self || liveness.isConnected(id)) === self;
   }
 
   #isFirstResponsive(admitted: AdmittedRequest): boolean {
@@ -934,18 +778,20 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     const { key } = received;
     const isInternal = received.forwarded && forwarder === undefined;
     const settings = isInternal ? undefined : this.layout().catalogue.of(key);
-    // A resent write may have run already, so only its plan may refuse it.
-    const mismatch = received.call?.isResent
-      ? undefined
-      : settings && checkDeclaredMode(received, settings);
-    if (mismatch !== undefined) return mismatch;
+    const rules = rulesOf(this.layout(), received);
     const request = settings === undefined ? received : withBucketDefaults(received, settings);
     const partition = this.layout().partitioner.of(key);
     const bytes = key.length + payloadBytes(request) + request.context.length;
     const timeoutMs = timeoutMsOf(request, this.config);
     const problem = this.#checkOverload(now, bytes, timeoutMs) ?? this.#checkLimits(request);
     if (problem !== undefined) return problem;
-    const replicaSet = resolveReplicaSet(this.layout(), partition, request, this);
+    // A node that still has the former kind of a bucket has it closed, so the caller retries.
+    const refusal = this.layout().catalogue.isClosed(key) ? closedBucket(key) : undefined;
+    const mismatch = checkKind(request, rules);
+    if (mismatch !== undefined) return refusal ?? mismatch;
+    const replicaSet =
+      checkMoveFence(this, request) ??
+      resolveReplicaSet(this.layout(), partition, request, rules, this);
     if ("kind" in replicaSet) return replicaSet;
     const context = this.#openContext(request);
     if (context !== undefined && "kind" in context) return context;
@@ -953,6 +799,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       id: this.#operations.nextId(),
       request,
       received,
+      rules,
       rowId: { partition, key },
       // Copied field by field for speed: after a spread, each further field makes the object grow.
       replicas: replicaSet.replicas,
@@ -1019,29 +866,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       const detail = `timeoutMs must be from 1 to ${requestTimeoutMsMax}, got ${timeoutMs}`;
       return failed("INVALID_REQUEST", detail, { needed: requestTimeoutMsMax, got: timeoutMs });
     }
-    return (
-      checkOperation(this.layout(), request) ??
-      checkTtl(request) ??
-      this.#checkCallId(request) ??
-      (request.mode === "linearizable" ? checkLinearizable(request) : undefined) ??
-      checkLevels(request)
-    );
-  }
-
-  /** A client does not know the default quorums of the nodes. `got` tells it. */
-  #checkCallId(request: ClientRequest): Failed | undefined {
-    const { call, operation, mode } = request;
-    if (call === undefined) return undefined;
-    if (isReadOnly(operation) || mode === "siblings" || mode === "merge") {
-      return failed("INVALID_REQUEST", `a ${operation} in mode ${mode} cannot have a call ID`);
-    }
-    if (call.isResent || takesCallId(request, this.layout(), this.config)) {
-      return checkMoveFence(this, request);
-    }
-    const isDueToDefaults = takesCallId(request, this.layout());
-    const cause = this.config.sloppyQuorums ? SLOPPY_DEFAULT : LOW_DEFAULT;
-    const counts = { needed: 0, got: isDueToDefaults ? cause : 0 };
-    return failed("STALE_CALL", "a write with this quorum cannot have a call ID", counts);
+    return checkOperation(this.layout(), request) ?? checkTtl(request) ?? checkLevels(request);
   }
 
   #openContext(request: ClientRequest): CausalContext | Failed | undefined {
@@ -1132,6 +957,9 @@ function checkLevel(name: string, level: Level): Failed | undefined {
 
 /** Rejects an invalid body, and an operation that this kind of key does not allow. */
 function checkOperation(layout: Layout, request: ClientRequest): Failed | undefined {
+  if (request.call !== undefined && isReadOnly(request.operation)) {
+    return failed("INVALID_REQUEST", `a ${request.operation} cannot have a call ID`);
+  }
   const problem = problemOf(layout, request) ?? (request.body && checkBody(request));
   return problem === undefined ? undefined : failed("INVALID_REQUEST", problem);
 }

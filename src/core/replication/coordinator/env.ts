@@ -25,24 +25,17 @@ import type { Failed } from "../../protocol/outcomes.ts";
 import type { IndexLookup } from "../../protocol/messages.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
-import type { Agreements } from "./reads/agreements.ts";
-import type { PartitionRoot } from "../../protocol/partition-root.ts";
-import type { OpenKeys } from "./open-keys.ts";
+import type { OpenKeys } from "./plans/open-keys.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
-import type { LocalRoles } from "../../protocol/coordinator-role.ts";
 import type { PendingRows } from "../../protocol/pending-rows.ts";
 import type { PlanQueues } from "./plans/plan-queues.ts";
 import type { Overwrite } from "../../model/causality/simple-overwrite.ts";
-import type { CallId } from "../../protocol/call-id.ts";
-import type { Proposals } from "./writes/proposals.ts";
-import type { Vote, Votes } from "./writes/votes.ts";
-import type { Turns } from "./turns.ts";
+import type { Turns } from "./plans/turns.ts";
 import type { TimerEnv } from "./request-timer.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
 export interface Liveness {
-  generationOf(node: NodeId): number;
   isConnected(node: NodeId): boolean;
   /**
    * Whether the node or its disk is slow. It then coordinates or acts as a fallback only as a last
@@ -165,7 +158,6 @@ interface StoreWaiter {
   readonly to: NodeId;
   readonly id: number;
   readonly stamp?: number;
-  readonly vote?: Vote | undefined;
 }
 
 /** This node's replica role, as implemented by `Replica`. */
@@ -181,7 +173,6 @@ export interface LocalReplica {
     context: CausalContext | undefined,
   ): { readonly epoch: number; readonly n: number } | undefined;
   isBlockedByFullDisk(key: Key): boolean;
-  retireDots(changes: readonly RowChange[]): void;
   planOverwrite(rowId: RowId, put: ClientRequest): Overwrite | undefined;
   storeOverwrite(rowId: RowId, overwrite: Overwrite, waiter: StoreWaiter): boolean;
   readonly wasRejected: boolean;
@@ -189,7 +180,6 @@ export interface LocalReplica {
     partition: number,
     changes: readonly RowChange[],
     waiter: StoreWaiter,
-    encoded?: readonly RowDelta[],
   ): readonly RowDelta[] | RejectReason;
   receiveRows(
     partition: number,
@@ -243,12 +233,7 @@ export interface RequestChanges {
   readonly needsIndex?: true;
   readonly runsHere?: boolean;
   readonly isInDoubt?: true;
-  readonly ballot?: number;
-  readonly hasConflict?: true;
-  readonly hasAwaitedKey?: boolean;
-  readonly isDeferred?: boolean;
   readonly skipsStall?: boolean;
-  readonly skipsHandover?: boolean;
   readonly startedAt?: Instant;
   readonly runsAt?: Instant;
   readonly deadlineAt?: Instant;
@@ -269,9 +254,6 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly indexes: LocalUniqueIndexes;
   readonly logs: LocalLogs;
   readonly pending: PendingRows;
-  readonly proposals: Proposals;
-  readonly votes: Votes;
-  readonly roles: LocalRoles;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
   readonly fallbacks: Fallbacks;
@@ -287,8 +269,6 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly hasTooManyOpen: boolean;
   readonly openCount: number;
   readonly openKeys: OpenKeys;
-  readonly agreements: Agreements;
-  readonly rootOf: (partition: number) => PartitionRoot;
   readonly programs: PlanQueues;
   readonly turns: Turns;
   gcEpoch(): number;
@@ -305,26 +285,18 @@ export interface CoordinatorEnv extends TimerEnv {
    * operation's successor continues it, if it has one.
    */
   restart(now: Instant, id: number, changes?: RequestChanges): void;
-  /** Returns a request of the call that this node is running, and for which `id` must wait. */
-  earlierRequestOf(
-    now: Instant,
-    id: number,
-    call: CallId,
-  ): { readonly hasResponded: boolean } | undefined;
   /** Removes an operation that waits for no more responses. */
   close(id: number): void;
   /** Records that the operation has responded and no longer counts as in flight. */
   onResponded(now: Instant, request: RequestSpan): void;
+  /** Whether no write has been rejected by the disk, and no damaged row replaced, of late. */
+  hasStoredAllWrites(now: Instant): boolean;
   /** Whether the load allows a read repair now. */
   mayRepair(now: Instant): boolean;
   /** Starts the comparison of a peer with the others (`admission/slow-nodes.ts`). */
   onSlowPong(now: Instant, peer: NodeId, roundTripMs: number): void;
-  /** Schedules anti-entropy with a peer that may have a write for which there are no hints. */
-  repairSoon(now: Instant, peer: NodeId): void;
   /** Whether other nodes may have a newer layout than this node. */
   mayBeBehind(): boolean;
-  /** Exchanges layouts with a peer that has other bucket settings. */
-  reconcileLayouts(now: Instant, peer: NodeId): void;
   /** Whether this node may lack acknowledged writes of the partition, after losing its disk. */
   isRefilling(partition: number): boolean;
 }

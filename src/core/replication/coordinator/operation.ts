@@ -27,6 +27,7 @@ import type { CoordinatorEnv, RequestSpan, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { RequestTimer } from "./request-timer.ts";
+import type { BucketRules } from "../../model/ring/catalogue.ts";
 
 /** How a request uses the regions. In the bitmasks, bit i stands for write replica i. */
 export interface RegionRoute {
@@ -62,6 +63,8 @@ export interface AdmittedRequest {
   readonly request: ClientRequest;
   /** The request without its bucket's defaults, which a forwarder leaves to the coordinator. */
   readonly received?: ClientRequest;
+  /** The rules of the bucket. They are chosen once, at admission. */
+  readonly rules: BucketRules;
   readonly rowId: RowId;
   /** The key's replicas, in preference order. They serve reads and coordinate. */
   readonly replicas: readonly NodeId[];
@@ -103,18 +106,8 @@ export interface AdmittedRequest {
   readonly asksLater?: boolean;
   /** Set once this node has resent the request, because it may have taken effect. */
   readonly isInDoubt?: true;
-  /** Set once the replicas have fenced the earlier requests of a resent write (`settle.ts`). */
-  readonly ballot?: number | undefined;
-  /** Set for an overwrite that must read first, because the replicas have refused it. */
-  readonly hasConflict?: true;
-  /** Set for a read that has waited for the proposals of its key. */
-  readonly hasAwaitedKey?: boolean;
   /** Set for a write that must not wait in a write stall, for example because it has done so. */
   readonly skipsStall?: boolean;
-  /** Set if the request has waited for a handover. */
-  readonly skipsHandover?: boolean;
-  /** Set while the request waits because a peer has another layout (`deferred-request.ts`). */
-  readonly isDeferred?: boolean;
   readonly startedAt: Instant;
   /** Later than `startedAt` for a write that waits in a write stall. */
   readonly runsAt: Instant;

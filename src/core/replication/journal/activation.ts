@@ -51,11 +51,6 @@ export class JournalActivation {
     if (this.#set.all.size > 0) this.apply();
   }
 
-  /** Call this when another bucket turns out to have sloppy quorums. */
-  onSloppyBucket(): void {
-    for (const journal of this.#set.on.values()) this.#recordCopysets(journal);
-  }
-
   /** Lists the journals that are on. */
   inUse(): readonly (readonly [name: string, hasSloppyWrites: boolean])[] {
     return [...this.#set.on.keys()].map((name) => [name, this.#hasSloppyWrites(name)]);
@@ -165,7 +160,7 @@ export class JournalActivation {
   }
 
   #hasSloppyWrites(journal: string): boolean {
-    const { sloppyBuckets } = this.#deps;
-    return journal === ALL_BUCKETS ? sloppyBuckets.hasAny : sloppyBuckets.has(journal);
+    const { catalogue } = this.#deps.layout();
+    return journal === ALL_BUCKETS ? catalogue.hasSloppyBuckets : catalogue.rules(journal).isSloppy;
   }
 }

@@ -208,7 +208,7 @@ export class JournalAppender {
 
   /** The commits of a linearizable bucket already show every state that a repair could copy. */
   #omitsRepairs(journal: string): boolean {
-    return this.#deps.layout().catalogue.get(journal)?.mode === "linearizable";
+    return journal !== ALL_BUCKETS && this.#deps.layout().catalogue.rules(journal).isLinearizable;
   }
 
   /** Call this for every completed write, whoever has started it. */

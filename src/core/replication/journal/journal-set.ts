@@ -8,7 +8,6 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { NodeConfig } from "../../protocol/config.ts";
 import { type Completions, NO_TOKEN, type OnCompleted } from "../../protocol/completions.ts";
 import type { Effects } from "../../protocol/effects.ts";
-import type { SloppyBuckets } from "../../protocol/sloppy-buckets.ts";
 import type { CombinedWrites, RowWrite } from "../../storage/engine.ts";
 import { ClusterClock, US_PER_MS } from "./cluster-clock.ts";
 import { Journal, journalId, type JournalRows } from "./journal.ts";
@@ -31,7 +30,6 @@ export interface JournalsDeps {
   /** The time of the current input. */
   readonly now: () => Instant;
   readonly wall: WallTime;
-  readonly sloppyBuckets: SloppyBuckets;
   readonly logsOf: (bucket: string) => Pick<JournalResult, "logs" | "hasLostLogs">;
   /** Whether the member has no agreed time, and most clocks that it reaches differ from its own. */
   readonly isClockDisputed: () => boolean;

@@ -96,10 +96,8 @@ export class JournalReadHandler {
     }));
   }
 
-  /** Each request chooses the mode of a bucket that declares none. */
   #mayFeedCommits(journal: string): boolean {
-    const mode = this.#deps.layout().catalogue.get(journal)?.mode;
-    return journal !== ALL_BUCKETS && (mode === undefined || mode === "linearizable");
+    return journal !== ALL_BUCKETS && this.#deps.layout().catalogue.rules(journal).isLinearizable;
   }
 
   #recordConsumer({ journal: name, consumer, consumerTime }: JournalQuery): void {

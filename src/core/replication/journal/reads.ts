@@ -3,15 +3,13 @@ import { bucketOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { LogProgress } from "../../protocol/log-term.ts";
 import type { JournalSlice } from "./journal.ts";
+import { CONSUMERS_BUCKET } from "../../model/ring/catalogue.ts";
 
 /** As `after`, this asks only for the member's time and the progress of its commit logs. */
 export const FROM_NOW = 0;
 
 /** The lease of a watch. A longer one needs the `admin` grant. */
 export const WATCH_LEASE_MS = 60_000;
-
-/** The linearizable bucket that has the key "bucket/name" for each named consumer. */
-export const CONSUMERS_BUCKET = "_consumers";
 
 /** The keys of a consumer's dead letters have this hash tag right after "bucket/name/". */
 export const DEAD_LETTERS_TAG = "{dead-letters}";

@@ -10,7 +10,6 @@
  *     first           the row contains no dot of this node
  *     context-ahead   a client has seen a dot of this node that the row lacks
  *     boot-floor      the epoch predates a crash, so the row's last writes may be lost
- *     unknown-fate    the epoch has a dot that this node has proposed, but not stored
  *     replica-ahead   a peer's record contains a dot of this node that the row lacks; an epoch
  *                     is reserved now and used by the next put
  *     damaged         the row was unreadable and was replaced by a peer's record
@@ -24,7 +23,7 @@ import { assert } from "../../base/assert.ts";
 import { bytesEqual } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
-import { type CausalContext, highestDotOf } from "../../model/causality/context.ts";
+import { type CausalContext, contains, highestDotOf } from "../../model/causality/context.ts";
 import { resetsFor } from "../../model/causality/counter.ts";
 import {
   ABSENT_DIGEST,
@@ -33,12 +32,7 @@ import {
   type RecordDigest,
   joinEncoded,
 } from "../../model/causality/record-codec.ts";
-import {
-  type CausalRecord,
-  deleteDelta,
-  EMPTY_RECORD,
-  compareDots,
-} from "../../model/causality/record.ts";
+import { type CausalRecord, deleteDelta, EMPTY_RECORD } from "../../model/causality/record.ts";
 import { withoutDeadEntries } from "../../model/causality/pruning.ts";
 import {
   isSimpleOverwrite,
@@ -92,10 +86,17 @@ import { rowOfResult, rowsAfter, writtenRows } from "../journal/written-row.ts";
 import type { AddressedRecord } from "../../stream/block.ts";
 import type { OnBlockStored } from "../../stream/stream-receiver.ts";
 import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
+import { isValue } from "../../model/causality/register.ts";
 
 /** Receives the result of a write once it is durable or the disk has rejected it. */
 export interface Acknowledger {
-  onStored(now: Instant, to: NodeId, id: number, result: DiskWriteResult): void;
+  onStored(
+    now: Instant,
+    to: NodeId,
+    id: number,
+    result: DiskWriteResult,
+    hasConflict?: boolean,
+  ): void;
 }
 
 export interface ReplicaDeps {
@@ -110,8 +111,6 @@ export interface ReplicaDeps {
   readonly recordBytesMax: number;
   /** Whether the partition may lack rows with unknown keys, which its engine has lost. */
   readonly hasLostKeys: (partition: number) => boolean;
-  /** Returns the changes of a row that this node has proposed, and not stored yet. */
-  readonly proposed?: (key: Key) => readonly RowChange[] | undefined;
   /** Called before a write whose completion is awaited. */
   readonly onAwaited?: (token: number) => void;
   /** Called when any write completes as `full`, before its waiter learns that. */
@@ -160,9 +159,10 @@ interface BlockWrite {
 interface Waiter {
   readonly to: NodeId;
   readonly id: number;
-  readonly vote?: { onDurable(): void } | undefined;
-  /** The stamp of a write from a peer, or of a proposal. See `JournalEntry.stamp`. */
+  /** The stamp of a write from a peer. See `JournalEntry.stamp`. */
   readonly stamp?: number;
+  /** Set for a value that has not replaced all other data of its key. */
+  readonly hasConflict?: boolean;
 }
 
 const NO_ACTOR: ActorId = { high: -1, low: -1 };
@@ -203,7 +203,6 @@ export class Replica {
   readonly #acknowledger: Acknowledger;
   readonly #recordBytesMax: number;
   readonly #hasLostKeys: ReplicaDeps["hasLostKeys"];
-  readonly #proposed: ReplicaDeps["proposed"];
   readonly #onRow: ReplicaDeps["onRow"];
   readonly #onWritten: ReplicaDeps["onWritten"];
   readonly #onOwnWrite: ReplicaDeps["onOwnWrite"];
@@ -241,7 +240,6 @@ export class Replica {
     this.#acknowledger = deps.acknowledger;
     this.#recordBytesMax = deps.recordBytesMax;
     this.#hasLostKeys = deps.hasLostKeys;
-    this.#proposed = deps.proposed;
     this.#onRow = deps.onRow;
     this.#onWritten = deps.onWritten;
     this.#onOwnWrite = deps.onOwnWrite;
@@ -322,15 +320,7 @@ export class Replica {
       return this.#startEpoch(key, "context-ahead");
     }
     if (own.epoch <= this.#epochs.bootFloor) return this.#startEpoch(key, "boot-floor");
-    if (this.#epochs.isRetired(own.epoch)) return this.#startEpoch(key, "unknown-fate");
     return { epoch: own.epoch, n: own.n + 1 };
-  }
-
-  /** Ends the epochs of dots that other replicas may have, although the local rows lack them. */
-  retireDots(changes: readonly RowChange[]): void {
-    for (const { delta, isMinted } of changes) {
-      if (isMinted) this.#epochs.retire(highestDotOf(delta.context, this.#identity)!.epoch);
-    }
   }
 
   /** Returns whether a full disk has left too many dots unpersisted to assign one for this key. */
@@ -349,7 +339,7 @@ export class Replica {
     if (typeof row !== "object" || hasReservation(row)) return undefined;
     const next = overwriteOf(row, UNRESERVED_HEAD_BYTES, this.#identity, put);
     if (next === undefined || next.epoch <= this.#epochs.bootFloor) return undefined;
-    return this.#epochs.isRetired(next.epoch) ? undefined : next;
+    return next;
   }
 
   /** Like `storeRows`, without decoding. Returns false if the new row would need a merge. */
@@ -368,15 +358,13 @@ export class Replica {
 
   /**
    * Merges an encoded delta from another coordinator. In the common case the delta simply replaces
-   * the row, and nothing is decoded. With `isOverwrite`, a delta that would leave other live dots
-   * beside its own is a conflict, and is not stored.
+   * the row, and nothing is decoded.
    */
   receive(
     rowId: RowId,
     delta: Uint8Array,
     waiter: Waiter | undefined,
-    isOverwrite = false,
-  ): RejectReason | "malformed" | "conflict" | undefined {
+  ): RejectReason | "malformed" | undefined {
     if (this.#replacesRow(rowId, delta)) {
       const entry = this.#entryOf(rowId, delta, waiter?.stamp ?? NO_STAMP);
       this.#persist(rowId, wrapRecord(0, delta), waiter, undefined, entry);
@@ -384,8 +372,8 @@ export class Replica {
     }
     const record = decodeRecord(delta);
     if (record === undefined) return "malformed";
-    if (isOverwrite && this.#keepsOtherDots(rowId, record)) return "conflict";
-    return this.apply(rowId, record, waiter);
+    const hasConflict = waiter !== undefined && this.#keepsOtherDots(rowId, record);
+    return this.apply(rowId, record, hasConflict ? { ...waiter, hasConflict } : waiter);
   }
 
   /**
@@ -435,17 +423,14 @@ export class Replica {
     partition: number,
     changes: readonly RowChange[],
     waiter: Waiter,
-    encoded?: readonly RowDelta[],
   ): readonly RowDelta[] | RejectReason {
     const merged = this.#mergeRows(partition, changes);
     if (typeof merged === "string") return merged;
-    const deltas =
-      encoded ??
-      changes.map(({ key, delta, base }, at) => {
-        const { row, isReplaced } = merged[at]!;
-        if (base !== undefined) return { key, delta: encodeRecord(base.join(delta)) };
-        return { key, delta: isReplaced ? recordBytesOf(row) : encodeRecord(delta) };
-      });
+    const deltas = changes.map(({ key, delta, base }, at) => {
+      const { row, isReplaced } = merged[at]!;
+      if (base !== undefined) return { key, delta: encodeRecord(base.join(delta)) };
+      return { key, delta: isReplaced ? recordBytesOf(row) : encodeRecord(delta) };
+    });
     this.#persistRows(partition, merged, waiter, deltas, waiter.stamp ?? OWN_STAMP);
     if (this.wasRejected) return deltas;
     for (const { key, before, row } of merged) this.#onOwnWrite?.(key, before, row);
@@ -575,10 +560,6 @@ export class Replica {
   repair(rowId: RowId, incoming: EncodedRecord, isTransfer = false): boolean {
     const loaded = this.load(rowId.partition, rowId.key);
     const row = loaded === DAMAGED ? EMPTY_ROW : loaded;
-    // A proposal that a peer has stored is about to be stored here too, with all of its rows.
-    const proposed = loaded === DAMAGED ? undefined : this.#proposed?.(rowId.key);
-    const expected = proposed?.reduce((record, { delta }) => record.join(delta), row.record);
-    if (expected?.absorbs(incoming.record)) return true;
     const reserved =
       loaded === DAMAGED
         ? this.#startEpoch(rowId.key, "damaged")?.epoch
@@ -740,8 +721,7 @@ export class Replica {
       for (const row of more) if (row.dot) this.#unpersisted.onDurable(row.key, row.dot);
     }
     if (waiter === undefined) return;
-    if (result === "durable") waiter.vote?.onDurable();
-    this.#acknowledger.onStored(now, waiter.to, waiter.id, result);
+    this.#acknowledger.onStored(now, waiter.to, waiter.id, result, waiter.hasConflict);
   };
 
   #mergeRows(
@@ -795,13 +775,11 @@ export class Replica {
     return { key, before, row, dot, delta, isReplaced: encoded?.isDelta ?? joined === delta };
   }
 
-  /** Whether the row might have both the value of an overwrite and other live dots. */
+  /** Whether the delta writes a value, and the row would have other live dots after it. */
   #keepsOtherDots({ partition, key }: RowId, delta: CausalRecord): boolean {
+    if (!delta.dots.some((dot) => isValue(dot, ""))) return false;
     const row = this.load(partition, key);
-    const [own] = delta.dots;
-    if (row === DAMAGED || own === undefined) return true;
-    const { dots } = row.record.join(delta);
-    return dots.length > 1 && dots.some((dot) => compareDots(dot, own) === 0);
+    return row !== DAMAGED && row.record.dots.some((dot) => !contains(delta.context, dot, dot.n));
   }
 
   #persistRows(
@@ -933,9 +911,6 @@ export class Replica {
     if (theirs === undefined) return this.#reservedIn(row);
     const own = this.#highestKnown(key, row);
     if (own !== undefined && !isAhead(theirs, own)) return this.#reservedIn(row);
-    const minted = this.#proposed?.(key)?.findLast(({ isMinted }) => isMinted);
-    const proposed = minted && highestDotOf(minted.delta.context, this.#identity);
-    if (proposed !== undefined && !isAhead(theirs, proposed)) return this.#reservedIn(row);
     return this.#startEpoch(key, "replica-ahead")?.epoch;
   }
 

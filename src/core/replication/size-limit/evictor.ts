@@ -217,7 +217,7 @@ export class Evictor {
   /** A linearizable delete would then wait for its timeout, and stall the writes of other keys. */
   #lacksMajority(partition: number): boolean {
     const { self, layout, isUp, isResponsive } = this.#deps;
-    if (layout().catalogue.get(this.#usage.bucket)?.mode !== "linearizable") return false;
+    if (!layout().catalogue.rules(this.#usage.bucket).isLinearizable) return false;
     const owners = layout().owners(partition);
     const responsive = owners.filter((id) => id === self || (isUp(id) && isResponsive(id)));
     return 2 * responsive.length <= owners.length;

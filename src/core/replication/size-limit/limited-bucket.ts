@@ -7,7 +7,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { WorkTimer } from "../../base/work-timer.ts";
-import type { BucketSettings } from "../../model/ring/catalogue.ts";
+import { type BucketRules, type BucketSettings } from "../../model/ring/catalogue.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { addsData } from "../../protocol/adds-data.ts";
@@ -15,7 +15,7 @@ import { ATOMIC_ITEMS_MAX, type AtomicItem } from "../../protocol/atomic-batch.t
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import { paddedBytes } from "../../protocol/request-memory.ts";
 import { payloadBytes, callBytes } from "../../protocol/request-size.ts";
-import type { ClientRequest, BucketMode } from "../../protocol/requests.ts";
+import type { ClientRequest } from "../../protocol/requests.ts";
 import { BucketUsage } from "./bucket-usage.ts";
 import type { Coordinators } from "./coordinators.ts";
 import type { SizeLimitDeps } from "./deps.ts";
@@ -149,7 +149,12 @@ export class LimitedBucket {
     const newKeysMax = operation === "batch" ? ATOMIC_ITEMS_MAX : 1;
     if (keys + newKeysMax <= this.#maxKeys && bytes + written <= this.#maxBytes) return undefined;
     if (!addsData(request)) return undefined;
-    const growth = growthOf(request, index, partition);
+    const growth = growthOf(
+      request,
+      this.#deps.layout().catalogue.rules(this.#name),
+      index,
+      partition,
+    );
     if (growth.keys > 0 && keys + growth.keys > this.#maxKeys) {
       return this.#full(keys, "keys", "maxKeys", this.#maxKeys);
     }
@@ -162,7 +167,12 @@ export class LimitedBucket {
     const reserved = this.#reserved;
     const excess = this.check(request, partition, reserved.keys, reserved.bytes);
     if (excess !== undefined) return excess;
-    const growth = growthOf(request, this.usage.index, partition);
+    const growth = growthOf(
+      request,
+      this.#deps.layout().catalogue.rules(this.#name),
+      this.usage.index,
+      partition,
+    );
     const count = (sign: 1 | -1): void => {
       reserved.keys += sign * Math.max(0, growth.keys);
       reserved.bytes += sign * Math.max(0, growth.bytes);
@@ -360,13 +370,18 @@ function keysOf({ operation, key, body }: ClientRequest): readonly Key[] {
  * Estimates how much a request that adds data changes the size of its bucket, from the rows of its
  * coordinator. The result is negative if it frees more than it adds.
  */
-function growthOf(request: ClientRequest, index: RecencyIndex, partition: number): Size {
+function growthOf(
+  request: ClientRequest,
+  rules: BucketRules,
+  index: RecencyIndex,
+  partition: number,
+): Size {
   const writes = request.operation === "batch" ? request.body.items : [request];
   /** The size of each written row after the writes so far, or undefined if it is deleted. */
   const rows = new Map<Key, number | undefined>();
   for (const write of writes) {
     const before = rows.has(write.key) ? rows.get(write.key) : index.rowBytes(partition, write.key);
-    rows.set(write.key, rowBytesAfter(write, request.mode, before));
+    rows.set(write.key, rowBytesAfter(write, rules, before));
   }
   const total = { keys: 0, bytes: 0 };
   for (const [key, after] of rows) {
@@ -379,22 +394,18 @@ function growthOf(request: ClientRequest, index: RecencyIndex, partition: number
 
 function rowBytesAfter(
   write: AtomicItem | ClientRequest,
-  mode: BucketMode,
+  { keepsSiblings }: BucketRules,
   before: number | undefined,
 ): number | undefined {
   const { operation, key, value, context } = write;
   if (operation === "delete") return undefined;
   if (write.operation !== "mutate") {
-    return key.length + value.length + (replacesRow(mode, context) ? 0 : (before ?? 0));
+    const addsSibling = keepsSiblings && context.length === 0;
+    return key.length + value.length + (addsSibling ? (before ?? 0) : 0);
   }
   const replacement = write.body.command.replacement?.(write.body.input);
   if (!addsData(write)) return replacement === null ? undefined : before;
   const padded = paddedBytes(write);
   if (padded > 0) return Math.max(key.length + padded + callBytes(write.body), before ?? 0);
   return key.length + (replacement?.length ?? callBytes(write.body) + (before ?? 0));
-}
-
-/** In the modes that keep siblings, a put without a context adds one. */
-function replacesRow(mode: BucketMode, context: Uint8Array): boolean {
-  return context.length > 0 || (mode !== "siblings" && mode !== "merge");
 }

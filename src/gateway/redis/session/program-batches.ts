@@ -34,7 +34,7 @@ const PROGRAM_FAULTS: ReadonlySet<string> = new Set([
   "BUCKET_FULL",
   "OUT_OF_MEMORY",
   "DISK_FULL",
-  "MODE_MISMATCH",
+  "KIND_MISMATCH",
   // A unique index refuses the writes of programs, but checks those of single commands.
   "INVALID_REQUEST",
 ]);

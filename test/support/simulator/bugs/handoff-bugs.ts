@@ -1,5 +1,5 @@
 /** Injected bugs in hinted handoff: hints that are counted or removed too early. */
-import { QuorumWrite } from "#src/core/replication/coordinator/writes/quorum-write.ts";
+import { QuorumWrite } from "#src/core/replication/coordinator/dynamo/quorum-write.ts";
 import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
 import { HintStore } from "#src/core/replication/handoff/hint-store.ts";
 import type { RunOptions } from "../runner/swarm.ts";

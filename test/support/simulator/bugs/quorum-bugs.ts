@@ -9,12 +9,9 @@ import {
   CoordinatorOperation,
   type AdmittedRequest,
 } from "#src/core/replication/coordinator/operation.ts";
-import { WriteOperation } from "#src/core/replication/coordinator/writes/write.ts";
+import { WriteOperation } from "#src/core/replication/coordinator/dynamo/put.ts";
 import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
-import {
-  MonotonicRead,
-  WriteBack,
-} from "#src/core/replication/coordinator/reads/monotonic-read.ts";
+import { SessionRead, WriteBack } from "#src/core/replication/coordinator/reads/session-read.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { type Undo, patchGetter, patchMethod, undoAll } from "./patch.ts";
@@ -130,13 +127,13 @@ function writeBackNotAwaited(): Undo {
 
 /** A session read skips the check that a majority holds its result. */
 function sessionsUnchecked(): Undo {
-  const read = MonotonicRead.prototype as unknown as SessionInternals;
+  const read = SessionRead.prototype as unknown as SessionInternals;
   return patchMethod(
     read,
     "onQuorum",
     () =>
       function (this: SessionInternals, now) {
-        Object.getPrototypeOf(MonotonicRead.prototype).onQuorum.call(this, now);
+        Object.getPrototypeOf(SessionRead.prototype).onQuorum.call(this, now);
       },
   );
 }

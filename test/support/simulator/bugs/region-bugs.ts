@@ -2,7 +2,7 @@
 import { Node } from "#src/core/node/node.ts";
 import type { Level } from "#src/core/protocol/requests.ts";
 import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
-import { QuorumWrite } from "#src/core/replication/coordinator/writes/quorum-write.ts";
+import { QuorumWrite } from "#src/core/replication/coordinator/dynamo/quorum-write.ts";
 import { withRegions } from "../runner/region-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";

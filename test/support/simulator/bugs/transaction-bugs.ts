@@ -1,11 +1,11 @@
 /** Injected bugs in transactions. */
-import { PreparedKeys } from "#src/core/replication/coordinator/prepare.ts";
+import { PreparedKeys } from "#src/core/replication/coordinator/plans/prepare.ts";
 import { Draft } from "#src/core/replication/coordinator/plans/draft.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { onHealthyCluster, onLaggingCoordinators } from "./write-path-bugs.ts";
 import { patchMethod } from "./patch.ts";
 import { BatchPlan } from "#src/core/replication/coordinator/plans/batch-plan.ts";
-import { PreparedRange } from "#src/core/replication/coordinator/prepared-range.ts";
+import { PreparedRange } from "#src/core/replication/coordinator/plans/prepared-range.ts";
 import { bucketOf } from "#src/core/model/ring/key.ts";
 import { IndexChecks } from "#src/core/replication/coordinator/plans/index-checks.ts";
 import { JournalAppender } from "#src/core/replication/journal/appender.ts";

@@ -3,7 +3,7 @@ import type { CausalRecord } from "#src/core/model/causality/record.ts";
 import { valueVersionOf } from "#src/core/model/crdt/key-version.ts";
 import { KeyView } from "#src/core/model/crdt/key-view.ts";
 import { BatchPlan } from "#src/core/replication/coordinator/plans/batch-plan.ts";
-import { WriteOperation } from "#src/core/replication/coordinator/writes/write.ts";
+import { WriteOperation } from "#src/core/replication/coordinator/dynamo/put.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo, undoAll, patchGetter } from "./patch.ts";

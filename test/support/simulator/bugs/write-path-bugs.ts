@@ -2,7 +2,7 @@
 import { keyExpiryOf } from "#src/core/model/causality/register.ts";
 import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
 import { CommandPlan } from "#src/core/replication/coordinator/plans/command-plan.ts";
-import { NO_READS } from "#src/core/replication/coordinator/prepare.ts";
+import { NO_READS } from "#src/core/replication/coordinator/plans/prepare.ts";
 import { Replica } from "#src/core/replication/replica/replica.ts";
 import { Handover } from "#src/core/replication/handover/handover.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";

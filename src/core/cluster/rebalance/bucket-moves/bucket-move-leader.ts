@@ -80,7 +80,6 @@ export class BucketMoveLeader {
       layout,
       bucket,
       {
-        voteFenceMs: Math.max(...all.map(({ voteFenceMs }) => voteFenceMs)),
         logFenceMs: Math.max(...all.map(({ logFenceMs }) => logFenceMs)),
       },
       absent.length > 0,

@@ -20,7 +20,7 @@ import type { Key } from "../key.ts";
 import { Layout } from "../layout.ts";
 import { movesKeys, partitionFor, type PlacementSettings } from "../unsharded.ts";
 
-export type CallFences = Pick<BucketPlacement, "voteFenceMs" | "logFenceMs">;
+export type CallFences = Pick<BucketPlacement, "logFenceMs">;
 
 /** The new move replaces one that is in progress. */
 export function withMoveStarted(

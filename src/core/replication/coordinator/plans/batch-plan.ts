@@ -10,7 +10,7 @@
  *
  * Mutations run on views of their keys. A put or delete replaces the same versions as it would
  * alone (`value-plan.ts`), except that a put without a context replaces all values of a key that
- * the batch has checked, in every bucket mode.
+ * the batch has checked.
  */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
@@ -46,14 +46,14 @@ import { naming, openBatch, type OpenedBatch, type OpenedItem } from "./batch-ru
 import { COMMIT_ROWS_MAX, commitTooLarge, Draft, type DraftKey } from "./draft.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { IndexChecks } from "./index-checks.ts";
-import { damagedRow } from "../local-rows.ts";
+import { damagedRow } from "./local-rows.ts";
 import { expiredMeanwhile } from "./command-plan.ts";
 import { type AdmittedRequest, emptyReceipt } from "../operation.ts";
 import { type Commit, type Plan, type PlannedWrite, planTimeOf, writeTimeOf } from "./plan.ts";
-import type { DeclaredRange } from "../prepared-range.ts";
-import { NO_READS, type PreparedRow, type Reads } from "../prepare.ts";
+import type { DeclaredRange } from "./prepared-range.ts";
+import { NO_READS, type PreparedRow, type Reads } from "./prepare.ts";
 import { commandRunOf, runOnView } from "../reads/read-outcomes.ts";
-import { TurnWait } from "../turns.ts";
+import { TurnWait } from "./turns.ts";
 import {
   clearsChunks,
   isOverwrite,
@@ -61,12 +61,10 @@ import {
   putDeltaOf,
   tombstoneOf,
 } from "./value-plan.ts";
-import { readsNewest } from "../../../protocol/requests.ts";
 
 const EMPTY_BATCH: OpenedBatch = { checks: [], items: [] };
 
 export class BatchPlan implements Plan {
-  readonly isIsolated: boolean;
   readonly #batch: OpenedBatch;
   readonly #invalid: Failed | undefined;
   readonly #ranges: readonly DeclaredRange[];
@@ -82,7 +80,6 @@ export class BatchPlan implements Plan {
     this.#invalid = "kind" in batch ? batch : undefined;
     const { checks, items, preview } = (this.#batch = "kind" in batch ? EMPTY_BATCH : batch);
     const itemKeys = new Set(items.map(({ key }) => key));
-    this.isIsolated = checks.length > 0;
     this.#ranges = checks.filter(isRangeCheck);
     const ofIndexes = checks.filter(({ index }) => index !== undefined);
     this.#indexChecks = ofIndexes.length > 0 ? new IndexChecks(ofIndexes) : undefined;
@@ -110,7 +107,7 @@ export class BatchPlan implements Plan {
         this.#runsOnView(write, item) ||
         (row !== DAMAGED && isPutOnExpired(write, item, row.record));
       needsQuorum ||= isRequired;
-      if (isRequired || row === DAMAGED || isOverwrite(write.admitted.request.mode, item)) {
+      if (isRequired || row === DAMAGED || isOverwrite(write.admitted.rules, item)) {
         keys.add(item.key);
       }
     }
@@ -183,7 +180,7 @@ export class BatchPlan implements Plan {
         : (view?.storedVersion ?? this.#indexChecks!.versionOf(write, check));
       if ("kind" in version) return version;
       if (isSameVersion(version, check.version)) continue;
-      const values = view && bytesLeft >= 0 ? plainValuesOf(write, view) : undefined;
+      const values = view && bytesLeft >= 0 ? plainValuesOf(view) : undefined;
       for (const value of values ?? []) bytesLeft -= value.length + 1;
       failedChecks.push({ index, version, values: bytesLeft >= 0 ? values : undefined });
     }
@@ -225,10 +222,7 @@ export class BatchPlan implements Plan {
       if (planned.change.delta.context.length > 0) changes.push(planned.change);
       results.push(planned.result);
     }
-    const isUpdate = this.isIsolated && admitted.request.mode === "overwrite";
-    const conflicted = isUpdate ? mutated.filter(({ view }) => replacesSiblings(view)) : [];
     const resultOf = (receipt: CoreReceipt): Outcome => {
-      for (const { key } of conflicted) env.effects.emit({ kind: "siblings-overwritten", key });
       return {
         kind: "result",
         result: encodeAtomicResults(results),
@@ -237,8 +231,7 @@ export class BatchPlan implements Plan {
       };
     };
     if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
-    const { isIsolated } = this;
-    return { kind: "commit", changes, keys: this.#writes, isIsolated, onQuorum: resultOf };
+    return { kind: "commit", changes, keys: this.#writes, onQuorum: resultOf };
   }
 
   #runsOnView(write: PlannedWrite, item: OpenedItem): boolean {
@@ -295,10 +288,6 @@ function isRangeCheck(check: AtomicCheck): check is AtomicCheck & DeclaredRange 
   return check.bounds !== undefined;
 }
 
-function replacesSiblings(view: KeyView): boolean {
-  return siblingsOf(view.stored.header, view.wallMs).length > 1 && view.siblings().length < 2;
-}
-
 function rangeVersionOf(
   { env, admitted, keys }: PlannedWrite,
   range: DeclaredRange,
@@ -316,10 +305,12 @@ function rangeVersionOf(
 }
 
 /** Returns the values that a get would return, or undefined for a collection. */
-function plainValuesOf({ admitted }: PlannedWrite, view: KeyView): Uint8Array[] | undefined {
+function plainValuesOf(view: KeyView): Uint8Array[] | undefined {
   if (view.dataType !== undefined && view.dataType !== "text") return undefined;
-  const values = view.siblings().map(({ value }) => value);
-  return readsNewest(admitted.request.mode) ? values.slice(0, 1) : values;
+  return view
+    .siblings()
+    .slice(0, 1)
+    .map(({ value }) => value);
 }
 
 function previewOutcome(

@@ -2,25 +2,18 @@
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import { CONTEXT_ENTRIES_MAX, openContext } from "../../../model/causality/sealed-context.ts";
 import type { CommandCall } from "../../../commands/command.ts";
-import { TTL_MS_MAX } from "../../../model/ring/catalogue.ts";
+import { CONSUMERS_BUCKET, needsLinearizable, TTL_MS_MAX } from "../../../model/ring/catalogue.ts";
 import { ENTRY_BYTES_MAX } from "../../../model/ring/index-entry.ts";
 import { bucketOf, type Key, KEY_BYTES_MAX, kindOf } from "../../../model/ring/key.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
 import { formatUserKey } from "../../../model/ring/tuple.ts";
-import {
-  type AtomicBatch,
-  type AtomicItem,
-  batchKeysOf,
-  needsLinearizable,
-} from "../../../protocol/atomic-batch.ts";
+import { type AtomicBatch, type AtomicItem, batchKeysOf } from "../../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../../protocol/outcomes.ts";
 import { checkRangePrefix, RANGE_BOUND_BYTES_MAX } from "../../../protocol/range.ts";
-import type { BucketMode } from "../../../protocol/requests.ts";
-import { CONSUMERS_BUCKET } from "../../journal/reads.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { callOfWrite } from "./command-plan.ts";
 import type { AdmittedRequest } from "../operation.ts";
-import { closedBucket } from "../replica-set.ts";
+import { closedBucket } from "../routing/replica-set.ts";
 import type { ValueItem } from "./value-plan.ts";
 
 const DIFFERENT_KEYS =
@@ -42,7 +35,7 @@ export function openBatch(env: CoordinatorEnv, admitted: AdmittedRequest): Opene
   if (batchKeysOf(batch)[0] !== request.key || request.context.length > 0) {
     return invalid("the request of an atomic batch must have its first key, and no context");
   }
-  const problem = checkRanges(env, batch, request.mode) ?? checkKeys(env, admitted, batch);
+  const problem = checkRanges(env, batch) ?? checkKeys(env, admitted, batch);
   if (problem !== undefined) return problem;
   const operations = new Map<Key, AtomicItem["operation"]>();
   const items: OpenedItem[] = [];
@@ -68,7 +61,7 @@ export function naming(key: Key, failure: Failed): Failed {
 
 function checkKeys(
   env: CoordinatorEnv,
-  { request, rowId: { partition } }: AdmittedRequest,
+  { request, rules, rowId: { partition } }: AdmittedRequest,
   batch: AtomicBatch,
 ): Failed | undefined {
   const layout = env.layout();
@@ -91,9 +84,11 @@ function checkKeys(
     }
     if (partitioner.of(key) !== partition) return failed("CROSS_PARTITION", DIFFERENT_KEYS);
     if (bucketOf(key) === bucketOf(request.key)) continue;
-    if (request.mode !== "linearizable") return invalid(needsLinearizable(bucketOf(request.key)));
-    const { mode = request.mode } = catalogue.of(key) ?? {};
-    if (mode !== "linearizable") return invalid(needsLinearizable(bucketOf(key)));
+    const last = rules.isLinearizable ? key : request.key;
+    if (!catalogue.rulesOf(last).isLinearizable) {
+      const detail = needsLinearizable(bucketOf(last), "a write of several buckets");
+      return failed("KIND_MISMATCH", detail);
+    }
     if (catalogue.isClosed(key)) return closedBucket(key);
   }
   return undefined;
@@ -116,17 +111,12 @@ function checkTogether(
     : `buckets ${buckets.join(" and ")} are not in one bucket group`;
   return (
     `${cause}; nothing was written. To use any of their keys together, declare both with ` +
-    `configure({ mode: "linearizable", sharded: false, group: "${name}" })`
+    `configure({ sharded: false, group: "${name}" })`
   );
 }
 
-function checkRanges(
-  env: CoordinatorEnv,
-  { checks }: AtomicBatch,
-  mode: BucketMode,
-): Failed | undefined {
+function checkRanges(env: CoordinatorEnv, { checks }: AtomicBatch): Failed | undefined {
   for (const { key, bounds, index } of checks) {
-    if (index && mode !== "linearizable") return invalid(needsLinearizable(bucketOf(key)));
     const { from = "", to = "" } = index?.positions ?? {};
     if (from > to || Math.max(from.length, to.length) > KEY_BYTES_MAX + ENTRY_BYTES_MAX) {
       return invalid("the bounds of an index check are not positions in ascending order");

@@ -1,5 +1,5 @@
 /**
- * Lets the commands that change one key in one tick share a write. See
+ * Lets the commands that change one linearizable key in one tick share a write. See
  * docs/internals/replication.md#command-groups.
  *
  * The first command has an ordinary operation, which starts at the end of the tick. The others are
@@ -14,7 +14,7 @@ import type { Key } from "../../../model/ring/key.ts";
 import type { CallReply } from "../../../protocol/call-id.ts";
 import { type CoreReceipt, failed, type Outcome } from "../../../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../../protocol/requests.ts";
-import { encodeReply, withReceipt } from "../writes/calls.ts";
+import { encodeReply, withReceipt } from "../log/calls.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { type AdmittedRequest, CoordinatorOperation, type Followers } from "../operation.ts";
 
@@ -162,8 +162,7 @@ export class CommandGroups {
   follow(admitted: AdmittedRequest): Follower | undefined {
     const group = this.#open.size === 0 ? undefined : this.#open.get(admitted.rowId.key);
     if (group === undefined || group.followers.length + 1 === COMMANDS_MAX) return undefined;
-    const isAlike = haveSameLevels(group.first.admitted.request, admitted.request);
-    if (!isAlike || !mayShareWrite(this.#env, admitted)) return undefined;
+    if (!mayShareWrite(this.#env, admitted)) return undefined;
     const follower = new Follower(group.first, admitted);
     group.followers.push(follower);
     return follower;
@@ -221,13 +220,9 @@ export class CommandGroups {
  * change feed shows each write, and size limits and unique indexes check each request.
  */
 export function mayShareWrite(env: CoordinatorEnv, { request, bytes }: AdmittedRequest): boolean {
-  const { operation, call, session, key } = request;
+  const { operation, call, key } = request;
   if (operation !== "mutate" || call?.isResent !== false) return false;
-  if (session || bytes > COMMAND_BYTES_MAX) return false;
+  if (bytes > COMMAND_BYTES_MAX) return false;
   if (env.journals.hasFeed(key) || env.sizeLimits.of(key) !== undefined) return false;
   return env.layout().catalogue.uniqueIndexesOf(key) === undefined;
-}
-
-function haveSameLevels(one: ClientRequest, other: ClientRequest): boolean {
-  return one.mode === other.mode && one.r === other.r && one.w === other.w && one.pr === other.pr;
 }

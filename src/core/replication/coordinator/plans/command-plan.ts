@@ -35,7 +35,7 @@ import {
   failed,
   type ReplyOutcome,
 } from "../../../protocol/outcomes.ts";
-import { type ClientRequest, isOrderedMode } from "../../../protocol/requests.ts";
+import { type ClientRequest } from "../../../protocol/requests.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
 import { mayShareWrite } from "./command-group.ts";
 import { type DraftKey, removalRowsOf, Draft, entryRowsOf } from "./draft.ts";
@@ -48,8 +48,8 @@ import {
   fullReceipt,
 } from "../operation.ts";
 import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts";
-import { type Reads, NO_READS } from "../prepare.ts";
-import { withReceipt } from "../writes/calls.ts";
+import { type Reads, NO_READS } from "./prepare.ts";
+import { withReceipt } from "../log/calls.ts";
 import { bitCount } from "../../../base/bit-count.ts";
 import { commandRunOf, replyOutcome, runOnView } from "../reads/read-outcomes.ts";
 import { versionOfDots } from "../../../model/crdt/key-version.ts";
@@ -76,19 +76,16 @@ export class CommandPlan implements Plan {
   /** The chunks that the latest commit empties, if it is not the last one. */
   #removed: readonly RowChange[] | undefined = undefined;
 
-  constructor({ request, rowId, readNeeded, writePrimaries }: AdmittedRequest) {
+  constructor({ request, rules, rowId, readNeeded, writePrimaries }: AdmittedRequest) {
     const call = (this.#call = callOfWrite(request));
     // A refilling replica would acknowledge the commit, although the reply may repeat a number.
-    const isStrict = isOrderedMode(request.mode) && readNeeded > 1 && writePrimaries >= readNeeded;
+    const isStrict = !rules.keepsSiblings && readNeeded > 1 && writePrimaries >= readNeeded;
     const needsQuorum = isStrict || commandOf(call).onlyAdds?.(call.input) !== true;
     this.#reads = { keys: [rowId.key], needsQuorum };
   }
 
-  reads(_now: Instant, { admitted, keys }: PlannedWrite): Reads {
-    if (this.#hasFollowers === undefined) {
-      this.#hasFollowers = admitted.followers?.close() === true;
-      if (this.#hasFollowers) keys.ignoreEarlierResponses();
-    }
+  reads(_now: Instant, { admitted }: PlannedWrite): Reads {
+    this.#hasFollowers ??= admitted.followers?.close() === true;
     return this.#locked === undefined ? this.#reads : NO_READS;
   }
 
@@ -128,7 +125,7 @@ export class CommandPlan implements Plan {
     if (run === undefined || !run.isDone || this.#cleared !== undefined) {
       assert(changes.length > 0, "a step of a large removal has changed nothing");
       // A commit log applies a step everywhere or nowhere, so none has to be repeated.
-      const isLogged = admitted.request.mode === "linearizable";
+      const isLogged = admitted.rules.isLinearizable;
       if (isLogged) return this.#partialCommit(admitted, opened, changes);
       // A delta with a dot could not be repeated safely after tombstone GC.
       opened.collection!.unconfirmed = this.#removed = changes.filter(({ isMinted }) => !isMinted);
@@ -177,9 +174,9 @@ export class CommandPlan implements Plan {
   /** Returns undefined, and discards the view, unless one commit can stand for all commands. */
   #runGroup(now: Instant, write: PlannedWrite, followers: Followers): Commit | Outcome | undefined {
     const { env, admitted, keys } = write;
-    const { key, w } = admitted.request;
+    const { key } = admitted.request;
     if (!keys.hasQuorum(key) || !mayShareWrite(env, admitted)) return undefined;
-    const all = [admitted, ...followers.select(now, (each) => write.acceptsCall(now, each))];
+    const all = [admitted, ...followers.select(now, (each) => write.acceptsCall!(now, each))];
     const draft = new Draft(write, Math.max(...all.map((each) => planTimeOf(env, each))));
     const opened = draft.open(now, key)!;
     if (all.length === 1 || "kind" in opened || opened.collection?.unconfirmed.length) {
@@ -203,8 +200,7 @@ export class CommandPlan implements Plan {
     if ("kind" in changes) return undefined;
     for (const change of changes) {
       bytesLeft -= change.key.length + recordBytes(change.delta);
-      // A new TTL needs the write level of the bucket, which the other commands do not.
-      if (bytesLeft < 0 || (change.changesTtl && w !== "default")) return undefined;
+      if (bytesLeft < 0) return undefined;
     }
     followers.onRun(outcomes.slice(1), changes.length > 0);
     const onQuorum = (receipt: CoreReceipt): Outcome => withReceipt(outcomes[0]!, receipt);
@@ -276,8 +272,8 @@ export function callOfWrite(write: ClientRequest | AtomicItem): CommandCall {
 }
 
 /** In a linearizable bucket, no request may see a part of a removal. */
-function rowsMaxOf(env: CoordinatorEnv, { request }: AdmittedRequest): number {
-  return request.mode === "linearizable" ? entryRowsOf(env, request.key) : removalRowsOf(env);
+function rowsMaxOf(env: CoordinatorEnv, { request, rules }: AdmittedRequest): number {
+  return rules.isLinearizable ? entryRowsOf(env, request.key) : removalRowsOf(env);
 }
 
 function storedReplyBytes(outcome: ReplyOutcome | Failed): number {

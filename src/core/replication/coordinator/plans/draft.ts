@@ -18,9 +18,9 @@ import { type Failed, failed } from "../../../protocol/outcomes.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
 import type { LocalCollection, CoordinatorEnv } from "../env.ts";
-import { damagedRow, cannotStore, loadRow, nextDotOf } from "../local-rows.ts";
+import { damagedRow, cannotStore, loadRow, nextDotOf } from "./local-rows.ts";
 import { checkExpiryConfirmed, type PlannedWrite } from "./plan.ts";
-import type { PreparedRow } from "../prepare.ts";
+import type { PreparedRow } from "./prepare.ts";
 
 /** Every replica merges the rows of a commit in one step. */
 export const COMMIT_ROWS_MAX = 40_960;
@@ -86,12 +86,9 @@ export class Draft {
 
   viewOf(key: Key, index: Collection, collection: LocalCollection | undefined): DraftKey {
     const { env, admitted } = this.#write;
-    // A move would undo a concurrent removal, which only a declared mode rules out. A change feed
+    // A move would undo a concurrent removal, which only a commit log rules out. A change feed
     // would report a moved part as written.
-    const canMove =
-      admitted.request.mode === "linearizable" &&
-      env.layout().catalogue.of(key)?.mode === "linearizable" &&
-      !env.journals.hasFeed(key);
+    const canMove = admitted.rules.isLinearizable && !env.journals.hasFeed(key);
     const movedBytesMax = canMove ? env.config.recordBytesMax * MOVED_BYTES_RATIO : 0;
     return { key, view: new KeyView(index, this.wallMs, movedBytesMax), collection };
   }

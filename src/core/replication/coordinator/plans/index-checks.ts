@@ -19,7 +19,7 @@ import type { AtomicCheck } from "../../../protocol/atomic-batch.ts";
 import type { IndexLookup } from "../../../protocol/messages.ts";
 import { type Failed, failed } from "../../../protocol/outcomes.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
-import { damagedRow } from "../local-rows.ts";
+import { damagedRow } from "./local-rows.ts";
 import { type PlannedWrite, planTimeOf } from "./plan.ts";
 
 /** The plan reads the rows of all candidates at once. */

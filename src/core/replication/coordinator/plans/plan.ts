@@ -13,7 +13,7 @@ import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../pr
 import type { RowChange } from "../../../protocol/row-change.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import type { AdmittedRequest } from "../operation.ts";
-import type { PreparedKeys, Reads } from "../prepare.ts";
+import type { PreparedKeys, Reads } from "./prepare.ts";
 import { bitCount } from "../../../base/bit-count.ts";
 import { isDead, isExpired } from "../../../model/causality/register.ts";
 import type { CausalRecord } from "../../../model/causality/record.ts";
@@ -48,15 +48,13 @@ export interface PlannedWrite {
   /** Prepares the keys that the plan needs now, and then runs it. */
   proceed(now: Instant): void;
   /** Whether a commit may include the call of this follower now. */
-  acceptsCall(now: Instant, follower: AdmittedRequest): boolean;
+  acceptsCall?(now: Instant, follower: AdmittedRequest): boolean;
 }
 
 /** One atomic write of one or more rows with distinct keys. */
 export interface Commit {
   readonly kind: "commit";
   readonly changes: readonly RowChange[];
-  /** Asks the replicas to refuse the only change if it does not replace all live dots. */
-  readonly isOverwrite?: boolean;
   /** Set if the response must wait until the next plan of this node is sure to see the commit. */
   readonly isIsolated?: boolean;
   /** Set if `onQuorum` has the plan run again, for a further part of the write. */
@@ -74,6 +72,8 @@ export interface Acknowledgments {
   readonly admitted: AdmittedRequest;
   /** A bitmask of the write replicas that will not store the rows. */
   readonly failed: number;
+  /** Whether a replica has kept other data of the key beside the value of a put. */
+  readonly hasConflict?: boolean;
 }
 
 /**

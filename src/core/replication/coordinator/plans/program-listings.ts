@@ -19,9 +19,9 @@ import { checkRangePrefix, RANGE_ROWS_MAX } from "../../../protocol/range.ts";
 import type { ListedKeys, ListQuery } from "../../../protocol/transaction.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
 import type { DraftKey } from "./draft.ts";
-import { damagedRow } from "../local-rows.ts";
+import { damagedRow } from "./local-rows.ts";
 import type { PlannedWrite } from "./plan.ts";
-import { type DeclaredRange, RANGES_ROWS_MAX } from "../prepared-range.ts";
+import { type DeclaredRange, RANGES_ROWS_MAX } from "./prepared-range.ts";
 
 /** The keys within the bounds, without the changes of the run. */
 interface StoredPage extends KeyBounds {
@@ -140,7 +140,7 @@ export class ProgramListings {
     const { env, admitted, keys } = this.#write;
     const page = keys.knownPage(this.#prefix, { from, to, reverse: false, limit }, this.#wallMs);
     if (page === DAMAGED) return damagedRow(env);
-    const hasLog = admitted.request.mode === "linearizable";
+    const hasLog = admitted.rules.isLinearizable;
     const types = new Map<Key, DataType>();
     const expired: Key[] = [];
     let [rows, bytes] = [0, 0];

@@ -29,9 +29,9 @@ import {
 import { COMMIT_ROWS_MAX, commitTooLarge, type DraftKey, Draft } from "./draft.ts";
 import { emptyReceipt } from "../operation.ts";
 import { type PlannedWrite, type Commit, type Plan } from "./plan.ts";
-import { type Reads, NO_READS } from "../prepare.ts";
+import { type Reads, NO_READS } from "./prepare.ts";
 import type { PlanQueues, QueuedPlan } from "./plan-queues.ts";
-import type { DeclaredRange } from "../prepared-range.ts";
+import type { DeclaredRange } from "./prepared-range.ts";
 import { ProgramListings } from "./program-listings.ts";
 import { commandSettingsOf, runOnView } from "../reads/read-outcomes.ts";
 

@@ -4,10 +4,10 @@ import { clientContextOf } from "../../../model/crdt/client-context.ts";
 import type { Outcome } from "../../../protocol/outcomes.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
 import { Draft } from "./draft.ts";
-import { damagedRow } from "../local-rows.ts";
+import { damagedRow } from "./local-rows.ts";
 import { type AdmittedRequest, emptyReceipt } from "../operation.ts";
 import { type Plan, type PlannedWrite, planTimeOf } from "./plan.ts";
-import type { Reads } from "../prepare.ts";
+import type { Reads } from "./prepare.ts";
 import { queryOutcome, valueOutcome } from "../reads/read-outcomes.ts";
 import { rangeOutcome, rangeResultOf } from "../reads/range.ts";
 import type { Key } from "../../../model/ring/key.ts";
@@ -40,13 +40,13 @@ export class ReadPlan implements Plan {
     if (range !== undefined) {
       const page = keys.firstPage(range);
       if ("kind" in page) return page;
-      const result = rangeResultOf(request, page, range.firstPage!.limit, wallMs);
+      const result = rangeResultOf(admitted.rules, page, range.firstPage!.limit, wallMs);
       return rangeOutcome(now, env, range.key, result, receipt);
     }
     if (request.operation === "get") {
       const row = keys.row(request.key);
       if (row === DAMAGED) return damagedRow(env);
-      return valueOutcome(env, request, row.record, receipt, wallMs);
+      return valueOutcome(env, admitted, row.record, receipt, wallMs);
     }
     const opened = new Draft(write, wallMs).open(now, request.key)!;
     if ("kind" in opened) return opened;

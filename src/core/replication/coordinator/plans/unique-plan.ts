@@ -24,12 +24,12 @@ import { boundAfter, type Key, kindOf } from "../../../model/ring/key.ts";
 import type { AtomicItem } from "../../../protocol/atomic-batch.ts";
 import type { IndexLookup } from "../../../protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
-import { type ClientRequest, readsNewest } from "../../../protocol/requests.ts";
+import { type ClientRequest } from "../../../protocol/requests.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
-import { damagedRow } from "../local-rows.ts";
-import { entryId } from "../open-keys.ts";
+import { damagedRow } from "./local-rows.ts";
+import { entryId } from "./open-keys.ts";
 import { type Commit, type Plan, type PlannedWrite, planTimeOf } from "./plan.ts";
-import type { Reads } from "../prepare.ts";
+import type { Reads } from "./prepare.ts";
 
 interface NamedEntry extends IndexLookup {
   readonly index: string;
@@ -161,7 +161,7 @@ function holds(
   const record = delta === undefined ? row.record : row.record.join(delta);
   const siblings = siblingsOf(record, planTimeOf(env, admitted));
   const bounds = { from: entry, to: boundAfter(entry) };
-  return siblings.slice(0, readsNewest(admitted.request.mode) ? 1 : Infinity).some(({ value }) => {
+  return siblings.slice(0, 1).some(({ value }) => {
     const object = objectOf(value);
     return object && firstEntryOf(choicesOf(key, object, paths), bounds, false) !== undefined;
   });

@@ -2,8 +2,11 @@
  * The plan of a put, and of a delete with a context. Unlike a mutation, these replace versions of a
  * key: each delta covers a causal context. `coveredBy` says which one.
  *
- * A single overwrite skips prepare, and is validated by the replica that accepts its proposal
- * instead. If the replicas refuse it because of other live dots, it runs again with a prepare.
+ * Under the rule `newest`, a put without a context replaces all earlier values, although its
+ * coordinator may have missed one. It reads nothing first. Instead, a replica that keeps other data
+ * beside the new value says so in its acknowledgment. The put then reads a quorum, and commits a
+ * second time before it responds. With strict quorums, every acknowledged value is on one of the
+ * replicas that acknowledge the put, so none survives to show again when the new one expires.
  */
 import type { Instant } from "../../../base/instant.ts";
 import {
@@ -13,39 +16,42 @@ import {
   joinContexts,
 } from "../../../model/causality/context.ts";
 import { resetsFor, resetsForOtherActors } from "../../../model/causality/counter.ts";
-import { type HybridTime } from "../../../model/causality/hybrid-time.ts";
+import { compareTimes, type HybridTime } from "../../../model/causality/hybrid-time.ts";
 import {
-  putDelta,
+  CausalRecord,
+  compareDots,
+  COUNT,
+  deleteDelta,
+  EMPTY_RECORD,
   EXPIRING,
   MARKER,
-  deleteDelta,
-  COUNT,
+  putDelta,
   REGISTER,
-  EMPTY_RECORD,
-  CausalRecord,
 } from "../../../model/causality/record.ts";
 import {
+  expiringPayload,
+  isDead,
+  isValue,
+  keyExpiryOf,
   nextTime,
   registerPayload,
-  isDead,
-  keyExpiryOf,
+  registerTime,
   survivingSiblings,
   withExpired,
-  expiringPayload,
 } from "../../../model/causality/register.ts";
 import { sealContext } from "../../../model/causality/sealed-context.ts";
 import { clientContextOf } from "../../../model/crdt/client-context.ts";
 import { hasMarker } from "../../../model/crdt/data-type.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import { type AtomicItem } from "../../../protocol/atomic-batch.ts";
-import { type Outcome, type Failed, failed } from "../../../protocol/outcomes.ts";
-import type { ClientRequest, BucketMode } from "../../../protocol/requests.ts";
+import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
+import type { ClientRequest } from "../../../protocol/requests.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
 import type { CoordinatorEnv } from "../env.ts";
-import { damagedRow, nextDotOf, type NewDot } from "../local-rows.ts";
+import { damagedRow, nextDotOf, type NewDot } from "./local-rows.ts";
 import { CommandPlan } from "./command-plan.ts";
 import { type AdmittedRequest, contextFor } from "../operation.ts";
-import { type Reads, NO_READS, type PreparedRow } from "../prepare.ts";
+import { type Reads, NO_READS, type PreparedRow } from "./prepare.ts";
 import {
   type PlannedWrite,
   checkExpiryConfirmed,
@@ -54,8 +60,8 @@ import {
   type Commit,
   type Plan,
 } from "./plan.ts";
-import { readsNewest } from "../../../protocol/requests.ts";
 import { versionOfDots } from "../../../model/crdt/key-version.ts";
+import type { BucketRules } from "../../../model/ring/catalogue.ts";
 
 export interface ValueItem extends Omit<AtomicItem, "context"> {
   readonly context: CausalContext | undefined;
@@ -68,6 +74,8 @@ export class ValuePlan implements Plan {
   /** Set if the request covers the marker of a large collection, and so must clear its chunks. */
   #clearing: CommandPlan | undefined = undefined;
   #hasRead = false;
+  /** The delta of the first commit, once a replica has reported a conflict with it. */
+  #conflicted: CausalRecord | undefined = undefined;
 
   constructor({ request: { operation, key, value, ttlMs }, context }: AdmittedRequest) {
     this.#item = { operation: operation === "put" ? "put" : "delete", key, value, ttlMs, context };
@@ -77,15 +85,17 @@ export class ValuePlan implements Plan {
     if (this.#clearing !== undefined) return this.#clearing.reads(now, write);
     const { env, admitted } = write;
     const item = this.#item;
+    // Only a read quorum is sure to have the data that the first commit has failed to replace.
+    if (this.#conflicted !== undefined) return { keys: [item.key], needsQuorum: true };
     const row = write.keys.row(item.key);
     if (row !== DAMAGED && clearsChunks(write, item, row.record)) {
       return this.#mustForward(write) ? NO_READS : { keys: [item.key], needsQuorum: true };
     }
     const isExpired = row !== DAMAGED && isPutOnExpired(write, item, row.record);
-    this.#hasRead ||= isOverwrite(admitted.request.mode, item) && mustReadFirst(env, admitted);
+    this.#hasRead ||=
+      isOverwrite(admitted.rules, item) && env.isRefilling(admitted.rowId.partition);
     if (!isExpired && !this.#hasRead) return NO_READS;
-    // Only a read quorum is sure to have the dots that an overwrite has failed to replace.
-    return { keys: [item.key], needsQuorum: isExpired || admitted.hasConflict === true };
+    return { keys: [item.key], needsQuorum: isExpired };
   }
 
   writes(): readonly Key[] {
@@ -100,6 +110,8 @@ export class ValuePlan implements Plan {
     if (item.operation === "put" && row === DAMAGED) return damagedRow(env);
     if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
     const record = row === DAMAGED ? EMPTY_RECORD : row.record;
+    const first = this.#conflicted;
+    if (first !== undefined && isReplaced(first, record)) return removeOlder(write, first, record);
     if (clearsChunks(write, item, record)) {
       if (!this.#mustForward(write)) {
         return (this.#clearing = new CommandPlan(admitted)).run(now, write);
@@ -110,8 +122,21 @@ export class ValuePlan implements Plan {
     if (row === DAMAGED || item.operation === "delete") return planDelete(write, item, record);
     const delta = putDeltaOf(write, item, row, nextTime(record, writeTimeOf(env, admitted)));
     if ("kind" in delta) return delta;
-    const isValidated = isOverwrite(admitted.request.mode, item) && !this.#hasRead;
-    return putCommit(env, admitted.request, delta, isValidated);
+    return this.commitOf(env, admitted, delta);
+  }
+
+  /** Returns the commit of the put, which runs the plan again after a conflict. */
+  commitOf(env: CoordinatorEnv, { request, rules }: AdmittedRequest, delta: CausalRecord): Commit {
+    const isFinal = this.#conflicted !== undefined || !isOverwrite(rules, this.#item);
+    return {
+      kind: "commit",
+      changes: [{ key: request.key, delta, isMinted: true }],
+      onQuorum: (receipt, { hasConflict }) => {
+        if (isFinal || hasConflict !== true) return storedOutcome(env, request, delta, receipt);
+        this.#conflicted = delta;
+        return "again";
+      },
+    };
   }
 
   end(now: Instant, outcome: Outcome | undefined): void {
@@ -119,48 +144,57 @@ export class ValuePlan implements Plan {
   }
 
   /** Only the preferred coordinator should load the index, so the put is routed again first. */
-  #mustForward({ admitted: { request, needsIndex } }: PlannedWrite): boolean {
-    if (request.mode === "linearizable") return false;
+  #mustForward({ admitted: { request, rules, needsIndex } }: PlannedWrite): boolean {
+    if (rules.isLinearizable || this.#conflicted !== undefined) return false;
     return request.operation === "put" && needsIndex !== true;
   }
 }
 
-export function putCommit(
+function storedOutcome(
   env: CoordinatorEnv,
   request: ClientRequest,
   delta: CausalRecord,
-  isValidated: boolean,
+  receipt: CoreReceipt,
+): Outcome {
+  const context = contextFor(env, request, delta.context);
+  if (request.ignoresContext) return { kind: "stored", context, receipt };
+  return { kind: "stored", context, receipt, version: versionOfDots(delta) };
+}
+
+/** Whether a later write has replaced or deleted the value that the delta has put. */
+function isReplaced(put: CausalRecord, record: CausalRecord): boolean {
+  const value = put.dots.find((dot) => isValue(dot, ""))!;
+  return (
+    contains(record.context, value, value.n) &&
+    !record.dots.some((dot) => compareDots(dot, value) === 0)
+  );
+}
+
+/**
+ * Completes a put that has been replaced since its first commit. Its value must not be written
+ * again, but the older values that it has missed must still go. Two puts cannot remove each other's
+ * values in this way, because only one of them is older.
+ */
+function removeOlder(
+  { env, admitted: { request } }: PlannedWrite,
+  put: CausalRecord,
+  record: CausalRecord,
 ): Commit {
+  const time = registerTime(put.dots.find((dot) => isValue(dot, ""))!.payload);
+  const kept = record.dots.filter(
+    (dot) => !isValue(dot, "") || compareTimes(registerTime(dot.payload), time) >= 0,
+  );
+  const delta = new CausalRecord(record.context, kept);
   return {
     kind: "commit",
-    changes: [{ key: request.key, delta, isMinted: true }],
-    isOverwrite: isValidated,
-    onQuorum: (receipt) => {
-      const context = contextFor(env, request, delta.context);
-      if (request.ignoresContext) return { kind: "stored", context, receipt };
-      return { kind: "stored", context, receipt, version: versionOfDots(delta) };
-    },
+    changes: [{ key: request.key, delta, isMinted: false }],
+    onQuorum: (receipt) => storedOutcome(env, request, put, receipt),
   };
 }
 
-/** Whether the coordinator and one other replica have every earlier write with the same quorum. */
-export function areTwoEnough({
-  replicas,
-  writeNeeded,
-}: Pick<AdmittedRequest, "replicas" | "writeNeeded">): boolean {
-  return writeNeeded <= 2 || replicas.length <= 3;
-}
-
-function mustReadFirst(env: CoordinatorEnv, admitted: AdmittedRequest): boolean {
-  const { hasConflict = false, rowId } = admitted;
-  return hasConflict || env.isRefilling(rowId.partition) || !areTwoEnough(admitted);
-}
-
 /** Whether the item replaces the key's current state, and not only the versions of its context. */
-export function isOverwrite(mode: BucketMode, { operation, context }: ValueItem): boolean {
-  return (
-    operation === "put" && (readsNewest(mode) || (mode === "overwrite" && context === undefined))
-  );
+export function isOverwrite(rules: BucketRules, { operation, context }: ValueItem): boolean {
+  return operation === "put" && context === undefined && !rules.keepsSiblings;
 }
 
 /** Whether the put would remove values because of a TTL that another replica may have extended. */
@@ -169,7 +203,7 @@ export function isPutOnExpired(
   item: ValueItem,
   record: CausalRecord,
 ): boolean {
-  if (item.operation !== "put" || isOverwrite(admitted.request.mode, item)) return false;
+  if (item.operation !== "put" || isOverwrite(admitted.rules, item)) return false;
   return keyExpiryOf(record) <= planTimeOf(env, admitted);
 }
 
@@ -180,27 +214,23 @@ export function clearsChunks(
   header: CausalRecord,
 ): boolean {
   if (!hasMarker(header)) {
-    return isOverwrite(admitted.request.mode, item) && keys.hasUnmarkedChunks(item.key);
+    return isOverwrite(admitted.rules, item) && keys.hasUnmarkedChunks(item.key);
   }
   const covered =
     item.operation === "put"
-      ? coveredBy(admitted.request.mode, header, item.context, planTimeOf(env, admitted))
+      ? coveredBy(admitted.rules, header, item.context, planTimeOf(env, admitted))
       : item.context!;
   return header.dots.some((dot) => dot.kind === MARKER && contains(covered, dot, dot.n));
 }
 
 /** Returns the context that a put replaces, both in `current` and on other replicas. */
 function coveredBy(
-  mode: BucketMode,
+  { keepsSiblings }: BucketRules,
   current: CausalRecord,
   context: CausalContext | undefined,
   wallMs: number,
 ): CausalContext {
-  const replacesAll = readsNewest(mode) || (mode === "overwrite" && context === undefined);
-  const covered = joinContexts(
-    replacesAll ? current.context : EMPTY_CONTEXT,
-    context ?? EMPTY_CONTEXT,
-  );
+  const covered = context ?? (keepsSiblings ? EMPTY_CONTEXT : current.context);
   return withExpired(covered, current, wallMs);
 }
 
@@ -210,7 +240,7 @@ function planDelete(
   record: CausalRecord,
 ): Commit | Failed {
   // An eviction that spared the later writes would leave a part of a counter or a collection.
-  const isWholeKey = admitted.isWanted !== undefined && admitted.request.mode === "linearizable";
+  const isWholeKey = admitted.isWanted !== undefined && admitted.rules.isLinearizable;
   if (isWholeKey && record.dots.some((dot) => !contains(item.context!, dot, dot.n))) {
     return failed("CONFLICT", "the key was written after it was chosen for eviction");
   }
@@ -235,12 +265,12 @@ export function putDeltaOf(
   { stored, record }: PreparedRow,
   time: HybridTime,
 ): CausalRecord | Failed {
-  const { mode } = admitted.request;
+  const { rules } = admitted;
   const wallMs = writeTimeOf(env, admitted);
   const planMs = planTimeOf(env, admitted);
-  const covered = coveredBy(mode, record, put.context, Math.min(planMs, env.wall.confirmedMs));
+  const covered = coveredBy(rules, record, put.context, Math.min(planMs, env.wall.confirmedMs));
   // A new value can stand beside expired siblings, but the expired TTL of its key would hide it.
-  const needsExpiry = !isOverwrite(mode, put) && keyExpiryOf(record) <= planMs;
+  const needsExpiry = !isOverwrite(rules, put) && keyExpiryOf(record) <= planMs;
   const next =
     (needsExpiry ? checkExpiryConfirmed(env, record, planMs) : undefined) ??
     checkSiblingLimits(env, put, record, covered) ??

@@ -13,7 +13,7 @@ import type { Collection } from "../../../model/crdt/collection.ts";
 import { KeyView } from "../../../model/crdt/key-view.ts";
 import { COLLECTION_BUSY_DETAIL, type Outcome, failed } from "../../../protocol/outcomes.ts";
 import type { CoordinatorEnv, LocalCollection } from "../env.ts";
-import { cannotStore } from "../local-rows.ts";
+import { cannotStore } from "../plans/local-rows.ts";
 import {
   type AdmittedRequest,
   CoordinatorOperation,
@@ -104,7 +104,7 @@ export class CollectionRead extends CoordinatorOperation {
     this.#rollbacks = collection.rollbacks;
     this.#clearings = collection.clearings;
     const digest = collection.digest();
-    if (digest !== undefined && this.isAgreed(now)) return this.onSynced(now, index);
+    if (digest !== undefined && this.isAgreed()) return this.onSynced(now, index);
     if (digest !== undefined) countForwarder(this.admitted, digest, this.#tracker);
     this.#countSelf(now);
     if (this.#tracker.isMet) return this.onSynced(now, index);
@@ -207,7 +207,7 @@ export class CollectionRead extends CoordinatorOperation {
   }
 
   /** Whether the local rows need no sync if they are intact. */
-  protected isAgreed(_now: Instant): boolean {
+  protected isAgreed(): boolean {
     return false;
   }
 
@@ -217,20 +217,6 @@ export class CollectionRead extends CoordinatorOperation {
     const receipt = this.receipt(this.#tracker, this.#tracker.acked, 0);
     // The response has no context, because that of the header does not cover the chunks.
     const outcome = queryOutcome(env, admitted, view, undefined, receipt);
-    const proposal = env.proposals.use(admitted.rowId.key);
-    if (proposal === undefined) return this.#return(now, outcome);
-    // The index has the pending changes.
-    env.proposals.after([proposal], (at, fate) => {
-      if (this.hasResponded) return;
-      if (fate === "chosen") this.#return(at, outcome);
-      else env.restart(at, admitted.id);
-    });
-    this.#isQueued = true;
-    env.deadlines.set(this.deadline, admitted.deadlineAt);
-  }
-
-  #return(now: Instant, outcome: Outcome): void {
-    const { admitted } = this;
     if (!admitted.request.session || outcome.kind === "failed") return this.#finish(now, outcome);
     this.#result = outcome;
     this.#resetTracker(writeTracker(admitted));

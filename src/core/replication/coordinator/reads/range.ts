@@ -1,7 +1,6 @@
 /**
  * Coordinates one page of a range. It is a quorum read like a get, with a page of rows in place of
  * one record (`protocol/range-page.ts`). Fallbacks are not queried, because hints are not ordered.
- * If the replicas have equal roots, the local page is the result.
  */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
@@ -24,38 +23,11 @@ import { DAMAGED } from "../../../storage/engine.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { type AdmittedRequest, remainingMs } from "../operation.ts";
 import { QuorumRead } from "./quorum-read.ts";
-import { RootRead } from "./root-read.ts";
-import type { PartitionRoot } from "../../../protocol/partition-root.ts";
-import { MonotonicRead, type UnstoredResult } from "./monotonic-read.ts";
+import { SessionRead, type UnstoredResult } from "./session-read.ts";
 import type { CoreReceipt, Outcome } from "../../../protocol/outcomes.ts";
-import { type ClientRequest, readsNewest } from "../../../protocol/requests.ts";
+import type { BucketRules } from "../../../model/ring/catalogue.ts";
 
-/** Returns the local page if a read quorum has the same root, and starts again otherwise. */
-export class AgreedRange extends RootRead {
-  #result: RangeResult | undefined = undefined;
-
-  /** The page is read together with the root, so a quorum stores exactly what the client sees. */
-  override takeRoot(): PartitionRoot {
-    const { localReplica, wall } = this.env;
-    const { request, rowId } = this.admitted;
-    const query = request.body as RangeQuery;
-    const local = localReplica.page(rowId, query, wall.ms);
-    if (local === DAMAGED || local.page.hasDamagedRows) return undefined;
-    this.#result = rangeResultOf(request, local.page, query.limit, wall.ms);
-    return super.takeRoot();
-  }
-
-  protected onCompared(now: Instant, isMatch: boolean): void {
-    if (!isMatch) {
-      return this.env.restart(now, this.admitted.id, { runsHere: true, skipsHandover: true });
-    }
-    const { tracker } = this.quorumRead;
-    const receipt = this.receipt(tracker, tracker.acked, 0);
-    this.respond(now, rangeOutcome(now, this.env, this.admitted.rowId.key, this.#result!, receipt));
-  }
-}
-
-export class RangeOperation extends MonotonicRead<RangePage> {
+export class RangeOperation extends SessionRead<RangePage> {
   readonly #limit: number;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
@@ -104,13 +76,13 @@ export class RangeOperation extends MonotonicRead<RangePage> {
   }
 
   resultOf(page: RangePage): RangeResult {
-    return rangeResultOf(this.admitted.request, page, this.#limit, this.env.wall.ms);
+    return rangeResultOf(this.admitted.rules, page, this.#limit, this.env.wall.ms);
   }
 }
 
 /** A merged page can exceed the limits, because each replica may have contributed other rows. */
 export function rangeResultOf(
-  { mode }: ClientRequest,
+  { isLinearizable }: BucketRules,
   { rows, isFull }: RangePage,
   limit: number,
   wallMs: number,
@@ -118,7 +90,7 @@ export function rangeResultOf(
   const entries: RangeResultEntry[] = [];
   let bytes = 0;
   for (const row of rows) {
-    const entry = row.plain ?? entryOf(row, readsNewest(mode), wallMs);
+    const entry = row.plain ?? entryOf(row, isLinearizable, wallMs);
     if (entry === undefined) continue;
     const { suffix, values } = entry;
     bytes += values.reduce((sum, value) => sum + value.length, suffix.length);

@@ -17,7 +17,7 @@ import {
   SIBLINGS_MAX,
   failed,
 } from "../../../protocol/outcomes.ts";
-import { type ClientRequest, readsNewest } from "../../../protocol/requests.ts";
+import { type ClientRequest } from "../../../protocol/requests.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { type AdmittedRequest, contextFor } from "../operation.ts";
 import { type KeyVersion, valueVersionOf } from "../../../model/crdt/key-version.ts";
@@ -26,7 +26,7 @@ import { commandOf } from "../../../commands/table.ts";
 /** Returns the result of a get. */
 export function valueOutcome(
   env: CoordinatorEnv,
-  request: ClientRequest,
+  { request, rules }: Pick<AdmittedRequest, "request" | "rules">,
   record: CausalRecord,
   counts: CoreReceipt,
   wallMs: number = env.wall.ms,
@@ -36,19 +36,20 @@ export function valueOutcome(
   if (problem !== undefined) return failed("WRONG_TYPE", problem);
   const context = contextFor(env, request, clientContextOf(record));
   const version = request.ignoresContext ? undefined : valueVersionOf(record, wallMs);
-  return siblingsOutcome(env, request, siblings, context, counts, version);
+  // A bucket can have siblings from the time before it became linearizable.
+  const shown = siblings.length > 1 && rules.isLinearizable ? siblings.slice(0, 1) : siblings;
+  return siblingsOutcome(env, request, shown, context, counts, version);
 }
 
 /** Like `valueOutcome`, for the live values of a text. It sets their number in the receipt. */
 function siblingsOutcome(
   env: CoordinatorEnv,
   request: ClientRequest,
-  all: readonly Sibling[],
+  siblings: readonly Sibling[],
   context: Uint8Array,
   counts: CoreReceipt,
   version?: KeyVersion,
 ): Outcome {
-  const siblings = all.length > 1 && readsNewest(request.mode) ? all.slice(0, 1) : all;
   const count = siblings.length;
   if (count > SIBLINGS_MAX) {
     const detail = `the key has ${count} siblings, too many for a response; overwrite or delete it`;

@@ -2,7 +2,7 @@
  * Checker `log-entries`: the chosen entries of a commit log form one sequence that no leader and no
  * layout can contradict, and only those entries reach the rows.
  */
-import { groupsOf, type LogMessage } from "#src/core/consensus/commit-log/messages.ts";
+import { groupsOf, type LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
 import { decodeRecord } from "#src/core/model/causality/record-codec.ts";
 import type { Dot } from "#src/core/model/causality/record.ts";
 import type { Key } from "#src/core/model/ring/key.ts";

@@ -4,12 +4,12 @@
  * sent after the request had arrived. No call is committed twice. A response without that evidence
  * counts as a violation even if its value happens to be right.
  */
-import type { LogMessage } from "#src/core/consensus/commit-log/messages.ts";
+import type { LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { CallId } from "#src/core/protocol/call-id.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
-import { decodeReply, STORED_IN_PART } from "#src/core/replication/coordinator/writes/calls.ts";
+import { decodeReply, STORED_IN_PART } from "#src/core/replication/coordinator/log/calls.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import { LogChecker } from "./log-checker.ts";
 import {

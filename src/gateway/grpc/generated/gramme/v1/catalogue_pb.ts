@@ -26,7 +26,7 @@ export const file_gramme_v1_catalogue: GenFile = /*@__PURE__*/
  */
 export type BucketSettings = Message<"gramme.v1.BucketSettings"> & {
   /**
-   * Calls without a mode use it, and calls with another mode fail with MODE_MISMATCH.
+   * Calls without a mode use it, and calls with another mode fail with KIND_MISMATCH.
    *
    * @generated from field: gramme.v1.Mode mode = 1;
    */

@@ -1,0 +1,88 @@
+/** What a coordinator does with the ID of a call. See docs/internals/exactly-once.md. */
+import { ByteReader, ByteWriter, copyTransient } from "../../../base/bytes.ts";
+import { bucketOf } from "../../../model/ring/key.ts";
+import type { CallReply } from "../../../protocol/call-id.ts";
+import { readOutcome, writeOutcome } from "../../../protocol/outcome-codec.ts";
+import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
+import type { ClientRequest } from "../../../protocol/requests.ts";
+import type { CoordinatorEnv } from "../env.ts";
+import type { AdmittedRequest } from "../operation.ts";
+
+/** How far the time in a new call ID may be from the coordinator's wall time. */
+const TOLERANCE_MS = 2_000;
+/** A reply of this size is always stored, even beside the largest commit. */
+const SMALL_REPLY_BYTES = 256;
+export const STORED_IN_PART = "the write was stored in part, so repeat it";
+const SCRATCH = new Uint8Array(16 * 1024);
+
+/**
+ * Refuses an ID whose time is far off. An early one would be forgotten too soon, and a late one
+ * would move the fence past the calls of others. Safety does not depend on this check.
+ */
+export function checkCallTime(
+  env: CoordinatorEnv,
+  { request }: AdmittedRequest,
+  fenceMs: number,
+): Failed | undefined {
+  const { timeMs, isResent } = request.call!;
+  const isEarly = !isResent && timeMs < Math.min(request.wallMs, env.wall.ms) - TOLERANCE_MS;
+  const isLate = timeMs > Math.max(env.wall.ms + TOLERANCE_MS, fenceMs + 1);
+  return isEarly || isLate ? staleCall(env, fenceMs) : undefined;
+}
+
+/** Refuses a call from before the move of its bucket, whose reply has stayed in another log. */
+export function checkMoveFence(
+  env: CoordinatorEnv,
+  { key, call }: ClientRequest,
+): Failed | undefined {
+  const { catalogue } = env.layout();
+  if (call === undefined || catalogue.placements.size === 0) return undefined;
+  const { logFenceMs } = catalogue.placementOf(bucketOf(key));
+  if (call.timeMs > logFenceMs) return undefined;
+  return call.isResent ? { ...unknownCall(), isSettled: true } : staleCall(env, logFenceMs);
+}
+
+/** `needed` is a time for a new ID, and `got` is the coordinator's time. */
+export function staleCall({ self, wall }: CoordinatorEnv, fenceMs: number): Failed {
+  const got = Math.max(0, Math.floor(wall.ms));
+  const detail = `node ${self} does not accept the time in the ID of this write`;
+  return failed("STALE_CALL", detail, { needed: Math.max(got, fenceMs + 1), got });
+}
+
+export function unknownCall(): Failed {
+  const detail = "the response was lost, and no reachable node remembers the writes of that time";
+  return failed("OUTCOME_UNKNOWN", detail);
+}
+
+/** Returns undefined for a request without a call ID. */
+export function encodeReply(
+  request: ClientRequest,
+  outcome: Outcome,
+  bytesMax: number,
+): CallReply | undefined {
+  const { call } = request;
+  if (call === undefined) return undefined;
+  const writer = new ByteWriter(SCRATCH);
+  writeOutcome(writer, outcome);
+  if (writer.length <= Math.max(bytesMax, SMALL_REPLY_BYTES)) {
+    return { call, outcome: copyTransient(writer.view()) };
+  }
+  const detail = "the write has run, but its response was lost and was too large to be stored";
+  return encodeReply(request, failed("OUTCOME_UNKNOWN", detail), bytesMax);
+}
+
+export function decodeReply(bytes: Uint8Array): Outcome {
+  // The caller may keep or change the values in the outcome.
+  const reader = new ByteReader(Uint8Array.from(bytes));
+  const outcome = readOutcome(reader);
+  if (outcome === undefined || !reader.finished) return unknownCall();
+  return outcome.kind === "failed" ? { ...outcome, isSettled: true } : outcome;
+}
+
+/** The number of siblings in the plan's receipt is that of a read. */
+export function withReceipt(outcome: Outcome, receipt: CoreReceipt): Outcome {
+  if (outcome.kind === "failed") return outcome;
+  const { siblings } = outcome.receipt;
+  const exact = siblings === receipt.siblings ? receipt : { ...receipt, siblings };
+  return { ...outcome, receipt: exact };
+}

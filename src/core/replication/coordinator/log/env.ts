@@ -1,0 +1,47 @@
+/** What the leaders and the recovery of the commit logs use of their node. */
+import type { DeadlineWheel } from "../../../base/deadlines.ts";
+import type { Instant } from "../../../base/instant.ts";
+import type { Random } from "../../../base/random.ts";
+import type { Layout } from "../../../model/ring/layout.ts";
+import type { NodeId } from "../../../model/ring/node-id.ts";
+import type { RowDelta } from "../../../protocol/messages.ts";
+import type { PartitionRoot } from "../../../protocol/partition-root.ts";
+import type { PendingRows } from "../../../protocol/pending-rows.ts";
+import type { LogAcceptor } from "./acceptor.ts";
+import type { LogStore } from "./log-store.ts";
+import type { AcceptorRequest, LogMessage, LogRejection } from "./messages.ts";
+import type { StoredReplies } from "./stored-replies.ts";
+
+export interface LogEnv {
+  readonly self: NodeId;
+  /** This boot's part of its ballots. */
+  readonly proposer: number;
+  /** Whether this node loses its logs at every restart. */
+  readonly isVolatile: boolean;
+  readonly store: LogStore;
+  readonly acceptor: LogAcceptor;
+  readonly replies: StoredReplies;
+  readonly pending: PendingRows;
+  readonly deadlines: DeadlineWheel;
+  readonly random: Random;
+  readonly layout: () => Layout;
+  /** It is true for this node itself. */
+  readonly isUp: (node: NodeId) => boolean;
+  readonly gcEpoch: () => number;
+  readonly wallMs: () => number;
+  /** Returns the stamp for an entry that is proposed now. See `JournalEntry.stamp`. */
+  readonly stamp: (now: Instant) => number;
+  /** Whether this node's votes on the partition count. */
+  readonly canVote: (partition: number) => boolean;
+  readonly rootOf: (partition: number) => PartitionRoot;
+  /** Sends the message at the end of the tick. */
+  readonly send: (to: NodeId, message: LogMessage) => void;
+  /** Passes a request to this node's own acceptor. Its response arrives like that of a peer. */
+  readonly askSelf: (now: Instant, request: AcceptorRequest) => LogRejection | undefined;
+  /** Runs the task at the end of the tick, so that it can serve all of its requests. */
+  readonly defer: (task: (now: Instant) => void) => void;
+  /** Keeps the rows of a chosen entry for a holder that is down. */
+  readonly storeHint: (now: Instant, rows: readonly RowDelta[], target: NodeId) => void;
+  /** Reports that this node's disk could not store an entry or its rows. */
+  readonly onFull: (now: Instant) => void;
+}

@@ -1,0 +1,570 @@
+/**
+ * Coordinates every request to a linearizable bucket. It runs the same plans as `write.ts`, on the
+ * leader of the partition's commit log. See docs/internals/commit-log.md. The comments that start
+ * with a rule refer to docs/internals/safety-rules.md.
+ *
+ *     lead ──▶ prepare ──▶ plan ──changes──▶ propose ──chosen──▶ respond
+ *       ▲                   └─ no changes ─▶ confirm the term ─▶ respond
+ *       └── the term has ended
+ *
+ * A plan sees the rows and the pending changes of every commit before it, so the log is the serial
+ * order. An outcome that rests on pending changes follows them through the log, even if it writes
+ * nothing. If they are dropped, the plan runs again.
+ *
+ * A commit carries the reply of its call, and a plan runs only if its call has none yet.
+ *
+ * A key that has expired is deleted through the log before a plan may see it as absent. Otherwise
+ * it would return under a leader whose clock is behind.
+ */
+import { assert } from "../../../base/assert.ts";
+import { EMPTY_BYTES } from "../../../base/bytes.ts";
+import type { Instant } from "../../../base/instant.ts";
+import { encodeRecord } from "../../../model/causality/record-codec.ts";
+import { isDead, keyExpiryOf } from "../../../model/causality/register.ts";
+import { HEADER_ROW } from "../../../model/crdt/collection.ts";
+import { routeChanges } from "../../../model/crdt/row-router.ts";
+import { type Key, kindOf } from "../../../model/ring/key.ts";
+import {
+  checkCallTime,
+  decodeReply,
+  encodeReply,
+  staleCall,
+  STORED_IN_PART,
+  unknownCall,
+  withReceipt,
+} from "./calls.ts";
+import { type CallReply, NO_REPLIES } from "../../../protocol/call-id.ts";
+import type { LogProposal, LogRow, LogTerm, ProposalFate } from "../../../protocol/log-term.ts";
+import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
+import type { RowChange } from "../../../protocol/row-change.ts";
+import { DAMAGED } from "../../../storage/engine.ts";
+import { encodeResult } from "../../journal/written-row.ts";
+import { Draft, type DraftKey, entryBytesMax, entryRowsOf } from "../plans/draft.ts";
+import { loadRow } from "../plans/local-rows.ts";
+import type { CoordinatorEnv } from "../env.ts";
+import { type AdmittedRequest, CoordinatorOperation } from "../operation.ts";
+import { checkExpiryConfirmed, type Commit, type Plan, type PlannedWrite } from "../plans/plan.ts";
+import { NO_READS, PreparedKeys, type Reads } from "../plans/prepare.ts";
+import { bitCount } from "../../../base/bit-count.ts";
+import { QuorumWrite } from "../dynamo/quorum-write.ts";
+import type { CausalRecord } from "../../../model/causality/record.ts";
+
+/** How long a request waits for an election across regions before it is routed again. */
+const REROUTE_MS = 500;
+/** How long a read of only some replicas waits before it looks for further voters. */
+const VOTERS_MS = 50;
+/** An expiry that has passed by every clock. */
+const LONG_AGO_MS = 1;
+
+export class LinearizableOperation extends CoordinatorOperation implements PlannedWrite {
+  readonly plan: Plan;
+  /** These two are set once this node leads. */
+  keys!: PreparedKeys;
+  #term: LogTerm | undefined = undefined;
+  /** The replicas that the reads of the prepare may count. */
+  #readable = 0;
+  #phase: "preparing" | "waiting" | "proposed" | "sent" = "preparing";
+  /** Whether a commit of the plan itself is in flight, or has been chosen. */
+  #mayHaveWritten = false;
+  #hasCommitted = false;
+  /** Frees the room that this commit has reserved under the bucket's size limit. */
+  #freeRoom: (() => void) | undefined = undefined;
+  /** Ends the claim of this commit on its entries in unique indexes. */
+  #freeEntries: (() => void) | undefined = undefined;
+  readonly #expiredInRanges: Key[] = [];
+  readonly #resume = (now: Instant): void => {
+    this.#phase = "preparing";
+    this.proceed(now);
+  };
+
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, plan: Plan) {
+    super(env, admitted);
+    this.plan = plan;
+  }
+
+  start(now: Instant): void {
+    const { env, admitted } = this;
+    const { deadlineAt, rowId, writeNeeded: needed } = admitted;
+    const got = QuorumWrite.reachable(env, admitted);
+    if (got < needed) {
+      const detail = "fewer than a majority of the replicas are reachable; nothing was written";
+      return this.#finish(now, failed("QUORUM_NOT_MET", detail, { needed, got }));
+    }
+    const until = this.#mayReroute ? Math.min(deadlineAt, now + REROUTE_MS) : deadlineAt;
+    env.deadlines.set(this.deadline, until);
+    admitted.timer.begin(now, "replicas");
+    const lead = (at: Instant): void => {
+      if (this.hasResponded) return;
+      const term = env.logs.termOf(rowId.partition);
+      if (term === undefined) return env.logs.awaitTerm(at, rowId.partition, until, lead);
+      if (until < deadlineAt) env.deadlines.set(this.deadline, deadlineAt);
+      this.#begin(at, term);
+    };
+    lead(now);
+  }
+
+  /**
+   * Whether an earlier replica would get the request if it recovered. Across regions, two
+   * contenders can preempt each other for as long as both have requests.
+   */
+  get #mayReroute(): boolean {
+    const { env, admitted } = this;
+    if (admitted.onOutcome !== undefined) return false;
+    return admitted.replicas[0] !== env.self && env.layout().regions.length > 1;
+  }
+
+  proceed(now: Instant): void {
+    if (this.hasResponded || this.#phase !== "preparing") return;
+    // After a pause, a response can arrive before the timer. The client may have moved on by then.
+    if (now >= this.admitted.deadlineAt) return this.expire(now);
+    this.admitted.timer.begin(now, "queue");
+    const { plan, keys } = this;
+    const term = this.#term!;
+    if (term.isOver) return this.#startOver(now);
+    // Rule L15: A replica that has been disconnected may be back with an empty disk.
+    if ((this.#readable & ~term.responders) !== 0 && !this.#hasCommitted) {
+      return this.#startOver(now);
+    }
+    let reads!: Reads;
+    const isPrepared = keys.prepare(now, () => (reads = this.#readsOf(now)));
+    if (!isPrepared) return;
+    if (term.isOver) return this.#startOver(now);
+    // Rule L22: This check precedes every run, because another request of the call may have been
+    // proposed while this one waited.
+    if (!this.isFirstOfCall(now)) return;
+    // Rule L19: A range must not leave out a key that only this node's clock has removed.
+    if (this.#findsExpiredInRanges(reads)) return this.proceed(now);
+    const expired = this.expiredKeys(reads.keys, reads.listedAtMs);
+    const writes = expired.length > 0 || plan.writes(this).length > 0;
+    // Rule L18: The commit would follow the pending changes of a range without having seen them.
+    if (this.#mustWait(term, reads, writes)) return;
+    const removal = expired.length > 0 ? this.#removalOf(now, expired) : [];
+    if ("kind" in removal) return this.#finish(now, removal);
+    // Rule L19: The plan runs once the removal is chosen, so no clock can bring the key back.
+    if (removal.length > 0) return this.#propose(now, removal, undefined);
+    const result = plan.run(now, this);
+    if (result === undefined) return;
+    if (result.kind === "commit") this.#propose(now, result.changes, result);
+    else this.#confirm(now, result, reads);
+  }
+
+  /** Returns false, and deals with the request, if another one of its call may have committed. */
+  isFirstOfCall(now: Instant): boolean {
+    const { env, admitted } = this;
+    const { call } = admitted.request;
+    if (call === undefined || this.#hasCommitted) return true;
+    const term = this.#term!;
+    if (term.isProposed(call)) {
+      this.#phase = "waiting";
+      this.#followProposals(undefined, this.#resume);
+      return false;
+    }
+    const fenceMs = this.#fenceMs;
+    const found = checkCallTime(env, admitted, fenceMs) ?? term.lookUp(now, call, this.#resume);
+    if (found === "absent") return true;
+    if (found === undefined) this.#phase = "waiting";
+    else if (found === "unknown") {
+      this.#finish(now, call.isResent ? unknownCall() : staleCall(env, fenceMs));
+    } else if ("kind" in found) this.#finish(now, found);
+    else {
+      const receipt = this.#receiptOf(found.token, term.responders, 0);
+      this.#finish(now, withReceipt(decodeReply(found.outcome), receipt));
+    }
+    return false;
+  }
+
+  acceptsCall(now: Instant, follower: AdmittedRequest): boolean {
+    const term = this.#term!;
+    const call = follower.request.call!;
+    if (checkCallTime(this.env, follower, this.#fenceMs) !== undefined) return false;
+    return !term.isProposed(call) && term.lookUp(now, call, () => {}) === "absent";
+  }
+
+  /** The time that a refusal offers must also pass the fence of a bucket move. */
+  get #fenceMs(): number {
+    return Math.max(this.#term!.fenceMs, this.env.layout().catalogue.logFenceMs);
+  }
+
+  /** A commit that is in the log is resent when its term ends. */
+  override get isOutdated(): boolean {
+    return !this.#mayHaveWritten;
+  }
+
+  override retire(now: Instant): void {
+    assert(this.#phase !== "sent" || !this.#mayHaveWritten, "a sent commit would run again");
+    super.retire(now);
+    this.plan.end?.(now, undefined);
+  }
+
+  onLost(): void {}
+
+  onDeadline(now: Instant): void {
+    const { id, deadlineAt } = this.admitted;
+    if (now >= deadlineAt) return this.expire(now);
+    if (this.#term === undefined) return this.env.restart(now, id);
+    const isReading = this.keys.isReading && !this.#hasCommitted;
+    if (isReading && (this.#term.isOver || this.#hasNewVoters)) return this.#startOver(now);
+    // The responses to a confirmation show which replicas vote.
+    if (isReading) this.#term.confirm(deadlineAt, () => {});
+    const nextAt = isReading ? now + VOTERS_MS : Infinity;
+    this.env.deadlines.set(this.deadline, Math.min(nextAt, deadlineAt));
+  }
+
+  get #hasNewVoters(): boolean {
+    const all = (1 << this.admitted.replicas.length) - 1;
+    return (this.#term!.responders & all & ~this.#readable) !== 0;
+  }
+
+  expire(now: Instant): void {
+    const { writeNeeded: needed } = this.admitted;
+    // Rule L21: A later leader may choose an entry that only this node's log has.
+    if (this.#mayHaveWritten) {
+      const detail = "the write was sent, but no majority of the replicas confirmed it in time";
+      return this.#finish(now, failed("OUTCOME_UNKNOWN", detail, { needed }));
+    }
+    const detail =
+      "fewer than a majority of the replicas voted before the timeout; nothing was written. If " +
+      "they are up, see gramme status for nodes that are recovering or have a full disk";
+    this.#finish(now, failed("QUORUM_NOT_MET", detail, { needed }));
+  }
+
+  protected override abandonPending(now: Instant): void {
+    if (this.#term !== undefined) this.keys.close(now);
+    if (this.#phase === "proposed") this.#releaseReservations();
+  }
+
+  #releaseReservations(): void {
+    this.#freeRoom?.();
+    this.#freeEntries?.();
+    this.#freeRoom = this.#freeEntries = undefined;
+  }
+
+  #begin(now: Instant, term: LogTerm): void {
+    const { env, admitted } = this;
+    if (this.hasResponded) return;
+    if (term.isOver) return this.#startOver(now);
+    const all = (1 << admitted.replicas.length) - 1;
+    // Rule L15: A replica that has not voted in this term may have lost rows with its disk.
+    const mask = (this.#readable = term.responders & all);
+    const needed = term.ownersNeeded;
+    if (bitCount(mask) < needed) {
+      return term.confirm(admitted.deadlineAt, (at) => this.#begin(at, term));
+    }
+    const isUsual = mask === all && needed === admitted.readNeeded;
+    const reading = isUsual ? admitted : withReadQuorum(admitted, mask, needed);
+    const onReady = (at: Instant, failure: Failed | undefined): void => {
+      if (failure === undefined) this.proceed(at);
+      else this.#onReadFailed(at, failure);
+    };
+    // Across regions, every read takes longer, and a second one would not fit into the timeout.
+    if (mask !== all && admitted.regions === undefined) {
+      env.deadlines.set(this.deadline, Math.min(now + VOTERS_MS, admitted.deadlineAt));
+    }
+    this.#term = term;
+    this.keys = new PreparedKeys(env, reading, onReady, term);
+    this.proceed(now);
+  }
+
+  /** The read is repeated in the next term, or if other replicas vote by now. */
+  #onReadFailed(now: Instant, failure: Failed): void {
+    const term = this.#term!;
+    const all = (1 << this.admitted.replicas.length) - 1;
+    if (this.hasResponded) return;
+    if (term.isOver) return this.#startOver(now);
+    if (this.#readable === all) return this.#finish(now, failure);
+    this.#phase = "waiting";
+    this.keys.close(now);
+    term.confirm(this.admitted.deadlineAt, (at) => {
+      if (this.hasResponded) return;
+      if (term.isOver || this.#hasNewVoters) this.#startOver(at);
+      else this.#finish(at, failure);
+    });
+  }
+
+  /** A plain range need not wait, because it comes before the pending changes. */
+  #mustWait(term: LogTerm, { keys, ranges = [] }: Reads, writes: boolean): boolean {
+    if (!writes && (keys.length === 0 || ranges.length === 0)) return false;
+    const prefixes = ranges.map(({ key }) => key);
+    const mustWait = term.awaitRanges(prefixes, this.#resume);
+    if (mustWait) this.#phase = "waiting";
+    return mustWait;
+  }
+
+  #readsOf(now: Instant): Reads {
+    const reads = this.plan.reads(now, this);
+    // A removal in several commits has locked its key, so a read of it would never end.
+    if (this.#hasCommitted) return reads;
+    const written = this.plan.writes(this);
+    // Rule L14: A delta replaces only the values that its plan has seen, so even a put must read.
+    if (written.length + this.#expiredInRanges.length === 0) return reads;
+    const isOneKey = written.length === 1 && reads.keys.length + this.#expiredInRanges.length === 0;
+    const keys = isOneKey
+      ? written
+      : [...new Set([...reads.keys, ...written, ...this.#expiredInRanges])];
+    return { ...reads, keys, needsQuorum: true };
+  }
+
+  /** Returns true if the ranges have expired keys that are not prepared yet. */
+  #findsExpiredInRanges({ keys, ranges = [] }: Reads): boolean {
+    const before = this.#expiredInRanges.length;
+    for (const range of ranges) {
+      const records = this.keys.range(range);
+      const [prepared, wallMs] = [new Set(keys), this.env.wall.ms];
+      for (const [key, record] of "kind" in records ? [] : records) {
+        if (isExpired(record, wallMs) && !prepared.has(key)) this.#expiredInRanges.push(key);
+      }
+    }
+    return this.#expiredInRanges.length > before;
+  }
+
+  expiredKeys(keys: readonly Key[], atMs: number = Infinity): readonly Key[] {
+    const wallMs = Math.min(atMs, this.env.wall.ms);
+    return keys.filter((key) => {
+      const row = this.keys.row(key);
+      return row !== DAMAGED && isExpired(row.record, wallMs);
+    });
+  }
+
+  /** Returns the changes for as many of the keys as fit into one commit. */
+  #removalOf(now: Instant, expired: readonly Key[]): RowChange[] | Failed {
+    const draft = new Draft(this, this.env.wall.ms);
+    const removal: RowChange[] = [];
+    for (const key of expired) {
+      // The prepare has waited for the indexes of these keys.
+      const opened = draft.open(now, key)!;
+      if ("kind" in opened) return opened;
+      const { chunkCount } = opened.view.stored;
+      const rowsMax = entryRowsOf(this.env, key);
+      const isTooLarge = chunkCount > rowsMax;
+      if (removal.length + (isTooLarge ? 0 : chunkCount) > rowsMax) continue;
+      opened.view.clear();
+      const changes = isTooLarge
+        ? this.#backdate(opened)
+        : draft.changes(opened, routeChanges(opened.view));
+      if ("kind" in changes) return changes;
+      for (const change of changes) removal.push(change);
+    }
+    return removal;
+  }
+
+  /**
+   * Makes the expiry of a collection final, if it is too large for one commit. Its marker check, or
+   * the next write, then removes the chunks in several commits.
+   */
+  #backdate(opened: DraftKey): RowChange[] | Failed {
+    const { header } = opened.view.stored;
+    if (keyExpiryOf(header) <= LONG_AGO_MS) return [];
+    const rows = [
+      { row: HEADER_ROW, steps: [{ kind: "expire-at", untilMs: LONG_AGO_MS }] },
+    ] as const;
+    // At the time 0, the header is live and keeps its marker.
+    const draft = new Draft(this, 0);
+    return checkExpiryConfirmed(this.env, header, this.env.wall.ms) ?? draft.changes(opened, rows);
+  }
+
+  /** Only the leader's rows are current, so it tells the acceptors what a change feed must show. */
+  #withResults(
+    rows: readonly LogRow[],
+    changes: readonly RowChange[],
+    bytesMax: number,
+    isExpiry: boolean,
+  ): readonly LogRow[] {
+    const { env, admitted, keys } = this;
+    let bytes = 0;
+    return rows.map((row, at) => {
+      const { key } = row;
+      if (!env.journals.hasFeed(key)) return row;
+      const isChunk = kindOf(key) === "chunk";
+      const before = isChunk ? loadRow(env, admitted.rowId.partition, key) : keys.row(key);
+      if (before === DAMAGED) return row;
+      const result = encodeResult(before.record, changes[at]!.delta, row.delta, isExpiry);
+      return (bytes += result.length) > bytesMax ? row : { ...row, result };
+    });
+  }
+
+  /** `commit` is undefined for the removal of expired keys, after which the plan runs. */
+  #propose(now: Instant, changes: readonly RowChange[], commit: Commit | undefined): void {
+    const { env, admitted } = this;
+    const { request, rowId } = admitted;
+    const term = this.#term!;
+    assert(this.#phase === "preparing" && !this.hasResponded, "a plan has run out of turn");
+    const rows = changes.map(({ key, delta }) => {
+      return { key, delta: encodeRecord(delta), result: EMPTY_BYTES };
+    });
+    const onlyDeletes = commit === undefined || changes.every(({ isMinted }) => !isMinted);
+    const bytes = rows.reduce((sum, { key, delta }) => sum + key.length + delta.length, 0);
+    const problem =
+      checkSize(env, bytes) ??
+      (!onlyDeletes && env.logs.isFull(now, rowId.partition) ? noSpace(env) : undefined);
+    if (problem !== undefined) return this.#refuse(now, problem);
+    const room = commit && env.sizeLimits.ofWrite(request)?.reserve(request, rowId.partition);
+    if (typeof room === "object") return this.#refuse(now, room);
+    this.#freeRoom = room;
+    this.#freeEntries = this.keys.keepEntries();
+    this.#phase = "proposed";
+    admitted.timer.begin(now, "replicas");
+    const outcome = commit?.isPartial
+      ? failed("OUTCOME_UNKNOWN", STORED_IN_PART)
+      : commit && (this.#onQuorum(commit) as Outcome);
+    const bytesLeft = entryBytesMax(env) - bytes;
+    const reply = outcome && encodeReply(request, outcome, bytesLeft);
+    const replies = reply ? [reply] : [];
+    if (admitted.followers?.hasRun) replies.push(...admitted.followers.replies());
+    const tokenBefore = term.token;
+    const proposal: LogProposal = {
+      changes,
+      rows: this.#withResults(rows, changes, bytesLeft - (reply?.outcome.length ?? 0), !commit),
+      replies,
+      onlyDeletes,
+      // Rule L17: The deltas and the reply are wrong without the changes that the plan has seen.
+      isDependent: this.keys.hasPending,
+      deadlineAt: admitted.deadlineAt,
+      onSend: () => {
+        // Rule L21: The request has failed definitely, or has started again elsewhere.
+        if (this.hasResponded) return false;
+        this.#phase = "sent";
+        this.#mayHaveWritten ||= commit !== undefined;
+        return true;
+      },
+      done: (at, fate, token, accepted) => {
+        assert(fate === "dropped" || this.#phase === "sent", "an unsent commit is {}", fate);
+        assert(fate !== "chosen" || token > tokenBefore, "a commit has the old token {}", token);
+        this.#releaseReservations();
+        this.#phase = "preparing";
+        if (this.hasResponded) return;
+        if (commit === undefined) return this.proceed(at);
+        this.#onFate(at, commit, fate, withReceipt(outcome!, this.#receiptOf(token, accepted, 1)));
+      },
+    };
+    term.propose(proposal);
+    if (commit !== undefined) this.plan.onCommitted?.(now);
+  }
+
+  #onFate(now: Instant, commit: Commit, fate: ProposalFate, outcome: Outcome): void {
+    const { id, request, writeNeeded: needed } = this.admitted;
+    // Rule L21: The next leader may choose the commit, which only its stored reply can show.
+    if (fate === "unknown") {
+      if (request.call !== undefined) return this.env.restart(now, id, { isInDoubt: true });
+      const detail = "another node took over the key's log before the write was confirmed";
+      return this.#finish(now, failed("OUTCOME_UNKNOWN", detail, { needed }));
+    }
+    if (fate === "dropped") return this.#startOver(now);
+    this.#hasCommitted = true;
+    if (commit.isPartial !== true) return this.#finish(now, outcome);
+    this.#onQuorum(commit);
+    this.proceed(now);
+  }
+
+  /** The log makes a commit visible to every later request, as if all replicas had stored it. */
+  #onQuorum(commit: Commit): ReturnType<Commit["onQuorum"]> {
+    const acks = { admitted: this.admitted, failed: 0 };
+    return commit.onQuorum(this.#receiptOf(0, -1, 1), acks);
+  }
+
+  /** Fails a write whose commit cannot be proposed, unless a follower may be the cause. */
+  #refuse(now: Instant, failure: Failed): void {
+    if (this.admitted.followers?.hasRun) this.#startOver(now);
+    else if (this.mustStoreReply()) this.#confirm(now, failure, NO_READS);
+    else this.#finish(now, failure);
+  }
+
+  /** Whether a reply without a commit must be stored, to stop an earlier request of the call. */
+  mustStoreReply(): boolean {
+    return this.admitted.request.call?.isResent === true;
+  }
+
+  /** Passes through the log behind all earlier proposals, without changes. */
+  #followProposals(reply: CallReply | undefined, done: LogProposal["done"]): void {
+    const replies = reply ? [reply] : NO_REPLIES;
+    const empty = { changes: [], rows: [], replies, onlyDeletes: true, isDependent: true };
+    const { deadlineAt } = this.admitted;
+    this.#term!.propose({ ...empty, deadlineAt, onSend: () => true, done });
+  }
+
+  /** An outcome without a commit holds only if no other node has led the log in the meantime. */
+  #confirm(now: Instant, outcome: Outcome, { keys, ranges = [] }: Reads): void {
+    const term = this.#term!;
+    assert(this.#phase === "preparing" && !this.hasResponded, "a plan has run out of turn");
+    if (this.#hasCommitted) return this.#finish(now, outcome);
+    const { deadlineAt, timer, request } = this.admitted;
+    // Rule L25: The first request of the call may still arrive, and must then find this reply.
+    const reply = this.mustStoreReply()
+      ? encodeReply(request, outcome, entryBytesMax(this.env))
+      : undefined;
+    const result: Outcome =
+      reply && outcome.kind === "failed" ? { ...outcome, isSettled: true } : outcome;
+    const done: LogProposal["done"] = (at, fate, token, voters) => {
+      if (this.hasResponded) return;
+      // Rule L13: Another node may have led before the plan ran, so its outcome may be stale.
+      if (fate !== "chosen") this.#startOver(at);
+      else this.#finish(at, withReceipt(result, this.#receiptOf(token, voters, 0)));
+    };
+    this.#phase = "waiting";
+    timer.begin(now, "replicas");
+    // Rule L17: The outcome may show a change that is never chosen, so it waits behind that change.
+    // A plain range sees no pending changes, even of the keys that it has read to repair them.
+    if (reply || (this.keys.hasPending && (keys.length > 0 || ranges.length === 0))) {
+      this.#followProposals(reply, done);
+    } else {
+      const { token, responders } = term;
+      term.confirm(deadlineAt, (at) =>
+        done(at, term.isOver ? "dropped" : "chosen", token, responders),
+      );
+    }
+    this.plan.end?.(now, outcome);
+  }
+
+  #receiptOf(sequence: number, voters: number, siblings: number): CoreReceipt {
+    const { epoch, writeNeeded: needed, replicas } = this.admitted;
+    const stored = voters & ((1 << replicas.length) - 1);
+    const coordinator = this.env.self;
+    return { coordinator, epoch, needed, answered: stored, stored, hinted: 0, siblings, sequence };
+  }
+
+  /** Routes the request again, which may lead to another node. */
+  #startOver(now: Instant): void {
+    if (!this.#hasCommitted) return this.env.restart(now, this.admitted.id);
+    this.#finish(now, failed("QUORUM_NOT_MET", "another node took over the key's log"));
+  }
+
+  #finish(now: Instant, outcome: Outcome): void {
+    // Rule L21: The earlier commits of a large removal have taken effect.
+    const isPartial = outcome.kind === "failed" && this.#hasCommitted;
+    const detail = isPartial && `${STORED_IN_PART}: ${outcome.detail}`;
+    const result = detail ? failed("OUTCOME_UNKNOWN", detail) : outcome;
+    assert(
+      !this.#mayHaveWritten || result.kind !== "failed" || result.code === "OUTCOME_UNKNOWN",
+      "a write that has been sent would fail definitely",
+    );
+    this.respond(now, result);
+    this.close(now);
+    this.plan.end?.(now, result);
+  }
+}
+
+function withReadQuorum(admitted: AdmittedRequest, mask: number, needed: number): AdmittedRequest {
+  const readSets = [{ mask, needed, primaries: needed }];
+  const regions = { coordinators: -1, remote: [], ...admitted.regions, readSets };
+  return { ...admitted, regions, readNeeded: needed, readPrimaries: needed };
+}
+
+function isExpired(record: CausalRecord, wallMs: number): boolean {
+  return !record.isTombstone && isDead(record, wallMs);
+}
+
+function checkSize(env: CoordinatorEnv, bytes: number): Failed | undefined {
+  const needed = entryBytesMax(env);
+  if (bytes <= needed) return undefined;
+  const detail =
+    `the write has ${bytes} bytes, but a linearizable bucket allows half of ` +
+    `request.recordBytesMax, which is ${env.config.recordBytesMax}; nothing was written, so ` +
+    "split it";
+  return failed("VALUE_TOO_LARGE", detail, { needed, got: bytes });
+}
+
+function noSpace({ self }: CoordinatorEnv): Failed {
+  const detail =
+    `node ${self} or too many other replicas have a full disk or memory; nothing was written, ` +
+    "so free up space, for example by deleting keys";
+  return failed("OVERLOADED", detail, { retryAfterMs: 200 });
+}

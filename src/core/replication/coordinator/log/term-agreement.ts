@@ -1,0 +1,59 @@
+/**
+ * Finds out whether a leader's rows have every chosen entry, from the roots that votes carry.
+ *
+ * The entries before the inherited ones are in the rows of a majority, and the leader merges all
+ * others itself. Its rows lose nothing during a term. It is therefore enough that each voter of a
+ * quorum has once had a root that the leader has had too.
+ */
+import { isSameRoot, type PartitionRoot } from "../../../protocol/partition-root.ts";
+import type { LogEnv } from "./env.ts";
+import type { Voters } from "./voters.ts";
+
+export class TermAgreement {
+  readonly #env: LogEnv;
+  readonly #partition: number;
+  readonly #voters: Voters;
+  /** A bitmask of the voters whose roots have matched in the layout `#layoutEpoch`. */
+  #matched = 0;
+  #layoutEpoch = -1;
+  /** The own root at the last vote. A late vote arrives after the leader has merged its entry. */
+  #lastRoot: PartitionRoot = undefined;
+  #hasDiffered = false;
+
+  constructor(env: LogEnv, partition: number, voters: Voters) {
+    this.#env = env;
+    this.#partition = partition;
+    this.#voters = voters;
+  }
+
+  isReached(): boolean {
+    // Rule L14: Any fewer voters may have missed the same entries as the leader.
+    return this.#layoutEpoch === this.#env.layout().epoch && this.#voters.isQuorum(this.#matched);
+  }
+
+  /** Whether different rows prevent the agreement. */
+  get needsRepair(): boolean {
+    return this.#hasDiffered && !this.isReached();
+  }
+
+  onVote(voter: number, theirs: PartitionRoot): void {
+    const { layout, rootOf, self } = this.#env;
+    if (this.#layoutEpoch !== layout().epoch) {
+      this.#layoutEpoch = layout().epoch;
+      this.#matched = 0;
+      this.#lastRoot = undefined;
+    }
+    if (this.#matched === ~(-2 << (this.#voters.nodes.length - 1))) return;
+    const own = rootOf(this.#partition);
+    if (own === undefined) return;
+    this.#matched |= this.#voters.bitOf(self);
+    if (isSameRoot(theirs, own) || isSameRoot(theirs, this.#lastRoot)) this.#matched |= voter;
+    else this.#hasDiffered ||= theirs !== undefined;
+    this.#lastRoot = own;
+  }
+
+  /** Writes in other modes can pass the leader by while it is cut off. */
+  onVoterLost(voter: number): void {
+    this.#matched &= ~voter;
+  }
+}

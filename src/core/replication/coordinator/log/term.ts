@@ -1,0 +1,592 @@
+/**
+ * This node's time as the leader of one log, under one ballot and in one epoch.
+ *
+ *     completing ──the inherited tail is chosen──▶ leading ──preempted, or a new epoch──▶ over
+ *
+ * One entry is in flight at a time. The next one holds all commits that have arrived meanwhile, and
+ * tells the acceptors that its predecessor is chosen. The leader merges each entry into its own
+ * rows at once, so these and the rows of a read quorum always have every chosen entry.
+ *
+ * A commit may build on those before it in the queue or in flight. It is dropped if one of them is.
+ *
+ * An idle leader proposes empty entries. The first one gets the last commit into the rows of the
+ * other holders, and the second one out of their logs, where it would block tombstone GC.
+ */
+import { assert } from "../../../base/assert.ts";
+import { Deadline, type DeadlineTarget } from "../../../base/deadlines.ts";
+import type { Instant } from "../../../base/instant.ts";
+import type { Key } from "../../../model/ring/key.ts";
+import type { NodeId } from "../../../model/ring/node-id.ts";
+import { type Ballot, isSameBallot } from "../../../protocol/ballot.ts";
+import { type CallId, isSameCall } from "../../../protocol/call-id.ts";
+import type {
+  LogProposal,
+  LogRow,
+  LogTerm,
+  ProposalFate,
+  ReplyLookup,
+} from "../../../protocol/log-term.ts";
+import type { RowChange } from "../../../protocol/row-change.ts";
+import type { CurrentKeys } from "./current-keys.ts";
+import type { LogEnv } from "./env.ts";
+import {
+  type AcceptorResponse,
+  entryBytes,
+  groupsOf,
+  type LogAccept,
+  type LogEntry,
+  type LogTail,
+  rowBytes,
+} from "./messages.ts";
+import { repliesBytes } from "./reply-store.ts";
+import { encodeReplies } from "./stored-replies.ts";
+import { TermAgreement } from "./term-agreement.ts";
+import type { Voters } from "./voters.ts";
+
+/** An entry takes no further commits beyond this size. */
+const ENTRY_BYTES = 512 * 1024;
+export const RESEND_MS = { min: 100, max: 400 } as const;
+/** A low estimate of the rate at which a healthy acceptor receives and stores an entry. */
+const TRANSFER_BYTES_PER_MS = 16 * 1024;
+/** How long a leader is idle before its first and its second empty entry. */
+const IDLE_MS = { merge: 100, forget: 500 };
+/** Leaves half of the safe integers to a log whose leader has an absurd clock. */
+const POSITION_MAX = 2 ** 52;
+
+/** An entry that has been sent, and its commits. In the bitmasks, bit i stands for voter i. */
+interface Round {
+  readonly sequence: number;
+  readonly entry: LogEntry;
+  readonly previous: LogEntry;
+  readonly proposals: readonly LogProposal[];
+  /** The fencing token of each proposal. */
+  readonly tokens: readonly number[];
+  readonly canUseReserve: boolean;
+  accepted: number;
+  full: number;
+}
+
+type Callback = (now: Instant) => void;
+
+/** The reads that wait for one round of confirmation, and the latest of their deadlines. */
+interface ReadRound {
+  readonly round: number;
+  readonly callbacks: Callback[];
+  until: Instant;
+}
+
+export interface TermOwner {
+  readonly partition: number;
+  readonly currentKeys: CurrentKeys;
+  onLeading(now: Instant): void;
+  onEnded(now: Instant): void;
+  /** Reports that too many holders have no space for an entry. */
+  onQuorumFull(now: Instant): void;
+}
+
+export class Term implements LogTerm, DeadlineTarget {
+  readonly ballot: Ballot;
+  readonly voters: Voters;
+  readonly agreement: TermAgreement;
+  sequence = 0;
+  token = 0;
+  fenceMs = 0;
+  responders = 0;
+  isLeading = false;
+  isOver = false;
+  readonly #env: LogEnv;
+  readonly #owner: TermOwner;
+  readonly #self: number;
+  readonly #deadline: Deadline = new Deadline(this);
+  readonly #idle: Deadline = new Deadline({ onDeadline: (now) => this.#startQueued(now) });
+  #resendMs: number = RESEND_MS.min;
+  /** The time that the last entry, or else the election, has taken. */
+  #roundMs: number;
+  #sentAt: Instant = 0;
+  /** The last round of confirmation that was sent before the entry in flight. */
+  #roundBeforeEntry = 0;
+  #round: Round | undefined = undefined;
+  /** The voters to which the last entry was sent. */
+  #sentTo = 0;
+  #queue: LogProposal[] = [];
+  /** The first one needs a range without pending changes, so later plans wait too. */
+  #waiters: Callback[] = [];
+  readonly #current: Set<Key> = new Set();
+  /** Oldest first. */
+  #reads: ReadRound[] = [];
+  #sentRound = 0;
+  readonly #confirmedRounds: number[];
+  #isDeferred = false;
+  /** The time of the latest resent call that has been proposed. */
+  #resentMs = 0;
+
+  constructor(env: LogEnv, owner: TermOwner, ballot: Ballot, voters: Voters, roundMs: number) {
+    this.#roundMs = roundMs;
+    this.#env = env;
+    this.#owner = owner;
+    this.ballot = ballot;
+    this.voters = voters;
+    this.agreement = new TermAgreement(env, owner.partition, voters);
+    this.#self = voters.bitOf(env.self);
+    assert(this.#self !== 0, "the leader of log {} does not hold it", owner.partition);
+    this.#confirmedRounds = voters.nodes.map((node) => (node === env.self ? Infinity : 0));
+  }
+
+  get ownersNeeded(): number {
+    return this.voters.ownersNeeded;
+  }
+
+  /** Proposes the latest tail of a quorum again, because it may have been chosen. */
+  complete(now: Instant, { sequence, entry, previous }: Omit<LogTail, "ballot">): void {
+    assert(!this.isLeading, "a term completes its inherited entry only once");
+    const commits = { proposals: [], tokens: [], canUseReserve: true };
+    this.#start(now, { sequence, entry, previous, ...commits, accepted: 0, full: 0 });
+  }
+
+  isCurrent(key: Key): boolean {
+    return this.#current.has(key);
+  }
+
+  markCurrent(key: Key): void {
+    if (!this.isOver) this.#owner.currentKeys.add(this.#current, key);
+  }
+
+  awaitRanges(prefixes: readonly Key[], resume: Callback): boolean {
+    const isInRange = (key: Key): boolean => prefixes.some((prefix) => key.startsWith(prefix));
+    // Rule L18: A range shows only the rows. Later plans wait too, or the first could starve.
+    const mustWait =
+      this.#waiters.length > 0 ||
+      (prefixes.length > 0 && [...this.#env.pending.keys()].some(isInRange));
+    if (mustWait) this.#waiters.push(resume);
+    return mustWait;
+  }
+
+  isProposed(call: CallId): boolean {
+    if (!call.isResent && call.timeMs > this.#resentMs) return false;
+    const isOfCall = ({ replies }: LogProposal): boolean =>
+      replies.some((reply) => isSameCall(call, reply.call));
+    // Rule L22: Such a proposal has no stored reply yet, but may still be chosen.
+    return this.#queue.some(isOfCall) || this.#round?.proposals.some(isOfCall) === true;
+  }
+
+  lookUp(now: Instant, call: CallId, resume: Callback): ReplyLookup | undefined {
+    return this.#env.replies.lookUp(now, this.#owner.partition, this.sequence, call, resume);
+  }
+
+  propose(proposal: LogProposal): void {
+    assert(this.isLeading && !this.isOver, "a commit is proposed outside of a term");
+    assert(proposal.changes.length === proposal.rows.length, "a commit lacks one of its deltas");
+    for (const { call } of proposal.replies) {
+      if (call.isResent) this.#resentMs = Math.max(this.#resentMs, call.timeMs);
+    }
+    this.#env.pending.add(proposal.changes);
+    this.#queue.push(proposal);
+    if (this.#round === undefined) this.#defer();
+  }
+
+  confirm(until: Instant, done: Callback): void {
+    assert(this.isLeading, "a read precedes the inherited entry of its term");
+    const last = this.#reads.at(-1);
+    // Rule L13: The votes of a round that is under way may be older than this read. Another node
+    // may have taken the ballot after them, and have acknowledged a write before the read began.
+    if (last !== undefined && last.round > this.#sentRound) {
+      last.callbacks.push(done);
+      last.until = Math.max(last.until, until);
+    } else this.#reads.push({ round: this.#sentRound + 1, callbacks: [done], until });
+    assert(this.#reads.at(-1)!.round === this.#sentRound + 1, "a read must await the next round");
+    this.#defer();
+  }
+
+  onResponse(now: Instant, from: NodeId, response: AcceptorResponse): void {
+    assert(!this.isOver && isSameBallot(response.ballot, this.ballot), "a vote has another term");
+    const bit = this.voters.bitOf(from);
+    if (bit === 0 || response.kind === "log-promised") return;
+    if (response.kind === "log-rejected") {
+      if (response.reason === "gap") this.#sendRound(bit, 0);
+      else if (response.reason === "full") this.#onFull(now, bit);
+      return;
+    }
+    this.responders |= bit;
+    if (this.isLeading) this.agreement.onVote(bit, response.root);
+    if (response.kind === "log-confirmed") {
+      const at = 31 - Math.clz32(bit);
+      this.#confirmedRounds[at] = Math.max(this.#confirmedRounds[at]!, response.round);
+      return this.#finishReads(now);
+    }
+    const round = this.#round;
+    // Rule L8: The acceptance of an earlier entry says nothing about the one in flight.
+    if (round?.sequence !== response.sequence) return;
+    round.accepted |= bit;
+    // Rule L7: Every later election hears of an entry that a quorum has accepted.
+    if (this.voters.isQuorum(round.accepted)) this.#onChosen(now, round);
+  }
+
+  /** The peer may return with an empty disk. */
+  onPeerLost(peer: NodeId): void {
+    this.responders &= ~this.voters.bitOf(peer);
+    this.#sentTo &= ~this.voters.bitOf(peer);
+    this.agreement.onVoterLost(this.voters.bitOf(peer));
+  }
+
+  onVoteLost(now: Instant, peer: NodeId): void {
+    // Rule L15: Keys may have been read from rows that the peer had already lost.
+    if ((this.responders & this.voters.bitOf(peer)) !== 0) this.end(now);
+  }
+
+  onDeadline(now: Instant): void {
+    this.#dropExpired(now);
+    if (this.isOver || (this.#round === undefined && this.#reads.length === 0)) return;
+    if (this.#round !== undefined) this.#sendRound(~this.#round.accepted, 0);
+    if (this.#reads.length > 0) this.#sendConfirm();
+    this.#resendMs = Math.min(2 * this.#resendMs, RESEND_MS.max);
+    this.#setResend(now);
+  }
+
+  /** Every waiting request is resumed, and finds that the term is over. */
+  end(now: Instant): void {
+    if (this.isOver) return;
+    this.isOver = true;
+    this.#env.deadlines.cancel(this.#deadline);
+    this.#env.deadlines.cancel(this.#idle);
+    this.#owner.currentKeys.clear(this.#current);
+    const sent = this.#round;
+    this.#round = undefined;
+    this.#owner.onEnded(now);
+    // Rule L21: The next leader may inherit the entry in flight, but never a queued commit.
+    this.#drop(sent?.proposals ?? [], "unknown");
+    this.#drop(this.#queue.splice(0));
+    this.#env.defer((at) => {
+      for (const { callbacks } of this.#reads.splice(0)) for (const done of callbacks) done(at);
+      this.#resumeWaiters(at);
+    });
+  }
+
+  /** A term can be without a quorum for any length of time, while new requests keep arriving. */
+  #dropExpired(now: Instant): void {
+    this.#reads = this.#reads.filter(({ until }) => until >= now);
+    if (this.#reads.length > 0) this.#defer();
+    const dropped: LogProposal[] = [];
+    this.#queue = this.#queue.filter((proposal) => {
+      const isKept = proposal.deadlineAt > now && !mayDependOn(proposal, dropped);
+      if (!isKept) dropped.push(proposal);
+      return isKept;
+    });
+    this.#drop(dropped);
+    // Only the waiters that have not timed out wait again.
+    this.#resumeWaiters(now);
+  }
+
+  #defer(): void {
+    if (this.#isDeferred) return;
+    this.#isDeferred = true;
+    this.#env.defer((now) => {
+      this.#isDeferred = false;
+      if (this.isOver) return;
+      // Rule L10: The next entry tells the acceptors to merge the one before it into their rows.
+      if (this.#round === undefined && this.#queue.length > 0) this.#startQueued(now);
+      if (this.isOver || (this.#reads.at(-1)?.round ?? 0) <= this.#sentRound) return;
+      // Like commits, reads share the next round. Across regions, that wait would be too long.
+      if (this.#reads.length > 1 && this.#env.layout().regions.length < 2) return;
+      this.#sentRound++;
+      this.#sendConfirm();
+      if (this.#round === undefined && this.#reads.length === 1) this.#setResend(now);
+      this.#finishReads(now);
+    });
+  }
+
+  /**
+   * The plans that build on an expired commit run again before the entry starts. If they had to
+   * wait for the next one, the oldest of them could expire too, and a busy key would never recover.
+   */
+  #startQueued(now: Instant): void {
+    if (this.#queue.every(({ deadlineAt }) => deadlineAt > now)) return this.#startNext(now);
+    this.#dropExpired(now);
+    this.#env.defer((at) => {
+      if (!this.isOver && this.#round === undefined) this.#startNext(at);
+    });
+  }
+
+  #startNext(now: Instant): void {
+    const proposals: LogProposal[] = [];
+    const dropped: LogProposal[] = [];
+    let bytes = 0;
+    this.#queue = this.#queue.filter((proposal) => {
+      const isValid = !mayDependOn(proposal, dropped);
+      if (isValid && (bytes += bytesOf(proposal)) > ENTRY_BYTES && proposals.length > 0) {
+        return true;
+      }
+      (isValid && proposal.onSend() ? proposals : dropped).push(proposal);
+      return false;
+    });
+    this.#drop(dropped);
+    const { tail, isMerged } = this.#env.store.log(this.#owner.partition);
+    assert(
+      this.isLeading && isMerged && tail?.sequence === this.sequence,
+      "entry {} is not chosen and merged before its successor",
+      this.sequence,
+    );
+    const previous = tail.entry;
+    // Rule L20: The clock may be behind that of an earlier leader. It matters only after a reset.
+    const token = Math.max(this.token + 1, positionAt(this.#env.wallMs()));
+    const { entry, tokens } = entryOf(token, this.#env.stamp(now), this.fenceMs, proposals);
+    const canUseReserve = proposals.every(({ onlyDeletes }) => onlyDeletes);
+    const sequence = this.sequence + 1;
+    this.#start(now, {
+      sequence,
+      entry,
+      previous,
+      proposals,
+      tokens,
+      canUseReserve,
+      accepted: 0,
+      full: 0,
+    });
+  }
+
+  #start(now: Instant, round: Round): void {
+    this.#assertCurrent();
+    assert(this.#round === undefined, "entry {} would be the second in flight", round.sequence);
+    this.#env.deadlines.cancel(this.#idle);
+    const rejection = this.#env.askSelf(now, this.#acceptOf(round, round.previous));
+    // Rule L11: No other node gets an entry that is not in the own log. A holder that accepts it
+    // and then loses its disk learns it again from this log.
+    if (rejection !== undefined) {
+      assert(rejection === "full", "a leader's own acceptor has refused with {}", rejection);
+      this.#env.onFull(now);
+      this.#queue.unshift(...round.proposals);
+      return this.end(now);
+    }
+    const { tail } = this.#env.store.log(this.#owner.partition);
+    assert(tail?.sequence === round.sequence, "the leader's log lacks entry {}", round.sequence);
+    this.#round = round;
+    const sentBefore = this.#sentTo;
+    this.#sentTo = 0;
+    this.#sentAt = now;
+    this.#roundBeforeEntry = this.#sentRound;
+    this.#sendRound(-1, sentBefore);
+    this.#resendMs = this.#firstResendMs;
+    this.#setResend(now);
+  }
+
+  /** A term acts only while its own acceptor is bound to its ballot, and its voters are valid. */
+  #assertCurrent(): void {
+    const { store, layout } = this.#env;
+    const { partition } = this.#owner;
+    assert(!this.isOver, "a term of log {} acts after its end", partition);
+    assert(
+      isSameBallot(store.log(partition).promised, this.ballot),
+      "a term of log {} has outlasted its ballot",
+      partition,
+    );
+    assert(
+      layout().epochOf(partition) === this.voters.epoch,
+      "a term of log {} has outlasted its epoch",
+      partition,
+    );
+  }
+
+  #sendRound(targets: number, havePrevious: number): void {
+    const round = this.#round;
+    if (round === undefined) return;
+    const { nodes } = this.voters;
+    for (let at = 0; at < nodes.length; at++) {
+      const bit = (1 << at) & targets & ~this.#self;
+      if (bit === 0 || !this.#env.isUp(nodes[at]!)) continue;
+      this.#sentTo |= bit;
+      const previous = (havePrevious & bit) === 0 ? round.previous : undefined;
+      this.#env.send(nodes[at]!, this.#acceptOf(round, previous));
+    }
+  }
+
+  #acceptOf({ sequence, canUseReserve, entry }: Round, previous: LogEntry | undefined): LogAccept {
+    return {
+      kind: "log-accept",
+      partition: this.#owner.partition,
+      ballot: this.ballot,
+      epoch: this.voters.epoch,
+      sequence,
+      canUseReserve,
+      entry,
+      previous,
+    };
+  }
+
+  #sendConfirm(): void {
+    const { ballot, voters } = this;
+    const request = {
+      kind: "log-confirm",
+      partition: this.#owner.partition,
+      ballot,
+      epoch: voters.epoch,
+      round: this.#sentRound,
+    } as const;
+    for (const node of voters.nodes) {
+      if (node !== this.#env.self && this.#env.isUp(node)) this.#env.send(node, request);
+    }
+  }
+
+  #finishReads(now: Instant): void {
+    for (let first = this.#reads[0]; first !== undefined; first = this.#reads[0]) {
+      // Rule L13: A quorum without a higher promise shows that no other node has led meanwhile.
+      if (this.isOver || first.round > this.#sentRound || !this.isConfirmed(first.round)) return;
+      this.#assertCurrent();
+      this.#reads.shift();
+      if (this.#reads.length > 0) this.#defer();
+      this.#resendMs = this.#firstResendMs;
+      for (const done of first.callbacks) done(now);
+    }
+  }
+
+  /** Whether a quorum had promised no higher ballot when this round, or a later one, arrived. */
+  isConfirmed(round: number): boolean {
+    let mask = 0;
+    for (let at = 0; at < this.#confirmedRounds.length; at++) {
+      if (this.#confirmedRounds[at]! >= round) mask |= 1 << at;
+    }
+    return this.voters.isQuorum(mask);
+  }
+
+  /** The next term inherits the entry, and may use the reserve of the disks for it. */
+  #onFull(now: Instant, bit: number): void {
+    const round = this.#round;
+    if (round === undefined || round.canUseReserve) return;
+    round.full |= bit;
+    const up = this.voters.maskOf((node) => this.#env.isUp(node));
+    if (this.voters.isQuorum(up & ~round.full)) return;
+    this.#owner.onQuorumFull(now);
+    this.end(now);
+  }
+
+  #onChosen(now: Instant, { sequence, entry, proposals, tokens, accepted }: Round): void {
+    const env = this.#env;
+    this.#assertCurrent();
+    assert(this.voters.isQuorum(accepted), "entry {} has too few acceptances", sequence);
+    assert(!this.isLeading || sequence === this.sequence + 1, "entry {} is out of order", sequence);
+    assert(entry.fenceMs >= this.fenceMs, "entry {} would move the call fence back", sequence);
+    assert(entry.token > this.token || !this.isLeading, "entry {} repeats a token", sequence);
+    this.#round = undefined;
+    this.sequence = sequence;
+    this.#roundMs = now - this.#sentAt;
+    // The tokens of a key must not decrease when its bucket moves to this log.
+    const floor = positionAt(this.#env.layout().catalogue.logFenceMs);
+    this.token = Math.max(entry.token + entry.groupSizes.length - 1, floor);
+    this.fenceMs = entry.fenceMs;
+    env.replies.add(now, this.#owner.partition, sequence, entry);
+    const changes = changesOf(proposals);
+    const { skippedChanges } = env.acceptor;
+    env.pending.isMerging = this.isLeading;
+    // Rule L5: Only now may the entry reach the rows, from which repair copies it to all replicas.
+    const isMerged = env.acceptor.onChosen(
+      this.#owner.partition,
+      this.isLeading ? changes : undefined,
+    );
+    env.pending.isMerging = false;
+    for (const node of this.voters.nodes) {
+      if (env.isUp(node)) continue;
+      for (const rows of groupsOf(entry, entry.rows)) env.storeHint(now, rows, node);
+    }
+    if (!isMerged) env.onFull(now);
+    // Rule L16: The plans of this term would not see an entry that its rows have missed. A waiting
+    // plan may also have read a row before that was damaged.
+    if (!isMerged || (this.isLeading && env.acceptor.skippedChanges > skippedChanges)) {
+      this.end(now);
+      env.pending.drop(changes);
+    } else env.pending.remove(changes);
+    for (let at = 0; at < proposals.length; at++) {
+      proposals[at]!.done(now, "chosen", tokens[at]!, accepted);
+    }
+    if (this.isOver) return;
+    if (this.#reads.length === 0) env.deadlines.cancel(this.#deadline);
+    // Each entry postpones the timer, so a confirmation that one has overtaken is repeated here.
+    else if (this.#reads[0]!.round <= this.#roundBeforeEntry) this.#sendConfirm();
+    if (this.#queue.length > 0) this.#defer();
+    else this.#setIdle(now);
+    if (this.isLeading) return this.#resumeWaiters(now);
+    this.isLeading = true;
+    this.responders |= this.#self;
+    this.#owner.onLeading(now);
+  }
+
+  #drop(proposals: readonly LogProposal[], fate: ProposalFate = "dropped"): void {
+    if (proposals.length === 0) return;
+    this.#env.pending.drop(changesOf(proposals));
+    this.#env.defer((now) => {
+      for (const proposal of proposals) proposal.done(now, fate, 0, 0);
+    });
+  }
+
+  #resumeWaiters(now: Instant): void {
+    const waiters = this.#waiters;
+    if (waiters.length === 0) return;
+    this.#waiters = [];
+    for (const resume of waiters) resume(now);
+  }
+
+  get #firstResendMs(): number {
+    return Math.min(RESEND_MS.min + this.#roundMs, RESEND_MS.max);
+  }
+
+  #setResend(now: Instant): void {
+    const bytes = this.#round === undefined ? 0 : entryBytes(this.#round.entry);
+    this.#env.deadlines.set(this.#deadline, now + this.#resendMs + bytes / TRANSFER_BYTES_PER_MS);
+  }
+
+  #setIdle(now: Instant): void {
+    const { deadlines, store } = this.#env;
+    const { entry, previous } = store.log(this.#owner.partition).tail!;
+    if (entry.rows.length > 0) deadlines.set(this.#idle, now + IDLE_MS.merge);
+    else if (previous.rows.length > 0) deadlines.set(this.#idle, now + IDLE_MS.forget);
+  }
+}
+
+/**
+ * Returns the wall-clock time in microseconds. Each commit takes longer than a microsecond, so this
+ * is above the sequences and fencing tokens that a log may have lost.
+ */
+export function positionAt(wallMs: number): number {
+  return Math.min(Math.max(1, Math.floor(wallMs) * 1_000), POSITION_MAX);
+}
+
+function bytesOf({ rows, replies }: LogProposal): number {
+  return rowBytes(rows) + repliesBytes(replies);
+}
+
+function changesOf(proposals: readonly LogProposal[]): readonly RowChange[] {
+  const changes: RowChange[] = [];
+  for (const proposal of proposals) for (const change of proposal.changes) changes.push(change);
+  return changes;
+}
+
+function mayDependOn({ isDependent }: LogProposal, dropped: readonly LogProposal[]): boolean {
+  // Rule L17: Its plan may have seen changes that will never be chosen.
+  return isDependent && dropped.some(({ rows }) => rows.length > 0);
+}
+
+/**
+ * A commit that builds on others starts a new group, and so does one that follows a read. Every
+ * later write of a key thus has a higher fencing token.
+ */
+function entryOf(
+  token: number,
+  stamp: number,
+  lastFenceMs: number,
+  proposals: readonly LogProposal[],
+): Pick<Round, "entry" | "tokens"> {
+  const rows: LogRow[] = [];
+  const groupSizes: number[] = [];
+  let isOpen = false;
+  let fenceMs = lastFenceMs;
+  const tokens = proposals.map((proposal) => {
+    const size = proposal.rows.length;
+    if (size > 0) {
+      groupSizes.push(isOpen && !proposal.isDependent ? groupSizes.pop()! + size : size);
+    }
+    isOpen = size > 0;
+    // Rule L23: A search for a call ends at an entry whose fence is before the call.
+    for (const { call } of proposal.replies) fenceMs = Math.max(fenceMs, call.timeMs);
+    for (const row of proposal.rows) rows.push(row);
+    return token + groupSizes.length - 1;
+  });
+  const replies = encodeReplies(proposals, tokens);
+  return { entry: { token, groupSizes, rows, stamp, fenceMs, replies }, tokens };
+}

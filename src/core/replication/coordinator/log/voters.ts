@@ -1,0 +1,56 @@
+/**
+ * The holders of a partition in one epoch, and their quorums. While the partition moves, a quorum
+ * is a majority of both the old and the new owners. In a bitmask, bit i stands for holder i.
+ */
+import { assert } from "../../../base/assert.ts";
+import type { Layout } from "../../../model/ring/layout.ts";
+import type { NodeId } from "../../../model/ring/node-id.ts";
+
+export class Voters {
+  readonly epoch: number;
+  /** The owners, followed by the other holders. */
+  readonly nodes: readonly NodeId[];
+  /** The number of owners in a quorum. After most were declared lost, it is all survivors. */
+  readonly ownersNeeded: number;
+  readonly #owners: number;
+  readonly #coOwners: number;
+
+  constructor(layout: Layout, partition: number) {
+    const { owners, coOwners, all } = layout.holders(partition);
+    assert(all.length <= 32, "the holders of partition {} do not fit into a bitmask", partition);
+    this.epoch = layout.epochOf(partition);
+    this.nodes = all;
+    // Rule L32: A majority of the survivors could miss the one that has a chosen entry.
+    this.ownersNeeded = layout.hasShrunk(partition) ? owners.length : (owners.length >> 1) + 1;
+    this.#owners = this.maskOf((node) => owners.includes(node));
+    this.#coOwners = this.maskOf((node) => coOwners.includes(node));
+  }
+
+  /** Returns 0 for a node that is not a holder. */
+  bitOf(node: NodeId): number {
+    const at = this.nodes.indexOf(node);
+    return at < 0 ? 0 : 1 << at;
+  }
+
+  maskOf(isIncluded: (node: NodeId) => boolean): number {
+    let mask = 0;
+    for (const [at, node] of this.nodes.entries()) if (isIncluded(node)) mask |= 1 << at;
+    return mask;
+  }
+
+  hasOwnerQuorum(mask: number): boolean {
+    return countOf(mask & this.#owners) >= this.ownersNeeded;
+  }
+
+  isQuorum(mask: number): boolean {
+    if (!this.hasOwnerQuorum(mask)) return false;
+    // Rule L32: In the epoch before or after this one, the co-owners alone form the quorums.
+    return this.#coOwners === 0 || 2 * countOf(mask & this.#coOwners) > countOf(this.#coOwners);
+  }
+}
+
+function countOf(mask: number): number {
+  let count = 0;
+  for (let bits = mask; bits !== 0; bits &= bits - 1) count++;
+  return count;
+}

@@ -1,0 +1,116 @@
+/**
+ * The keys that open writes use, and the state that those writes share for each of them.
+ *
+ * A full disk rejects the rows that a coordinator has read from other replicas, and its own writes.
+ * The next plan must see both, or two writes of one coordinator would not be isolated. They are
+ * therefore also kept here until no write uses the key. A later prepare finds them on the replicas.
+ */
+import { EMPTY_RECORD, type CausalRecord } from "../../../model/causality/record.ts";
+import { bucketOf, headerKeyOf, type Key, type KeyBounds } from "../../../model/ring/key.ts";
+import type { IndexLookup } from "../../../protocol/messages.ts";
+import type { RowChange } from "../../../protocol/row-change.ts";
+
+export class OpenKey {
+  users = 0;
+  /** Increases with every change to the key's rows, or to `known`. */
+  version = 0;
+  /** The part of the key's own row that this node has read or written, but may not have stored. */
+  known: CausalRecord = EMPTY_RECORD;
+  /** Whether a replica has chunks of the key, although `known` may have no marker. */
+  hasChunks = false;
+  /**
+   * The number of commits of several keys in `known` that this node could not store, and that have
+   * no quorum. A write that builds on one could make its change permanent for this key alone.
+   */
+  unstoredCommits = 0;
+}
+
+/** A range of keys that an open write reads. */
+export class OpenRange {
+  /** Like `OpenKey.known`, for each key of the range. */
+  readonly known: Map<Key, CausalRecord> = new Map();
+  readonly #bounds: KeyBounds;
+
+  constructor(bounds: KeyBounds) {
+    this.#bounds = bounds;
+  }
+
+  has(key: Key): boolean {
+    return key >= this.#bounds.from && key < this.#bounds.to;
+  }
+
+  /** Ignores a key outside the range. */
+  merge(key: Key, record: CausalRecord): void {
+    if (!this.has(key)) return;
+    this.known.set(key, this.known.get(key)?.join(record) ?? record);
+  }
+}
+
+/** An entry of a unique index that open writes check. */
+export class OpenEntry {
+  users = 0;
+  /** The keys that a replica has named for the entry, or to which this node has committed it. */
+  readonly holders: Set<Key> = new Set();
+}
+
+/** Identifies a lookup among those of all indexes. */
+export function entryId({ key, paths, entry }: IndexLookup): string {
+  const selected = typeof entry === "string" ? entry : JSON.stringify(entry);
+  return `${bucketOf(key)}/${paths.join()}\x00${selected}`;
+}
+
+export class OpenKeys {
+  readonly #entries: Map<string, OpenEntry> = new Map();
+  readonly #keys: Map<Key, OpenKey> = new Map();
+  readonly #ranges: Set<OpenRange> = new Set();
+
+  acquire(key: Key): OpenKey {
+    let open = this.#keys.get(key);
+    if (open === undefined) this.#keys.set(key, (open = new OpenKey()));
+    open.users++;
+    return open;
+  }
+
+  release(key: Key, open: OpenKey): void {
+    if (--open.users === 0) this.#keys.delete(key);
+  }
+
+  acquireEntry(id: string): OpenEntry {
+    let open = this.#entries.get(id);
+    if (open === undefined) this.#entries.set(id, (open = new OpenEntry()));
+    open.users++;
+    return open;
+  }
+
+  releaseEntry(id: string): void {
+    if (--this.#entries.get(id)!.users === 0) this.#entries.delete(id);
+  }
+
+  acquireRange(range: OpenRange): void {
+    this.#ranges.add(range);
+    for (const [key, { known }] of this.#keys) range.merge(key, known);
+  }
+
+  releaseRange(range: OpenRange): void {
+    this.#ranges.delete(range);
+  }
+
+  has(key: Key): boolean {
+    return this.#keys.size > 0 && this.#keys.has(key);
+  }
+
+  /** Adds the deltas that this node has committed to what it knows of the open keys. */
+  onCommitted(changes: readonly RowChange[]): void {
+    for (const { key, delta } of changes) {
+      const open = this.#keys.get(key);
+      if (open !== undefined) open.known = open.known.join(delta);
+      if (this.#ranges.size > 0) for (const range of this.#ranges) range.merge(key, delta);
+    }
+  }
+
+  /** Reports that a local row is about to change. Every write calls this. */
+  onRow(key: Key): void {
+    const open = this.#keys.size === 0 ? undefined : this.#keys.get(headerKeyOf(key));
+    if (open !== undefined) open.version++;
+  }
+}
