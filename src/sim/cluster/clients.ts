@@ -295,8 +295,8 @@ export class Clients {
 
   /** A client has the clock of the node that it sends to. */
   #identified(request: ClientRequest, host: SimulatedHost | undefined): ClientRequest {
-    const { layout, config } = this.#deps;
-    if (request.call !== undefined || !takesCallId(request, layout(), config)) return request;
+    const { layout } = this.#deps;
+    if (request.call !== undefined || !takesCallId(request, layout().catalogue)) return request;
     return withCallId(request, newCallId(host?.clockMs ?? 0, this.#nextNonce()));
   }
 
