@@ -96,6 +96,7 @@ class Runner<State> {
       seed: plan.seed,
       nodes: app.nodes,
       replicas: Math.min(3, app.nodes),
+      declaresClientBuckets: false,
       config: { antiEntropyIntervalMs: ANTI_ENTROPY_INTERVAL_MS },
       connections: { timeoutMs: CONNECTION_TIMEOUT_MS },
     });

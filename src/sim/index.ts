@@ -3,7 +3,7 @@
  */
 export { Simulation } from "./cluster/simulation.ts";
 export type { NodeException } from "./cluster/simulation.ts";
-export type { SimulationOptions, SimulationSettings } from "./cluster/settings.ts";
+export type { SimulatedBucket, SimulationOptions, SimulationSettings } from "./cluster/settings.ts";
 export type { Client } from "./cluster/client.ts";
 export type { ClientOperation } from "./cluster/client-operation.ts";
 export type { OperationOptions } from "./cluster/clients.ts";

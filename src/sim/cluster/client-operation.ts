@@ -49,8 +49,6 @@ export class ClientOperation {
    * Called once when the operation ends. It may run inside a node, so it must only schedule work.
    */
   onDone: (() => void) | undefined = undefined;
-  /** See `OperationOptions.withHiddenSiblings`. */
-  hasHiddenSiblings = false;
 
   constructor(
     client: ClientState,

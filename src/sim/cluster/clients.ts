@@ -19,7 +19,7 @@ import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Random } from "../../core/base/random.ts";
 import type { SipKey } from "../../core/base/hashes/siphash.ts";
 import { toBinary, utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
-import { type Key, keyOf } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key, keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type Tuple, tupleKeyOf } from "../../core/model/ring/tuple.ts";
 import type { CommandCall } from "../../core/commands/command.ts";
@@ -29,8 +29,8 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
+import type { SimulatedBucket } from "./settings.ts";
 import {
-  type BucketMode,
   type ClientRequest,
   type Level,
   type OperationKind,
@@ -62,8 +62,8 @@ export interface OperationOptions {
   readonly node?: string;
   /** A context that an earlier operation on this key returned. */
   readonly context?: Uint8Array;
-  /** The bucket mode. It is also the bucket name, so a key is never written in two modes. */
-  readonly mode?: BucketMode;
+  /** The bucket of the key. Defaults to `default`. */
+  readonly bucket?: SimulatedBucket;
   /** The read quorum. Defaults to the node's setting. */
   readonly r?: Level;
   /** The write quorum. Defaults to the node's setting. */
@@ -76,8 +76,6 @@ export interface OperationOptions {
   readonly timeoutMs?: number;
   /** The maximum number of retries after retryable failures. Defaults to 0. */
   readonly retries?: number;
-  /** The outcome of a get also has the siblings that `lww` hides. The history does not. */
-  readonly withHiddenSiblings?: boolean;
   /** Disables throttling of overloaded nodes for the whole client. Liveness probes use this. */
   readonly bypassThrottle?: boolean;
 }
@@ -113,11 +111,11 @@ interface PendingRequest {
   isDone: boolean;
 }
 
-/** Returns the key with this name in the bucket for this mode. A JSON array names a tuple key. */
-export function keyIn(mode: BucketMode, text: string): Key {
-  if (!text.startsWith("[")) return keyOf(mode, toBinary(text));
+/** Returns the key with this name in the bucket. A JSON array names a tuple key. */
+export function keyIn(bucket: SimulatedBucket, text: string): Key {
+  if (!text.startsWith("[")) return keyOf(bucket, toBinary(text));
   const isSecond = isCommandKey(text) && text.includes(SECOND_BUCKET);
-  return tupleKeyOf(isSecond ? SECOND_BUCKET : mode, JSON.parse(text) as Tuple);
+  return tupleKeyOf(isSecond ? SECOND_BUCKET : bucket, JSON.parse(text) as Tuple);
 }
 
 /** A client gives up this long after the node's own timeout. */
@@ -128,7 +126,7 @@ export class Clients {
   readonly keys: Key[] = [];
   readonly #usedKeys: Set<Key> = new Set();
   readonly #deps: ClientsDeps;
-  readonly #keys: Map<BucketMode, Map<string, Key>> = new Map();
+  readonly #keys: Map<SimulatedBucket, Map<string, Key>> = new Map();
   readonly #hosts: ReadonlyMap<string, SimulatedHost>;
   /** Draws retry backoff and throttling decisions. */
   readonly #backoffRandom: Random;
@@ -159,21 +157,19 @@ export class Clients {
     const options = withoutLevels(input.options);
     const { context = EMPTY_BYTES, timeoutMs = 0, retries = 0 } = options;
     const host = this.#hostFor(options.node);
-    const key = this.#key(options.mode ?? "overwrite", input.key);
+    const key = this.#key(options.bucket ?? "default", input.key);
     const [text, body] = typeof value === "string" ? [value, undefined] : [undefined, value];
     const bytes = text === undefined ? EMPTY_BYTES : utf8Encode(text);
     const entry = this.#entry(client.name, operation, key, { host, value: text, options });
-    const { mode, r, w, session, ttlMs } = entry;
-    const fields = { operation, key, context, mode, r, w, session, ttlMs, timeoutMs };
-    const hasHiddenSiblings = mode === "lww" && options.withHiddenSiblings === true;
+    const { r, w, session, ttlMs } = entry;
+    const fields = { operation, key, context, r, w, session, ttlMs, timeoutMs };
     const request = clientRequest(
       update === undefined
-        ? { ...fields, value: bytes, body, mode: hasHiddenSiblings ? "siblings" : mode }
+        ? { ...fields, value: bytes, body }
         : { ...fields, operation: "batch", body: update.batch, context: EMPTY_BYTES },
     );
     const first = this.#identified(request, host);
     const started = new ClientOperation(client, entry, first, retries);
-    started.hasHiddenSiblings = hasHiddenSiblings;
     if (request.operation === "range") entry.range = request.body;
     entry.expectedValues = update?.expectedValues;
     this.#deps.recorder.invoke(entry);
@@ -187,13 +183,13 @@ export class Clients {
     writes: readonly BatchInput[],
     options: OperationOptions,
   ): ClientOperation {
-    const { mode = "overwrite", timeoutMs = 0, retries = 0 } = options;
+    const { bucket = "default", timeoutMs = 0, retries = 0 } = options;
     const host = this.#hostFor(options.node);
     const items = writes.map(({ key, value, context = EMPTY_BYTES, ttlMs = 0 }): AtomicItem => {
       const operation = value === undefined ? "delete" : "put";
       return {
         operation,
-        key: this.#key(mode, key),
+        key: this.#key(bucket, key),
         value: utf8Encode(value ?? ""),
         context,
         ttlMs,
@@ -217,7 +213,6 @@ export class Clients {
       operation: "batch",
       key,
       body: { checks: [], items },
-      mode,
       r,
       w,
       session,
@@ -237,9 +232,11 @@ export class Clients {
     retries: number | undefined,
     caller?: Caller,
   ): ClientOperation {
-    const { operation, key, mode, r, w, session, ttlMs } = request;
+    const { operation, key, r, w, session, ttlMs } = request;
+    const named = bucketOf(key);
+    const bucket = (named === SECOND_BUCKET ? "linearizable" : named) as SimulatedBucket;
     const host = this.#hostFor(node);
-    const options = { mode, r, w, session, ttlMs };
+    const options = { bucket, r, w, session, ttlMs };
     const entry = this.#entry(client.name, operation, key, { host, value: undefined, options });
     this.#addKey(key);
     const first = this.#identified(request, host);
@@ -370,11 +367,9 @@ export class Clients {
     this.#attempt(operation, host, request);
   }
 
-  #finish(operation: ClientOperation, whole: CallOutcome): void {
-    const { entry, hasHiddenSiblings } = operation;
-    operation.outcome = whole;
-    const isTrimmed = hasHiddenSiblings && whole.kind === "found";
-    const outcome = isTrimmed ? { ...whole, siblings: whole.siblings.slice(0, 1) } : whole;
+  #finish(operation: ClientOperation, outcome: CallOutcome): void {
+    const { entry } = operation;
+    operation.outcome = outcome;
     this.#complete(entry, outcome);
     if (entry.batch === undefined) this.#deps.recorder.reply(entry, outcome);
     for (const [index, item] of entry.batch?.entries() ?? []) {
@@ -422,7 +417,7 @@ export class Clients {
       region: this.#deps.regionOf((host ?? hosts[0]!).id),
       operation,
       key,
-      mode: options.mode ?? "overwrite",
+      bucket: options.bucket ?? "default",
       r: options.r ?? "default",
       w: options.w ?? "default",
       session: options.session ?? false,
@@ -434,15 +429,15 @@ export class Clients {
   }
 
   /** Returns the key, creating and validating it on first use. */
-  #key(mode: BucketMode, text: string): Key {
-    let keys = this.#keys.get(mode);
+  #key(bucket: SimulatedBucket, text: string): Key {
+    let keys = this.#keys.get(bucket);
     if (keys === undefined) {
       keys = new Map();
-      this.#keys.set(mode, keys);
+      this.#keys.set(bucket, keys);
     }
     let key = keys.get(text);
     if (key === undefined) {
-      key = keyIn(mode, text);
+      key = keyIn(bucket, text);
       keys.set(text, key);
       this.#addKey(key);
     }
@@ -459,14 +454,14 @@ export class Clients {
    * up. A client stays in its region. A linearizable or resent request leaves its last node.
    */
   #preferredCoordinator(
-    { key, region, mode, attempts }: RecordedEntry,
+    { key, region, bucket, attempts }: RecordedEntry,
     { code }: CallFailure,
   ): SimulatedHost | undefined {
     const { hosts, layout, regionOf } = this.#deps;
     const isUsable = ({ id, isUp }: SimulatedHost): boolean => isUp && regionOf(id) === region;
     const last = attempts.at(-1)!;
     if (last.failure === "STALE_CALL") return this.#hosts.get(last.node);
-    const avoided = mode === "linearizable" || code === "OUTCOME_UNKNOWN" ? last.node : undefined;
+    const avoided = bucket === "linearizable" || code === "OUTCOME_UNKNOWN" ? last.node : undefined;
     const owners = layout()
       .ownersOf(key)
       .filter((owner) => isUsable(this.#hosts.get(owner)!));
@@ -486,10 +481,10 @@ export class Clients {
   }
 }
 
-/** Probes and readers send the same options in every mode. */
+/** Probes and readers send the same options in every bucket. */
 function withoutLevels(options: OperationOptions): OperationOptions {
-  const { r: _r, w: _w, context: _context, ...others } = options;
-  return options.mode === "linearizable" ? others : options;
+  const { r: _r, w: _w, session: _session, context: _context, ...others } = options;
+  return options.bucket === "linearizable" ? others : options;
 }
 
 function outcomeOfItem(outcome: CallOutcome, item: RecordedEntry, index: number): CallOutcome {

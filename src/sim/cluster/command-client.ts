@@ -40,7 +40,7 @@ import {
 import { encodeScript, outcomesOf, type ScriptOutcome } from "./script.ts";
 import type { Simulation } from "./simulation.ts";
 import type { ResultOutcome } from "../../core/protocol/outcomes.ts";
-import type { BucketMode } from "../../core/protocol/requests.ts";
+import type { SimulatedBucket } from "./settings.ts";
 import { ABSENT_VERSION, addVersions } from "../../core/model/crdt/key-version.ts";
 
 type RequestOptions = Partial<
@@ -53,7 +53,7 @@ const DATA_ERRORS: ReadonlySet<string> = new Set(["WRONG_TYPE", "NOT_A_NUMBER", 
 export class CommandClient {
   readonly #sim: Simulation;
   readonly #client: Client;
-  readonly #mode: BucketMode;
+  readonly #bucket: SimulatedBucket;
   readonly #retries: number | "default";
   readonly #caller: Caller | undefined;
   /** The name of each key that a command has used. */
@@ -66,7 +66,7 @@ export class CommandClient {
   /** With a `caller`, that chooses the nodes and retries the commands. */
   constructor(
     sim: Simulation,
-    mode: BucketMode = "overwrite",
+    bucket: SimulatedBucket = "default",
     hasDefaultRetries = false,
     caller?: Caller,
   ) {
@@ -74,7 +74,7 @@ export class CommandClient {
     this.#retries = hasDefaultRetries ? "default" : RETRIES;
     this.#sim = sim;
     this.#client = sim.client("commands", { bypassThrottle: true });
-    this.#mode = mode;
+    this.#bucket = bucket;
   }
 
   /** `onDone` may run inside a node, so it must only schedule work. */
@@ -139,7 +139,7 @@ export class CommandClient {
   }
 
   keyOf(name: string): Key {
-    const key = keyIn(this.#mode, name);
+    const key = keyIn(this.#bucket, name);
     this.#names.set(key, name);
     return key;
   }
@@ -178,7 +178,7 @@ export class CommandClient {
 
   #requestOf(command: SimulatedCommand): ClientRequest {
     const key = this.keyOf("commands" in command ? command.commands[0]!.key : command.key);
-    return clientRequest({ ...this.#fieldsOf(command), key, mode: this.#mode });
+    return clientRequest({ ...this.#fieldsOf(command), key });
   }
 
   #fieldsOf(command: SimulatedCommand): Omit<ClientRequestInit, "key"> {

@@ -200,9 +200,9 @@ export function isCommandKey(key: string): boolean {
   return key.includes(COMMAND_KEY_MARK);
 }
 
-/** Names the mode, and the hash tag or first part that all keys of the command share. */
+/** Names the bucket, and the hash tag or first part that all keys of the command share. */
 export function groupOf({ command, call }: CommandEntry): string {
-  return `${call.mode} ${/^(?:\{|\[")([^"}]*)/.exec(keysOf(command)[0]!)?.[1] ?? ""}`;
+  return `${call.bucket} ${/^(?:\{|\[")([^"}]*)/.exec(keysOf(command)[0]!)?.[1] ?? ""}`;
 }
 
 /** Whether `name` is the key, or a tuple of one part with which the key starts. */

@@ -15,7 +15,8 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { FailureCode, CoreReceipt } from "../../core/protocol/outcomes.ts";
 import type { RangeQuery } from "../../core/protocol/range.ts";
-import type { BucketMode, Level, OperationKind } from "../../core/protocol/requests.ts";
+import type { SimulatedBucket } from "./settings.ts";
+import type { Level, OperationKind } from "../../core/protocol/requests.ts";
 
 /** `open` is pending, `ok` succeeded, `fail` had no effect, and `info` has an unknown outcome. */
 export type OperationStatus = "open" | "ok" | "fail" | "info";
@@ -49,8 +50,8 @@ export interface HistoryEntry {
   readonly operation: OperationKind;
   /** The key, including its bucket. */
   readonly key: Key;
-  /** The mode of the bucket. */
-  readonly mode: BucketMode;
+  /** The bucket that the client uses. */
+  readonly bucket: SimulatedBucket;
   /** The requested read quorum. */
   readonly r: Level;
   /** The requested write quorum. */
@@ -97,7 +98,7 @@ interface Invocation {
   readonly region?: string;
   readonly operation: OperationKind;
   readonly key: Key;
-  readonly mode: BucketMode;
+  readonly bucket: SimulatedBucket;
   readonly r: Level;
   readonly w: Level;
   readonly session: boolean;
@@ -117,7 +118,7 @@ export class RecordedEntry implements HistoryEntry {
   readonly region: string;
   readonly operation: OperationKind;
   readonly key: Key;
-  readonly mode: BucketMode;
+  readonly bucket: SimulatedBucket;
   readonly r: Level;
   readonly w: Level;
   readonly session: boolean;
@@ -147,7 +148,7 @@ export class RecordedEntry implements HistoryEntry {
     this.region = invocation.region ?? "";
     this.operation = invocation.operation;
     this.key = invocation.key;
-    this.mode = invocation.mode;
+    this.bucket = invocation.bucket;
     this.r = invocation.r;
     this.w = invocation.w;
     this.session = invocation.session;

@@ -79,7 +79,7 @@ abstract class JournalClient {
 
   protected open(onOpened: (position: FeedPosition) => void): void {
     const results = this.readNow();
-    const isLinearizable = this.sim.settings.buckets[this.#journal]?.mode === "linearizable";
+    const isLinearizable = this.#journal === "linearizable";
     const position = JournalMerge.positionNow(this.#journal, results, isLinearizable);
     // The journals of a new cluster have holes until they are durable and their members have met.
     const hasMet = (node: NodeId): boolean => {
@@ -96,9 +96,8 @@ abstract class JournalClient {
     this.#pause();
   }
 
-  /** A simulated bucket has the name of its mode. */
   protected mergeFrom(position: FeedPosition): void {
-    this.merge = new JournalMerge(position, ["siblings", "merge"].includes(this.#journal));
+    this.merge = new JournalMerge(position, this.#journal === "siblings");
   }
 
   protected canReach(node: NodeId): boolean {
@@ -152,7 +151,7 @@ export class FeedConsumer extends JournalClient {
     super(sim, random, bucket);
     this.record = {
       bucket,
-      isLinearizable: sim.settings.buckets[bucket]?.mode === "linearizable",
+      isLinearizable: bucket === "linearizable",
       hasClockOffsets: sim.settings.wall.offsetMsMax > 0,
       openedAt: Infinity,
       writes: [],

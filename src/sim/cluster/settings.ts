@@ -29,6 +29,21 @@ import type { StorageKind } from "../storage/simulated-storage.ts";
 import { type SimulatedConnectionOptions, DEFAULT_CONNECTIONS } from "./connections.ts";
 import { type NetworkOptions, RELIABLE_NETWORK } from "./network.ts";
 
+/**
+ * The buckets that simulated clients use.
+ *
+ * - `default` is not declared, so it is a Dynamo bucket with the rule `newest` and sloppy quorums.
+ * - `strict` is the same with strict quorums.
+ * - `siblings` is a Dynamo bucket with the rule `siblings` and sloppy quorums.
+ * - `linearizable` is not declared, so it is linearizable.
+ */
+export type SimulatedBucket = "default" | "strict" | "siblings" | "linearizable";
+
+const CLIENT_BUCKETS: Readonly<Record<string, BucketSettings>> = {
+  strict: { kind: "dynamo", quorums: "strict" },
+  siblings: { kind: "dynamo", conflicts: "siblings" },
+};
+
 /** The limits, in both directions, from which each node draws its clock offset and drift. */
 export interface ClockSkewOptions {
   readonly offsetMsMax: number;
@@ -55,6 +70,8 @@ export interface SimulationSettings {
   readonly placement: StrategyName;
   /** The settings of the buckets that are declared from the start, by name. */
   readonly buckets: Readonly<Record<string, BucketSettings>>;
+  /** Whether the buckets `strict` and `siblings` are declared too. `buckets` adds to their settings. */
+  readonly declaresClientBuckets: boolean;
   /** The replication settings of every node. */
   readonly config: NodeConfig;
   /** The settings of tombstone GC. */
@@ -144,6 +161,7 @@ export function resolveSettings(options: SimulationOptions): SimulationSettings 
     partitions: options.partitions ?? PARTITION_COUNT_MIN,
     placement: options.placement ?? "balanced",
     buckets: options.buckets ?? {},
+    declaresClientBuckets: options.declaresClientBuckets ?? true,
     config,
     tombstoneGc: { ...DEFAULT_TOMBSTONE_GC_CONFIG, ...options.tombstoneGc },
     collections: options.collections ?? {},
@@ -186,10 +204,11 @@ export function clusterLayout(
   });
   assert(!("problem" in layout), "problem" in layout ? layout.problem : "");
   const buckets = { ...settings.buckets };
-  for (const name of ["overwrite", "lww"])
-    buckets[name] = { kind: "dynamo", quorums: "strict", ...buckets[name] };
-  for (const name of ["siblings", "merge"])
-    buckets[name] = { kind: "dynamo", conflicts: "siblings", ...buckets[name] };
+  if (settings.declaresClientBuckets && previous === undefined) {
+    for (const [name, declared] of Object.entries(CLIENT_BUCKETS)) {
+      buckets[name] = { ...declared, ...buckets[name] };
+    }
+  }
   const { catalogue } = Object.entries(buckets).reduce((before, [bucket, change]) => {
     const sharded = change.sharded ?? before.catalogue.isSharded(bucket);
     const placed = withBucketPlaced(before, bucket, { sharded, group: change.group ?? undefined });

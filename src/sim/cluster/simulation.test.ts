@@ -130,7 +130,7 @@ test("simulation: a slow node processes its inputs one at a time", () => {
     const sim = cluster();
     sim.node("n1").slow(factor);
     const gets = Array.from({ length: 10 }, () =>
-      sim.client("c1").get("k", { node: "n1", r: 1, mode: "overwrite" }),
+      sim.client("c1").get("k", { node: "n1", r: 1, bucket: "default" }),
     );
     sim.runFor(1_000);
     assert.ok(gets.every(({ entry }) => entry.status === "ok"));
@@ -179,7 +179,7 @@ test("simulation: the restart kind determines which rows survive", () => {
 test("simulation: a replica with a full disk serves reads but stores no writes until freed", () => {
   const sim = cluster();
   const [n1] = sim.nodes as [NodeId];
-  const key = keyIn("overwrite", "k");
+  const key = keyIn("default", "k");
   const client = sim.client("c1", { node: "n1" });
   client.put("k", "before");
   sim.runFor(100);
@@ -222,7 +222,7 @@ test("simulation: a graceful stop is unclean if the disk rejected a row", () => 
 
 test("simulation: a write is visible before it is durable", () => {
   const sim = cluster({ disk: { syncMs: 1_000 } });
-  const key = keyIn("overwrite", "k");
+  const key = keyIn("default", "k");
   sim.client("c1").put("k", "v", { node: "n1", w: "one" });
   sim.runFor(1);
   assert.notEqual(sim.row(sim.nodes[0]!, key), undefined);
@@ -241,7 +241,7 @@ test("simulation: a node that throws goes down and is reported with its input", 
   sim.client("c1").put("k", "v", { node: "n2", w: 1 });
   assert.deepEqual(
     sim.exceptions.map(({ node, input, error }) => [node, input, error.message]),
-    [["n2", "request put overwrite/k", "broken"]],
+    [["n2", "request put default/k", "broken"]],
   );
   assert.equal(sim.node("n2").isUp, false);
 

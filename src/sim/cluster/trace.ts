@@ -103,7 +103,6 @@ export function messageDigest(message: Message): number {
       return mix(mix(17, textDigest(message.payload.kind)), message.payload.id);
     case "tombstone-gc":
       return mix(18, gcDigest(message.payload));
-      return mix(mix(58, textDigest(message.payload.kind)), message.payload.roles.length);
     case "stream":
     case "key-watch":
     case "size-limit":

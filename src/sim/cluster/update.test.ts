@@ -43,7 +43,7 @@ function values(sim: Simulation, options: OperationOptions): readonly string[] |
 
 test("update: replaces all values that its read returned", () => {
   const sim = cluster();
-  const options = { mode: "siblings", node: "n1", w: "all" } as const;
+  const options = { bucket: "siblings", node: "n1", w: "all" } as const;
   for (const value of ["one", "two"]) sim.client("c2").put(KEY, value, options);
   sim.runFor(100);
   assert.equal(update(sim, options, () => "three")?.entry.status, "ok");
@@ -62,7 +62,7 @@ test("update: an undefined value deletes an existing key and skips a missing one
 test("update: starts over after concurrent writes, up to the retry limit", () => {
   for (const retries of [0, 1]) {
     const sim = cluster();
-    const options = { mode: "siblings", node: "n1", w: "all", retries } as const;
+    const options = { bucket: "siblings", node: "n1", w: "all", retries } as const;
     const last = update(sim, options, (round) => {
       if (round === 1) for (const value of ["a", "b"]) sim.client("c2").put(KEY, value, options);
       return `round ${round}`;

@@ -53,7 +53,7 @@ export class Update {
   start(): void {
     const { client, key } = this.#deps;
     this.#readAt = this.#deps.clock.now;
-    const read = client.get(key, { ...this.#options(), withHiddenSiblings: true });
+    const read = client.get(key, this.#options());
     this.#whenDone(read, () => {
       if (read.entry.status === "ok") this.#write(read);
       else this.#deps.onDone(read);

@@ -139,7 +139,7 @@ export class RingWorld implements World {
 
   #request(action: RequestAction): void {
     const { client: name, node, key } = action;
-    const client = this.#sim.client(name, { node, mode: "siblings", ...this.#quorum });
+    const client = this.#sim.client(name, { node, bucket: "siblings", ...this.#quorum });
     const contextKey = `${name}\n${key}`;
     const context = this.#contexts.get(contextKey);
     const options = context === undefined ? {} : { context };

@@ -248,9 +248,9 @@ test("rule L17: a batch waits for the pending changes that its outcome rests on"
 test("rule L17: a read does not show a proposal of another mode", () => {
   const { first, newCall, send, ask, hold, check } = callCluster();
   assert.equal(ask(first, "incr"), 1);
-  assert.equal(ask(first, "incr", { mode: "overwrite", call: newCall() }), 2);
+  assert.equal(ask(first, "incr", { bucket: "strict", call: newCall() }), 2);
   hold({ kind: "write" });
-  send(first, "incr", { mode: "overwrite", call: newCall() });
+  send(first, "incr", { bucket: "strict", call: newCall() });
   assert.equal(ask(first, "get"), "OVERLOADED");
   check();
 });

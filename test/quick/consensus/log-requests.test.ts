@@ -121,7 +121,7 @@ test("log requests: the next script of a key starts before the last one has its 
 
 test("log requests: a write that has timed out keeps its unique value while it is in the log", () => {
   const indexes = { name: { paths: ["name"], unique: true } };
-  const linearizable = { mode: "linearizable", sharded: false, indexes } as const;
+  const linearizable = { kind: "linearizable", sharded: false, indexes } as const;
   const { client, first, send, resultOf, ask, hold } = callCluster({ buckets: { linearizable } });
   const put = (key: string, name: string): RequestFields => {
     const value = utf8Encode(JSON.stringify({ name }));
@@ -137,7 +137,7 @@ test("log requests: a write that has timed out keeps its unique value while it i
 
 test("log requests: a write reserves room in its bucket for as long as it may be chosen", () => {
   const linearizable = {
-    mode: "linearizable",
+    bucket: "linearizable",
     sharded: false,
     maxKeys: 4,
     policy: "reject",
@@ -184,7 +184,7 @@ for (const [type, lines] of [
   ["large collection", ["hset a 1 b 1 c 1 d 1 e 1", "hset a 2", "hset b 2"]],
 ] as const) {
   test(`log requests: an entry tells a change feed the whole rows of a ${type}`, () => {
-    const linearizable = { mode: "linearizable", journal: { retentionMs: 600_000 } } as const;
+    const linearizable = { kind: "linearizable", journal: { retentionMs: 600_000 } } as const;
     const { sim, first, send, ask, hold, logOf } = callCluster({
       buckets: { linearizable },
       collections: { rowLimits: { parts: 2, bytes: 1_024 } },
@@ -205,7 +205,7 @@ for (const [type, lines] of [
 }
 
 test("log requests: a change feed gets the removed parts that a leader with a full disk has missed", () => {
-  const linearizable = { mode: "linearizable", journal: { retentionMs: 600_000 } } as const;
+  const linearizable = { kind: "linearizable", journal: { retentionMs: 600_000 } } as const;
   const { sim, client, first, second, newCall, ask, hold, isolate, logOf } = callCluster({
     buckets: { linearizable },
     config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },
@@ -225,7 +225,7 @@ test("log requests: a change feed gets the removed parts that a leader with a fu
 });
 
 test("log requests: an entry marks an expiry for a change feed, and omits a row that is too large", () => {
-  const linearizable = { mode: "linearizable", journal: { retentionMs: 600_000 } } as const;
+  const linearizable = { kind: "linearizable", journal: { retentionMs: 600_000 } } as const;
   const { sim, first, ask, logOf } = callCluster({
     buckets: { linearizable },
     config: { recordBytesMax: 4_096 },

@@ -235,7 +235,7 @@ class ScriptedRun implements RunView {
       node: A,
       attempts: [{ node: A, at: this.now, failure: undefined }],
       key: KEY,
-      mode: "overwrite",
+      bucket: "strict",
       r: "quorum",
       w: "quorum",
       session: false,
@@ -427,7 +427,7 @@ test("lost-writes: tracks a delete that reached no peer through its coordinator'
 test("lost-writes: tracks a delete whose coordinator also stores a hint for the recipient", () => {
   const run = new ScriptedRun(lostWrites);
   run.put("one", A, [B, C], EMPTY_CONTEXT, 1);
-  const priorValues = run.begin({ operation: "put", value: "two", node: B, mode: "siblings" });
+  const priorValues = run.begin({ operation: "put", value: "two", node: B, bucket: "siblings" });
   const two = run.coordinate(B, [A, C], EMPTY_CONTEXT, dotOf(B, 1, "two"));
   run.end(priorValues, { context: two.context });
   const entry = run.begin({ operation: "delete", node: A });
@@ -766,8 +766,8 @@ function putTwice(run: ScriptedRun, fields: Partial<HistoryEntry>): void {
 test("replayed-values: reports a replayed put of any kind", () => {
   for (const fields of [
     { inputContext: EMPTY_CONTEXT },
-    { mode: "siblings" },
-    { mode: "overwrite" },
+    { bucket: "siblings" },
+    { bucket: "strict" },
   ] as const) {
     const run = new ScriptedRun(replayedValues);
     putTwice(run, fields);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { BucketMode } from "#src/core/protocol/requests.ts";
+import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import type { CheckerFactory } from "#src/sim/cluster/checker.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import {
@@ -21,7 +21,7 @@ type Event = readonly [command: SimulatedCommand, result: Reply | "fail" | "info
 const LEVELS = { r: "default", w: "default" };
 
 /** Checks commands that start one second apart and take 10 ms each. */
-function checkWith(factory: CheckerFactory, mode: BucketMode = "overwrite") {
+function checkWith(factory: CheckerFactory, bucket: SimulatedBucket = "strict") {
   return (...events: readonly Event[]) => {
     const sim = new Simulation({ seed: 1, nodes: 3 });
     for (const [at, [command, result, overlaps]] of events.entries()) {
@@ -39,8 +39,8 @@ function checkWith(factory: CheckerFactory, mode: BucketMode = "overwrite") {
         isFinal: false,
         call: {
           ...LEVELS,
-          mode,
-          key: keyIn(mode, "k"),
+          bucket,
+          key: keyIn(bucket, "k"),
           invokedAt: fromMs,
           completedAt: toMs,
         } as HistoryEntry,

@@ -6,7 +6,7 @@ import { HealthySubset } from "../../support/simulator/runner/healthy-subset.ts"
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import type { WorkloadKey } from "../../support/simulator/runner/key-groups.ts";
 
-const TARGET: WorkloadKey = { key: "k", mode: "overwrite", id: keyIn("overwrite", "k") };
+const TARGET: WorkloadKey = { key: "k", bucket: "strict", id: keyIn("strict", "k") };
 
 function cluster(replicas: number, sloppyQuorums = true): Simulation {
   const sim = new Simulation({ seed: 1, nodes: 5, replicas, config: { sloppyQuorums } });
@@ -47,7 +47,7 @@ test("healthy subset: never probes a siblings bucket with a blind write", () => 
   const sim = cluster(2);
   for (let seed = 1; seed <= 50; seed++) {
     const subset = new HealthySubset(sim, new Random(seed), 2);
-    const goal = subset.goalFor({ ...TARGET, mode: "siblings" }, true);
+    const goal = subset.goalFor({ ...TARGET, bucket: "siblings" }, true);
     assert.notEqual(goal, "write");
   }
 });

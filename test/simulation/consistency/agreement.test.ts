@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Encode } from "#src/core/base/utf8.ts";
-import { type BucketMode, clientRequest } from "#src/core/protocol/requests.ts";
+import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
 import { keyHash, leafOf } from "#src/core/storage/merkle-tree.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { SimulatedCommand, Reply } from "#src/sim/cluster/commands.ts";
@@ -17,12 +18,12 @@ const tuple = (index: number): string => `["a",${index}]`;
 const put = (key: string, value: string) => ({ kind: "put", key, value }) as const;
 
 /** Three nodes without hints, in the order in which they coordinate the keys of slot `a`. */
-function started(mode: BucketMode) {
+function started(bucket: SimulatedBucket) {
   const config = { hintedHandoff: false };
   const network = { ...RELIABLE_NETWORK, inOrder: true };
   const sim = new Simulation({ seed: 7, nodes: 3, network, config });
   sim.runFor(1_000);
-  const client = new CommandClient(sim, mode);
+  const client = new CommandClient(sim, bucket);
   const [first, second] = sim.replicas(client.keyOf(tuple(0)));
   const sent: string[] = [];
   sim.observe({ onSend: (_from, _to, { kind }) => void sent.push(kind) });
@@ -111,9 +112,9 @@ test("agreement: a leader repairs a row that is damaged afterwards", () => {
   assert.deepEqual(values(), ["v0", "v1"]);
 });
 
-for (const mode of ["linearizable", "overwrite"] as const) {
-  test(`agreement (${mode}): a coordinator that has missed writes returns them`, () => {
-    const { sim, run, values, missWrites } = started(mode);
+for (const bucket of ["linearizable", "strict"] as const) {
+  test(`agreement (${bucket}): a coordinator that has missed writes returns them`, () => {
+    const { sim, run, values, missWrites } = started(bucket);
     run(put(tuple(0), "old"));
     assert.deepEqual(values(), ["old"]);
     missWrites([put(tuple(0), "new"), put(tuple(1), "added"), put("{a}x", "added")]);
@@ -124,9 +125,9 @@ for (const mode of ["linearizable", "overwrite"] as const) {
   });
 }
 
-for (const mode of ["linearizable", "overwrite"] as const) {
-  test(`agreement (${mode}): none covers the available writes that a cut-off node has missed`, () => {
-    const { sim, client, first, second, run } = started(mode);
+for (const bucket of ["linearizable", "strict"] as const) {
+  test(`agreement (${bucket}): none covers the available writes that a cut-off node has missed`, () => {
+    const { sim, client, first, second, run } = started(bucket);
     for (const name of ["a", "b"]) run(scriptOf(name, "y", "z"));
     dropMessages(sim, ({ kind }) => kind === "anti-entropy");
     sim.network.partition([first]);
@@ -144,7 +145,7 @@ for (const mode of ["linearizable", "overwrite"] as const) {
 }
 
 test("agreement: ranges and scripts of a busy available partition read no other replica", () => {
-  const { sim, run, values, writeForever, takeReads } = started("overwrite");
+  const { sim, run, values, writeForever, takeReads } = started("strict");
   run(put(tuple(0), "v"));
   for (const index of [1, 2, 3]) writeForever(tuple(index));
   sim.runFor(100);
@@ -157,7 +158,7 @@ test("agreement: ranges and scripts of a busy available partition read no other 
 });
 
 test("agreement: different roots are rarely compared again", () => {
-  const { sent, values, missWrites } = started("overwrite");
+  const { sent, values, missWrites } = started("strict");
   missWrites([put("{a}missed", "1")]);
   for (let count = 0; count < 100; count++) values();
   const { length } = sent.filter((kind) => kind === "root-read");
@@ -165,7 +166,7 @@ test("agreement: different roots are rarely compared again", () => {
 });
 
 test("agreement: requests succeed if no root arrives", () => {
-  const { sim, run, values } = started("overwrite");
+  const { sim, run, values } = started("strict");
   run(put(tuple(0), "v"));
   dropMessages(sim, ({ kind }) => kind === "root-read");
   assert.deepEqual(values(), ["v"]);

@@ -147,7 +147,7 @@ test("commit log: a script does not miss a value that returns when the clock is 
 test("commit log: an overloaded leader keeps its ballot", () => {
   const { sim, first, second, third, put } = logCluster({ config: { inFlightMax: 8 } });
   assert.equal(put(first, "0"), "ok");
-  const client = sim.client("burst", { mode: "linearizable", retries: 0, bypassThrottle: true });
+  const client = sim.client("burst", { bucket: "linearizable", retries: 0, bypassThrottle: true });
   const puts = [first, second, third].flatMap((node) => {
     return Array.from({ length: 7 }, (_, at) => client.put(`{0}${node}${at}`, "v", { node }));
   });
@@ -180,7 +180,7 @@ test("commit log: a request starts over if its read fails after the term has end
   sim.node(third).restart();
   sim.runFor(3_000);
   sim.network.hold(second, first);
-  const options = { mode: "linearizable", node: first, retries: 0 } as const;
+  const options = { bucket: "linearizable", node: first, retries: 0 } as const;
   const read = sim.client("reader", options).get("{0}unread");
   sim.runFor(10);
   // The full disk ends the term.

@@ -32,31 +32,31 @@ const STEP = { kind: "add", name: "", amount: 1, arithmetic: "integer" } as cons
 const INCREMENT: SimulatedCommand = { kind: "mutate", key: "k", type: "text", steps: [STEP] };
 const GET: SimulatedCommand = { kind: "get", key: "k" };
 
-const MODES = ["linearizable", "overwrite"] as const;
-type Mode = (typeof MODES)[number];
+const BUCKETS = ["linearizable", "strict"] as const;
+type Bucket = (typeof BUCKETS)[number];
 
-function testModes(title: string, body: (mode: Mode) => void): void {
-  for (const mode of MODES) test(`exactly once, ${mode}: ${title}`, () => body(mode));
+function testBuckets(title: string, body: (bucket: Bucket) => void): void {
+  for (const bucket of BUCKETS) test(`exactly once, ${bucket}: ${title}`, () => body(bucket));
 }
 
-function started(mode: Mode, options: Partial<SimulationOptions> = {}) {
+function started(bucket: Bucket, options: Partial<SimulationOptions> = {}) {
   const network = { ...RELIABLE_NETWORK, delayMs: 2, delayMsMean: 1, inOrder: true };
   const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, network, wire: true, ...options });
   sim.runFor(3_000);
-  const client = new CommandClient(sim, mode);
+  const client = new CommandClient(sim, bucket);
   const key = client.keyOf("k");
   const replicas = [...sim.replicas(key)];
   const ballots = new Set<string>();
   client.run(GET, replicas[0]!);
   sim.observe({
     onSend: (_from, _to, envelope) => {
-      if (mode === "overwrite" && envelope.kind === "handover") ballots.add(`${sim.now}`);
+      if (bucket === "strict" && envelope.kind === "handover") ballots.add(`${sim.now}`);
       for (const message of envelope.kind === "commit-log" ? envelope.messages : []) {
         if (message.kind === "log-promised") ballots.add(JSON.stringify(message.ballot));
       }
     },
   });
-  return { sim, mode, client, key, replicas, ballots };
+  return { sim, bucket, client, key, replicas, ballots };
 }
 
 type Cluster = ReturnType<typeof started>;
@@ -124,15 +124,15 @@ const FAULTS: Record<string, (sim: Simulation, node: string) => () => void> = {
 };
 
 /** The seed selects the moment, the length and the victim of the fault. */
-function longestCallOf(mode: Mode, fault: string, nodes: number, seed: number): number {
-  const cluster = started(mode, { seed, nodes });
+function longestCallOf(bucket: Bucket, fault: string, nodes: number, seed: number): number {
+  const cluster = started(bucket, { seed, nodes });
   const { sim, replicas } = cluster;
   const victim = replicas[seed % 5 === 4 ? 1 : 0]!;
   const others = sim.nodes.filter((node) => node !== victim);
   return countDuring(cluster, others, () => {
     sim.runFor(100 + seed);
     // The clients of the victim make it compete for the log.
-    const reader = sim.client("reader", { mode, node: victim });
+    const reader = sim.client("reader", { bucket, node: victim });
     for (let ms = 0; ms < 1_500; ms += 20) sim.after(ms, () => void reader.get("k"));
     const end = FAULTS[fault]!(sim, victim);
     sim.runFor([30, 150, 500, 1_500][seed % 4]!);
@@ -179,28 +179,28 @@ function withBug<T>(undo: Undo, run: () => T): T {
 const FAULT_SEEDS = IS_FULL_SWEEP ? [0, 1, 2, 3, 4, 5, 6, 7, 8, 9] : [2, 5];
 
 for (const fault of Object.keys(FAULTS)) {
-  testModes(`no call fails, waits long or acts twice if a node ${fault}`, (mode) => {
+  testBuckets(`no call fails, waits long or acts twice if a node ${fault}`, (bucket) => {
     for (const seed of FAULT_SEEDS) {
-      const longestMs = longestCallOf(mode, fault, seed < 5 ? 3 : 5, seed);
+      const longestMs = longestCallOf(bucket, fault, seed < 5 ? 3 : 5, seed);
       // Unlike TCP, the simulated network does not repeat what a short partition has dropped.
-      const isShort = seed % 4 < (mode === "linearizable" ? 1 : 3);
+      const isShort = seed % 4 < (bucket === "linearizable" ? 1 : 3);
       const isDropped = isShort && /cut off|cannot/.test(fault);
       assert.ok(longestMs < (isDropped ? 1_200 : 400), `seed ${seed}: ${longestMs} ms`);
     }
   });
 }
 
-testModes("a blind resend counts twice", (mode) => {
-  const undo = BUGS[mode].blindResend();
+testBuckets("a blind resend counts twice", (bucket) => {
+  const undo = BUGS[bucket].blindResend();
   withBug(undo, () =>
     assert.throws(() => {
-      for (let seed = 0; seed < 10; seed++) longestCallOf(mode, "is killed", 3, seed);
+      for (let seed = 0; seed < 10; seed++) longestCallOf(bucket, "is killed", 3, seed);
     }, /a reply is wrong/),
   );
 });
 
-function electionsWithCutLink(mode: Mode, other: number): number {
-  const cluster = started(mode, { nodes: 5 });
+function electionsWithCutLink(bucket: Bucket, other: number): number {
+  const cluster = started(bucket, { nodes: 5 });
   const { sim, replicas, ballots } = cluster;
   let elections = 0;
   countDuring(cluster, sim.nodes, () => {
@@ -213,21 +213,21 @@ function electionsWithCutLink(mode: Mode, other: number): number {
   return elections;
 }
 
-testModes("replicas that cannot reach each other do not take turns as the leader", (mode) => {
-  for (const other of [1, 2]) assert.equal(electionsWithCutLink(mode, other), 0);
+testBuckets("replicas that cannot reach each other do not take turns as the leader", (bucket) => {
+  for (const other of [1, 2]) assert.equal(electionsWithCutLink(bucket, other), 0);
   const undo = patchMethod(Coordinator.prototype, "needsSecondView", () => () => false);
-  assert.ok(withBug(undo, () => electionsWithCutLink(mode, 1)) > 10);
+  assert.ok(withBug(undo, () => electionsWithCutLink(bucket, 1)) > 10);
 });
 
-testModes("healthy regions that are 200 ms apart keep their leader", (mode) => {
-  const cluster = started(mode, { replicas: 1, regions: ["a", "b", "c"], regionDelayMs: 100 });
+testBuckets("healthy regions that are 200 ms apart keep their leader", (bucket) => {
+  const cluster = started(bucket, { replicas: 1, regions: ["a", "b", "c"], regionDelayMs: 100 });
   countDuring(cluster, cluster.sim.nodes, () => cluster.sim.runFor(20_000));
   assert.equal(cluster.ballots.size, 0);
 });
 
 /** Sends a delete with this ID, and returns whether the key existed, or the error. */
-function deleteAs({ sim, key, mode }: Cluster, call: CallId): boolean | string {
-  const request = clientRequest({ operation: "delete", key, mode, call });
+function deleteAs({ sim, key, bucket }: Cluster, call: CallId): boolean | string {
+  const request = clientRequest({ operation: "delete", key, call });
   const operation = sim.client("deletes").send(request, sim.replicas(key)[0]!);
   assert.ok(sim.runUntil(() => operation.isDone, { within: 5_000 }));
   const outcome = operation.outcome!;
@@ -242,22 +242,22 @@ function hasKey({ sim, client }: Cluster): boolean {
   return client.run(GET, sim.members[0]!)!.reply!.values!.length > 0;
 }
 
-testModes("a resent batch that only checks a whole bucket gets its reply", (mode) => {
-  const cluster = started(mode, { buckets: { [mode]: { sharded: false } } });
+testBuckets("a resent batch that only checks a whole bucket gets its reply", (bucket) => {
+  const cluster = started(bucket, { buckets: { [bucket]: { sharded: false } } });
   const { sim, replicas } = cluster;
-  const key = `${mode},/` as Key;
+  const key = `${bucket},/` as Key;
   const checks = [{ key, bounds: { from: "", to: RANGE_END }, version: ABSENT_VERSION }];
   const body = { checks, items: [] };
   const call = { ...newCall(cluster), isResent: true };
-  const request = clientRequest({ operation: "batch", key, body, mode, call });
+  const request = clientRequest({ operation: "batch", key, body, call });
   const operation = sim.client("checks").send(request, replicas[1]!);
   assert.ok(sim.runUntil(() => operation.isDone, { within: 5_000 }));
   assert.equal(operation.outcome!.kind, "result");
 });
 
-testModes("a resent call that changes nothing still stops its first request", (mode) => {
+testBuckets("a resent call that changes nothing still stops its first request", (bucket) => {
   const survives = (): boolean => {
-    const cluster = started(mode);
+    const cluster = started(bucket);
     const call = newCall(cluster);
     assert.equal(deleteAs(cluster, { ...call, isResent: true }), false);
     cluster.client.run(INCREMENT, "n1");
@@ -265,7 +265,7 @@ testModes("a resent call that changes nothing still stops its first request", (m
     return hasKey(cluster);
   };
   assert.ok(survives());
-  const undo = BUGS[mode].missingFence();
+  const undo = BUGS[bucket].missingFence();
   assert.ok(!withBug(undo, survives));
 });
 
@@ -292,9 +292,9 @@ const LOSSES: readonly (readonly [string, (cluster: Cluster) => void, boolean | 
 ];
 
 for (const [loss, cause, expected] of LOSSES) {
-  testModes(`a call does not act again after ${loss}`, (mode) => {
+  testBuckets(`a call does not act again after ${loss}`, (bucket) => {
     const resend = (): readonly unknown[] => {
-      const cluster = started(mode, { nodes: 6, members: 3 });
+      const cluster = started(bucket, { nodes: 6, members: 3 });
       cluster.client.run(INCREMENT, "n1");
       const call = newCall(cluster);
       assert.equal(deleteAs(cluster, call), true);
@@ -306,14 +306,14 @@ for (const [loss, cause, expected] of LOSSES) {
     };
     assert.deepEqual(resend(), [expected, true]);
     // In an available bucket, the other replicas are asked in any case.
-    if (mode === "overwrite" && expected === true) return;
-    const undo = BUGS[mode].lostFence();
+    if (bucket === "strict" && expected === true) return;
+    const undo = BUGS[bucket].lostFence();
     assert.deepEqual(withBug(undo, resend), [true, false], "a lost fence must be noticed");
   });
 }
 
-testModes("a call does not act again after its reply has been forgotten", (mode) => {
-  const cluster = started(mode);
+testBuckets("a call does not act again after its reply has been forgotten", (bucket) => {
+  const cluster = started(bucket);
   cluster.client.run(INCREMENT, "n1");
   const call = newCall(cluster);
   assert.equal(deleteAs(cluster, call), true);
@@ -324,8 +324,8 @@ testModes("a call does not act again after its reply has been forgotten", (mode)
   assert.ok(hasKey(cluster));
 });
 
-testModes("a call ID from a wrong clock is refused", (mode) => {
-  const cluster = started(mode);
+testBuckets("a call ID from a wrong clock is refused", (bucket) => {
+  const cluster = started(bucket);
   cluster.client.run(INCREMENT, "n1");
   for (const offsetMs of [-60_000, 60_000]) {
     assert.equal(deleteAs(cluster, newCall(cluster, offsetMs)), "STALE_CALL");
@@ -335,7 +335,7 @@ testModes("a call ID from a wrong clock is refused", (mode) => {
 
 test("exactly once: a coordinator that stores first brings a resent write back", () => {
   const total = (): readonly string[] => {
-    const { sim, client, replicas } = started("overwrite");
+    const { sim, client, replicas } = started("strict");
     const deliver = dropMessages(sim, ({ kind }) => kind === "write");
     client.send(INCREMENT, replicas[1]!, {}, () => {});
     sim.runFor(50);
@@ -353,7 +353,7 @@ test("exactly once: a coordinator that stores first brings a resent write back",
 
 test("exactly once: a late copy of a resent call that has changed nothing does not act", () => {
   const survives = (): boolean => {
-    const cluster = started("overwrite");
+    const cluster = started("strict");
     const call = { ...newCall(cluster), isResent: true };
     assert.equal(deleteAs(cluster, call), false);
     cluster.client.run(INCREMENT, "n1");
@@ -367,7 +367,7 @@ test("exactly once: a late copy of a resent call that has changed nothing does n
 
 test("exactly once: a call stays fenced after its partition has moved", () => {
   const survives = (): boolean => {
-    const cluster = started("overwrite", { nodes: 6, members: 3 });
+    const cluster = started("strict", { nodes: 6, members: 3 });
     const call = newCall(cluster);
     assert.equal(deleteAs(cluster, { ...call, isResent: true }), false);
     cluster.client.run(INCREMENT, "n1");
@@ -385,9 +385,9 @@ test("exactly once: a call stays fenced after its partition has moved", () => {
   );
 });
 
-testModes("a node whose links stall does not become a second coordinator", (mode) => {
+testBuckets("a node whose links stall does not become a second coordinator", (bucket) => {
   for (let seed = 0; seed < (IS_FULL_SWEEP ? 9 : 3); seed++) {
-    const cluster = started(mode, { seed });
+    const cluster = started(bucket, { seed });
     const { sim, replicas } = cluster;
     const [victim, ms] = [replicas[seed % 3]!, 700 - 60 * seed];
     countDuring(cluster, [...replicas, ...replicas], () => {
@@ -401,15 +401,15 @@ testModes("a node whose links stall does not become a second coordinator", (mode
   }
 });
 
-testModes("a pending delete with an old context does not cause a dot to be reused", (mode) => {
+testBuckets("a pending delete with an old context does not cause a dot to be reused", (bucket) => {
   for (const pauseMs of [0, 100]) {
-    const { sim, key, replicas } = started(mode);
+    const { sim, key, replicas } = started(bucket);
     const dots: string[] = [];
     sim.observe({
       onEvent: (_, event) =>
         void (event.kind === "dot-minted" && dots.push(`${event.epoch}#${event.n}`)),
     });
-    const client = sim.client("c", { mode, node: replicas[0]! });
+    const client = sim.client("c", { bucket, node: replicas[0]! });
     const first = client.put("k", "1");
     for (const next of [() => client.put("k", "2"), () => client.delete("k")]) {
       sim.runFor(100);
@@ -426,7 +426,7 @@ testModes("a pending delete with an old context does not cause a dot to be reuse
 });
 
 test("exactly once: a key that batches keep proposing can still be deleted", () => {
-  const { sim, client } = started("overwrite");
+  const { sim, client } = started("strict");
   const hot = '["t","hot"]';
   const [node] = sim.replicas(client.keyOf(hot));
   const next = (at: number): void => {
@@ -438,35 +438,38 @@ test("exactly once: a key that batches keep proposing can still be deleted", () 
   assert.equal(client.run({ kind: "delete", key: hot }, node!)!.call.attempts.length, 1);
 });
 
-testModes("a resent call has a known outcome after its bucket has changed its mode", (mode) => {
-  const cluster = started(mode);
+testBuckets("a resent call has a known outcome after its bucket has changed its mode", (bucket) => {
+  const cluster = started(bucket);
   const { sim, key } = cluster;
   cluster.client.run(INCREMENT, "n1");
   const call = newCall(cluster);
   assert.equal(deleteAs(cluster, call), true);
-  sim.changeBucket(bucketOf(key), { mode: "siblings" }, "n1", () => {});
+  sim.changeBucket(bucketOf(key), { kind: "dynamo", conflicts: "siblings" }, "n1", () => {});
   sim.runFor(1_000);
   assert.equal(deleteAs(cluster, { ...call, isResent: true }), true);
   assert.equal(deleteAs(cluster, { ...call, nonce: 1, isResent: true }), "KIND_MISMATCH");
 });
 
-testModes("a call does not run again in the partition to which its bucket has moved", (mode) => {
-  const cluster = started(mode);
-  const { sim, client } = cluster;
-  client.run(INCREMENT, "n1");
-  const call = newCall(cluster);
-  assert.equal(deleteAs(cluster, call), true);
-  client.run(INCREMENT, "n1");
-  sim.changeBucket(mode, { sharded: false }, "n1");
-  sim.runFor(1_500);
-  assert.equal(deleteAs(cluster, call), "STALE_CALL");
-  const reply = mode === "linearizable" ? "OUTCOME_UNKNOWN" : true;
-  assert.equal(deleteAs(cluster, { ...call, isResent: true }), reply);
-  assert.ok(hasKey(cluster));
-});
+testBuckets(
+  "a call does not run again in the partition to which its bucket has moved",
+  (bucket) => {
+    const cluster = started(bucket);
+    const { sim, client } = cluster;
+    client.run(INCREMENT, "n1");
+    const call = newCall(cluster);
+    assert.equal(deleteAs(cluster, call), true);
+    client.run(INCREMENT, "n1");
+    sim.changeBucket(bucket, { sharded: false }, "n1");
+    sim.runFor(1_500);
+    assert.equal(deleteAs(cluster, call), "STALE_CALL");
+    const reply = bucket === "linearizable" ? "OUTCOME_UNKNOWN" : true;
+    assert.equal(deleteAs(cluster, { ...call, isResent: true }), reply);
+    assert.ok(hasKey(cluster));
+  },
+);
 
 test("exactly once: a call from before a bucket move is settled, whoever has voted for it", () => {
-  const cluster = started("overwrite", { nodes: 7 });
+  const cluster = started("strict", { nodes: 7 });
   const { sim, client } = cluster;
   const calls = Array.from({ length: 30 }, (_, at) => {
     const [name, call] = [`k${at}`, { ...newCall(cluster), nonce: 1e9 + at, isResent: true }];
@@ -476,30 +479,30 @@ test("exactly once: a call from before a bucket move is settled, whoever has vot
     client.run({ ...INCREMENT, key: name }, "n1");
     return { own, call, hasRun };
   });
-  sim.changeBucket("overwrite", { sharded: false }, "n1");
+  sim.changeBucket("strict", { sharded: false }, "n1");
   sim.runFor(1_500);
   for (const { own, call, hasRun } of calls) assert.equal(deleteAs(own, call), !hasRun);
 });
 
 test("exactly once: a leader whose clock went back offers a time after the fence of a move", () => {
-  const { sim, mode, client, key } = started("linearizable");
+  const { sim, bucket, client, key } = started("linearizable");
   client.run(INCREMENT, "n1");
-  sim.changeBucket(mode, { sharded: false }, "n1");
+  sim.changeBucket(bucket, { sharded: false }, "n1");
   sim.runFor(1_500);
   for (const node of sim.nodes) sim.node(node).jumpClock(-100_000);
   sim.runFor(10_000);
   const { logFenceMs } = sim.layout.catalogue;
   const call = newCallId(logFenceMs + 60_000, 0.5);
-  const request = clientRequest({ operation: "delete", key, mode, call });
+  const request = clientRequest({ operation: "delete", key, call });
   const operation = sim.client("late").send(request, sim.replicas(key)[0]!);
   assert.ok(sim.runUntil(() => operation.isDone, { within: 5_000 }));
   const outcome = operation.outcome!;
   assert.ok(outcome.kind === "failed" && outcome.needed > logFenceMs);
 });
 
-testModes("a call from before a move is settled, also if most replicas are new", (mode) => {
+testBuckets("a call from before a move is settled, also if most replicas are new", (bucket) => {
   for (const hasRun of [false, true]) {
-    const cluster = started(mode, { nodes: 7, members: 3 });
+    const cluster = started(bucket, { nodes: 7, members: 3 });
     const { sim, client } = cluster;
     const calls = Array.from({ length: 30 }, (_, at) => {
       const [name, call] = [`k${at}`, { ...newCall(cluster), nonce: 1e9 + at }];
@@ -517,8 +520,8 @@ testModes("a call from before a move is settled, also if most replicas are new",
   }
 });
 
-testModes("a node that returns from a long pause drops no new call as expired", (mode) => {
-  const cluster = started(mode);
+testBuckets("a node that returns from a long pause drops no new call as expired", (bucket) => {
+  const cluster = started(bucket);
   const { sim, replicas } = cluster;
   const longestMs = countDuring(cluster, replicas.slice(1), () => {
     sim.runFor(100);
@@ -531,7 +534,7 @@ testModes("a node that returns from a long pause drops no new call as expired", 
 });
 
 test("exactly once: a plan reads again if a proposal has timed out since its read", () => {
-  const { sim, client, replicas } = started("overwrite");
+  const { sim, client, replicas } = started("strict");
   const replies: (number | undefined)[] = [];
   const increment = (timeoutMs: number): void => {
     client.send(INCREMENT, replicas[0]!, { timeoutMs }, ({ reply }) => {
@@ -559,7 +562,7 @@ test("exactly once: a plan reads again if a proposal has timed out since its rea
 
 test("exactly once: the next plan finds a timed-out proposal that only one replica has", () => {
   for (const holder of [1, 2]) {
-    const { sim, client, replicas } = started("overwrite");
+    const { sim, client, replicas } = started("strict");
     const replies = new Set<number | undefined>();
     const increment = (): void => {
       client.send(INCREMENT, replicas[0]!, {}, ({ reply }) => replies.add(reply?.sum));
@@ -582,8 +585,8 @@ test("exactly once: the next plan finds a timed-out proposal that only one repli
 
 test("exactly once: plans find a timed-out proposal while a slow disk keeps it unsettled", () => {
   const repliesWith = (holder: number): readonly unknown[] => {
-    const { sim, mode, replicas } = started("overwrite");
-    const client = new CommandClient(sim, mode, true);
+    const { sim, bucket, replicas } = started("strict");
+    const client = new CommandClient(sim, bucket, true);
     const replies: unknown[] = [];
     const increment = (): void => {
       client.send(INCREMENT, replicas[0]!, {}, ({ reply }) => replies.push(reply?.sum));
@@ -613,8 +616,8 @@ test("exactly once: plans find a timed-out proposal while a slow disk keeps it u
 function incrementWhileUnsettled(holderFault: "cut off" | "silent") {
   const timeoutMs = holderFault === "cut off" ? 300 : undefined;
   const connections = { connectMs: 1, disconnectMs: 1, timeoutMs };
-  const { sim, mode } = started("overwrite", { connections });
-  const [client, key] = [new CommandClient(sim, mode, true), "{a}counter"];
+  const { sim, bucket } = started("strict", { connections });
+  const [client, key] = [new CommandClient(sim, bucket, true), "{a}counter"];
   const [node, holder, other] = sim.replicas(client.keyOf(key));
   const checker = scriptIsolation(sim);
   sim.observe(checker.observer!);
@@ -647,10 +650,10 @@ test("exactly once: a plan may miss an unsettled write only if its replica is lo
 
 test("exactly once: a write with a local read level succeeds as the last replica of its region", () => {
   const regions = ["eu", "us", "eu", "us", "eu", "us"];
-  const { sim } = started("overwrite", { nodes: 6, regions, config: { r: "local-quorum" } });
+  const { sim } = started("strict", { nodes: 6, regions, config: { r: "local-quorum" } });
   const client = sim.client("c");
   const statusOf = (node: string): string => {
-    const put = client.put("p", node, { mode: "overwrite", node, w: "quorum" });
+    const put = client.put("p", node, { bucket: "strict", node, w: "quorum" });
     sim.runFor(3_000);
     return put.entry.status;
   };
@@ -660,8 +663,8 @@ test("exactly once: a write with a local read level succeeds as the last replica
   assert.equal(statusOf("n2"), "ok");
 });
 
-testModes("a node takes its keys back only two seconds after a crash", (mode) => {
-  const cluster = started(mode);
+testBuckets("a node takes its keys back only two seconds after a crash", (bucket) => {
+  const cluster = started(bucket);
   const { sim, client, replicas } = cluster;
   const isCoordinator = (): boolean => {
     return client.run(INCREMENT, replicas[1]!)!.call.receipt!.coordinator === replicas[0];
@@ -677,7 +680,7 @@ testModes("a node takes its keys back only two seconds after a crash", (mode) =>
 
 /** Loses the response to an increment, restarts replicas with earlier clocks, and reads the key. */
 function totalAfterClocksGoBack(restarted: number): readonly string[] {
-  const { sim, client, replicas } = started("overwrite", { nodes: 4 });
+  const { sim, client, replicas } = started("strict", { nodes: 4 });
   const forwarder = sim.nodes.find((node) => !replicas.includes(node))!;
   const deliver = dropMessages(sim, ({ kind }, to) => {
     return kind === "forward-response" || (kind === "write" && to === replicas[2]);
@@ -707,7 +710,7 @@ test("exactly once: a call does not act again if the clocks go back while replic
 test("exactly once: a coordinator with a full disk does not plan from an old digest", (t) => {
   keepFullCoordinator(t);
   const distinctReplies = (): number => {
-    const { sim, client, replicas } = started("overwrite", { nodes: 4 });
+    const { sim, client, replicas } = started("strict", { nodes: 4 });
     const replies = new Set<number | undefined>();
     const increment = (node: string): void => {
       client.send(INCREMENT, node, {}, ({ reply }) => replies.add(reply!.sum));
@@ -738,9 +741,9 @@ test("exactly once: proposals go to another region after one has timed out in th
   const lastStatus = (): string => {
     const regions = ["eu", "us", "eu", "us"];
     const options = { nodes: 4, replicas: 2, regions, regionDelayMs: 5 };
-    const { sim, replicas } = started("overwrite", options);
+    const { sim, replicas } = started("strict", options);
     const node = replicas[0]!;
-    const client = sim.client("c", { mode: "overwrite", node, w: "quorum", retries: 0 });
+    const client = sim.client("c", { bucket: "strict", node, w: "quorum", retries: 0 });
     client.put("k", "1");
     sim.runFor(1_000);
     dropMessages(sim, ({ kind }, to) => {
@@ -762,8 +765,8 @@ test("exactly once: proposals go to another region after one has timed out in th
 
 test("exactly once: calls that no replica can settle leave capacity for other requests", () => {
   const config = { inFlightMax: 4 };
-  const { sim, mode, replicas } = started("overwrite", { config });
-  const [client, node] = [new CommandClient(sim, mode, true), replicas[0]!];
+  const { sim, bucket, replicas } = started("strict", { config });
+  const [client, node] = [new CommandClient(sim, bucket, true), replicas[0]!];
   const codes: unknown[] = [];
   const deliver = dropMessages(sim, ({ kind }) => kind === "write-ack");
   for (let count = 0; count < config.inFlightMax; count++) {
@@ -785,7 +788,7 @@ test("exactly once: calls that no replica can settle leave capacity for other re
 });
 
 test("exactly once: a restarted replica ignores a late proposal without a call ID", () => {
-  const { sim, client, key, replicas } = started("overwrite", { config: { sloppyQuorums: true } });
+  const { sim, client, key, replicas } = started("strict", { config: { sloppyQuorums: true } });
   const late: Parameters<typeof sim.network.send>[] = [];
   const indexOf = (node: string): number => sim.nodes.findIndex((each) => each === node);
   const deliver = dropMessages(sim, (message, to, from) => {
@@ -806,7 +809,7 @@ test("exactly once: a restarted replica ignores a late proposal without a call I
 
 /** The first replica restarts and claims its role while a proposal of the second is on its way. */
 function repliesAfterRestart(isRoleUsed: boolean): readonly unknown[] {
-  const { sim, client, replicas } = started("overwrite");
+  const { sim, client, replicas } = started("strict");
   const [first, second, third] = [replicas[0]!, replicas[1]!, replicas[2]!];
   const replies: unknown[] = [];
   sim.node(first).crash({ silent: true });
@@ -841,7 +844,7 @@ test("exactly once: a proposal in doubt is not repeated after a read of the succ
 });
 
 test("exactly once: a coordinator learns of a successor that has crashed before it proposes", () => {
-  const { sim, client, replicas } = started("overwrite");
+  const { sim, client, replicas } = started("strict");
   const [first, second] = [replicas[0]!, replicas[1]!];
   client.run(INCREMENT, first);
   const deliver = dropMessages(sim, (_, to) => to === first);

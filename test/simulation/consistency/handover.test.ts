@@ -25,7 +25,7 @@ const PUT_STEP = 10_000;
 
 interface Setup {
   readonly seed: number;
-  readonly mode: "overwrite" | "linearizable";
+  readonly bucket: "strict" | "linearizable";
   readonly nodes: number;
   readonly members?: number;
   readonly delayMs: number;
@@ -37,11 +37,11 @@ function problemsOf(
   setup: Setup,
   operate: (sim: Simulation, stopped: Set<string>) => void,
 ): string[] {
-  const { seed, mode, nodes, members = nodes, delayMs, w = "default" } = setup;
+  const { seed, bucket, nodes, members = nodes, delayMs, w = "default" } = setup;
   const network = { ...RELIABLE_NETWORK, delayMs, delayMsMean: delayMs / 2, inOrder: true };
   const sim = new Simulation({ seed, nodes, members, replicas: 3, network });
   sim.runFor(2_000);
-  const [client, random] = [new CommandClient(sim, mode), new Random(seed)];
+  const [client, random] = [new CommandClient(sim, bucket), new Random(seed)];
   const histories = new Map(KEYS.map((key): [string, RegisterEvent[]] => [key, []]));
   const problems: string[] = [];
   const stopped = new Set<string>();
@@ -127,17 +127,17 @@ function growAndShrink(sim: Simulation): void {
   }
 }
 
-for (const mode of ["overwrite", "linearizable"] as const) {
+for (const bucket of ["strict", "linearizable"] as const) {
   for (const nodes of [3, 5]) {
-    test(`handover: a rolling restart of ${nodes} nodes changes no reply in mode ${mode}`, () => {
+    test(`handover: a rolling restart of ${nodes} nodes changes no reply in bucket ${bucket}`, () => {
       for (const [seed, delayMs] of [1, 2, 5, 20].slice(0, scaled(4)).entries()) {
-        assert.deepEqual(problemsOf({ seed, mode, nodes, delayMs }, restartEach), []);
+        assert.deepEqual(problemsOf({ seed, bucket, nodes, delayMs }, restartEach), []);
       }
     });
 
-    test(`handover: a late connection among ${nodes} nodes changes no reply in mode ${mode}`, () => {
+    test(`handover: a late connection among ${nodes} nodes changes no reply in bucket ${bucket}`, () => {
       for (const [seed, lateMs] of [700, 700, 2_000, 2_000].slice(0, scaled(4)).entries()) {
-        const problems = problemsOf({ seed, mode, nodes, delayMs: 5 }, (sim, stopped) => {
+        const problems = problemsOf({ seed, bucket, nodes, delayMs: 5 }, (sim, stopped) => {
           restartEach(sim, stopped, lateMs);
         });
         assert.deepEqual(problems, [], `seed ${seed}`);
@@ -145,9 +145,9 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     });
   }
 
-  test(`handover: adding and removing nodes changes no reply in mode ${mode}`, () => {
+  test(`handover: adding and removing nodes changes no reply in bucket ${bucket}`, () => {
     for (let seed = 1; seed <= scaled(2); seed++) {
-      const setup = { seed, mode, nodes: 5, members: 3, delayMs: 5 };
+      const setup = { seed, bucket, nodes: 5, members: 3, delayMs: 5 };
       assert.deepEqual(problemsOf(setup, growAndShrink), []);
     }
   });
@@ -188,7 +188,7 @@ test("handover: after three nodes have grown to four, one paused node makes no p
     // No request uses a role between the layout change and the pause.
     sim.runFor(5_000);
     sim.node(paused).pause();
-    const client = new CommandClient(sim, "overwrite", true);
+    const client = new CommandClient(sim, "strict", true);
     const others = sim.nodes.filter((node) => node !== paused);
     const statuses = { open: 100, ok: 0, fail: 0, info: 0 };
     for (let at = 0; at < 100; at++) {
@@ -218,7 +218,7 @@ for (const [bug, apply] of Object.entries(BUGS)) {
     try {
       const isFound = Array.from({ length: 100 }).some((_, seed) => {
         // The replicas would refuse most conflicting writes if those had call IDs.
-        const setup = { seed, mode: "overwrite", nodes: 5, delayMs: 2, w: "local-quorum" } as const;
+        const setup = { seed, bucket: "strict", nodes: 5, delayMs: 2, w: "local-quorum" } as const;
         const problems = problemsOf(setup, (sim, stopped) => restartEach(sim, stopped, 700));
         return problems.some((problem) => problem.endsWith("violated"));
       });

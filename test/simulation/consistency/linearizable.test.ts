@@ -8,7 +8,7 @@ import { type ClientOperation, Simulation } from "#src/sim/index.ts";
 
 function started(options: Partial<SimulationOptions> = {}) {
   const sim = new Simulation({ seed: 1, nodes: 3, wire: true, ...options });
-  const client = sim.client("c1", { mode: "linearizable" });
+  const client = sim.client("c1", { bucket: "linearizable" });
   const ended = (operation: ClientOperation): HistoryEntry => {
     assert.ok(sim.runUntil(() => operation.isDone, { within: 10_000 }));
     return operation.entry;
@@ -29,7 +29,7 @@ for (const upMs of [0, 5, 50, 2_000]) {
       if (upMs > 0) sim.runFor(upMs);
       sim.node(down).crash();
       sim.runFor(4_000);
-      const client = sim.client("c1", { mode: "linearizable", node: up });
+      const client = sim.client("c1", { bucket: "linearizable", node: up });
       const puts = Array.from({ length: 20 }, (_, at) => client.put(`k${at}`, "v"));
       sim.runFor(2_000);
       for (const { entry } of puts) assert.equal(entry.status, "ok", `${down}: ${entry.code}`);
@@ -99,7 +99,7 @@ test("linearizable: an unread lease is collected, and fencing tokens increase af
 
 for (const policy of ["reject", "lru"] as const) {
   test(`linearizable: a size limit with the policy ${policy} holds`, () => {
-    const linearizable = { mode: "linearizable", maxKeys: 20, policy } as const;
+    const linearizable = { kind: "linearizable", maxKeys: 20, policy } as const;
     const { sim, client, ended } = started({ buckets: { linearizable } });
     const keys = Array.from({ length: 60 }, (_, at) => `k${at}`);
     const codes = keys.map((key) => {
@@ -117,7 +117,7 @@ for (const policy of ["reject", "lru"] as const) {
 }
 
 test("linearizable: a size limit counts the writes that are still in the log", () => {
-  const linearizable = { mode: "linearizable", maxKeys: 20, policy: "reject" } as const;
+  const linearizable = { kind: "linearizable", maxKeys: 20, policy: "reject" } as const;
   const { sim, client, ended } = started({ buckets: { linearizable } });
   const puts = Array.from({ length: 60 }, (_, at) => client.put(`{0}k${at}`, "v"));
   sim.runFor(1_000);
@@ -128,7 +128,7 @@ test("linearizable: a size limit counts the writes that are still in the log", (
 });
 
 test("linearizable: a cache counts the evictions that are still in the log", () => {
-  const linearizable = { mode: "linearizable", maxKeys: 20, policy: "lru" } as const;
+  const linearizable = { kind: "linearizable", maxKeys: 20, policy: "lru" } as const;
   const { sim, client, ended } = started({ buckets: { linearizable }, disk: { syncMs: 60 } });
   const keys = Array.from({ length: 21 }, (_, at) => `{0}k${at}`);
   for (const key of keys) assert.equal(ended(client.put(key, "v")).status, "ok");

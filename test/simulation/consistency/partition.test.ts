@@ -51,20 +51,20 @@ test("partition: before detection, a write on the minority side is OUTCOME_UNKNO
 test("partition: writes on both sides remain siblings until a client merges them (2-1)", () => {
   const sim = cluster();
   const client = sim.client("c1");
-  const [one, two] = ["n1", "n2"].map((node) => ({ node, w: 1, mode: "siblings" }) as const);
+  const [one, two] = ["n1", "n2"].map((node) => ({ node, w: 1, bucket: "siblings" }) as const);
   sim.network.partition(["n1"], ["n2", "n3"]);
   client.put("k", "here", one);
   client.put("k", "there", two);
   sim.runFor(1_000);
   sim.network.heal();
 
-  const both = client.get("k", { r: "all", mode: "siblings" });
+  const both = client.get("k", { r: "all", bucket: "siblings" });
   sim.runFor(500);
   assert.deepEqual(both.entry.returned?.toSorted(), ["here", "there"]);
 
-  client.put("k", "merged", { mode: "siblings", context: both.context });
+  client.put("k", "merged", { bucket: "siblings", context: both.context });
   sim.runFor(500);
-  const merged = client.get("k", { r: "all", mode: "siblings" });
+  const merged = client.get("k", { r: "all", bucket: "siblings" });
   sim.runFor(500);
   assert.deepEqual(merged.entry.returned, ["merged"]);
 });

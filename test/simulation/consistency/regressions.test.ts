@@ -233,7 +233,7 @@ test("regression: a node started from a copied directory loses no write (clone)"
   assert.ok(areOk(puts));
   checked.finish();
   for (let i = 0; i < KEYS; i++) {
-    assert.ok(sim.isConverged(keyIn("overwrite", `k${i}`)));
+    assert.ok(sim.isConverged(keyIn("default", `k${i}`)));
     const read = client.get(`k${i}`, { r: "all" });
     sim.runFor(100);
     assert.ok(

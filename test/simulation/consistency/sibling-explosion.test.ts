@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Scenario } from "../../support/scenarios/scenario.ts";
 
-const SIBLINGS = { mode: "siblings" } as const;
+const SIBLINGS = { bucket: "siblings" } as const;
 
 test("100 interleaved read-modify-writes leave two values, one per writer", () => {
   const scenario = new Scenario();

@@ -14,28 +14,28 @@ function cluster(sloppyQuorums = false): Simulation {
 }
 
 test("quorums: the bucket's setting decides, then the node's flag, then the mode", () => {
-  for (const [mode, flag, quorums, isSloppy] of [
-    ["overwrite", false, undefined, false],
-    ["lww", false, undefined, false],
+  for (const [bucket, flag, quorums, isSloppy] of [
+    ["strict", false, undefined, false],
+    ["strict", false, undefined, false],
     ["siblings", false, undefined, true],
-    ["merge", false, undefined, true],
-    ["overwrite", true, undefined, true],
-    ["lww", false, "sloppy", true],
-    ["overwrite", true, "strict", false],
+    ["siblings", false, undefined, true],
+    ["strict", true, undefined, true],
+    ["strict", false, "sloppy", true],
+    ["strict", true, "strict", false],
     ["siblings", false, "strict", false],
   ] as const) {
     const sim = cluster(flag);
-    const key = keyIn(mode, "k");
+    const key = keyIn(bucket, "k");
     if (quorums !== undefined) sim.changeBucket(bucketOf(key), { quorums }, "n1");
     sim.runFor(2_000);
     const [node, ...down] = sim.replicas(key);
     for (const each of down) sim.node(each).crash();
     sim.runFor(500);
-    const client = sim.client("c", { mode, node: node! });
+    const client = sim.client("c", { bucket, node: node! });
     const put = answered(sim, client.put("k", "v")).entry;
     const get = answered(sim, client.get("k")).entry;
     const code = isSloppy ? undefined : "QUORUM_NOT_MET";
-    const label = `${mode}, ${flag}, ${quorums}`;
+    const label = `${bucket}, ${flag}, ${quorums}`;
     assert.deepEqual([put.code, get.code], [code, code], label);
     assert.equal(sim.eventCount("fallback-requested") > 0, isSloppy, label);
   }
@@ -43,7 +43,7 @@ test("quorums: the bucket's setting decides, then the node's flag, then the mode
 
 test("quorums: a strict write stores a hint for a replica that is down, which receives it later", () => {
   const sim = cluster();
-  const [node, , down] = sim.replicas(keyIn("overwrite", "k"));
+  const [node, , down] = sim.replicas(keyIn("strict", "k"));
   sim.node(down!).crash();
   sim.runFor(500);
   const put = answered(sim, sim.client("c").put("k", "v", { node: node! }));

@@ -24,12 +24,12 @@ class Counters {
   #isStopped = false;
   longestMs = 0;
 
-  constructor(mode: "overwrite" | "linearizable") {
+  constructor(bucket: "strict" | "linearizable") {
     const network = { ...RELIABLE_NETWORK, delayMs: 15, delayMsMean: 1, inOrder: true };
     this.sim = new Simulation({ seed: 1, nodes: 5, network, wire: true });
     this.sim.runFor(3_000);
-    this.client = new CommandClient(this.sim, mode, true);
-    this.#bucket = mode;
+    this.client = new CommandClient(this.sim, bucket, true);
+    this.#bucket = bucket;
     for (const at of KEYS.keys()) this.#increment(at);
     this.sim.runFor(500);
   }
@@ -79,9 +79,9 @@ class Counters {
   }
 }
 
-for (const mode of ["overwrite", "linearizable"] as const) {
-  test(`bucket move, ${mode}: every write acts once, and waits only briefly`, () => {
-    const counters = new Counters(mode);
+for (const bucket of ["strict", "linearizable"] as const) {
+  test(`bucket move, ${bucket}: every write acts once, and waits only briefly`, () => {
+    const counters = new Counters(bucket);
     for (const sharded of [false, true, false]) {
       counters.moveUntil("copying", sharded);
       assert.equal(counters.awaitEnd().partition === undefined, sharded);
@@ -92,8 +92,8 @@ for (const mode of ["overwrite", "linearizable"] as const) {
   });
 
   for (const stage of MOVE_STAGES) {
-    test(`bucket move, ${mode}: the death of its leader in stage ${stage} fails no write`, () => {
-      const counters = new Counters(mode);
+    test(`bucket move, ${bucket}: the death of its leader in stage ${stage} fails no write`, () => {
+      const counters = new Counters(bucket);
       const leader = counters.sim.node("n1");
       counters.moveUntil(stage);
       leader.crash({ silent: true });
@@ -108,7 +108,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
 }
 
 test("bucket move: a full disk cancels it", () => {
-  const counters = new Counters("overwrite");
+  const counters = new Counters("strict");
   const { sim } = counters;
   counters.stop();
   for (const node of ["n2", "n3", "n4"]) sim.node(node).fillDisk();
@@ -119,7 +119,7 @@ test("bucket move: a full disk cancels it", () => {
 });
 
 test("bucket move: a member that stops reporting cannot keep the bucket closed", () => {
-  const counters = new Counters("overwrite");
+  const counters = new Counters("strict");
   counters.moveUntil("closed");
   dropMessages(counters.sim, ({ kind }, _to, from) => kind === "rebalance" && from === "n3");
   assert.deepEqual(counters.awaitEnd().failure, { node: "n3", reason: "slow" });
@@ -127,7 +127,7 @@ test("bucket move: a member that stops reporting cannot keep the bucket closed",
 });
 
 test("bucket move: a member that never reports cancels it", () => {
-  const counters = new Counters("overwrite");
+  const counters = new Counters("strict");
   counters.stop();
   dropMessages(counters.sim, ({ kind }, _to, from) => kind === "rebalance" && from === "n3");
   counters.sim.changeBucket("empty", { sharded: false }, "n5");
@@ -135,7 +135,7 @@ test("bucket move: a member that never reports cancels it", () => {
 });
 
 test("bucket move: a key that is deleted after its copy stays deleted", () => {
-  const counters = new Counters("overwrite");
+  const counters = new Counters("strict");
   const { sim, client } = counters;
   counters.stop();
   const lost = ["move-report"];
@@ -210,7 +210,7 @@ for (const meanwhile of ["nothing", "two more moves", "a layout change"]) {
     const sim = startIdle();
     const node = sim.members[4]!;
     const names = Array.from({ length: 100 }, (_, at) => `k${at}`).filter((name) => {
-      return sim.replicas(keyIn("overwrite", name)).includes(node);
+      return sim.replicas(keyIn("strict", name)).includes(node);
     });
     const heal = dropMessages(
       sim,
@@ -220,7 +220,7 @@ for (const meanwhile of ["nothing", "two more moves", "a layout change"]) {
     sim.node(node).crash();
     heal();
     for (const sharded of meanwhile === "two more moves" ? [false, true, false] : [false]) {
-      assert.equal(move(sim, "overwrite", sharded), undefined);
+      assert.equal(move(sim, "strict", sharded), undefined);
     }
     done(sim, sim.client("c").put("new", "v", { node: "n1" }));
     if (meanwhile === "a layout change") {
@@ -230,7 +230,7 @@ for (const meanwhile of ["nothing", "two more moves", "a layout change"]) {
     sim.node(node).restart();
     const count = (): number => sim.members.flatMap((id) => sim.contents(id)).length;
     sim.runFor(60_000);
-    for (const key of [...names, "new"].map((name) => keyIn("overwrite", name))) {
+    for (const key of [...names, "new"].map((name) => keyIn("strict", name))) {
       for (const id of sim.replicas(key)) assert.ok(sim.row(id, key), `${id} lacks ${key}`);
     }
     assert.equal(count(), 3 * (names.length + 1));
@@ -242,7 +242,7 @@ test("bucket move: a log entry that only an absent member has is never chosen", 
   const key = keyIn("linearizable", "lock");
   const partition = sim.layout.partitioner.of(key);
   const node = sim.replicas(key)[0]!;
-  const client = sim.client("c", { mode: "linearizable", node, retries: 0 });
+  const client = sim.client("c", { bucket: "linearizable", node, retries: 0 });
   done(sim, client.get("lock"));
   const heal = dropMessages(sim, (_message, _to, from) => from === node);
   const put = client.put("lock", "v");
@@ -265,7 +265,7 @@ test("bucket move: an empty bucket needs the members that could have a write at 
   sim.node("n5").crash();
   assert.equal(move(sim, "weak"), "down");
   sim.node("n4").crash();
-  assert.equal(move(sim, "overwrite"), "down");
+  assert.equal(move(sim, "strict"), "down");
 });
 
 test("bucket move: the elections for an absent member fail no write of another bucket", () => {

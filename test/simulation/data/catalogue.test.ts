@@ -11,7 +11,7 @@ function finish(sim: Simulation, operation: ClientOperation): ClientOperation["e
 }
 
 test("catalogue: the default quorum applies unless the request has its own", () => {
-  const sim = new Simulation({ seed: 1, nodes: 3, buckets: { overwrite: { r: 1, w: "one" } } });
+  const sim = new Simulation({ seed: 1, nodes: 3, buckets: { default: { r: 1, w: "one" } } });
   sim.runFor(3_000);
   for (const node of ["n2", "n3"]) sim.node(node).crash();
   sim.runFor(3_000);
@@ -19,14 +19,14 @@ test("catalogue: the default quorum applies unless the request has its own", () 
   assert.equal(finish(sim, client.put("k", "v")).status, "ok");
   assert.deepEqual(finish(sim, client.get("k")).returned, ["v"]);
   assert.equal(finish(sim, client.get("k", { r: "quorum" })).code, "QUORUM_NOT_MET");
-  assert.equal(finish(sim, client.put("k", "v", { mode: "lww" })).code, "QUORUM_NOT_MET");
+  assert.equal(finish(sim, client.put("k", "v", { bucket: "strict" })).code, "QUORUM_NOT_MET");
 });
 
-for (const mode of ["overwrite", "linearizable"] as const) {
-  test(`catalogue: the default TTL applies to a put in mode ${mode} that has none`, () => {
-    const sim = new Simulation({ seed: 2, buckets: { [mode]: { ttlMs: 2_000 } } });
+for (const bucket of ["default", "linearizable"] as const) {
+  test(`catalogue: the default TTL applies to a put in bucket ${bucket} that has none`, () => {
+    const sim = new Simulation({ seed: 2, buckets: { [bucket]: { ttlMs: 2_000 } } });
     sim.runFor(3_000);
-    const client = sim.client("c1", { mode });
+    const client = sim.client("c1", { bucket });
     finish(sim, client.put("default", "v"));
     finish(sim, client.put("own", "v", { ttlMs: 60_000 }));
     assert.deepEqual(finish(sim, client.get("default")).returned, ["v"]);
@@ -37,7 +37,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
 }
 
 test("catalogue: the default TTL applies to each put of a batch that has none", () => {
-  const sim = new Simulation({ seed: 2, buckets: { overwrite: { ttlMs: 2_000 } } });
+  const sim = new Simulation({ seed: 2, buckets: { default: { ttlMs: 2_000 } } });
   sim.runFor(3_000);
   const client = sim.client("c1");
   const writes = [
@@ -56,7 +56,7 @@ test("catalogue: settings reach a node that was down or lost its disk, and survi
   sim.runFor(3_000);
   sim.node("n5").crash();
   // The simulated bucket `overwrite` is only ever written in that mode.
-  sim.changeBucket("overwrite", { mode: "lww" }, "n1");
+  sim.changeBucket("default", { kind: "dynamo", conflicts: "newest" }, "n1");
   sim.runFor(1_000);
   sim.node("n4").crash();
   sim.node("n4").restart("lost");
@@ -71,28 +71,28 @@ test("catalogue: settings reach a node that was down or lost its disk, and survi
 });
 
 test("catalogue: a minority cannot change settings, and keeps serving with the old ones", () => {
-  const sim = new Simulation({ seed: 4, nodes: 3, buckets: { overwrite: { w: 1 } } });
+  const sim = new Simulation({ seed: 4, nodes: 3, buckets: { default: { w: 1 } } });
   sim.runFor(3_000);
   sim.network.partition(["n1"]);
   sim.runFor(5_000);
   const results: string[] = [];
-  sim.changeBucket("overwrite", { ttlMs: 1 }, "n1", ({ kind }) => results.push(kind));
-  sim.changeBucket("overwrite", { w: "all" }, "n2", ({ kind }) => results.push(kind));
+  sim.changeBucket("default", { ttlMs: 1 }, "n1", ({ kind }) => results.push(kind));
+  sim.changeBucket("default", { w: "all" }, "n2", ({ kind }) => results.push(kind));
   sim.runFor(6_000);
   assert.deepEqual(results.sort(), ["agreed", "unavailable"]);
   assert.equal(finish(sim, sim.client("c1").put("k", "v", { node: "n1" })).status, "ok");
   assert.equal(finish(sim, sim.client("c1").put("k", "w", { node: "n2" })).status, "fail");
   sim.network.heal();
   assert.ok(sim.runUntil(() => sim.isRebalanced, { within: 20_000 }));
-  assert.deepEqual(sim.layout.catalogue.get("overwrite"), { w: "all" });
+  assert.deepEqual(sim.layout.catalogue.get("default"), { w: "all" });
 });
 
 test("catalogue: a majority confirms a change that equals a node's settings", () => {
-  const sim = new Simulation({ seed: 4, nodes: 3, buckets: { overwrite: { w: 1 } } });
+  const sim = new Simulation({ seed: 4, nodes: 3, buckets: { default: { w: 1 } } });
   const repeat = (node: string): string[] => {
     const results: string[] = [];
     for (let count = 0; count < 30; count++) {
-      sim.changeBucket("overwrite", { w: 1 }, node, (agreement) => {
+      sim.changeBucket("default", { w: 1 }, node, (agreement) => {
         const isOutdated = agreement.kind === "agreed" && !agreement.isOurs;
         results.push(isOutdated ? "outdated" : agreement.kind);
       });
@@ -107,7 +107,7 @@ test("catalogue: a majority confirms a change that equals a node's settings", ()
   assert.equal(sim.layout.epoch, epoch);
   sim.network.partition(["n1"]);
   sim.runFor(5_000);
-  sim.changeBucket("overwrite", { w: "all" }, "n2");
+  sim.changeBucket("default", { w: "all" }, "n2");
   sim.runFor(1_000);
   assert.ok(!repeat("n1").includes("agreed"));
 });

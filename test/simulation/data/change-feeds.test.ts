@@ -52,10 +52,10 @@ for (const [name, inMinority, inMajority, expected] of [
   for (const repair of ["late messages", "hints", "anti-entropy"] as const) {
     test(`change feeds: ${name} in two rows of a collection are merged, after ${repair}`, () => {
       const sim = start(100, {
-        buckets: { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } },
+        buckets: { default: { journal: { retentionMs: SIMULATED_RETENTION_MS } } },
         config: { hintedHandoff: repair === "hints" },
       });
-      const consumer = new FeedConsumer(sim, new Random(1), "overwrite");
+      const consumer = new FeedConsumer(sim, new Random(1), "default");
       sim.runFor(10_000);
       const [first, second, third] = sim.replicas(KEY);
       for (const other of repair === "late messages" ? [second!, third!] : []) {
@@ -80,10 +80,10 @@ for (const [name, inMinority, inMajority, expected] of [
 }
 
 test("change feeds: a member that joined later reports a hole after it has lost its disk", () => {
-  const buckets = { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
+  const buckets = { default: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, replicas: 3, buckets });
   const node = sim.node("n4");
-  const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+  const query = { journal: "default", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
   const read = { ...query, author: "", after: 1, bytesMax: 1 } as const;
   sim.runFor(2_000);
   sim.changeMembers(sim.nodes, "n1", () => {});
@@ -99,9 +99,9 @@ test("change feeds: a member that joined later reports a hole after it has lost 
 });
 
 test("change feeds: a new member has no hole, even if it does not know the time yet", () => {
-  const buckets = { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
+  const buckets = { default: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
   const sim = new Simulation({ seed: 1, nodes: 4, members: 3, replicas: 3, buckets });
-  const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+  const query = { journal: "default", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
   sim.runFor(2_000);
   for (const node of sim.nodes) sim.node(node).stop();
   const undo = patchMethod(WallTime.prototype, "agree", () => () => {});
@@ -119,10 +119,10 @@ test("change feeds: a new member has no hole, even if it does not know the time 
 });
 
 test("change feeds: a settled put has a stamp in the journals of a quorum", () => {
-  const buckets = { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
+  const buckets = { default: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
   const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets });
-  const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
-  const client = new CommandClient(sim, "overwrite");
+  const query = { journal: "default", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+  const client = new CommandClient(sim, "default");
   const [first, second, third] = sim.replicas(client.keyOf("k"));
   sim.runFor(3_000);
   dropMessages(sim, ({ kind }, to, from) => {
@@ -145,14 +145,14 @@ test("change feeds: a settled put has a stamp in the journals of a quorum", () =
 });
 
 test("change feeds: an acceptor that has missed commits journals the same rows as its leader", () => {
-  const mode = "linearizable";
-  const buckets = { [mode]: { mode, journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
+  const bucket = "linearizable";
+  const buckets = { [bucket]: { journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
   const config = { hintedHandoff: false, antiEntropyIntervalMs: 600_000 };
   const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, wire: true, buckets, config });
-  const key = keyIn(mode, "map");
+  const key = keyIn(bucket, "map");
   const [leader, , behind] = sim.replicas(key);
   const write = (...steps: readonly Step[]): void => {
-    sim.client("c").send(clientRequest({ ...mutation(steps), key, mode }), leader!);
+    sim.client("c").send(clientRequest({ ...mutation(steps), key }), leader!);
     sim.runFor(900);
   };
   sim.runFor(3_000);
@@ -161,7 +161,7 @@ test("change feeds: an acceptor that has missed commits journals the same rows a
   heal();
   assert.equal(sim.row(behind!, key), undefined);
   write(REMOVE);
-  const query = { journal: mode, prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+  const query = { journal: bucket, prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
   const [ours, theirs] = [leader!, behind!].map((node) => {
     const read = () =>
       sim.node(node).readJournal({ ...query, author: "", after: 1, bytesMax: 1e4 });
@@ -174,17 +174,17 @@ test("change feeds: an acceptor that has missed commits journals the same rows a
 });
 
 test("change feeds: each expiry in a linearizable bucket arrives once, with a position", () => {
-  const mode = "linearizable";
-  const buckets = { [mode]: { mode, journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
+  const bucket = "linearizable";
+  const buckets = { [bucket]: { journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
   const config = { antiEntropyIntervalMs: 20_000 };
   const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets, config });
-  const { record } = new FeedConsumer(sim, new Random(1), mode);
+  const { record } = new FeedConsumer(sim, new Random(1), bucket);
   sim.runFor(10_000);
   // These are more keys than tombstone GC deletes at once.
-  const keys = Array.from({ length: 300 }, (_, at) => keyIn(mode, `{tag}${at}`));
+  const keys = Array.from({ length: 300 }, (_, at) => keyIn(bucket, `{tag}${at}`));
   const [leader, , behind] = sim.replicas(keys[0]!);
   for (const key of keys) {
-    const put = { operation: "put", key, mode, value: utf8Encode("1"), ttlMs: 3_000 } as const;
+    const put = { operation: "put", key, bucket, value: utf8Encode("1"), ttlMs: 3_000 } as const;
     sim.client("c").send(clientRequest(put), leader!);
     sim.runFor(1);
   }
@@ -207,12 +207,12 @@ test("change feeds: each expiry in a linearizable bucket arrives once, with a po
 
 /** Returns a cluster with a linearizable bucket whose key "k" has the value "old". */
 function withCommitLog() {
-  const mode = "linearizable";
-  const buckets = { [mode]: { mode, journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
+  const bucket = "linearizable";
+  const buckets = { [bucket]: { journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
   const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, wire: true, buckets });
-  const replicas = sim.replicas(keyIn(mode, "k"));
-  const put = (value: string) => sim.client(value).put("k", value, { mode, node: replicas[0]! });
-  const open = (): FeedConsumer => new FeedConsumer(sim, new Random(1), mode);
+  const replicas = sim.replicas(keyIn(bucket, "k"));
+  const put = (value: string) => sim.client(value).put("k", value, { bucket, node: replicas[0]! });
+  const open = (): FeedConsumer => new FeedConsumer(sim, new Random(1), bucket);
   sim.runFor(3_000);
   // This feed keeps the journals readable, so that a later one opens at once.
   open();
@@ -253,10 +253,10 @@ test("change feeds: a commit from before the start does not arrive with its late
 
 test("change feeds: a settled put is in the journals of a quorum, even if it was replaced", () => {
   const isInSecondJournal = (): boolean => {
-    const buckets = { overwrite: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
+    const buckets = { default: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
     const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets });
-    const query = { journal: "overwrite", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
-    const client = new CommandClient(sim, "overwrite");
+    const query = { journal: "default", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
+    const client = new CommandClient(sim, "default");
     const [first, second, third] = sim.replicas(client.keyOf("k"));
     sim.runFor(3_000);
     dropMessages(sim, ({ kind }, to, from) => {

@@ -135,7 +135,7 @@ test("collection faults: a read finds a live chunk behind many tombstones withou
 test("collection faults: a script that its coordinator cannot store must reach every read quorum", (t) => {
   keepFullCoordinator(t);
   const sim = start(0);
-  const key = keyIn("overwrite", "{map}text");
+  const key = keyIn("default", "{map}text");
   const [first, , third] = sim.replicas(key);
   sim.node(first!).fillDisk();
   const put = clientRequest({ operation: "put", key, value: utf8Encode("v") });
@@ -158,7 +158,7 @@ test("collection faults: a script that its coordinator cannot store must reach e
 for (const syncMs of [1, 80]) {
   test(`collection faults: a write does not carry half of a script that a ${syncMs} ms disk has rejected`, () => {
     const sim = start(0, { disk: { syncMs, syncMsMean: syncMs } });
-    const [counter, log] = [keyIn("overwrite", "{map}counter"), keyIn("overwrite", "{map}log")];
+    const [counter, log] = [keyIn("default", "{map}counter"), keyIn("default", "{map}log")];
     const [first] = sim.replicas(counter);
     const script = encodeScript([increment(counter), increment(log)], true);
     const run = (request: ClientRequest): ClientOperation =>
@@ -202,7 +202,7 @@ test("collection faults: a script does not use stale rows after a full disk disc
   // The read of another key is still waiting when the disk rejects the rows of the collection.
   const stopDropping = dropMessages(sim, ({ kind }) => kind === "read");
   sim.after(5, stopDropping);
-  const other = clientRequest({ operation: "get", key: keyIn("overwrite", "{map}other") });
+  const other = clientRequest({ operation: "get", key: keyIn("default", "{map}other") });
   const value = encodeScript([other, clientRequest({ ...QUERY, key: KEY })], true);
   const { outcome } = answered(sim, submit(sim, { operation: "transaction", value }));
   if (outcome?.kind !== "result") return assert.equal(outcome?.kind, "failed");
@@ -212,7 +212,7 @@ test("collection faults: a script does not use stale rows after a full disk disc
 test("collection faults: a script that reads many keys stays within the limit of open requests", () => {
   const inFlightMax = 2;
   const sim = start(0, { config: { inFlightMax } });
-  const keys = Array.from({ length: 20 }, (_, at) => keyIn("overwrite", `{map}${at}`));
+  const keys = Array.from({ length: 20 }, (_, at) => keyIn("default", `{map}${at}`));
   const steps = keys.map((key) => clientRequest({ ...QUERY, key }));
   const request = clientRequest({
     operation: "transaction",
@@ -362,7 +362,7 @@ function submit(sim: Simulation, fields: Fields): ClientOperation {
 test("collection faults: a script sees the previous one although their coordinator's disk is full", (t) => {
   keepFullCoordinator(t);
   const sim = start(0);
-  const key = keyIn("overwrite", "{map}counter");
+  const key = keyIn("default", "{map}counter");
   const [node] = sim.replicas(key);
   sim.node(node!).fillDisk();
   const value = encodeScript([increment(key)], true);
@@ -379,7 +379,7 @@ test("collection faults: a script sees the previous one although their coordinat
 for (const nodes of [3, 5]) {
   test(`collection faults: no call fails while the coordinator's disk is full, on ${nodes} nodes`, () => {
     const sim = start(100, { nodes, config: {} });
-    const client = new CommandClient(sim, "overwrite", true);
+    const client = new CommandClient(sim, "default", true);
     const [first] = replicasOf(sim);
     sim.node(first).fillDisk();
     for (let size = 100; size < 130; size++) {

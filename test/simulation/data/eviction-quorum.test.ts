@@ -18,7 +18,7 @@ test("eviction: writes do not wait for large collections that cannot be deleted"
   const sim = new Simulation({
     seed: 1,
     nodes: 3,
-    buckets: { overwrite: { maxKeys: 1, policy: "lru" } },
+    buckets: { default: { maxKeys: 1, policy: "lru" } },
     collections: { rowLimits: { parts: 1, bytes: 1_024 } },
   });
   const client = new CommandClient(sim);
@@ -35,9 +35,9 @@ test("eviction: writes do not wait for large collections that cannot be deleted"
 });
 
 test("eviction: writes do not wait for keys whose commit log has no majority", () => {
-  const buckets = { linearizable: { mode: "linearizable", maxKeys: 4, policy: "lru" } } as const;
+  const buckets = { linearizable: { kind: "linearizable", maxKeys: 4, policy: "lru" } } as const;
   const sim = new Simulation({ seed: 1, nodes: 5, buckets });
-  const client = sim.client("c1", { mode: "linearizable", node: "n1" });
+  const client = sim.client("c1", { bucket: "linearizable", node: "n1" });
   const paused = ["n4", "n5"];
   const keysWith = (pausedCount: number): string[] =>
     Array.from({ length: 200 }, (_, at) => `k${at}`).filter((key) => {

@@ -127,12 +127,12 @@ test("expiry: a later put without a TTL replaces the value and never expires", (
 test("expiry: expired siblings do not count toward the sibling limit", () => {
   const sim = cluster({ config: { siblingsMax: 3 } });
   const client = sim.client("c");
-  const mode = { mode: "siblings" } as const;
+  const bucket = { bucket: "siblings" } as const;
   for (let i = 0; i < 20; i++) {
-    done(sim, client.put(KEY, `v${i}`, { ...mode, ttlMs: 100 }));
+    done(sim, client.put(KEY, `v${i}`, { ...bucket, ttlMs: 100 }));
     sim.runFor(150);
   }
-  assert.deepEqual(done(sim, client.get(KEY, mode)).entry.returned, []);
+  assert.deepEqual(done(sim, client.get(KEY, bucket)).entry.returned, []);
 });
 
 test("expiry: deleting an expired value succeeds and has no effect", () => {
@@ -162,17 +162,17 @@ test("expiry: a TTL counts from the current time, even after a write with a futu
 test("expiry: a clock that briefly jumps ahead does not delete values on other nodes", (t) => {
   trustOwnClocks(t);
   const sim = cluster();
-  const mode = { mode: "siblings" } as const;
+  const bucket = { bucket: "siblings" } as const;
   const [preferred, second] = sim.replicas(keyIn("siblings", KEY));
   const client = sim.client("c");
   const day = 24 * 3_600_000;
-  done(sim, client.put(KEY, "for a day", { ...mode, node: second!, ttlMs: day, w: "all" }));
+  done(sim, client.put(KEY, "for a day", { ...bucket, node: second!, ttlMs: day, w: "all" }));
   sim.node(preferred!).jumpClock(2 * day);
   sim.runFor(5_000);
   sim.node(preferred!).jumpClock(-2 * day);
   sim.runFor(60_000);
-  done(sim, client.put(KEY, "beside it", { ...mode, node: preferred!, w: "all" }));
-  const seen = done(sim, client.get(KEY, { ...mode, node: second!, r: "all" })).entry.returned!;
+  done(sim, client.put(KEY, "beside it", { ...bucket, node: preferred!, w: "all" }));
+  const seen = done(sim, client.get(KEY, { ...bucket, node: second!, r: "all" })).entry.returned!;
   assert.deepEqual([...seen].sort(), ["beside it", "for a day"]);
 });
 

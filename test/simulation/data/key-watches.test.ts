@@ -7,7 +7,7 @@ import { Simulation } from "#src/sim/index.ts";
 import { done } from "../../support/scenarios/answered.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 
-const KEY = keyIn("overwrite", "k");
+const KEY = keyIn("default", "k");
 
 for (const place of ["that replica", "a node without the key"]) {
   test(`key watch: a watch on ${place} passes over a degraded replica, as requests do`, (t) => {

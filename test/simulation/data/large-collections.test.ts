@@ -224,7 +224,7 @@ test("large collections: an eviction spares a collection that is written meanwhi
   const bytes = sim
     .contents(sim.nodes[0]!)
     .reduce((sum, { key, row }) => sum + key.length + row.length, 0);
-  sim.changeBucket("overwrite", { maxBytes: bytes - 20, policy: "lru" }, "n1");
+  sim.changeBucket("default", { maxBytes: bytes - 20, policy: "lru" }, "n1");
   sim.runFor(3_000);
   assert.equal(write?.outcome?.kind, "reply");
   assert.equal(sizeOf(sim), 201);
@@ -255,8 +255,8 @@ for (const end of ["clear", "delete", "expiry"] as const) {
 
 test("large collections: a step of a linearizable delete that the log drops is not repeated", (t) => {
   const sim = start(0, { config: { recordBytesMax: 16 * 1024 } });
-  const mode = "linearizable";
-  for (let at = 0; at < 400; at += 40) send(sim, { ...mutation(puts(at, at + 40)), mode });
+  const bucket = "linearizable";
+  for (let at = 0; at < 400; at += 40) send(sim, { ...mutation(puts(at, at + 40)), bucket });
   let dropped = 0;
   // A proposal that may not be sent is dropped. Later attempts fail before they plan anything.
   const { mock } = t.mock.method(
@@ -269,20 +269,20 @@ test("large collections: a step of a linearizable delete that the log drops is n
       this.propose({ ...step, onSend: () => false });
     },
   );
-  const request = clientRequest({ operation: "delete", key: KEY, mode });
+  const request = clientRequest({ operation: "delete", key: KEY });
   const operation = sim.client("c").send(request, sim.replicas(KEY)[0]!);
   sim.runUntil(() => operation.isDone, { within: 5_000 });
   t.mock.restoreAll();
   assert.ok(dropped > 0);
-  send(sim, { ...mutation(puts(400, 401)), mode });
-  assert.equal(summaryIn(send(sim, { ...QUERY, mode })).size, 401);
+  send(sim, { ...mutation(puts(400, 401)), bucket });
+  assert.equal(summaryIn(send(sim, { ...QUERY, bucket })).size, 401);
 });
 
 test("large collections: parts leave the header only if the bucket is declared linearizable", () => {
-  const mode = "linearizable";
-  const [declared, undeclared] = [{ overwrite: { mode } } as const, {}].map((buckets) => {
+  const bucket = "linearizable";
+  const [declared, undeclared] = [{ default: { bucket } } as const, {}].map((buckets) => {
     const sim = start(0, { buckets });
-    for (const steps of [puts(0, 8), puts(8, 48)]) send(sim, { ...mutation(steps), mode });
+    for (const steps of [puts(0, 8), puts(8, 48)]) send(sim, { ...mutation(steps), bucket });
     return sim.contents(sim.nodes[0]!).length;
   });
   assert.equal(declared, undeclared! + 1);

@@ -12,23 +12,23 @@ import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { patchMethod } from "../../support/simulator/bugs/patch.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 
-type Mode = "linearizable" | "overwrite";
+type Bucket = "linearizable" | "strict";
 
 /** Three nodes without hints and anti-entropy. */
-function started(mode: Mode) {
+function started(bucket: Bucket) {
   const config = { hintedHandoff: false };
   const network = { ...RELIABLE_NETWORK, inOrder: true };
-  const buckets = { [mode]: { mode, sharded: false } };
+  const buckets = { [bucket]: { sharded: false } };
   const sim = new Simulation({ seed: 7, nodes: 3, network, config, buckets });
   sim.runFor(1_000);
   dropMessages(sim, ({ kind }) => kind === "anti-entropy");
   const client = sim.client("commands", { bypassThrottle: true });
-  const key = keyIn(mode, "any");
+  const key = keyIn(bucket, "any");
   const [first = "", second = ""] = sim.replicas(key);
   /** Runs the scripts at the same time, and returns the first reply of each. */
   const runAll = (scripts: readonly (readonly ClientRequest[])[], node = first): string[][] => {
     const calls = scripts.map((requests) => {
-      const fields = { key: requests.at(-1)!.key, mode, value: encodeScript(requests, true) };
+      const fields = { key: requests.at(-1)!.key, bucket, value: encodeScript(requests, true) };
       return client.send(clientRequest({ operation: "transaction", ...fields }), node, 3);
     });
     sim.runUntil(() => calls.every(({ isDone }) => isDone), { within: 20_000 });
@@ -48,7 +48,7 @@ function started(mode: Mode) {
     listing,
     list: (limit?: number) => runAll([[listing(limit)]])[0],
     put: (name: string, ttlMs = 0) =>
-      clientRequest({ operation: "put", key: keyIn(mode, name), value: utf8Encode("v"), ttlMs }),
+      clientRequest({ operation: "put", key: keyIn(bucket, name), value: utf8Encode("v"), ttlMs }),
     missWrites: (requests: readonly ClientRequest[]) => {
       sim.runFor(1_000);
       sim.node(first).crash();
@@ -60,38 +60,38 @@ function started(mode: Mode) {
   };
 }
 
-function listOnStaleNode(mode: Mode): unknown {
-  const { runAll, put, list, missWrites } = started(mode);
+function listOnStaleNode(bucket: Bucket): unknown {
+  const { runAll, put, list, missWrites } = started(bucket);
   runAll([[put("a"), put("c"), put("d")]]);
-  missWrites([clientRequest({ operation: "delete", key: keyIn(mode, "a") }), put("b")]);
+  missWrites([clientRequest({ operation: "delete", key: keyIn(bucket, "a") }), put("b")]);
   return list(2);
 }
 
 /** Each script lists the keys, and then creates one. */
-function concurrentCounts(mode: Mode): unknown {
-  const { runAll, put, listing } = started(mode);
+function concurrentCounts(bucket: Bucket): unknown {
+  const { runAll, put, listing } = started(bucket);
   const lists = runAll(["a", "b", "c", "d", "e"].map((name) => [listing(), put(name)]));
   return lists.map(({ length }) => length).sort((one, other) => one - other);
 }
 
-for (const mode of ["linearizable", "overwrite"] as const) {
+for (const bucket of ["linearizable", "strict"] as const) {
   for (const [title, run, expected] of [
     ["a stale coordinator lists the keys of a quorum", listOnStaleNode, ["b", "c"]],
     ["concurrent programs miss none of each other's keys", concurrentCounts, [0, 1, 2, 3, 4]],
   ] as const) {
-    test(`program listings, ${mode}: ${title}`, (t) => {
-      assert.deepEqual(run(mode), expected);
+    test(`program listings, ${bucket}: ${title}`, (t) => {
+      assert.deepEqual(run(bucket), expected);
       t.after(patchMethod(ProgramListings.prototype, "isCurrent", () => () => true));
-      assert.notDeepEqual(run(mode), expected);
+      assert.notDeepEqual(run(bucket), expected);
     });
   }
 
-  test(`program listings, ${mode}: a damaged row is listed, and an expired key is not`, () => {
-    const { sim, first, runAll, put, list } = started(mode);
+  test(`program listings, ${bucket}: a damaged row is listed, and an expired key is not`, () => {
+    const { sim, first, runAll, put, list } = started(bucket);
     runAll([[put("a"), put("b", 900), put("c")]]);
     sim.runFor(1_000);
     assert.deepEqual(list(), ["a", "c"]);
-    sim.node(first).damage(keyIn(mode, "c"));
+    sim.node(first).damage(keyIn(bucket, "c"));
     assert.deepEqual(list(), ["a", "c"]);
   });
 }

@@ -59,7 +59,7 @@ test("ranges: replicas that agree exchange only digests", () => {
 
 test("ranges: a stale replica returns no deleted key, and is repaired", () => {
   const sim = clusterWith(6);
-  const [node, , stale] = sim.replicas(keyIn("overwrite", nameOf(0)));
+  const [node, , stale] = sim.replicas(keyIn("default", nameOf(0)));
   deleteWithout(sim, stale!, node!, [0, 1, 3]);
   assert.equal(sim.converged, false);
   assert.deepEqual(pagesOf(sim, { ...ALL, limit: 2 }, { node: stale!, r: "all" }).flat(), [
@@ -88,7 +88,7 @@ test("ranges: a page is bounded by bytes", () => {
 
 test("ranges: a damaged row is left to a get, and never treated as absent", () => {
   const sim = clusterWith(3);
-  sim.node("n1").damage(keyIn("overwrite", nameOf(1)));
+  sim.node("n1").damage(keyIn("default", nameOf(1)));
   assert.deepEqual(pagesOf(sim, ALL, { node: "n1", r: "one" }), [["v0", "?", "v2"]]);
 });
 
@@ -142,7 +142,7 @@ test("ranges: chunk keys and unsupported ranges are rejected", () => {
 
 test("ranges: a page that a client has seen is on a quorum", () => {
   const sim = clusterWith(2);
-  const [first, second] = sim.replicas(keyIn("overwrite", nameOf(0)));
+  const [first, second] = sim.replicas(keyIn("default", nameOf(0)));
   dropMessages(sim, ({ kind }) => kind === "read-repair" || kind === "anti-entropy");
   const deliver = dropMessages(sim, ({ kind }) => kind === "write");
   for (const index of [1, 2]) {

@@ -20,7 +20,7 @@ const LIMIT = 100;
 const CACHE: BucketSettings = { maxKeys: LIMIT, policy: "lru" };
 
 function cluster(settings?: BucketSettings, options: Partial<SimulationOptions> = {}): Simulation {
-  const buckets = settings === undefined ? {} : { overwrite: settings };
+  const buckets = settings === undefined ? {} : { default: settings };
   const sim = new Simulation({ seed: 1, nodes: 5, buckets, ...options });
   sim.runFor(1_000);
   return sim;
@@ -31,7 +31,7 @@ function names(prefix: string, count: number): string[] {
 }
 
 function isLive(sim: Simulation, key: string): boolean {
-  return !mergedRecord(sim, keyIn("overwrite", key)).isTombstone;
+  return !mergedRecord(sim, keyIn("default", key)).isTombstone;
 }
 
 function liveCount(sim: Simulation): number {
@@ -60,7 +60,7 @@ function stalledCluster(t: TestContext): Simulation {
   t.mock.method(Evictor.prototype, "run", () => true);
   const sim = cluster();
   write(sim, names("k", 300));
-  sim.changeBucket("overwrite", { maxKeys: 10, policy: "lru" }, sim.nodes[0]!);
+  sim.changeBucket("default", { maxKeys: 10, policy: "lru" }, sim.nodes[0]!);
   sim.runFor(2_000);
   return sim;
 }
@@ -100,7 +100,7 @@ test("size limit: keys with the same coordinator can use the whole limit", () =>
   write(sim, spread);
   sim.runFor(1_000);
   const skewed = names("s", 15 * LIMIT).filter((key) => {
-    return sim.replicas(keyIn("overwrite", key))[0] === sim.nodes[0];
+    return sim.replicas(keyIn("default", key))[0] === sim.nodes[0];
   });
   write(sim, skewed);
   assertAtLimit(sim);
@@ -129,7 +129,7 @@ test("size limit: a connected node that is not a member does not delay eviction"
   const sim = cluster();
   sim.changeMembers(sim.nodes.slice(0, 4), "n1", () => {});
   assert.ok(sim.runUntil(() => sim.isRebalanced && sim.members.length === 4, { within: 60_000 }));
-  sim.changeBucket("overwrite", CACHE, "n1");
+  sim.changeBucket("default", CACHE, "n1");
   sim.runFor(1_000);
   write(sim, names("k", 2 * LIMIT), { node: "n1" });
   assertAtLimit(sim);
@@ -138,7 +138,7 @@ test("size limit: a connected node that is not a member does not delay eviction"
 test("size limit: a new limit applies to the keys that the bucket already has", () => {
   const sim = cluster();
   write(sim, names("k", 4 * LIMIT));
-  sim.changeBucket("overwrite", CACHE, sim.nodes[0]!);
+  sim.changeBucket("default", CACHE, sim.nodes[0]!);
   sim.runFor(2_000);
   assertAtLimit(sim);
 });
@@ -169,7 +169,7 @@ test("size limit: a value above the limit fails instead of emptying the cache", 
 
 test("size limit: a mutation that a stall rejects does not get a second coordinator", (t) => {
   const sim = stalledCluster(t);
-  const replicas = sim.replicas(keyIn("overwrite", "counter"));
+  const replicas = sim.replicas(keyIn("default", "counter"));
   const node = sim.nodes.find((each) => !replicas.includes(each))!;
   const before = sim.eventCount("request-forwarded");
   assert.equal(failureOf(sim, sim.client("c").add("counter", 1, { node })), "OVERLOADED");
@@ -180,7 +180,7 @@ test("size limit: a delete waits in a stall only behind a write of its key", (t)
   const sim = stalledCluster(t);
   const client = sim.client("c");
   done(sim, client.delete("k0"));
-  const node = sim.replicas(keyIn("overwrite", "k1"))[0]!;
+  const node = sim.replicas(keyIn("default", "k1"))[0]!;
   const writes = [client.put("k1", "v", { node }), client.delete("k1", { node })];
   sim.runFor(100);
   assert.ok(writes.every(({ isDone }) => !isDone));
@@ -193,7 +193,7 @@ test("size limit: a replica that takes over a forwarded mutation applies the lim
   const sim = cluster({ maxKeys: 20 });
   write(sim, names("k", 20));
   sim.runFor(2_000);
-  const [preferred, node] = sim.replicas(keyIn("overwrite", "counter"));
+  const [preferred, node] = sim.replicas(keyIn("default", "counter"));
   sim.node(preferred!).crash();
   assert.equal(failureOf(sim, sim.client("c").add("counter", 1, { node: node! })), "BUCKET_FULL");
 });
@@ -245,7 +245,7 @@ for (const [nodes, hintedHandoff] of [
     write(sim, names("old", 3 * LIMIT));
     sim.node("n1").crash();
     sim.runFor(1_000);
-    sim.changeBucket("overwrite", { maxKeys: 30, policy: "lru" }, "n2");
+    sim.changeBucket("default", { maxKeys: 30, policy: "lru" }, "n2");
     sim.runFor(3_000);
     const evicted = sim.eventCount("key-evicted");
     sim.node("n1").restart();
@@ -260,7 +260,7 @@ test("size limit: a stale node evicts no key before the reports of its peers arr
   write(sim, names("old", 3 * LIMIT));
   sim.node("n1").crash();
   sim.runFor(1_000);
-  sim.changeBucket("overwrite", { maxKeys: 30, policy: "lru" }, "n2");
+  sim.changeBucket("default", { maxKeys: 30, policy: "lru" }, "n2");
   sim.runFor(3_000);
   const evicted = sim.eventCount("key-evicted");
   t.mock.method(SizeLimits.prototype, "receive", () => {});
@@ -313,7 +313,7 @@ test("size limit: a local write does not wait for an eviction that needs a lost 
   const regions = ["eu", "us", "eu", "us", "eu", "us"];
   const sim = cluster({ ...CACHE, maxKeys: 12 }, { nodes: 6, regions, regionDelayMs: 5 });
   const local = { r: "local-quorum", w: "local-quorum", node: "n1" } as const;
-  const isOwn = (key: string): boolean => sim.replicas(keyIn("overwrite", key))[0] === "n1";
+  const isOwn = (key: string): boolean => sim.replicas(keyIn("default", key))[0] === "n1";
   const keys = names("k", 300).filter(isOwn);
   write(sim, keys.slice(0, 12));
   sim.runFor(3_000);
@@ -329,7 +329,7 @@ test("size limit: a local write does not wait for an eviction that needs a lost 
 
 test("size limit: a write waits only briefly for peers that do not evict", (t) => {
   const sim = cluster(CACHE, { nodes: 3 });
-  const isOwn = (key: string): boolean => sim.layout.ownersOf(keyIn("overwrite", key))[0] === "n1";
+  const isOwn = (key: string): boolean => sim.layout.ownersOf(keyIn("default", key))[0] === "n1";
   const old = names("old", 2 * LIMIT).filter((key) => !isOwn(key));
   write(sim, old.slice(0, LIMIT));
   sim.runFor(5_000);
@@ -354,7 +354,7 @@ test("size limit: two regions do not both evict the same excess", () => {
   const sim = cluster(undefined, { nodes: 6, regions, regionDelayMs: 100 });
   write(sim, names("k", 2 * LIMIT), { w: "one" });
   sim.runFor(3_000);
-  sim.changeBucket("overwrite", CACHE, sim.nodes[0]!);
+  sim.changeBucket("default", CACHE, sim.nodes[0]!);
   sim.runFor(3_000);
   const count = liveCount(sim);
   assert.ok(count >= 0.8 * LIMIT && count <= LIMIT, `${count} keys`);

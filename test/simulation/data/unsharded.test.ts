@@ -7,11 +7,11 @@ import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { encodeScript } from "#src/sim/cluster/script.ts";
 import { Simulation } from "#src/sim/index.ts";
 
-const BUCKETS = { overwrite: { sharded: false } };
+const BUCKETS = { default: { sharded: false } };
 
 /** Sends a program that reads the keys. */
 function read(sim: Simulation, node: string, names: readonly string[]): ClientOperation {
-  const keys = names.map((name) => keyOf("overwrite", name));
+  const keys = names.map((name) => keyOf("default", name));
   const value = encodeScript(
     keys.map((key) => clientRequest({ operation: "get", key })),
     true,
@@ -53,7 +53,7 @@ test("unsharded: a node with an old catalogue cannot store a key in its old part
   const sim = new Simulation({ seed: 3, nodes: 3 });
   sim.runFor(3_000);
   sim.node("n3").pause();
-  sim.changeBucket("overwrite", { sharded: false }, "n1");
+  sim.changeBucket("default", { sharded: false }, "n1");
   sim.runFor(3_000);
   const puts = ["a", "b", "c", "d"].map((key) => {
     return [key, sim.client(key, { node: "n3" }).put(key, "v")] as const;

@@ -131,7 +131,7 @@ function isElected({ voters, votersSince, epoch }: Layout): boolean {
 function write(sim: Simulation): void {
   const { length } = sim.history;
   sim
-    .client("c1", { node: `n${1 + (length % 2)}`, w: 2, mode: "siblings" })
+    .client("c1", { node: `n${1 + (length % 2)}`, w: 2, bucket: "siblings" })
     .put(`k${length}`, `v${length}`);
   sim.runFor(10);
 }

@@ -38,7 +38,7 @@ function restartUnderLoad(perSecond: number, seconds: number): RestartResult {
   const sendRequest = (): void => {
     if (sim.now >= end) return;
     const key = `k${random.integer(200)}`;
-    const how = { node: sim.replicas(keyIn("overwrite", key))[0]! };
+    const how = { node: sim.replicas(keyIn("default", key))[0]! };
     requested.push(random.chance(0.5) ? client.get(key, how) : client.put(key, "v", how));
     sim.after(random.exponential(1_000 / perSecond), sendRequest);
   };

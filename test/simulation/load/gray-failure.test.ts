@@ -17,7 +17,7 @@ function longestMs(sim: Simulation, count: number, operation: "get" | "put"): nu
   let longest = 0;
   for (let i = 0; i < count; i++) {
     const client = sim.client("c1");
-    const options = { node: "n1", mode: "siblings" } as const;
+    const options = { node: "n1", bucket: "siblings" } as const;
     const requested =
       operation === "get" ? client.get(`k${i}`, options) : client.put(`k${i}`, `v${i}`, options);
     const { entry } = done(sim, requested);
@@ -48,7 +48,7 @@ test("pause: reads switch to another replica after a short delay, and later imme
 
 test("pause: the coordinator of an overwrite bucket delays only the first read and write", () => {
   const sim = cluster();
-  const [paused, , node] = sim.replicas(keyIn("overwrite", "k"));
+  const [paused, , node] = sim.replicas(keyIn("default", "k"));
   const client = sim.client("c1", { node: node! });
   sim.runFor(1_000);
   sim.node(paused!).pause();
@@ -94,10 +94,10 @@ function slowNodes(sim: Simulation): string[] {
   return sim.nodes.filter((node) => sim.node(node).condition!.isSlow);
 }
 
-for (const mode of ["overwrite", "siblings", "linearizable"] as const) {
-  test(`slow node (${mode}): it loses its keys, so requests through other nodes are fast`, () => {
+for (const bucket of ["default", "siblings", "linearizable"] as const) {
+  test(`slow node (${bucket}): it loses its keys, so requests through other nodes are fast`, () => {
     const sim = cluster();
-    const client = new CommandClient(sim, mode);
+    const client = new CommandClient(sim, bucket);
     const [slow, ...others] = sim.replicas(client.keyOf("k"));
     const tookMs = (at: number): number => {
       const from = sim.now;

@@ -32,7 +32,7 @@ function measure(options: {
   sim.runFor(100);
   const client = sim.client("c1");
   const keys = Array.from({ length: 3 * KEYS }, (_, at) => `k${at}`)
-    .map((key) => ({ key, node: sim.replicas(keyIn("overwrite", key))[0]! }))
+    .map((key) => ({ key, node: sim.replicas(keyIn("default", key))[0]! }))
     .filter(({ node }) => node !== "n3");
   for (const { key, node } of keys) client.put(key, key, { node });
   sim.runFor(1_000);

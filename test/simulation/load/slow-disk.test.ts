@@ -105,7 +105,7 @@ test("slow disk: a degraded node is used as a fallback only if there is no other
   for (const degraded of [["x"], ["y"], ["x", "y"]]) {
     const cluster = new SmallCluster({
       others: 2,
-      config: { sloppyQuorums: true, hintBytesMax: 2 ** 20, hintBytesPerTargetMax: 2 ** 20 },
+      config: { hintBytesMax: 2 ** 20, hintBytesPerTargetMax: 2 ** 20 },
     });
     for (const name of degraded) {
       cluster.at("a").node.receive(cluster.now, nodeId(name), diskHealthMessage(400, true));

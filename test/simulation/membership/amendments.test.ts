@@ -13,9 +13,9 @@ import { Simulation } from "#src/sim/index.ts";
 import { done } from "../../support/scenarios/answered.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 
-const MODES = ["overwrite", "linearizable"] as const;
-const KEYS = MODES.flatMap((mode) =>
-  Array.from({ length: 16 }, (_, at) => ({ mode, key: `k${at}` })),
+const BUCKETS = ["strict", "linearizable"] as const;
+const KEYS = BUCKETS.flatMap((bucket) =>
+  Array.from({ length: 16 }, (_, at) => ({ bucket, key: `k${at}` })),
 );
 /** The members are n1 to n6 at first. */
 const CHANGES = {
@@ -57,14 +57,14 @@ for (const [name, members, wiped] of [
     sim.runFor(2_000);
     sim.changeBucket("other", { ttlMs: 1_000 }, "n1");
     const writer = sim.client("writer", { node: "n1" });
-    for (const { mode, key } of KEYS) done(sim, writer.put(key, key, { mode }));
+    for (const { bucket, key } of KEYS) done(sim, writer.put(key, key, { bucket }));
     sim.runFor(2_000);
     for (const id of ["n1", ...wiped]) sim.node(id).crash();
     for (const id of wiped) sim.node(id).restart("new-identity");
     heal(sim, name);
     const reader = sim.client("reader", { node: "n2" });
-    for (const { mode, key } of KEYS) {
-      assert.deepEqual(done(sim, reader.get(key, { mode })).entry.returned, [key]);
+    for (const { bucket, key } of KEYS) {
+      assert.deepEqual(done(sim, reader.get(key, { bucket })).entry.returned, [key]);
     }
   });
 }
@@ -92,7 +92,7 @@ function atEachStep(change: Change, disturb: (sim: Simulation, random: Random) =
     const sim = new Simulation({ seed, nodes: 8, members: 6, rebalance: { transfersMax: 4 } });
     sim.runFor(2_000);
     const writer = sim.client("writer", { node: "n1" });
-    for (const { mode, key } of KEYS) done(sim, writer.put(key, key, { mode }));
+    for (const { bucket, key } of KEYS) done(sim, writer.put(key, key, { bucket }));
     sim.runFor(2_000);
     for (const id of change.dead) sim.node(id).crash();
     const epoch = sim.layout.epoch + step;
@@ -101,17 +101,17 @@ function atEachStep(change: Change, disturb: (sim: Simulation, random: Random) =
     assert.ok(step > 4 || sim.layout.change !== undefined);
     if (sim.layout.change === undefined) break;
     disturb(sim, new Random(seed));
-    const kept = KEYS.filter(({ mode, key }) => {
-      return sim.replicas(keyIn(mode, key)).some((id) => sim.isUp(id));
+    const kept = KEYS.filter(({ bucket, key }) => {
+      return sim.replicas(keyIn(bucket, key)).some((id) => sim.isUp(id));
     });
     heal(sim, `seed ${seed}`);
     const reader = sim.client("reader", { node: sim.members[0]! });
-    for (const { mode, key } of kept) {
-      const read = reader.get(key, { mode });
+    for (const { bucket, key } of kept) {
+      const read = reader.get(key, { bucket });
       done(sim, read);
       assert.deepEqual(read.entry.returned, [key], `seed ${seed}`);
     }
-    for (const { mode, key } of KEYS) done(sim, reader.put(key, "new", { mode }));
+    for (const { bucket, key } of KEYS) done(sim, reader.put(key, "new", { bucket }));
   }
 }
 

@@ -14,14 +14,14 @@ test("bootstrap: a node that is killed as soon as it votes can be replaced", () 
     late.crash();
     sim.runFor(2_000);
     // A commit log with an owner that is down must not block the replacement.
-    sim.client("c1").put("lock", "a", { mode: "linearizable", node: "n1" });
+    sim.client("c1").put("lock", "a", { bucket: "linearizable", node: "n1" });
     const results: string[] = [];
     sim.changeMembers(["n1", "n2", "n4"], "n1", ({ kind }) => results.push(kind));
     sim.runUntil(() => results.length > 0, { within: 10_000 });
     assert.deepEqual(results, ["agreed"], `seed ${seed}`);
     const isReplaced = (): boolean => sim.layout.node(late.id) === undefined;
     assert.ok(sim.runUntil(isReplaced, { within: 120_000 }), sim.layoutBlockers);
-    const put = sim.client("c2").put("lock", "b", { mode: "linearizable", node: "n4" });
+    const put = sim.client("c2").put("lock", "b", { bucket: "linearizable", node: "n4" });
     sim.runUntil(() => put.isDone, { within: 10_000 });
     assert.equal(put.entry.status, "ok");
   }

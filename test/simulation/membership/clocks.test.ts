@@ -13,25 +13,25 @@ import { cluster } from "../../support/scenarios/gc-cluster.ts";
 const HOUR_MS = 3_600_000;
 const DAYS_MS = 48 * HOUR_MS;
 const KEYS = Array.from({ length: 12 }, (_, index) => `k${index}`);
-const MODES = ["overwrite", "linearizable"] as const;
+const BUCKETS = ["strict", "linearizable"] as const;
 
 function started(nodes: number): Simulation {
-  const buckets = { overwrite: { journal: { retentionMs: HOUR_MS } } };
+  const buckets = { strict: { journal: { retentionMs: HOUR_MS } } };
   const sim = cluster({ nodes, replicas: Math.min(3, nodes), buckets });
   sim.runFor(2_000);
   return sim;
 }
 
 function write(sim: Simulation, node: NodeId): void {
-  for (const mode of MODES) {
-    const options = { mode, node, ttlMs: HOUR_MS };
+  for (const bucket of BUCKETS) {
+    const options = { bucket, node, ttlMs: HOUR_MS };
     for (const key of KEYS) done(sim, sim.client("c").put(key, "v", options));
   }
 }
 
 function expectKeys(sim: Simulation, node: NodeId): void {
-  for (const mode of MODES) {
-    for (const key of KEYS) assert.deepEqual(read(sim, key, { mode, node }), ["v"], key);
+  for (const bucket of BUCKETS) {
+    for (const key of KEYS) assert.deepEqual(read(sim, key, { bucket, node }), ["v"], key);
   }
 }
 
@@ -44,7 +44,7 @@ function journalLengths(sim: Simulation): readonly number[] {
 }
 
 function journals(sim: Simulation): readonly (readonly JournalEntry[])[] {
-  const query = { journal: "overwrite", author: "", after: 1, bytesMax: 1e6, prefix: "" } as const;
+  const query = { journal: "strict", author: "", after: 1, bytesMax: 1e6, prefix: "" } as const;
   const entriesAt = (node: NodeId): readonly JournalEntry[] => {
     const result = sim
       .node(node)

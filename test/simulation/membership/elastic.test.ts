@@ -342,7 +342,7 @@ test("elastic: time spent paused does not count as transfer time", () => {
 });
 
 test("elastic: a leaving member is no longer used as a fallback", () => {
-  const sim = new Simulation({ seed: 1, nodes: 5, replicas: 2, config: { sloppyQuorums: true } });
+  const sim = new Simulation({ seed: 1, nodes: 5, replicas: 2 });
   sim.runFor(2_000);
   sim.changeMembers(["n1", "n2", "n3", "n4"], "n1", () => {});
   const hasMoved = (): boolean =>

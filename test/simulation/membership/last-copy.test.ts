@@ -6,7 +6,7 @@ import { Simulation } from "#src/sim/index.ts";
 import { done } from "../../support/scenarios/answered.ts";
 
 const KEYS = Array.from({ length: 30 }, (_, index) => `k${index}`);
-const MODES = ["overwrite", "linearizable"] as const;
+const BUCKETS = ["strict", "linearizable"] as const;
 const SEEDS = [1, 2, 3];
 
 interface Loss {
@@ -63,7 +63,7 @@ test("last copy: lost members that return during the change leave the cluster", 
 
 test("last copy: the new replicas report a key whose surviving copy is damaged", () => {
   const sim = afterLoss(1, LOSSES["two of three nodes are replaced"]!);
-  const key = keyIn("overwrite", "overwrite-k0");
+  const key = keyIn("strict", "strict-k0");
   assert.ok(sim.node("n3").damage(key));
   const reported: string[] = [];
   sim.observe({
@@ -97,7 +97,9 @@ test("last copy: a write in flight during the declaration has an unknown outcome
   const sim = new Simulation({ seed: 1, nodes: 5, members: 3 });
   sim.runFor(2_000);
   for (const node of ["n1", "n2"]) sim.node(node).crash();
-  const { entry } = sim.client("writer", { node: "n3" }).put("k", "v", { w: 2, mode: "siblings" });
+  const { entry } = sim
+    .client("writer", { node: "n3" })
+    .put("k", "v", { w: 2, bucket: "siblings" });
   sim.abandonMembers(["n3", "n4", "n5"], "n3", () => {});
   assert.ok(sim.runUntil(() => sim.pendingOperations.length === 0, { within: 30_000 }));
   assert.equal(entry.code, "OUTCOME_UNKNOWN");
@@ -107,8 +109,8 @@ function afterLoss(seed: number, { lost, ...size }: Loss): Simulation {
   const sim = new Simulation({ seed, ...size, rebalance: { downTimeoutMs: 3_000 } });
   sim.runFor(2_000);
   const client = sim.client("writer", { node: "n3" });
-  for (const mode of MODES) {
-    for (const key of KEYS) done(sim, client.put(`${mode}-${key}`, key, { mode }));
+  for (const bucket of BUCKETS) {
+    for (const key of KEYS) done(sim, client.put(`${bucket}-${key}`, key, { bucket }));
   }
   sim.runFor(1_000);
   for (const node of lost) sim.node(node).crash();
@@ -127,12 +129,12 @@ function abandon(sim: Simulation, members: readonly string[]): void {
 function assertValues(sim: Simulation): void {
   sim.runFor(1_000);
   const client = sim.client("reader", { node: "n3" });
-  for (const mode of MODES) {
+  for (const bucket of BUCKETS) {
     for (const key of KEYS) {
-      const read = client.get(`${mode}-${key}`, { mode });
+      const read = client.get(`${bucket}-${key}`, { bucket });
       done(sim, read);
       assert.deepEqual(read.entry.returned, [key]);
-      done(sim, client.put(`${mode}-${key}`, `new-${key}`, { mode }));
+      done(sim, client.put(`${bucket}-${key}`, `new-${key}`, { bucket }));
     }
   }
 }

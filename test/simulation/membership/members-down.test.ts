@@ -20,7 +20,7 @@ import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 import { KEY as MAP, start as startWithMap } from "../../support/scenarios/large-collection.ts";
 
 const journal = { retentionMs: SIMULATED_RETENTION_MS };
-const KEY = keyIn("overwrite", "k");
+const KEY = keyIn("default", "k");
 
 function start(options: Partial<SimulationOptions>): Simulation {
   const rebalance = { downTimeoutMs: 2_000 };
@@ -94,10 +94,10 @@ function waitProblems(sim: Simulation): readonly string[] {
 }
 
 test("members down: readers go on and start without two nodes that share no partition", () => {
-  const sim = start({ buckets: { linearizable: { mode: "linearizable" } } });
-  const names = ["overwrite", "linearizable", ALL_BUCKETS];
+  const sim = start({ buckets: { linearizable: { kind: "linearizable" } } });
+  const names = ["default", "linearizable", ALL_BUCKETS];
   const readers = names.map((name) => follow(sim, name));
-  const behind = follow(sim, "overwrite");
+  const behind = follow(sim, "default");
   for (const id of unrelated(sim)) sim.node(id).crash();
   for (const read of [...readers, ...names.map((name) => follow(sim, name))]) {
     assert.deepEqual(read(), CURRENT);
@@ -113,15 +113,17 @@ test("members down: readers go on and start without two nodes that share no part
 
 for (const [name, settings] of [
   ["declares sloppy quorums", { quorums: "sloppy" }],
-  ["gets writes in the mode siblings", {}],
+  ["gets writes in the bucket siblings", {}],
 ] as const) {
   test(`members down: readers wait, and status says so, if a bucket ${name}`, () => {
     const sim = start({ buckets: { siblings: { ...settings, journal } } });
-    const [strict, ...sloppy] = ["lww", "siblings", ALL_BUCKETS].map((each) => follow(sim, each));
+    const [strict, ...sloppy] = ["strict", "siblings", ALL_BUCKETS].map((each) =>
+      follow(sim, each),
+    );
     const waitsFor = unrelated(sim);
     const node = sim.members.find((id) => !waitsFor.includes(id))!;
     if (!("quorums" in settings)) {
-      done(sim, sim.client("c").put("k", "v", { mode: "siblings", node }));
+      done(sim, sim.client("c").put("k", "v", { bucket: "siblings", node }));
     }
     for (const id of waitsFor) sim.node(id).crash();
     assert.deepEqual(strict!(), CURRENT);
@@ -132,7 +134,11 @@ for (const [name, settings] of [
 
 test("members down: backups wait for one of three regions only if writes are local", () => {
   const w = "local-quorum";
-  const cases: Partial<SimulationOptions>[] = [{}, { config: { w } }, { buckets: { lww: { w } } }];
+  const cases: Partial<SimulationOptions>[] = [
+    {},
+    { config: { w } },
+    { buckets: { strict: { w } } },
+  ];
   for (const [index, options] of cases.entries()) {
     const sim = start({ nodes: 3, replicas: 1, regions: ["ap", "eu", "us"], ...options });
     const read = follow(sim, ALL_BUCKETS);
@@ -151,14 +157,14 @@ test("members down: status reports that half of the replicas are too few for a b
 });
 
 test("members down: a reader that is behind waits for the owners of an earlier layout", () => {
-  const sim = start({ buckets: { overwrite: { journal } } });
-  const behind = follow(sim, "overwrite");
+  const sim = start({ buckets: { default: { journal } } });
+  const behind = follow(sim, "default");
   const before = sim.layout;
   sim.runFor(1_000);
-  sim.moveBucket("overwrite", false, "n1");
-  assert.ok(sim.runUntil(() => !sim.layout.catalogue.isSharded("overwrite"), { within: 30_000 }));
+  sim.moveBucket("default", false, "n1");
+  assert.ok(sim.runUntil(() => !sim.layout.catalogue.isSharded("default"), { within: 30_000 }));
   sim.runFor(1_000);
-  const later = follow(sim, "overwrite");
+  const later = follow(sim, "default");
   const waitsFor = Array.from(before.epochs, (_, each) => before.owners(each).slice(1).sort()).find(
     (pair) => !pair.some((id) => sim.replicas(KEY).includes(id)),
   )!;
@@ -168,9 +174,9 @@ test("members down: a reader that is behind waits for the owners of an earlier l
 });
 
 test("members down: dead members that are removed in turn cause a gap only before them", () => {
-  const sim = start({ nodes: 6, buckets: { siblings: { mode: "siblings" } } });
-  const readers = ["overwrite", "siblings"].map((name) => follow(sim, name));
-  const behind = follow(sim, "overwrite");
+  const sim = start({ nodes: 6, buckets: { siblings: { kind: "dynamo", conflicts: "siblings" } } });
+  const readers = ["default", "siblings"].map((name) => follow(sim, name));
+  const behind = follow(sim, "default");
   for (let count = 0; count < 3; count++) {
     sim.node(sim.replicas(KEY)[0]!).crash();
     assert.deepEqual(readers[0]!(), CURRENT);
@@ -183,7 +189,7 @@ test("members down: dead members that are removed in turn cause a gap only befor
 
 test("members down: a reader can be behind the removal of one node and the death of another", () => {
   const sim = start({});
-  const read = follow(sim, "overwrite");
+  const read = follow(sim, "default");
   const [first, second] = unrelated(sim);
   sim.node(first!).crash();
   removeDead(sim);
@@ -199,10 +205,10 @@ for (const cause of ["a lease", "the setting"]) {
     const sim = start({ nodes: 5 });
     const down = ["n4", "n5"];
     for (const id of down) sim.node(id).crash();
-    if (cause === "the setting") sim.changeBucket("overwrite", { journal }, "n1");
+    if (cause === "the setting") sim.changeBucket("default", { journal }, "n1");
     sim.runFor(1_000);
     sim.after(1_000, () => down.forEach((id) => sim.node(id).restart()));
-    assert.deepEqual(follow(sim, "overwrite", 3_000)(), CURRENT);
+    assert.deepEqual(follow(sim, "default", 3_000)(), CURRENT);
   });
 }
 
@@ -212,22 +218,22 @@ function isFreed(sim: Simulation, key: Key): boolean {
   });
 }
 
-for (const [mode, settings] of [
-  ["overwrite", { journal }],
-  ["siblings", { mode: "siblings", journal }],
-  ["linearizable", { mode: "linearizable", journal }],
-  ["linearizable", { mode: "linearizable" }],
+for (const [bucket, settings] of [
+  ["default", { journal }],
+  ["siblings", { kind: "dynamo", conflicts: "siblings", journal }],
+  ["linearizable", { kind: "linearizable", journal }],
+  ["linearizable", { kind: "linearizable" }],
   ["linearizable", {}],
-] satisfies ["overwrite" | "siblings" | "linearizable", BucketSettings][]) {
-  const name = `${mode} (${Object.keys(settings).join()})`;
+] satisfies ["default" | "siblings" | "linearizable", BucketSettings][]) {
+  const name = `${bucket} (${Object.keys(settings).join()})`;
   test(`members down: values of ${name} expire on time and once, and tombstones wait`, (t) => {
     t.mock.method(Catalogue.prototype, "notifies", () => true);
-    const sim = start({ nodes: 5, buckets: { [mode]: settings } });
-    const feed = "journal" in settings ? new FeedConsumer(sim, new Random(1), mode) : undefined;
+    const sim = start({ nodes: 5, buckets: { [bucket]: settings } });
+    const feed = "journal" in settings ? new FeedConsumer(sim, new Random(1), bucket) : undefined;
     sim.runFor(10_000);
-    const keys = Array.from({ length: 20 }, (_, at) => keyIn(mode, `k${at}`));
+    const keys = Array.from({ length: 20 }, (_, at) => keyIn(bucket, `k${at}`));
     const down = sim.replicas(keys[0]!)[0]!;
-    const client = sim.client("c", { mode, node: sim.members.find((id) => id !== down)! });
+    const client = sim.client("c", { bucket, node: sim.members.find((id) => id !== down)! });
     for (const at of keys.keys()) {
       // The later keys have hints.
       if (at === 10) sim.node(down).crash();
@@ -268,7 +274,7 @@ test("members down: an expired large collection is cleared without its coordinat
 
 for (const w of ["quorum", "one"] as const) {
   test(`members down: a longer TTL that the stand-in has missed is kept, with w ${w}`, () => {
-    const sim = startWithMap(3, { buckets: { overwrite: { w } } });
+    const sim = startWithMap(3, { buckets: { default: { w } } });
     const [node, ...others] = sim.replicas(MAP);
     const client = sim.client("c", { node: node! });
     done(sim, client.expire("map", 3_000, { w: "all" }));

@@ -15,7 +15,7 @@ test("membership: a node that crashes silently is detected within ten seconds", 
   sim.node("n5").crash({ silent: true });
   sim.runFor(10_000);
   const puts = Array.from({ length: 50 }, (_, i) =>
-    client.put(`k${i}`, "v", { node: "n1", mode: "siblings", w: "all" }),
+    client.put(`k${i}`, "v", { node: "n1", bucket: "siblings", w: "all" }),
   );
   sim.runFor(1_000);
   // Fallbacks are used immediately, without waiting for the dead node.

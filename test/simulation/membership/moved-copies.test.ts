@@ -19,7 +19,6 @@ function written(sim: Simulation, value: string, w = 2): readonly Key[] {
 
 test("copies: the old owner keeps rows while the only other copy is on a fallback that is the new owner", () => {
   const sim = new Simulation({
-    config: { sloppyQuorums: true },
     seed: 1,
     nodes: 3,
     replicas: 2,

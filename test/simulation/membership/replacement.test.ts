@@ -87,15 +87,15 @@ for (const loss of ["its disk", "a row"]) {
     const scenario = new Scenario(SHORT);
     const { sim } = scenario;
     sim.runFor(2_000);
-    const key = keyIn("overwrite", "key");
+    const key = keyIn("strict", "key");
     const [survivor = "", dead = ""] = sim.replicas(key);
-    scenario.put(survivor, "value", { mode: "overwrite", w: "all" });
+    scenario.put(survivor, "value", { bucket: "strict", w: "all" });
     sim.node(dead).crash();
     sim.runFor(100);
     if (loss === "a row") sim.node(survivor).damage(key);
     else scenario.loseData(survivor);
     sim.runFor(15_000);
-    scenario.get(survivor, { mode: "overwrite", r: "one" });
+    scenario.get(survivor, { bucket: "strict", r: "one" });
     sim.runFor(1_000);
     sim.node(survivor).stop();
     sim.node(survivor).restart();
@@ -114,12 +114,12 @@ for (const [loss, end] of [
     const scenario = new Scenario(SHORT);
     const { sim } = scenario;
     sim.runFor(2_000);
-    const key = keyIn("overwrite", "key");
+    const key = keyIn("strict", "key");
     const [dead, survivor, third] = sim.replicas(key) as [NodeId, NodeId, NodeId];
     // Anti-entropy must not make a third copy.
     dropMessages(sim, ({ kind }) => kind === "anti-entropy" && !sim.isUp(dead));
     scenario.connectOnly(dead, survivor);
-    scenario.put(dead, "value", { mode: "overwrite" });
+    scenario.put(dead, "value", { bucket: "strict" });
     sim.node(dead).crash();
     sim.runFor(15_000);
     scenario.connectAll();
@@ -139,7 +139,7 @@ for (const [loss, end] of [
     if (end === "the loss is accepted") return acceptLoss(sim, [dead]);
     sim.node(dead).restart();
     assert.ok(sim.runUntil(() => sim.layout.removed.includes(dead), { within: 60_000 }));
-    assert.deepEqual(scenario.get(survivor, { mode: "overwrite" }).entry.returned, ["value"]);
+    assert.deepEqual(scenario.get(survivor, { bucket: "strict" }).entry.returned, ["value"]);
   });
 }
 
@@ -155,7 +155,7 @@ for (const returning of ["replica", "fallback"] as const) {
       .find((pair) => layout.epochs.every((_, at) => !pair.every((id) => layout.isOwner(id, at))))!;
     sim.network.partition([replica, fallback]);
     sim.runFor(15_000);
-    scenario.put(replica, "value", { mode: "siblings" });
+    scenario.put(replica, "value", { bucket: "siblings" });
     for (const id of [replica, fallback]) sim.node(id).crash();
     scenario.connectAll();
     sim.runFor(60_000);
@@ -168,7 +168,7 @@ for (const returning of ["replica", "fallback"] as const) {
     assert.deepEqual(sim.layout.removed, live.slice(-1));
     sim.node({ replica, fallback }[returning]).restart();
     assert.ok(sim.runUntil(() => sim.layout.removed.length === 3, { within: 60_000 }));
-    const { entry } = scenario.get(sim.members[0]!, { mode: "siblings", r: "all" });
+    const { entry } = scenario.get(sim.members[0]!, { bucket: "siblings", r: "all" });
     assert.deepEqual(entry.returned, ["value"]);
   });
 }

@@ -36,7 +36,7 @@ function valuesAfterTtl(sim: Simulation): unknown {
 function writeOnReturn(boot: BootMode): unknown {
   const sim = started();
   sim.node("n3").crash();
-  sim.changeBucket("overwrite", { ttlMs: TTL_MS }, "n1");
+  sim.changeBucket("default", { ttlMs: TTL_MS }, "n1");
   sim.runFor(1_000);
   sim.node("n3").slowDisk(50);
   sim.node("n3").restart(boot);
@@ -59,7 +59,7 @@ for (const boot of ["new-identity", "unclean"] as const) {
 test("startup: with the injected bug that an empty node serves at once, a key lacks its TTL", (t) => {
   t.after(patchGetter(LayoutGate.prototype, "isOpen", () => true));
   const sim = started();
-  sim.changeBucket("overwrite", { ttlMs: TTL_MS }, "n1");
+  sim.changeBucket("default", { ttlMs: TTL_MS }, "n1");
   sim.runFor(1_000);
   sim.node("n3").crash();
   sim.network.partition(["n3"]);
@@ -85,7 +85,7 @@ test("startup: a minority of empty nodes refuses every request, without any effe
 
 test("startup: two empty nodes of three give the third one time to connect", () => {
   const sim = started();
-  sim.changeBucket("overwrite", { ttlMs: TTL_MS }, "n1");
+  sim.changeBucket("default", { ttlMs: TTL_MS }, "n1");
   sim.runFor(1_000);
   for (const node of ["n2", "n3"]) sim.node(node).crash();
   sim.network.partition(["n1"]);
@@ -113,7 +113,7 @@ function withForwarder(): { sim: Simulation; forwarder: string; replicas: readon
 test("startup: the coordinator applies a TTL that the forwarder does not know", () => {
   const { sim, forwarder } = withForwarder();
   dropLayouts(sim, forwarder);
-  sim.changeBucket("overwrite", { ttlMs: TTL_MS }, "n1");
+  sim.changeBucket("default", { ttlMs: TTL_MS }, "n1");
   sim.runFor(500);
   assert.equal(finish(sim, sim.client("c1").put("k", "v", { node: forwarder })).status, "ok");
   assert.deepEqual(valuesAfterTtl(sim), []);
@@ -122,7 +122,7 @@ test("startup: the coordinator applies a TTL that the forwarder does not know", 
 test("startup: a forwarder with an old mode is refused, and fetches the layout", () => {
   const { sim, forwarder } = withForwarder();
   const deliver = dropLayouts(sim, forwarder);
-  sim.changeBucket("overwrite", { mode: "linearizable" }, "n1");
+  sim.changeBucket("default", { kind: "linearizable" }, "n1");
   sim.runFor(500);
   deliver();
   const put = sim.client("c1").put("k", "v", { node: forwarder });
@@ -132,12 +132,12 @@ test("startup: a forwarder with an old mode is refused, and fetches the layout",
 
 test("startup: a coordinator with an old mode gets the layout, and runs the request", () => {
   const { sim, forwarder, replicas } = withForwarder();
-  sim.changeBucket("overwrite", { mode: "lww" }, forwarder);
+  sim.changeBucket("default", { kind: "dynamo", conflicts: "newest" }, forwarder);
   sim.runFor(2_000);
   const deliver = dropMessages(sim, ({ kind }, to) => {
     return kind === "layout-response" && replicas.includes(to);
   });
-  sim.changeBucket("overwrite", { mode: "overwrite" }, forwarder);
+  sim.changeBucket("default", { kind: "dynamo", conflicts: "newest" }, forwarder);
   sim.runFor(500);
   deliver();
   assert.equal(finish(sim, sim.client("c1").put("k", "v", { node: forwarder })).status, "ok");
@@ -177,7 +177,7 @@ test("startup: the initial members bootstrap only together, and the others join"
 /** Returns whether n4 runs again after it was removed while it was down. */
 function startsAfterRemoval(): boolean {
   const sim = started(4);
-  sim.changeBucket("overwrite", { ttlMs: TTL_MS }, "n1");
+  sim.changeBucket("default", { ttlMs: TTL_MS }, "n1");
   sim.runFor(1_000);
   const removed = sim.node("n4");
   removed.crash();
@@ -201,10 +201,10 @@ test("startup: a removed member neither starts nor adds itself, unless its check
 
 test("startup: the coordinator ignores a TTL and a quorum that only the forwarder still has", () => {
   const { sim, forwarder, replicas } = withForwarder();
-  sim.changeBucket("overwrite", { ttlMs: TTL_MS, w: "one" }, "n1");
+  sim.changeBucket("default", { ttlMs: TTL_MS, w: "one" }, "n1");
   sim.runFor(2_000);
   dropLayouts(sim, forwarder);
-  sim.changeBucket("overwrite", { ttlMs: null, w: "all" }, replicas[0]!);
+  sim.changeBucket("default", { ttlMs: null, w: "all" }, replicas[0]!);
   sim.runFor(500);
   const put = finish(sim, sim.client("c1").put("k", "v", { node: forwarder }));
   assert.equal(put.receipt?.needed, 3);

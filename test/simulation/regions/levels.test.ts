@@ -43,7 +43,7 @@ for (const silent of [false, true]) {
   test(`regions: a relay that crashes${silent ? " silently" : ""} loses no write`, () => {
     const sim = cluster();
     const recipients = crossings(sim);
-    const client = sim.client("c1", { mode: "siblings" });
+    const client = sim.client("c1", { bucket: "siblings" });
     const put = client.put("k", "v", { node: "n1", w: "each-quorum" });
     assert.ok(sim.runUntil(() => recipients.length > 0, { within: 10 }));
     const [relay, ...others] = recipients;
@@ -82,13 +82,13 @@ test("regions: a spare node does not stand in for a replica of another region", 
 
 test("regions: a bucket's local default applies, but a linearizable get ignores the node's", () => {
   const config = { r: "local-one", w: "local-one" } as const;
-  const sim = cluster({ config, buckets: { lww: { r: "local-quorum", w: "local-quorum" } } });
+  const sim = cluster({ config, buckets: { strict: { r: "local-quorum", w: "local-quorum" } } });
   const client = sim.client("c1", { node: "n1" });
   sim.network.partition(EU);
-  const put = client.put("k", "v", { mode: "lww" });
+  const put = client.put("k", "v", { bucket: "strict" });
   assert.equal(complete(sim, put), "ok");
   assert.equal(put.entry.receipt!.needed, 2);
-  assert.equal(complete(sim, client.get("k", { mode: "linearizable" })), "QUORUM_NOT_MET");
+  assert.equal(complete(sim, client.get("k", { bucket: "linearizable" })), "QUORUM_NOT_MET");
 });
 
 test("regions: a region without replicas rejects local requests", () => {
@@ -138,7 +138,7 @@ test("regions: the lag ignores one node, and without hints it waits for anti-ent
 
 test("regions: a put with a global level needs no local replica, despite a local default", () => {
   const sim = cluster({ nodes: 7, config: { r: "local-quorum", w: "local-quorum" } });
-  const replicas = sim.replicas(keyIn("overwrite", "k")).filter((id) => sim.regionOf(id) === "us");
+  const replicas = sim.replicas(keyIn("default", "k")).filter((id) => sim.regionOf(id) === "us");
   const node = [...US, "n7"].find((id) => !replicas.includes(id as NodeId))!;
   for (const id of replicas) sim.node(id).crash();
   sim.runFor(1_000);
@@ -152,7 +152,7 @@ test("regions: the overlapping layout proposals of one node do not block each ot
   // A majority of the voters is in eu, so each round of n4 crosses the link.
   let [agreed, won] = [0, 0];
   for (let count = 0; count < 20; count++) {
-    sim.changeBucket(`b${count}`, { mode: "lww" }, "n4", (agreement) => {
+    sim.changeBucket(`b${count}`, { kind: "dynamo", conflicts: "newest" }, "n4", (agreement) => {
       if (agreement.kind === "agreed") agreed++;
       if (agreement.kind === "agreed" && agreement.isOurs) won++;
     });
@@ -173,17 +173,17 @@ test("regions: a quorum read stays with a coordinator that is 200 ms away", () =
       },
     });
     assert.equal(complete(sim, sim.client("c1").get("k", { node, r: "quorum" })), "ok");
-    targets.delete(sim.replicas(keyIn("overwrite", "k"))[0]!);
+    targets.delete(sim.replicas(keyIn("default", "k"))[0]!);
     assert.deepEqual([...targets], [], node);
   }
 });
 
 test("regions: a forwarded write stops waiting for refills in time for its commit", () => {
   const sim = cluster({ config: { requestTimeoutMs: 400 } });
-  const [coordinator, ...others] = sim.replicas(keyIn("overwrite", "k"));
+  const [coordinator, ...others] = sim.replicas(keyIn("default", "k"));
   const node = others.find((each) => sim.regionOf(each) !== sim.regionOf(coordinator!))!;
   const [paused, emptied] = others.filter((each) => each !== node);
-  const client = sim.client("c1", { mode: "overwrite", node, r: "quorum", w: "quorum" });
+  const client = sim.client("c1", { bucket: "default", node, r: "quorum", w: "quorum" });
   const put = (): string => complete(sim, client.put("k", `${sim.now}`, { retries: 0 }));
   for (let count = 0; count < 30; count++) put();
   sim.node(paused!).pause();

@@ -53,7 +53,7 @@ for (const [cause, config, restarts] of [
 
 test("regions: a replica with a damaged chunk counts only after a sync with all others", () => {
   const sim = started({ hintedHandoff: false });
-  const key = keyIn("overwrite", "map");
+  const key = keyIn("default", "map");
   const [first, second, third] = sim.replicas(key).filter((node) => EU.includes(node));
   const send = (fields: Fields): string | number => {
     const operation = sim.client("c").send(clientRequest({ ...fields, ...LOCAL, key }), first!);

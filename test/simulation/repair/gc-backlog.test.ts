@@ -91,7 +91,7 @@ test("gc backlog: an anti-entropy round outlives several GC epochs", () => {
       if (event.kind === "anti-entropy-finished") results.push(event.result);
     },
   });
-  sim.node(damaged!).damage(keyIn("overwrite", "k0"));
+  sim.node(damaged!).damage(keyIn("default", "k0"));
   sim.node(damaged!).crash();
   sim.node(damaged!).restart();
   for (let i = 0; i < 600 && !results.includes("repaired"); i++) {

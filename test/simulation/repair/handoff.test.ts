@@ -12,14 +12,14 @@ function cluster(nodes: number, config: Partial<NodeConfig> = {}): Simulation {
     seed: 1,
     nodes,
     replicas: 3,
-    config: { sloppyQuorums: true, ...config },
+    config: { ...config },
   });
   sim.runFor(200);
   return sim;
 }
 
 const KEY = "k";
-const ID = keyIn("overwrite", KEY);
+const ID = keyIn("default", KEY);
 
 test("handoff: quorum writes and reads use fallbacks when two of three replicas are down", () => {
   const sim = cluster(5);
@@ -98,7 +98,7 @@ test("handoff: hints survive a restart of their holder and are then delivered", 
 });
 
 test("handoff: a fallback whose responses are lost is replaced by the next", () => {
-  const sim = new Simulation({ seed: 1, nodes: 5, replicas: 2, config: { sloppyQuorums: true } });
+  const sim = new Simulation({ seed: 1, nodes: 5, replicas: 2 });
   sim.runFor(200);
   const [preferred, down] = sim.replicas(ID);
   sim.node(down!).crash();

@@ -18,18 +18,18 @@ const rebalance = { downTimeoutMs: 5, repeatMs: 5 };
 /** A coordinator that lost the key adds a sibling to the values that it lost. */
 function dataloss(): void {
   const scenario = new Scenario();
-  const mode = { mode: "siblings" } as const;
-  scenario.put("n1", "phil", mode);
-  scenario.put("n1", "bob", mode);
+  const bucket = { bucket: "siblings" } as const;
+  scenario.put("n1", "phil", bucket);
+  scenario.put("n1", "bob", bucket);
   // The put comes after the node has learned the layout, but before the refill.
   const deliver = dropMessages(scenario.sim, ({ kind }, to) => to === "n1" && kind !== "hello");
   scenario.loseData("n1");
   scenario.connectOnly("n1");
   deliver();
-  scenario.put("n1", "jon", { ...mode, w: 1 });
+  scenario.put("n1", "jon", { ...bucket, w: 1 });
   scenario.connectAll();
   scenario.sim.runFor(2_000);
-  assert.deepEqual(scenario.finish(mode), ["bob", "jon", "phil"]);
+  assert.deepEqual(scenario.finish(bucket), ["bob", "jon", "phil"]);
 }
 
 /** A node that recovers only part of its own history does not reuse the remaining dots. */

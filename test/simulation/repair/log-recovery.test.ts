@@ -5,7 +5,7 @@ import type { ClientOperation } from "#src/sim/index.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 
-const LINEARIZABLE = { mode: "linearizable" } as const;
+const LINEARIZABLE = { bucket: "linearizable" } as const;
 const KEYS = ["a", "b", "c", "d"];
 
 test("log recovery: replicas that lose their disks one at a time vote again", () => {

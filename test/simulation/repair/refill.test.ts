@@ -106,7 +106,7 @@ function startedWithDamagedCopy(waitsForDamagedRows = true): Simulation {
   const sim = started(3, 3, waitsForDamagedRows);
   sim.node(N2).crash();
   write(sim, N1);
-  assert.ok(sim.node(N3).damage(keyIn("overwrite", "k0")));
+  assert.ok(sim.node(N3).damage(keyIn("default", "k0")));
   sim.node(N1).crash();
   sim.node(N2).restart();
   sim.node(N1).restart("new-identity");
@@ -123,7 +123,7 @@ test("refill: a key whose only copy is damaged is not reported as absent", () =>
     const results = reads.map(({ status, returned }) => (status === "ok" ? returned : "failed"));
     assert.deepEqual(results, ["failed", ...KEYS.slice(1).map((key) => [key])]);
   }
-  assert.deepEqual(sim.node(N1).refillReport?.damagedKeys, [keyIn("overwrite", "k0")]);
+  assert.deepEqual(sim.node(N1).refillReport?.damagedKeys, [keyIn("default", "k0")]);
   done(sim, sim.client("c", { node: N2 }).put("k0", "again"));
   assert.ok(refills(sim, 35_000));
   assert.deepEqual(sim.node(N1).refillReport?.damagedKeys, []);
@@ -148,7 +148,7 @@ test("refill: does not wait for a damaged row that another replica can supply", 
   for (const source of [N2, N3]) {
     const sim = started();
     write(sim, N1);
-    for (const key of KEYS) assert.ok(sim.node(source).damage(keyIn("overwrite", key)));
+    for (const key of KEYS) assert.ok(sim.node(source).damage(keyIn("default", key)));
     wipe(sim, N1);
     assert.ok(refills(sim, 3_000));
     assert.equal(missedReads(sim, N1, 2), 0);
@@ -223,7 +223,7 @@ function startRefill(sim: Simulation, node: NodeId, key: Key): void {
 }
 
 test("refill: an increment on an empty coordinator is not hidden by an expired key TTL", () => {
-  const key = keyIn("overwrite", "k");
+  const key = keyIn("default", "k");
   const sim = started();
   const node = sim.replicas(key)[0]!;
   const client = sim.client("c", { node, w: "all" });
@@ -235,12 +235,12 @@ test("refill: an increment on an empty coordinator is not hidden by an expired k
   assert.deepEqual(done(sim, client.get("k")).entry.returned, ["1"]);
 });
 
-for (const mode of ["overwrite", "lww"] as const) {
+for (const bucket of ["default", "strict"] as const) {
   for (const other of ["up", "down", "paused"]) {
-    test(`refill: an empty coordinator replaces a value (${mode}, one replica ${other})`, () => {
-      const key = keyIn(mode, "k");
+    test(`refill: an empty coordinator replaces a value (${bucket}, one replica ${other})`, () => {
+      const key = keyIn(bucket, "k");
       const sim = started();
-      const client = sim.client("c", { node: N1, mode });
+      const client = sim.client("c", { node: N1, bucket });
       done(sim, client.put("k", "old", { w: "all" }));
       if (other === "down") sim.node(N3).crash();
       startRefill(sim, N1, key);
@@ -254,7 +254,7 @@ for (const mode of ["overwrite", "lww"] as const) {
 }
 
 test("refill: an empty coordinator accepts writes while no other replica responds", () => {
-  const key = keyIn("overwrite", "k");
+  const key = keyIn("default", "k");
   const sim = started();
   write(sim, N1);
   startRefill(sim, N1, key);

@@ -8,7 +8,7 @@ import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 
 export const KEY = "k";
-export const ID: Key = keyIn("overwrite", KEY);
+export const ID: Key = keyIn("default", KEY);
 export const FAST_GC = { intervalMs: 1_000, gcEpochMs: 500, resendMs: 100, retryMsMax: 2_000 };
 
 export function cluster(options: Partial<SimulationOptions> = {}): Simulation {

@@ -14,7 +14,7 @@ import type { Step } from "#src/sim/cluster/commands.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/index.ts";
 
-export const KEY: Key = keyIn("overwrite", "map");
+export const KEY: Key = keyIn("default", "map");
 const SUMMARY: CommandCall<FoundParts> = callOf(READ_PARTS, { dataType: "hash", names: [] });
 export const QUERY: Fields = { operation: "query", body: SUMMARY };
 

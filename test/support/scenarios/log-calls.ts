@@ -47,7 +47,7 @@ export function callCluster(options: Partial<SimulationOptions> = {}): CallClust
     const [name, ...operands] = line.split(" ");
     const body = name === "" ? undefined : redisCall(name!, ...operands);
     const operation = body === undefined ? "get" : operationOf(body);
-    const request = clientRequest({ operation, key, body, mode: "linearizable", ...fields });
+    const request = clientRequest({ operation, key, body, ...fields });
     const open: OpenRequest = { outcome: undefined, result: undefined, token: undefined };
     sim.node(node).request(request, (outcome) => {
       open.outcome = outcome;

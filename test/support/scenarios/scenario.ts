@@ -26,7 +26,7 @@ export class Scenario {
 
   /** Switches to a key of the `overwrite` bucket that this node coordinates. */
   useKeyOf(node: string): void {
-    while (this.sim.replicas(keyIn("overwrite", this.#key))[0] !== node) this.#key += "+";
+    while (this.sim.replicas(keyIn("default", this.#key))[0] !== node) this.#key += "+";
   }
 
   put(node: string, value: string, options: OperationOptions = {}): Uint8Array {
@@ -73,14 +73,14 @@ export class Scenario {
   /**
    * Triggers read repair, waits for convergence, runs the checkers and returns the final values.
    */
-  finish(mode: OperationOptions = {}): readonly string[] {
+  finish(bucket: OperationOptions = {}): readonly string[] {
     const [first] = this.sim.nodes;
-    this.get(first!, { r: "all", ...mode });
+    this.get(first!, { r: "all", ...bucket });
     assert.ok(
       this.sim.runUntil(() => this.sim.converged, { within: 5_000 }),
       "the replicas converge",
     );
-    const { entry } = this.get(first!, { r: "all", ...mode });
+    const { entry } = this.get(first!, { r: "all", ...bucket });
     this.sim.runFor(2_000);
     for (const checker of this.#checkers) {
       assert.deepEqual(checker.finish(this.sim), [], checker.id);

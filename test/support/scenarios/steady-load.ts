@@ -61,11 +61,11 @@ export class SteadyLoad {
 
   #sendRequest(): ClientOperation {
     const { random, keys, excludedNodes = [] } = this.#options;
-    const mode = "overwrite";
+    const bucket = "strict";
     const key = `k${random.integer(keys)}`;
-    const owners = this.#sim.replicas(keyIn(mode, key));
+    const owners = this.#sim.replicas(keyIn(bucket, key));
     const node = random.pick(owners.filter((owner) => !excludedNodes.includes(owner)));
-    const client = this.#sim.client("steady", { mode });
+    const client = this.#sim.client("steady", { bucket });
     return random.chance(0.5) ? client.get(key, { node }) : client.put(key, this.#value, { node });
   }
 }

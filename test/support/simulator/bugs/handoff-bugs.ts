@@ -65,25 +65,22 @@ export function isolatedReplicas(base: RunOptions): RunOptions {
     kinds: ["isolate"],
     oneWayRate: 0,
   } as const;
-  const config = { ...base.simulation.config, sloppyQuorums: true };
   return {
     ...base,
-    simulation: { ...base.simulation, nodes: 6, replicas: 3, config },
+    simulation: { ...base.simulation, nodes: 6, replicas: 3 },
+    workload: { ...base.workload, buckets: ["default", "siblings"] },
     nemesis: { ...base.nemesis, partitions },
   };
 }
 
 function isolatedStrictReplicas(base: RunOptions): RunOptions {
-  const { simulation, workload, ...rest } = isolatedReplicas(base);
-  return {
-    ...rest,
-    simulation: { ...simulation, config: { ...simulation.config, sloppyQuorums: false } },
-    workload: { ...workload, modes: ["overwrite", "lww"], sessionRate: 0 },
-  };
+  const run = isolatedReplicas(base);
+  return { ...run, workload: { ...run.workload, buckets: ["strict"], sessionRate: 0 } };
 }
 
 function deletesOnIsolatedReplicas(base: RunOptions): RunOptions {
-  return { ...isolatedReplicas(base), workload: { ...base.workload, puts: 1, deletes: 2 } };
+  const run = isolatedReplicas(base);
+  return { ...run, workload: { ...run.workload, puts: 1, deletes: 2 } };
 }
 
 export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [

@@ -40,7 +40,7 @@ function frequentDataLoss(base: RunOptions): RunOptions {
     stopRate: 0,
     dataLossRate: 1,
   };
-  const workload = { modes: ["siblings"], deletes: 0 } as const;
+  const workload = { buckets: ["siblings"], deletes: 0 } as const;
   return onStaleReplicas(base, { workload, nemesis: { crashes, dataLossNodes: 1 } });
 }
 

@@ -113,10 +113,10 @@ function withIsolation(base: RunOptions): RunOptions {
 
 /** Often all members that have some write are paused before one of four feeds has read it. */
 function onPausedMembers(base: RunOptions): RunOptions {
-  const modes = ["overwrite", "lww", "siblings", "merge"] as const;
+  const buckets = ["strict", "strict", "siblings", "siblings"] as const;
   const run = onStaleReplicas(base, {
     simulation: { nodes: 5, network: { lossRate: 0.2 } },
-    workload: { modes, keys: 12, gets: 0, deletes: 0, contextRate: 1, thinkMsMean: 100 },
+    workload: { buckets, keys: 12, gets: 0, deletes: 0, contextRate: 1, thinkMsMean: 100 },
     nemesis: { pauses: { intervalMsMean: 2_000, durationMsMax: 15_000 } },
   });
   return withJournal({ ...run, safetyMs: 25_000 });
@@ -135,10 +135,10 @@ function onUnrelatedLosses(base: RunOptions): RunOptions {
 
 /** Late hints bring a replica writes that the other side of a partition has replaced. */
 function onLateWrites(base: RunOptions): RunOptions {
-  const config = { sloppyQuorums: true, hintDeliveryDelayMs: 8_000, readRepair: false };
+  const config = { hintDeliveryDelayMs: 8_000, readRepair: false };
   const run = targetedRun(base, {
     simulation: { nodes: 5, config },
-    workload: { gets: 0, keys: 10, thinkMsMean: 300, timeoutMs: [100] },
+    workload: { buckets: ["default"], gets: 0, keys: 10, thinkMsMean: 300, timeoutMs: [100] },
     nemesis: { partitions: { ...ISOLATION, kinds: ["split"], durationMsMax: 8_000 } },
   });
   return withJournal({ ...run, safetyMs: 25_000 });

@@ -72,8 +72,9 @@ function twoDamagedReplicas(base: RunOptions): RunOptions {
 /** Often only one of a key's two replicas is available, so writes need fallbacks. */
 function fewReplicasLeft(base: RunOptions): RunOptions {
   const connections = { timeoutMs: undefined };
-  const simulation = { nodes: 7, replicas: 2, config: { sloppyQuorums: true }, connections };
-  return { ...targetedRun(base, { simulation }), safetyMs: 500, unavailableNodes: 4 };
+  const workload = { buckets: ["default"] } as const;
+  const simulation = { nodes: 7, replicas: 2, connections };
+  return { ...targetedRun(base, { simulation, workload }), safetyMs: 500, unavailableNodes: 4 };
 }
 
 /**

@@ -6,6 +6,7 @@ import { BackgroundScheduler } from "#src/core/base/background-scheduler.ts";
 import { RatioBudget } from "#src/core/base/ratio-budget.ts";
 import { Reachability } from "#src/core/cluster/membership/reachability.ts";
 import { InFlightLimit } from "#src/core/replication/coordinator/in-flight-limit.ts";
+import { bucketOf } from "#src/core/model/ring/key.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import { Retries } from "#src/core/retry/retries.ts";
 import { withOutages } from "../runner/command-run.ts";
@@ -162,8 +163,8 @@ function mutateWithoutCallId(): Undo {
   );
 }
 
-function isBlindOverwrite({ operation, mode, context }: ClientRequest): boolean {
-  return operation === "put" && context.length === 0 && (mode === "overwrite" || mode === "lww");
+function isBlindOverwrite({ operation, key, context }: ClientRequest): boolean {
+  return operation === "put" && context.length === 0 && bucketOf(key) === "strict";
 }
 
 export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [

@@ -2,36 +2,13 @@
 import { Connection } from "#src/client/remote/connection.ts";
 import { RequestTable } from "#src/client/remote/request-table.ts";
 import { SilenceDetector } from "#src/client/remote/silence-detector.ts";
-import type { Layout } from "#src/core/model/ring/layout.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import type { BucketMode } from "#src/core/protocol/requests.ts";
 import { withCallId } from "#src/core/protocol/requests.ts";
-import { Handover } from "#src/core/replication/handover/handover.ts";
 import { withCommands } from "../runner/command-run.ts";
 import { withLongFaults } from "../runner/long-fault-run.ts";
 import type { OutageKind } from "../runner/nemesis.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo, undoAll } from "./patch.ts";
-
-/** A coordinator that keeps its partition does not claim its role from a new holder. */
-function newHolderNotAsked(): Undo {
-  return patchMethod(
-    Handover.prototype,
-    "onLayout",
-    (original) =>
-      function (this: Handover, now, layout, before) {
-        // The first question is about the node itself. Every other node then gets the same answer.
-        let self: NodeId | undefined;
-        const view: Pick<Layout, "epochOf" | "holders" | "isHolder"> = {
-          epochOf: (partition) => before.epochOf(partition),
-          holders: (partition) => before.holders(partition),
-          isHolder: (node, partition) => before.isHolder((self ??= node), partition),
-        };
-        original.call(this, now, layout, view as Layout);
-      },
-  );
-}
 
 function silentNodeKept(): Undo {
   return undoAll([
@@ -55,8 +32,8 @@ function resendChangesCallId(): Undo {
 }
 
 /** Three members change, and then one of them fails once. */
-function oneFault(base: RunOptions, kind: OutageKind, mode?: BucketMode): RunOptions {
-  const run = withCommands(withLongFaults(base, mode), { thinkMsMean: 300, commandsPerGroup: 4 });
+function oneFault(base: RunOptions, kind: OutageKind): RunOptions {
+  const run = withCommands(withLongFaults(base), { thinkMsMean: 300, commandsPerGroup: 4 });
   const outages = { ...run.nemesis.outages!, kinds: [kind], recoveryMs: 1_500, changeRate: 1 };
   return {
     ...run,
@@ -67,15 +44,6 @@ function oneFault(base: RunOptions, kind: OutageKind, mode?: BucketMode): RunOpt
 }
 
 export const LONG_FAULT_BUGS: ReadonlyMap<string, InjectedBug> = new Map([
-  [
-    "new-holder-not-asked",
-    {
-      description: "a coordinator does not claim its role from a new holder of its partition",
-      checker: "served-calls",
-      apply: newHolderNotAsked,
-      provoke: (base) => oneFault(base, "pause", "overwrite"),
-    },
-  ],
   [
     "silent-node-kept",
     {

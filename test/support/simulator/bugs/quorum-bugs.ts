@@ -151,7 +151,7 @@ function busySessions(base: RunOptions): RunOptions {
     gets: 8,
     deletes: 0,
     sessionRate: 1,
-    modes: ["siblings"],
+    buckets: ["siblings"],
     contextRate: 1,
   } as const;
   return onStaleReplicas(base, { simulation: { network }, workload });

@@ -1,8 +1,6 @@
 /** Injected bugs in ranges. */
-import { encodeRoot } from "#src/core/protocol/partition-root.ts";
 import { RangePage } from "#src/core/protocol/range-page.ts";
 import { RangeOperation } from "#src/core/replication/coordinator/reads/range.ts";
-import { RootRead } from "#src/core/replication/coordinator/reads/root-read.ts";
 import { Replica } from "#src/core/replication/replica/replica.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import { withOrderedKeys } from "../runner/ordered-run.ts";
@@ -39,15 +37,6 @@ export const RANGE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
       provoke: withOrderedKeys,
     },
   ],
-  [
-    "stale-root",
-    {
-      description: "replicas compare the roots that they had before their first write",
-      checker: "ranges",
-      apply: compareStaleRoots,
-      provoke: withStaleReplicas,
-    },
-  ],
 ]);
 
 /** Two replicas of a read often lack different keys. */
@@ -75,18 +64,4 @@ function continueTooEarly(): Undo {
       return { entries, next: next === undefined ? next : (entries.at(-2)?.suffix ?? next) };
     };
   });
-}
-
-function compareStaleRoots(): Undo {
-  const root = { high: 0, low: 0 };
-  const undoOwn = patchMethod(RootRead.prototype, "takeRoot", () => () => root);
-  const undoTheirs = patchMethod(RootRead.prototype, "onReadResponse", (original) => {
-    return function (this: RootRead, now, replica, response) {
-      original.call(this, now, replica, { ...response, record: encodeRoot(root) });
-    };
-  });
-  return () => {
-    undoOwn();
-    undoTheirs();
-  };
 }

@@ -150,7 +150,7 @@ function oneChange(base: RunOptions): RunOptions {
 function frequentDiskLosses(base: RunOptions): RunOptions {
   const diskSwaps = { intervalMsMean: 2_000, durationMsMax: 100, kinds: ["new-identity"] } as const;
   return onStaleReplicas(base, {
-    workload: { keys: 60, deletes: 0, modes: ["siblings"] },
+    workload: { keys: 60, deletes: 0, buckets: ["siblings"] },
     nemesis: { dataLossNodes: 1, diskSwaps },
   });
 }

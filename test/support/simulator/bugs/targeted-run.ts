@@ -16,7 +16,7 @@ interface Changes {
 const WORKLOAD: WorkloadOptions = {
   clients: 6,
   keys: 20,
-  modes: ["overwrite"],
+  buckets: ["strict"],
   thinkMsMean: 40,
   operationsMax: 1_000,
   gets: 2,

@@ -80,8 +80,8 @@ function prunedWithoutRound(): Undo {
     Replica.prototype,
     "storeRows",
     (original) =>
-      function (this: Replica, partition, changes, waiter, rows) {
-        const encoded = original.call(this, partition, changes, waiter, rows);
+      function (this: Replica, partition, changes, waiter) {
+        const encoded = original.call(this, partition, changes, waiter);
         for (const { key } of changes) {
           const digest = this.digest(partition, key);
           if (digest !== DAMAGED) this.collect({ partition, key }, digest, "prunable", false);

@@ -3,10 +3,8 @@ import { keyExpiryOf } from "#src/core/model/causality/register.ts";
 import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
 import { CommandPlan } from "#src/core/replication/coordinator/plans/command-plan.ts";
 import { NO_READS } from "#src/core/replication/coordinator/plans/prepare.ts";
-import { Replica } from "#src/core/replication/replica/replica.ts";
-import { Handover } from "#src/core/replication/handover/handover.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
-import { withCommands, withOutages, withPlannedOperations } from "../runner/command-run.ts";
+import { withCommands, withOutages } from "../runner/command-run.ts";
 import { NO_FAULTS } from "../runner/nemesis.ts";
 import { type RunOptions, withModel } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
@@ -50,38 +48,6 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
           };
         }),
       provoke: onLaggingCoordinators,
-    },
-  ],
-  [
-    "skipped-validation",
-    {
-      description: "a replica accepts an overwrite that leaves other values beside its own",
-      checker: "sequences",
-      apply: () =>
-        patchMethod(Replica.prototype, "receive", (original) => {
-          return function (this: Replica, rowId, delta, waiter) {
-            return original.call(this, rowId, delta, waiter, false);
-          };
-        }),
-      provoke: onLaggingCoordinators,
-    },
-  ],
-  [
-    "handover-skipped",
-    {
-      description: "a node that returns coordinates its keys while another node still does",
-      checker: "sequences",
-      apply: () => patchMethod(Handover.prototype, "holds", () => () => true),
-      provoke: (base) => {
-        const busy = { teams: [8], thinkMsMean: 5, expiryRate: 0, shapes: ["tuples"] } as const;
-        const run = withCommands(withPlannedOperations(withModel(base)), busy);
-        const network = { ...run.simulation.network, delayMs: 5, delayMsMean: 5 };
-        const outages = { intervalMsMean: 50, durationMsMax: 100, kinds: ["drain"] } as const;
-        // At the default level, writes have call IDs, and the replicas refuse most conflicts.
-        const config = { ...run.simulation.config, w: "local-quorum" } as const;
-        const simulation = { ...run.simulation, nodes: 3, members: 3, network, config };
-        return { ...run, simulation, nemesis: { ...NO_FAULTS, outages } };
-      },
     },
   ],
 ]);

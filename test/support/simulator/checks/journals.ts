@@ -125,9 +125,8 @@ class StoredEvidence {
   /** Whether the nodes that have lost data could have acknowledged a write of the bucket. */
   hasLostQuorum(bucket: string): boolean {
     const { lostNodes, quorum } = this;
-    const { layout, config } = this.#run;
-    const { quorums } = layout.catalogue.get(bucket) ?? {};
-    const isSloppy = config.sloppyQuorums || quorums === "sloppy" || /siblings|merge/.test(bucket);
+    const { layout } = this.#run;
+    const { isSloppy } = layout.catalogue.rules(bucket);
     // The earlier layouts are known only to the members that have kept their journals since then.
     const isKnown = this.#initialMembers.some((id) => layout.node(id) && !lostNodes.has(id));
     if ((isSloppy || !isKnown) && lostNodes.size >= quorum) return true;
@@ -175,9 +174,9 @@ class StoredEvidence {
 
   /** Returns the acknowledged puts since this time that the journals must have. */
   promisedPuts(since: number): readonly HistoryEntry[] {
-    return this.#run.history.filter(({ operation, value, status, invokedAt, w, mode }) => {
+    return this.#run.history.filter(({ operation, value, status, invokedAt, w, bucket }) => {
       const isPut = (operation === "put" || operation === "batch") && value !== undefined;
-      const isPromised = mode === "linearizable" || this.#count(w) >= this.quorum;
+      const isPromised = bucket === "linearizable" || this.#count(w) >= this.quorum;
       return isPut && status === "ok" && invokedAt > since && isPromised;
     });
   }
@@ -422,7 +421,7 @@ class RestoreChecker extends BaseChecker {
     for (const put of this.#evidence.promisedPuts(archive.openedAt)) {
       if (put.completedAt! >= at) continue;
       const copiedAt = this.#evidence.copiedAt.get(putName(put)) ?? 0;
-      if (put.mode === "linearizable" && copiedAt >= at) continue;
+      if (put.bucket === "linearizable" && copiedAt >= at) continue;
       this.checked++;
       if (this.#has(state, put)) continue;
       this.violations.push(`the state at ${at} ms lacks the acknowledged ${putName(put)}`);
@@ -462,7 +461,7 @@ class RestoreChecker extends BaseChecker {
       const { call } = entry;
       const puts = writesOf(entry).flatMap(([write]) => {
         if (write.kind !== "put") return [];
-        return { ...call, key: keyIn(call.mode, write.key), value: write.value };
+        return { ...call, key: keyIn(call.bucket, write.key), value: write.value };
       });
       const buckets = new Set(puts.map(({ key }) => bucketOf(key)));
       return buckets.size > 1 && call.invokedAt > since ? [puts] : [];

@@ -147,13 +147,13 @@ class RangesChecker extends BaseChecker {
     const isLive = (dotsByValue.get(write.value ?? "") ?? []).some((dot) => {
       return dot.kind === REGISTER && isCovered(dot) && !isSuperseded(joined, dot);
     });
-    const isShown = read.mode === "lww" ? values.length > 0 : values.includes(write.value!);
+    const isShown = read.bucket === "strict" ? values.length > 0 : values.includes(write.value!);
     if (isLive && !isShown) this.#report(read, write.key, `misses ${write.value}`);
   }
 
   #report(read: HistoryEntry, key: Key, problem: string): void {
     this.violations.push(
-      `${read.mode}/${formatUserKey(key)}: the range of ${read.client} at ${read.node} with ` +
+      `${read.bucket}/${formatUserKey(key)}: the range of ${read.client} at ${read.node} with ` +
         `r ${read.r}, requested at ${read.invokedAt} ms, ${problem}`,
     );
   }

@@ -168,7 +168,7 @@ class ResurrectionChecker extends BaseChecker {
   }
 
   #onRead(read: HistoryEntry): void {
-    const returnsAllSiblings = read.mode === "overwrite" || read.mode === "siblings";
+    const returnsAllSiblings = read.bucket === "strict" || read.bucket === "siblings";
     if (read.status !== "ok") return;
     if (!returnsAllSiblings || this.#losses.anyLossSince(read)) return void this.skipped++;
     for (const seen of this.#seen.add(read)) {

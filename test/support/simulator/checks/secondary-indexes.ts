@@ -62,7 +62,7 @@ abstract class IndexChecker extends BaseChecker {
 
   /** Whether a majority of the replicas had the put, and at most one of them has lost data. */
   protected isOnMajority(put: HistoryEntry): boolean {
-    const { receipt, key, mode, attempts } = put;
+    const { receipt, key, bucket, attempts } = put;
     const losses = countSince(put, this.losses.durableLossTimes(key));
     const replicas = this.run.replicas(key).length;
     if (losses > (replicas > 2 ? 1 : 0)) return false;
@@ -70,7 +70,7 @@ abstract class IndexChecker extends BaseChecker {
     if (attempts.length > 1) return false;
     const stored = receipt!.stored.toString(2).replaceAll("0", "").length;
     const isCounted = receipt!.hinted === 0 && Math.min(stored, receipt!.needed) * 2 > replicas;
-    return mode === "linearizable" || isCounted;
+    return bucket === "linearizable" || isCounted;
   }
 }
 
@@ -81,7 +81,7 @@ function countSince({ invokedAt }: HistoryEntry, times: readonly number[]): numb
 /** Describes each text that a command may have written as a put of its own. */
 function putsOf(entry: CommandEntry): readonly HistoryEntry[] {
   return writesOf(entry).flatMap(([write]) => {
-    const key = keyIn(entry.call.mode, write.key);
+    const key = keyIn(entry.call.bucket, write.key);
     return (write.kind === "mutate" ? write.steps : [write]).flatMap((step) => {
       if (!("value" in step)) return [];
       const ttlMs = "ttlMs" in step && step.ttlMs !== Infinity ? (step.ttlMs ?? 0) : 0;
@@ -147,12 +147,12 @@ class UniqueChecker extends IndexChecker {
     const settings = run.layout.catalogue.get(bucket);
     if (settings?.indexes?.["byName"] === undefined) return;
     // Only the newest sibling of a key is visible in these buckets.
-    if (put.mode === "lww" || !this.livePuts(put.key).includes(put)) return;
+    if (put.bucket === "strict" || !this.livePuts(put.key).includes(put)) return;
     const { name } = parseDocument(put.value)!;
     if (name === undefined) return;
     // A linearizable put acts once, whatever faults and attempts it has met.
     const isJudged =
-      put.mode === "linearizable" ||
+      put.bucket === "linearizable" ||
       (countSince(put, losses.lossTimes(put.key)) === 0 && put.attempts.length === 1);
     for (const key of this.keys) {
       const isNear = kindOf(key) === "tuple" && partitionKeyOf(key) === partitionKeyOf(put.key);
@@ -167,7 +167,7 @@ class UniqueChecker extends IndexChecker {
 
   #mustSee(put: HistoryEntry, other: HistoryEntry): boolean {
     if (countSince(other, this.losses.durableLossTimes(other.key)) > 0) return false;
-    if (put.mode === "linearizable") return true;
+    if (put.bucket === "linearizable") return true;
     const isSameNode = put.receipt!.coordinator === other.receipt!.coordinator;
     const r = put.r === "default" ? this.run.config.r : put.r;
     const isAfter = other.completedAt! < put.invokedAt && this.isOnMajority(other);

@@ -15,13 +15,12 @@
  *     a blind delete             the rows and hints of all replicas when the coordinator sent it,
  *                                and the rows that its full disk has rejected
  *
- * Two kinds of context are trusted as they are, because clients do not receive all of their values:
- * those of `lww` buckets and those returned with a rejection. A blind delete that reaches no peer
- * only leaves a row without values, so the previous values of that row count as deleted.
+ * A context that comes with a rejection is trusted as it is, because clients do not receive its
+ * values. A blind delete that reaches no peer only leaves a row without values, so the previous
+ * values of that row count as deleted.
  *
- * The dot of a put is captured when it is proposed or minted. Values are unique, so the value in a
- * delta or in the coordinator's row identifies the put. For a proposal, that row includes the
- * proposals on which it builds.
+ * The dot of a put is captured when it is minted. Values are unique, so the value in a delta or in
+ * the coordinator's row identifies the put.
  *
  * A blind write is a put or delete that carries no context.
  */
@@ -38,7 +37,7 @@ import type { Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { CoreEvent } from "#src/core/node/events.ts";
 import type { Message } from "#src/core/node/messages.ts";
-import { type ProposalTerms, type RowDelta, rowsOf } from "#src/core/protocol/messages.ts";
+import { rowsOf } from "#src/core/protocol/messages.ts";
 import { DAMAGED, type RowWrite } from "#src/core/storage/engine.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
@@ -106,10 +105,6 @@ export class WriteEvidence {
   /** The values that were returned with each context. */
   readonly #returnedValues: Map<string, Set<string>> = new Map();
   readonly #trusted: Map<Key, CausalContext> = new Map();
-  /** The join of each proposal and those before it, by `placeOf` and number. */
-  readonly #proposed: Map<string, CausalRecord> = new Map();
-  /** The operations that have sent a proposal, by node and ID. */
-  readonly #proposers: Set<string> = new Set();
   #order = 0;
 
   constructor(run: RunView) {
@@ -146,17 +141,15 @@ export class WriteEvidence {
 
   replaceableOf(key: Key, writes: readonly HistoryEntry[]): Replaceable {
     const values = new Set(this.#deleted.get(key));
-    let trusted = EMPTY_CONTEXT;
     for (const write of writes) {
       if (write.status === "fail") continue;
-      const { inputContext, mode, operation } = write;
+      const { inputContext, bucket, operation } = write;
       if (inputContext !== undefined) {
         for (const value of this.#returnedValues.get(nameOf(key, inputContext)) ?? []) {
           values.add(value);
         }
-        if (mode === "lww") trusted = joinContexts(trusted, inputContext);
       }
-      const overwrites = mode === "lww" || (mode === "overwrite" && inputContext === undefined);
+      const overwrites = bucket !== "siblings" && inputContext === undefined;
       if (operation === "delete" || !overwrites) continue;
       for (const { priorValues, unstoredValues } of this.mintedOf(write)) {
         // A put that runs twice replaces itself, which does not excuse the loss of its value.
@@ -165,7 +158,7 @@ export class WriteEvidence {
         }
       }
     }
-    trusted = joinContexts(trusted, this.#trusted.get(key) ?? EMPTY_CONTEXT);
+    const trusted = this.#trusted.get(key) ?? EMPTY_CONTEXT;
     return {
       has: (value, dot) => values.has(value) || contains(trusted, dot, dot.n),
     };
@@ -194,30 +187,14 @@ export class WriteEvidence {
   #onMinted(node: NodeId, event: DotMinted, at: Instant): void {
     const place = placeOf(node, event.key);
     const others = this.#pendingDots.get(place)?.filter((other) => other.at === at) ?? [];
-    const seen = this.#seenBy(node, event.key, EMPTY_RECORD);
+    const seen = this.#seenBy(node, event.key);
     this.#pendingDots.set(place, [...others, { at, event, ...seen }]);
   }
 
-  #onProposed(from: NodeId, rows: readonly RowDelta[], { number, after }: ProposalTerms): void {
-    for (const { key, delta: bytes } of rows) {
-      const [place, delta] = [placeOf(from, key), deltaOf(bytes)];
-      const pending = after.reduce((all, earlier) => {
-        return all.join(this.#proposed.get(`${place} ${earlier}`) ?? EMPTY_RECORD);
-      }, EMPTY_RECORD);
-      this.#proposed.set(`${place} ${number}`, pending.join(delta));
-      const seen = this.#seenBy(from, key, pending);
-      if (delta.isTombstone) this.#addDeleted(key, seen.priorValues);
-      for (const dot of delta.dots) {
-        const isNew = ![...seen.priorValues, ...seen.unstoredValues].includes(valueOf(dot));
-        if (isNew) this.#addMinted(dot, seen);
-      }
-    }
-  }
-
-  #seenBy(node: NodeId, key: Key, pending: CausalRecord): SeenValues {
+  #seenBy(node: NodeId, key: Key): SeenValues {
     const place = placeOf(node, key);
     const stored = recordOf(this.#run.row(node, key)) ?? EMPTY_RECORD;
-    const priorValues = stored.join(pending).dots.map(valueOf);
+    const priorValues = stored.dots.map(valueOf);
     const rejected = this.#rejected.get(place)?.filter((record) => !stored.absorbs(record)) ?? [];
     this.#rejected.set(place, rejected);
     const unstoredValues = rejected.flatMap((record) => {
@@ -247,14 +224,6 @@ export class WriteEvidence {
 
   #onSend(from: NodeId, message: Message, at: Instant): void {
     if (message.kind !== "write" && message.kind !== "hint") return;
-    if (
-      message.kind === "write" &&
-      message.terms !== undefined &&
-      !this.#proposers.has(`${from} ${message.id}`)
-    ) {
-      this.#proposers.add(`${from} ${message.id}`);
-      this.#onProposed(from, rowsOf(message), message.terms);
-    }
     for (const { key, delta: bytes } of rowsOf(message)) {
       const delta = deltaOf(bytes);
       if (!delta.isTombstone) {

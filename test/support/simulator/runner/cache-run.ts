@@ -15,17 +15,20 @@ const LIMITS = [{ maxKeys: 3 }, { maxBytes: 200 }] as const;
 
 export function withCache(drawn: RunOptions): RunOptions {
   const { simulation, workload, nemesis } = drawn;
-  const buckets = workload.modes.map((mode, index) => {
+  const buckets = workload.buckets.map((bucket, index) => {
     const limit = LIMITS[(workload.keys + index) % LIMITS.length]!;
     const room = drawn.commands === undefined ? limit : { maxKeys: KEYS_WITH_COMMANDS };
     // A node evicts through the commit log only if the bucket declares its mode.
-    const declared = mode === "linearizable" && { mode };
-    return [mode, { ...simulation.buckets?.[mode], ...declared, ...room, policy: "lru" }] as const;
+    const declared = bucket === "linearizable" && { bucket };
+    return [
+      bucket,
+      { ...simulation.buckets?.[bucket], ...declared, ...room, policy: "lru" },
+    ] as const;
   });
   return {
     ...drawn,
     simulation: { ...simulation, buckets: Object.fromEntries(buckets) },
-    workload: { ...workload, keys: KEYS_PER_BUCKET * workload.modes.length },
+    workload: { ...workload, keys: KEYS_PER_BUCKET * workload.buckets.length },
     nemesis: { ...nemesis, dataLossNodes: 0, diskSwaps: undefined, damage: undefined },
   };
 }

@@ -55,7 +55,7 @@ export function withCommands(drawn: RunOptions, changes: Partial<CommandOptions>
       config: { ...simulation.config, antiEntropyIntervalMs: ANTI_ENTROPY_INTERVAL_MS },
       collections: seed % 4 === 0 ? {} : tiny,
       ...(seed % 5 === 0 && {
-        buckets: Object.fromEntries(workload.modes.map((mode) => [mode, { sharded: false }])),
+        buckets: Object.fromEntries(workload.buckets.map((bucket) => [bucket, { sharded: false }])),
       }),
     },
     workload: { ...workload, w, operationsMax },
@@ -75,7 +75,7 @@ export function withLinearizable(drawn: RunOptions): RunOptions {
   const { nodes = 5, replicas = 3 } = drawn.simulation;
   const workload = {
     ...drawn.workload,
-    modes: ["linearizable"],
+    buckets: ["linearizable"],
     keys: Math.min(drawn.workload.keys, LINEARIZABLE_KEYS_MAX),
     r: ["default"],
     w: ["default"],
@@ -111,7 +111,7 @@ export function withSecondBucket(drawn: RunOptions): RunOptions {
   const first = simulation.buckets?.["linearizable"];
   const placement = first?.sharded === false && { sharded: false, group: "both" };
   const second = {
-    mode: "linearizable",
+    bucket: "linearizable",
     indexes: { byRank: { paths: [PARTITION_KEY_PATH, "rank"] } },
     ...placement,
     ...(first?.journal && { journal: first.journal }),
@@ -131,8 +131,8 @@ export function withSecondBucket(drawn: RunOptions): RunOptions {
  */
 export function withOutages(drawn: RunOptions): RunOptions {
   const random = new Random(drawn.simulation.seed).fork("outages");
-  const modes = ["overwrite", "overwrite", "lww"] as const;
-  const strict = withDefaultSettings({ ...drawn, workload: { ...drawn.workload, modes } });
+  const buckets = ["strict", "strict", "strict"] as const;
+  const strict = withDefaultSettings({ ...drawn, workload: { ...drawn.workload, buckets } });
   const run = withCommands(strict, { teams: [1, 1, 1, 1, 2], thinkMsMean: 300, commandsMax: 700 });
   const { config, network, disk } = run.simulation;
   return {
@@ -166,9 +166,9 @@ export function withOutages(drawn: RunOptions): RunOptions {
 }
 
 /** Like `withOutages`, but a linearizable run stays one. */
-export function withOutagesInMode(drawn: RunOptions): RunOptions {
+export function withOutagesInBucket(drawn: RunOptions): RunOptions {
   const run = withOutages(drawn);
-  return drawn.workload.modes.includes("linearizable") ? withLinearizable(run) : run;
+  return drawn.workload.buckets.includes("linearizable") ? withLinearizable(run) : run;
 }
 
 /**
@@ -176,7 +176,7 @@ export function withOutagesInMode(drawn: RunOptions): RunOptions {
  * sound, and the requests that one outage has hit time out and are resent before the next.
  */
 export function withSingleFaults(drawn: RunOptions): RunOptions {
-  const { simulation, nemesis, ...run } = withOutagesInMode(drawn);
+  const { simulation, nemesis, ...run } = withOutagesInBucket(drawn);
   const network = { ...RELIABLE_NETWORK, delayMsMean: 2, inOrder: true };
   const config = { ...simulation.config, requestTimeoutMs: 1_000 };
   return {

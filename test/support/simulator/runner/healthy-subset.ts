@@ -88,14 +88,14 @@ export class HealthySubset {
     }
     // Only `overwrite` and `lww` keys get a write-only probe. In other modes, a put without a read
     // adds a sibling and may exceed the sibling limit.
-    const isBlind = target.mode === "overwrite" || target.mode === "lww";
+    const isBlind = target.bucket === "strict" || target.bucket === "default";
     return isBlind && this.infeasibleReason(target, "write") === undefined ? "write" : undefined;
   }
 
   /** Returns the reason why the subset cannot achieve the goal, or undefined if it can. */
   infeasibleReason(target: WorkloadKey, goal: ProbeGoal): string | undefined {
     const { owners, coOwners } = this.#sim.holders(target.id);
-    if (target.mode === "linearizable") {
+    if (target.bucket === "linearizable") {
       return this.#majorityShortage(owners, target) ?? this.#majorityShortage(coOwners, target);
     }
     const problem = this.#infeasibleReasonFor(owners, target, goal);
@@ -136,7 +136,7 @@ export class HealthySubset {
 
   #infeasibleReasonFor(
     owners: readonly NodeId[],
-    { id, mode }: WorkloadKey,
+    { id, bucket }: WorkloadKey,
     goal: ProbeGoal,
   ): string | undefined {
     const quorum = Math.floor(owners.length / 2) + 1;
@@ -151,7 +151,7 @@ export class HealthySubset {
     const copies = readable - waiting.length;
     if (goal !== "write" && copies < quorum) return `${copies} of ${quorum} copies are left`;
     if (goal === "read") return undefined;
-    const primaries = isSloppy(this.#sim, id, mode) ? 1 : quorum;
+    const primaries = isSloppy(this.#sim, id, bucket) ? 1 : quorum;
     // A replica that has to read its own row first does not forward the write.
     const areAllReadable = readable === available.length;
     if (readable < primaries || !areAllReadable) {

@@ -15,7 +15,7 @@ import type { Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { formatUserKey } from "#src/core/model/ring/tuple.ts";
 import { IndexPage, type IndexSelection } from "#src/core/protocol/index-page.ts";
-import type { BucketMode } from "#src/core/protocol/requests.ts";
+import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import type { Client } from "#src/sim/cluster/client.ts";
 import { FIELD_VALUES, type IndexQueryRecord } from "#src/sim/cluster/index-history.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
@@ -35,16 +35,18 @@ const FINISH_WITHIN_MS = 60_000;
 /** Apply this after the other kinds of run, because it keeps the settings of the buckets. */
 export function withIndexes(drawn: RunOptions): RunOptions {
   const { simulation, workload } = drawn;
-  const wasUnsharded = simulation.buckets?.[workload.modes[0]!]?.sharded === false;
+  const wasUnsharded = simulation.buckets?.[workload.buckets[0]!]?.sharded === false;
   const isUnsharded = wasUnsharded || simulation.seed % 3 === 0 || simulation.seed % 7 === 0;
-  const settingsOf = (mode: BucketMode): BucketSettings => {
+  const settingsOf = (bucket: SimulatedBucket): BucketSettings => {
     const paths = isUnsharded ? ["name"] : [PARTITION_KEY_PATH, "name"];
     const hasUnique = isUnsharded || (workload.firstParts !== undefined && simulation.seed % 2 > 0);
     const byName = hasUnique && { byName: { paths, unique: true } };
     const indexes = { byRank: { paths: ["rank"] }, ...byName };
-    return { ...simulation.buckets?.[mode], ...(isUnsharded && { sharded: false }), indexes };
+    return { ...simulation.buckets?.[bucket], ...(isUnsharded && { sharded: false }), indexes };
   };
-  const declared = Object.fromEntries(workload.modes.map((mode) => [mode, settingsOf(mode)]));
+  const declared = Object.fromEntries(
+    workload.buckets.map((bucket) => [bucket, settingsOf(bucket)]),
+  );
   // With this share, a backfill of a few rows lasts for several requests.
   const config = { ...simulation.config, backgroundPercentMax: 5 };
   return {
@@ -57,7 +59,7 @@ export function withIndexes(drawn: RunOptions): RunOptions {
 export class IndexClient {
   readonly #sim: Simulation;
   readonly #random: Random;
-  readonly #modes: readonly BucketMode[];
+  readonly #buckets: readonly SimulatedBucket[];
   readonly #client: Client;
   #requestsLeft = REQUESTS_MAX;
   #completed = 0;
@@ -65,7 +67,7 @@ export class IndexClient {
   constructor(sim: Simulation, random: Random, options: WorkloadOptions) {
     this.#sim = sim;
     this.#random = random;
-    this.#modes = [...new Set(options.modes)];
+    this.#buckets = [...new Set(options.buckets)];
     this.#client = sim.client("index", { bypassThrottle: true });
   }
 
@@ -81,9 +83,9 @@ export class IndexClient {
   /** Queries each bucket once more, on the healed cluster. Returns a message if that fails. */
   finish(): readonly string[] {
     const sim = this.#sim;
-    const expected = this.#completed + this.#modes.length;
+    const expected = this.#completed + this.#buckets.length;
     this.#requestsLeft = Infinity;
-    for (const mode of this.#modes) this.#query(mode, "rank", () => {});
+    for (const bucket of this.#buckets) this.#query(bucket, "rank", () => {});
     const isDone = sim.runUntil(() => this.#completed >= expected, { within: FINISH_WITHIN_MS });
     this.#requestsLeft = 0;
     // A read stays open until its last replica has responded.
@@ -100,7 +102,7 @@ export class IndexClient {
 
   #changeLater(): void {
     this.#after(MS_MEAN.change, () => {
-      const [sim, bucket] = [this.#sim, this.#random.pick(this.#modes)];
+      const [sim, bucket] = [this.#sim, this.#random.pick(this.#buckets)];
       if (sim.phase !== "safety") return;
       const { byTags } = sim.layout.catalogue.get(bucket)!.indexes!;
       const indexes = byTags === undefined ? TAGS : { byTags: null };
@@ -113,12 +115,12 @@ export class IndexClient {
 
   #queryLater(): void {
     this.#after(MS_MEAN.pause, () => {
-      const [mode, field] = [this.#random.pick(this.#modes), this.#random.pick(FIELDS)];
-      if (this.#sim.phase === "safety") this.#query(mode, field, () => this.#queryLater());
+      const [bucket, field] = [this.#random.pick(this.#buckets), this.#random.pick(FIELDS)];
+      if (this.#sim.phase === "safety") this.#query(bucket, field, () => this.#queryLater());
     });
   }
 
-  #query(bucket: BucketMode, field: IndexQueryRecord["field"], done: () => void): void {
+  #query(bucket: SimulatedBucket, field: IndexQueryRecord["field"], done: () => void): void {
     const [sim, random] = [this.#sim, this.#random];
     const isFinal = sim.phase !== "safety";
     const start = isFinal || random.chance(0.5) ? 0 : random.integer(FIELD_VALUES);
@@ -192,10 +194,10 @@ export class IndexClient {
         return done(next);
       }
       if (this.#requestsLeft-- <= 0) return;
-      const mode = record.bucket as BucketMode;
+      const bucket = record.bucket as SimulatedBucket;
       const node = this.#random.pick(this.#sim.members);
-      const r = mode === "linearizable" ? "default" : "quorum";
-      const read = this.#client.get(formatUserKey(key), { mode, node, r, retries: 2 });
+      const r = bucket === "linearizable" ? "default" : "quorum";
+      const read = this.#client.get(formatUserKey(key), { bucket, node, r, retries: 2 });
       const onDone = (): void => {
         const { status, code, returned = [] } = read.entry;
         if (status !== "ok" && code !== "WRONG_TYPE") return retry();

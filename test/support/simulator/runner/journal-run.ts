@@ -20,10 +20,10 @@ const RESERVE_BYTES = 256 * 1024;
 export function withJournal(drawn: RunOptions): RunOptions {
   const { simulation, workload } = drawn;
   const journal = { retentionMs: SIMULATED_RETENTION_MS };
-  const names = new Set([...workload.modes, "overwrite"]);
+  const names = new Set([...workload.buckets, "strict"]);
   const buckets = Object.fromEntries(
     [...names].map((name) => {
-      const declared = name === "linearizable" && ({ mode: "linearizable" } as const);
+      const declared = name === "linearizable" && ({ kind: "linearizable" } as const);
       return [name, { ...simulation.buckets?.[name], ...declared, journal }];
     }),
   );

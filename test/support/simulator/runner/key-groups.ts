@@ -6,7 +6,7 @@
  */
 import type { Random } from "#src/core/base/random.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
-import type { BucketMode } from "#src/core/protocol/requests.ts";
+import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import {
   COMMAND_KEY_MARK,
@@ -21,15 +21,15 @@ import type { GroupShape, WorkloadOptions } from "./workload-options.ts";
 /** A key under its client-side name and its internal id. */
 export interface WorkloadKey {
   readonly key: string;
-  readonly mode: BucketMode;
+  readonly bucket: SimulatedBucket;
   readonly id: Key;
 }
 
 /** A key that is never written. Its gets only accompany other requests. */
 export const BYSTANDER: WorkloadKey = {
   key: "bystander",
-  mode: "overwrite",
-  id: keyIn("overwrite", "bystander"),
+  bucket: "strict",
+  id: keyIn("strict", "bystander"),
 };
 
 export interface TypedKey extends WorkloadKey {
@@ -66,10 +66,10 @@ const TUPLE_WEIGHTS: Weights = { gets: 15, puts: 19, deletes: 6, batches: 30, ra
 const BATCHES_PER_PUT = 0.5;
 
 /** Returns all plain keys, including unused ones. */
-export function plainKeysOf({ keys, modes, firstParts }: WorkloadOptions): readonly TypedKey[] {
+export function plainKeysOf({ keys, buckets, firstParts }: WorkloadOptions): readonly TypedKey[] {
   return Array.from({ length: keys }, (_, index) => {
     const key = firstParts === undefined ? `k${index}` : `["p${index % firstParts}",${index}]`;
-    return typedKey(modes[index % modes.length]!, key, "text");
+    return typedKey(buckets[index % buckets.length]!, key, "text");
   });
 }
 
@@ -97,7 +97,7 @@ export function plainGroup(random: Random, options: WorkloadOptions, client: str
 
 interface GroupOptions {
   readonly number: number;
-  readonly mode: BucketMode;
+  readonly bucket: SimulatedBucket;
   readonly shape: GroupShape;
   readonly hasTtls: boolean;
   readonly hasDocuments: boolean;
@@ -105,7 +105,7 @@ interface GroupOptions {
 }
 
 export function drawGroup(random: Random, options: GroupOptions): KeyGroup {
-  const { number, mode, shape, hasTtls, hasDocuments, hasQueue } = options;
+  const { number, bucket, shape, hasTtls, hasDocuments, hasQueue } = options;
   if (shape === "buckets") return groupOfTwoBuckets(random, options);
   const name = `${COMMAND_KEY_MARK}${number}`;
   const prefix = shape === "slot" ? `{${name}}` : `["${name}"]`;
@@ -113,14 +113,14 @@ export function drawGroup(random: Random, options: GroupOptions): KeyGroup {
     const tuple = [name, ...LETTERS.slice(shape === "nested" ? 0 : at, at + 1)];
     const key = shape === "slot" ? prefix + letter : JSON.stringify(tuple);
     const isText = shape === "tuples" || random.chance(hasDocuments ? 0.4 : 0.15);
-    return typedKey(mode, key, isText ? "text" : random.pick(VALUE_TYPES));
+    return typedKey(bucket, key, isText ? "text" : random.pick(VALUE_TYPES));
   });
   let texts = 0;
   return {
     prefix,
     keys,
     ...(shape === "tuples" && { weights: TUPLE_WEIGHTS }),
-    ...(shape === "slot" && hasQueue && { queue: typedKey(mode, prefix + QUEUE, "list") }),
+    ...(shape === "slot" && hasQueue && { queue: typedKey(bucket, prefix + QUEUE, "list") }),
     hasScripts: shape === "slot",
     mixesTypes: random.chance(0.3),
     hasTtls,
@@ -133,13 +133,13 @@ export function drawGroup(random: Random, options: GroupOptions): KeyGroup {
   };
 }
 
-function groupOfTwoBuckets(random: Random, { number, mode, hasTtls }: GroupOptions): KeyGroup {
+function groupOfTwoBuckets(random: Random, { number, bucket, hasTtls }: GroupOptions): KeyGroup {
   const name = `${COMMAND_KEY_MARK}${number}-${SECOND_BUCKET}`;
   const tuples = LETTERS.map((letter) => JSON.stringify([name, letter]));
   let texts = 0;
   return {
     prefix: JSON.stringify([name]),
-    keys: [...tuples, `{${name}}x`, `{${name}}y`].map((key) => typedKey(mode, key, "text")),
+    keys: [...tuples, `{${name}}x`, `{${name}}y`].map((key) => typedKey(bucket, key, "text")),
     weights: TUPLE_WEIGHTS,
     hasIndex: true,
     drawTtl: () => (hasTtls && random.chance(0.3) ? random.pick(TTLS_MS) : 0),
@@ -155,6 +155,6 @@ export function drawValue(random: Random, number: number): string {
   return `${random.chance(0.2) ? "v" : ""}${number * 1_000}`;
 }
 
-function typedKey(mode: BucketMode, key: string, type: ValueType): TypedKey {
-  return { key, mode, id: keyIn(mode, key), type };
+function typedKey(bucket: SimulatedBucket, key: string, type: ValueType): TypedKey {
+  return { key, bucket, id: keyIn(bucket, key), type };
 }

@@ -71,13 +71,13 @@ export class LivenessProbe {
   }
 
   #read(): ClientOperation {
-    const { key, mode } = this.target;
-    return this.#client.get(key, { mode, node: this.#node, r: "quorum" });
+    const { key, bucket } = this.target;
+    return this.#client.get(key, { bucket, node: this.#node, r: "quorum" });
   }
 
   #write(read: ClientOperation | undefined): ClientOperation {
-    const { key, mode } = this.target;
-    const options = { mode, node: this.#node, w: "quorum" } as const;
+    const { key, bucket } = this.target;
+    const options = { bucket, node: this.#node, w: "quorum" } as const;
     if (read === undefined) {
       return this.#client.put(key, `liveness.blind.${this.#sim.history.length}`, options);
     }

@@ -16,6 +16,6 @@ export function withMoves(drawn: RunOptions): RunOptions {
     const plan = nemesis[name];
     return [name, plan && { ...plan, intervalMsMean: factor * plan.intervalMsMean }] as const;
   });
-  const moves = { intervalMsMean: 500, durationMsMax: 0, buckets: run.workload.modes };
+  const moves = { intervalMsMean: 500, durationMsMax: 0, buckets: run.workload.buckets };
   return { ...run, hitsMin: 0, nemesis: { ...nemesis, ...Object.fromEntries(rarer), moves } };
 }

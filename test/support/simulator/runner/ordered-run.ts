@@ -59,14 +59,14 @@ class RangeReader {
 
   start(): void {
     const random = this.#random;
-    const { key, mode } = random.pick(this.#targets);
+    const { key, bucket } = random.pick(this.#targets);
     const prefix = JSON.stringify((JSON.parse(key) as unknown[]).slice(0, 1));
-    const prefixKey = keyIn(mode, prefix);
+    const prefixKey = keyIn(bucket, prefix);
     const suffixes = this.#targets
       .filter(({ id }) => id.startsWith(prefixKey))
       .map(({ id }) => id.slice(prefixKey.length));
     const [low, high] = [random.pick(suffixes), random.pick(suffixes)].toSorted();
-    this.#readLater(prefix, mode, {
+    this.#readLater(prefix, bucket, {
       from: random.chance(0.3) ? low! : "",
       to: random.chance(0.3) ? high! : RANGE_END,
       reverse: random.chance(0.5),
@@ -74,16 +74,16 @@ class RangeReader {
     });
   }
 
-  #readLater(prefix: string, mode: WorkloadKey["mode"], query: RangeQuery): void {
+  #readLater(prefix: string, bucket: WorkloadKey["bucket"], query: RangeQuery): void {
     const random = this.#random;
     this.#sim.after(random.exponential(PAUSE_MS_MEAN), () => {
       if (this.#sim.phase !== "safety" || this.#pagesLeft-- === 0) return;
-      const page = this.#client.range(prefix, query, { mode, r: random.pick(this.#options.r) });
+      const page = this.#client.range(prefix, query, { bucket, r: random.pick(this.#options.r) });
       const proceed = (): void => {
-        if (page.outcome?.kind !== "result") return this.#readLater(prefix, mode, query);
+        if (page.outcome?.kind !== "result") return this.#readLater(prefix, bucket, query);
         const { next } = decodeRangeResult(page.outcome.result)!;
         if (next === undefined) this.start();
-        else this.#readLater(prefix, mode, rangeAfter(query, next));
+        else this.#readLater(prefix, bucket, rangeAfter(query, next));
       };
       if (page.isDone) proceed();
       else page.onDone = proceed;

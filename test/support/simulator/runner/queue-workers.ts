@@ -10,10 +10,10 @@ import { utf8Decode } from "#src/core/base/utf8.ts";
 import { callOf, type CommandCall } from "#src/core/commands/command.ts";
 import { CLAIM, CLAIM_MS, hasOnlyClaims, RELEASE } from "#src/core/commands/list-claims.ts";
 import { isClaimed } from "#src/core/model/crdt/list-positions.ts";
-import { bucketOf, type Key } from "#src/core/model/ring/key.ts";
+import { type Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { replyOf } from "#src/core/protocol/outcomes.ts";
-import { type BucketMode, clientRequest } from "#src/core/protocol/requests.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
 import { type Miss, WaitQueues, type Waiter } from "#src/core/replication/key-watch/wait-queues.ts";
 import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import { storedElements } from "../checks/commands/queues.ts";
@@ -256,8 +256,7 @@ export class QueueWorkers {
     call: CommandCall,
     onOutcome: (outcome: CallOutcome) => void,
   ): void {
-    const mode = bucketOf(key) as BucketMode;
-    const request = clientRequest({ operation: "mutate", key, body: call, mode });
+    const request = clientRequest({ operation: "mutate", key, body: call });
     const operation = this.#client.send(request, node);
     operation.onDone = () => onOutcome(operation.outcome!);
     if (operation.isDone) operation.onDone();

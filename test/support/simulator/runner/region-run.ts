@@ -27,7 +27,7 @@ export function withRegions(drawn: RunOptions): RunOptions {
     simulation.config?.requestTimeoutMs ?? 1_000,
     10 * regionDelayMs,
   );
-  const isLinearizable = workload.modes.includes("linearizable");
+  const isLinearizable = workload.buckets.includes("linearizable");
   const [r, w] = [workload.r.flatMap(regionalLevels), workload.w.flatMap(regionalLevels)];
   return {
     ...drawn,

@@ -12,7 +12,7 @@ import {
   withNarrowWindows,
   withSecondBucket,
   withSingleFaults,
-  withOutagesInMode,
+  withOutagesInBucket,
   withPlannedOperations,
 } from "./command-run.ts";
 import { withDeaths } from "./death-run.ts";
@@ -91,7 +91,7 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
     share: 0.25,
     excludes: ["full", "elastic", "regions"],
     apply: (drawn) =>
-      drawn.simulation.seed % 2 === 0 ? withSingleFaults(drawn) : withOutagesInMode(drawn),
+      drawn.simulation.seed % 2 === 0 ? withSingleFaults(drawn) : withOutagesInBucket(drawn),
   },
   planned: {
     description: "like --commands, with only graceful restarts and layout changes",

@@ -306,7 +306,7 @@ class Run {
   }
 
   get #isLinearizableRun(): boolean {
-    return this.#options.workload.modes.includes("linearizable");
+    return this.#options.workload.buckets.includes("linearizable");
   }
 
   /** Expects every member that lost acceptor state to recover it and vote again. */
@@ -390,7 +390,7 @@ class Run {
   #rewriteLostKeys(): void {
     const sim = this.#sim;
     if (this.#options.nemesis.dataLossNodes > 1) return;
-    for (const { key, mode, id } of this.#targets) {
+    for (const { key, bucket, id } of this.#targets) {
       const isRefilling = (): boolean => sim.replicas(id).some((node) => sim.isRefilling(node, id));
       const isBlocked = (): boolean => this.#blocksRefill(id);
       // A hint may still supply the row.
@@ -398,7 +398,7 @@ class Run {
       if (!isBlocked()) continue;
       // The damaged replica rejects the write, and a real client then retries on another one.
       const node = sim.replicas(id).find((each) => sim.row(each, id) !== DAMAGED)!;
-      this.#reader.put(key, `rewritten.${sim.history.length}`, { mode, node, w: "quorum" });
+      this.#reader.put(key, `rewritten.${sim.history.length}`, { bucket, node, w: "quorum" });
       this.#until(() => !isRefilling(), CONVERGE_WITHIN_MS);
     }
   }
@@ -513,8 +513,8 @@ class Run {
     };
     // Each step of a partition's move needs a new ballot, which takes long between regions.
     // In a tiny cache, the writes also take turns with evictions, which go through the same log.
-    const logStepsOf = ({ target: { id, mode }, isDone }: LivenessProbe): number => {
-      if (mode !== "linearizable" || sim.settings.regionDelayMs === 0) return 0;
+    const logStepsOf = ({ target: { id, bucket }, isDone }: LivenessProbe): number => {
+      if (bucket !== "linearizable" || sim.settings.regionDelayMs === 0) return 0;
       const isCache = sim.layout.catalogue.of(id)?.policy === "lru";
       return sim.layout.epochOf(sim.layout.partitioner.of(id)) + Number(isCache && isDone);
     };
@@ -609,12 +609,12 @@ class Run {
     const sim = this.#sim;
     this.#readDivergentCollections();
     this.#outage?.readDivergent();
-    for (const { key, mode, id } of [...this.#targets, BYSTANDER]) {
+    for (const { key, bucket, id } of [...this.#targets, BYSTANDER]) {
       if (sim.isConverged(id)) continue;
       for (const node of sim.replicas(id)) {
-        this.#reader.get(key, { mode, node, r: "all" });
+        this.#reader.get(key, { bucket, node, r: "all" });
         // A damaged row fails a read of all replicas. A read with a smaller R repairs it.
-        this.#reader.get(key, { mode, node, r: "one" });
+        this.#reader.get(key, { bucket, node, r: "one" });
       }
     }
   }

@@ -11,7 +11,8 @@
 import { Random } from "#src/core/base/random.ts";
 import { levelCount } from "#src/core/model/ring/level.ts";
 import { LEASE_BLOCK } from "#src/core/model/causality/epoch-lease.ts";
-import type { BucketMode, Level } from "#src/core/protocol/requests.ts";
+import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
+import type { Level } from "#src/core/protocol/requests.ts";
 import { CORRUPTIONS } from "#src/sim/storage/simulated-storage.ts";
 import type { NemesisOptions, PartitionKind } from "./nemesis.ts";
 import type { NetworkOptions } from "#src/sim/cluster/network.ts";
@@ -64,12 +65,12 @@ export interface DeathOptions {
 
 export const SAFETY_EXTENSION_MAX = 8;
 
-const MODES: readonly (readonly BucketMode[])[] = [
-  ["overwrite"],
+const BUCKETS: readonly (readonly SimulatedBucket[])[] = [
+  ["default"],
+  ["default"],
+  ["strict"],
   ["siblings"],
-  ["lww"],
-  ["merge"],
-  ["overwrite", "siblings", "lww", "merge"],
+  ["default", "strict", "siblings"],
 ];
 
 export const LEVELS: readonly (readonly Level[])[] = [
@@ -148,14 +149,13 @@ export function drawVariedRun(seed: number): RunOptions {
   return draws.of("batched").chance(BATCHED_RATIO) ? withBatching(options) : options;
 }
 
-/** Uses the replica count, levels and kind of quorums that users get, on three or five nodes. */
+/** Uses the replica count and levels that users get, on three or five nodes. */
 export function withDefaultSettings(options: RunOptions, nodeCount?: number): RunOptions {
   const { simulation, workload, nemesis } = options;
   const nodes = nodeCount ?? new Draws(simulation.seed).pick("defaultNodes", [3, 5]);
-  const { sloppyQuorums: _, ...config } = simulation.config ?? {};
   return {
     ...options,
-    simulation: { ...simulation, nodes, replicas: 3, config },
+    simulation: { ...simulation, nodes, replicas: 3 },
     workload: { ...workload, r: ["default"], w: ["default"] },
     nemesis: { ...nemesis, dataLossNodes: Math.min(nemesis.dataLossNodes, 1) },
   };
@@ -230,7 +230,6 @@ function drawSimulation(seed: number, draws: Draws): SimulationOptions {
       hedgeRatio: draws.pick("hedgeShare", [0.05, 0.05, 0, 1]),
       siblingsMax: draws.pick("siblingsMax", [100, 8, 3]),
       inFlightMax: draws.pick("inFlightMax", [4_096, 4_096, 2]),
-      sloppyQuorums: draws.pick("sloppyQuorums", [false, false, true]),
     },
     tombstoneGc: {
       intervalMs: draws.pick("purgeEveryMs", [300, 1_000, 5_000]),
@@ -292,7 +291,7 @@ function drawWorkload(draws: Draws): WorkloadOptions {
   return {
     clients: draws.of("clients").between(1, 8),
     keys: draws.of("keys").between(1, 20),
-    modes: draws.pick("modes", MODES),
+    buckets: draws.pick("buckets", BUCKETS),
     thinkMsMean: draws.pick("thinkMsMean", [5, 20, 50, 200]),
     operationsMax: 3_000,
     gets: draws.pick("gets", [1, 2, 5]),

@@ -70,7 +70,6 @@ export const REQUIRED_EVENTS: readonly EventName[] = [
   "hedge-won",
   "read-written-back",
   "request-forwarded",
-  "proposal-refused",
   "fallback-requested",
   "hint-stored",
   "hint-delivered",
@@ -189,7 +188,7 @@ export class SweepTotals {
   add(result: RunResult): void {
     this.#runs++;
     const { workload, nemesis } = result.options;
-    if (!workload.modes.includes("linearizable") && nemesis.outages === undefined) {
+    if (!workload.buckets.includes("linearizable") && nemesis.outages === undefined) {
       this.#coveringRuns++;
     }
     if (result.options.nemesis.changes !== undefined) this.#isElastic = true;

@@ -98,14 +98,8 @@ function describeMessage(message: Message): string {
     }
     case "forward-response":
       return `forward-response ${message.id} ${describeOutcome(message.outcome)}`;
-    case "proposal-refused":
-      return `proposal-refused ${message.id} ${message.refusal}`;
-    case "settle-response": {
-      const answer = message.write ? "chosen" : message.isFenced ? "fenced" : "unknown";
-      return `settle-response ${message.id} ${answer}`;
-    }
     case "write-ack":
-    case "settle-request":
+    case "conflict-ack":
     case "digest-match":
     case "ping":
     case "pong":

@@ -1,5 +1,6 @@
 /** The options of the clients of a run (`workload.ts`). */
-import type { BucketMode, Level } from "#src/core/protocol/requests.ts";
+import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
+import type { Level } from "#src/core/protocol/requests.ts";
 
 /** The buckets and levels of all clients, and the numbers and rates of those on plain keys. */
 export interface WorkloadOptions {
@@ -10,7 +11,7 @@ export interface WorkloadOptions {
   /** Whether the values are JSON documents, for a run with secondary indexes. */
   readonly hasDocuments?: boolean;
   /** Key `i` uses `modes[i % modes.length]`. */
-  readonly modes: readonly BucketMode[];
+  readonly buckets: readonly SimulatedBucket[];
   readonly thinkMsMean: number;
   /** Whether steps start only at multiples of `thinkMsMean`, so that clients send together. */
   readonly hasBursts?: boolean;

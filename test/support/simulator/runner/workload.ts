@@ -103,7 +103,7 @@ export class RandomWorkload {
   }
 
   #read({ client, generator }: Group, read: SimulatedCommand): boolean {
-    const r = generator.targetOf(read).mode === "linearizable" ? "default" : "all";
+    const r = generator.targetOf(read).bucket === "linearizable" ? "default" : "all";
     for (let attempt = 0; attempt < FINAL_READ_ATTEMPTS; attempt++) {
       const node = this.#random.pick(this.#sim.members);
       if (client.run(read, node, { r })?.status === "ok") return true;
@@ -148,7 +148,7 @@ export class RandomWorkload {
       const command = generator.next(step, []);
       const target = generator.targetOf(command);
       const options = {
-        mode: target.mode,
+        bucket: target.bucket,
         node: this.#drawNode(random, target),
         contexts: keysOf(command).map((key) => this.#drawContext(random, client, key)),
         ...this.#drawLevels(random, sessionRandom),
@@ -192,17 +192,17 @@ export class RandomWorkload {
   #newGroup(clients: number, commands: CommandOptions, workers: QueueWorkers | undefined): Group {
     const number = this.#groups.length;
     const random = this.#random.fork(`group ${number}`);
-    const mode = random.pick(this.#options.modes);
+    const bucket = random.pick(this.#options.buckets);
     const keys = drawGroup(random, {
       number,
-      mode,
+      bucket,
       shape: random.pick(commands.shapes),
       hasTtls: random.chance(commands.expiryRate),
       hasDocuments: this.#options.hasDocuments === true,
       hasQueue: workers?.needsQueue === true,
     });
     const library = this.#libraries.length > 0 ? random.pick(this.#libraries) : undefined;
-    const client = new CommandClient(this.#sim, mode, commands.hasDefaultRetries, library);
+    const client = new CommandClient(this.#sim, bucket, commands.hasDefaultRetries, library);
     const generator = new CommandGenerator(random, keys, () => this.#clockMs);
     if (keys.queue) workers!.add(keys.queue.id, (node) => client.run(generator.nextPush(), node));
     const group = {

@@ -75,8 +75,6 @@ class AtomicBatchesChecker extends BaseChecker {
   /** The join of everything that was stored or sent for each key. */
   readonly #joined: Map<Key, CausalRecord> = new Map();
   readonly #sentByDot: Map<string, SentBatch> = new Map();
-  /** A proposal counts as sent once a replica stores it. By dot and value. */
-  readonly #proposed: Map<string, () => void> = new Map();
   /** The write or hint of several rows that a node is handling, until it rejects or drops it. */
   #handling:
     | {
@@ -100,13 +98,12 @@ class AtomicBatchesChecker extends BaseChecker {
       },
       onSend: (from, _to, message) => {
         const { kind } = message;
-        if (kind === "rejected" || kind === "proposal-refused") this.#handling = undefined;
+        if (kind === "rejected") this.#handling = undefined;
         if (kind === "range-read") this.#rangeReads.add(`${from} ${message.id}`);
         if (kind === "write" && this.#rangeReads.has(`${from} ${message.id}`)) {
           return rowsIn(message).forEach(({ key, delta }) => this.#onRecord(key, delta));
         }
-        if (kind !== "write" || message.terms === undefined) this.#onSend(from, rowsIn(message));
-        else this.#onProposed(from, rowsIn(message));
+        this.#onSend(from, rowsIn(message));
       },
       onEvent: (_node, { kind }) => {
         if (kind === "message-dropped") this.#handling = undefined;
@@ -144,12 +141,6 @@ class AtomicBatchesChecker extends BaseChecker {
     }
   }
 
-  #onProposed(from: NodeId, rows: readonly Row[]): void {
-    for (const dot of rows.flatMap(({ delta }) => delta.dots)) {
-      this.#proposed.set(`${nameOf(dot)} ${valueOf(dot)}`, () => this.#onSend(from, rows));
-    }
-  }
-
   #onSend(from: NodeId, rows: readonly Row[]): void {
     const dots = rows.flatMap(({ delta }) =>
       delta.dots.filter((dot) => this.#puts.has(valueOf(dot))),
@@ -171,7 +162,6 @@ class AtomicBatchesChecker extends BaseChecker {
       for (const dot of record.dots) {
         const items = this.#puts.get(valueOf(dot))?.batch;
         if (items === undefined) continue;
-        this.#proposed.get(`${nameOf(dot)} ${valueOf(dot)}`)?.();
         const isNew = this.#dots.get(valueOf(dot))?.has(nameOf(dot)) !== true;
         if (isNew) this.#checkPuts(items, writes, `was stored by its coordinator ${node}`);
         const sent = this.#sentByDot.get(nameOf(dot));
@@ -255,7 +245,7 @@ class AtomicBatchesChecker extends BaseChecker {
         // An entry without values is damaged, and is left to a get.
         if (suffix < from || suffix >= to || isBeyond || values?.length === 0) continue;
         this.checked++;
-        if (this.#reflects(values ?? [], row, read)) continue;
+        if (this.#reflects(values ?? [], row)) continue;
         const other = formatUserKey(row.key);
         this.#report(
           sent.items,
@@ -280,13 +270,13 @@ class AtomicBatchesChecker extends BaseChecker {
   }
 
   /** Whether the values of a key are from after this write. */
-  #reflects(values: readonly string[], { key, delta }: Row, { mode }: HistoryEntry): boolean {
+  #reflects(values: readonly string[], { key, delta }: Row): boolean {
     const isRemoved = (value: string): boolean =>
       [...this.#dots.get(value)!.values()].every((dot) => isSuperseded(delta, dot));
     if (values.some(isRemoved)) return false;
     const dot = delta.dots.find(({ kind }) => kind === REGISTER);
     if (dot === undefined || isSuperseded(this.#joined.get(key)!, dot)) return true;
-    return mode === "lww" ? values.length > 0 : values.includes(valueOf(dot));
+    return values.includes(valueOf(dot));
   }
 
   #hasAll(node: NodeId, rows: readonly Row[]): boolean {
@@ -305,9 +295,9 @@ class AtomicBatchesChecker extends BaseChecker {
   }
 
   #report([first]: readonly HistoryEntry[], problem: string): void {
-    const { mode, key, sequence, client } = first!;
+    const { bucket, key, sequence, client } = first!;
     this.violations.push(
-      `${mode}/${formatUserKey(key)}: batch ${sequence} of ${client} ${problem}`,
+      `${bucket}/${formatUserKey(key)}: batch ${sequence} of ${client} ${problem}`,
     );
   }
 }

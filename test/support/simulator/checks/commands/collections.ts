@@ -179,7 +179,7 @@ class CollectionsChecker extends CommandChecker {
     const all = [...read.changes, ...this.#expiriesOf(read)];
     const names = new Set(all.flatMap(({ kind, name }) => (kind === "put" ? name! : [])));
     const isMixed = new Set(read.writes.flatMap(({ type }) => type ?? [])).size > 1;
-    const keepsSiblings = ["siblings", "merge"].includes(read.entry.call.mode);
+    const keepsSiblings = ["siblings", "siblings"].includes(read.entry.call.bucket);
     return [...names].flatMap((name) => {
       const shown = read.parts.find(([each]) => each === name)?.[1];
       const related = all.filter((change) => (change.name ?? name) === name);

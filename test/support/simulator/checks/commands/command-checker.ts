@@ -51,13 +51,13 @@ export abstract class CommandChecker extends BaseChecker {
   }
 
   protected mayBeEvicted({ call, reply }: CommandEntry, name: string): boolean {
-    const at = this.evictedAt.size === 0 ? undefined : this.evictedAt.get(keyIn(call.mode, name));
+    const at = this.evictedAt.size === 0 ? undefined : this.evictedAt.get(keyIn(call.bucket, name));
     return at !== undefined && (reply === undefined || at <= call.completedAt!);
   }
 
   /** Whether a replica lost durable rows of the key between one command and the end of another. */
   protected hasLoss(name: string, { call: from }: CommandEntry, to: CommandEntry): boolean {
-    const times = this.losses.durableLossTimes(keyIn(from.mode, name));
+    const times = this.losses.durableLossTimes(keyIn(from.bucket, name));
     return times.some((at) => at >= from.invokedAt && at <= to.call.completedAt!);
   }
 
@@ -85,7 +85,7 @@ export abstract class CommandChecker extends BaseChecker {
     const { run } = this;
     if (!this.#quorums.has(call)) {
       const hasFallbacks = run.nodes.length > run.layout.ownersEach;
-      const isStrict = call.session || !hasFallbacks || !isSloppy(run, call.key, call.mode);
+      const isStrict = call.session || !hasFallbacks || !isSloppy(run, call.key, call.bucket);
       const quorums = isStrict ? [replicasRead(run, call), replicasWritten(run, call)] : undefined;
       this.#quorums.set(call, quorums);
     }

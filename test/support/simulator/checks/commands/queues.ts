@@ -56,7 +56,7 @@ class QueuesChecker extends CommandChecker {
       .flatMap((entry) => {
         return writesOf(entry).flatMap(([write]) => {
           const steps = write.kind === "mutate" ? write.steps : [];
-          const key = keyIn(entry.call.mode, write.key);
+          const key = keyIn(entry.call.bucket, write.key);
           return steps.flatMap((step) => (step.kind === "push" ? { ...step, key, entry } : []));
         });
       });

@@ -72,7 +72,7 @@ abstract class TallyChecker extends CommandChecker {
         return step?.kind === "add" ? { entry, bit: BigInt(step.amount), ...viewOf([entry]) } : [];
       });
       const final = viewOf(kept.filter(({ command }) => command.kind === "query"));
-      const isEvicted = keys.some((key) => this.evictedAt.has(keyIn(group[0]!.call.mode, key)));
+      const isEvicted = keys.some((key) => this.evictedAt.has(keyIn(group[0]!.call.bucket, key)));
       const isRead = final.sum !== undefined && final.log !== undefined && !isEvicted;
       this.check({ keys, increments, final: isRead ? final : undefined });
     }
@@ -126,7 +126,7 @@ class AtomicityChecker extends TallyChecker {
   }
 
   #mayBeLost(names: Tally["keys"], { entry: { call }, bit }: Increment): boolean {
-    const keys = names.map((name) => keyIn(call.mode, name));
+    const keys = names.map((name) => keyIn(call.bucket, name));
     const write = this.#writes.get(keys[1]! + partPath("set", `${bit}`));
     const isLater = (at: number): boolean => at >= call.invokedAt;
     const keepsRows = (node: NodeId): boolean => {
@@ -143,7 +143,7 @@ class AtomicityChecker extends TallyChecker {
       const { entry, bit } = increment;
       const { command, status, call } = entry;
       if (command.kind !== "script") continue;
-      const isSafe = status === "ok" || call.mode === "linearizable";
+      const isSafe = status === "ok" || call.bucket === "linearizable";
       if (!this.counts(isSafe || !this.#mayBeLost(keys, increment)) || isWhole(final, bit)) {
         continue;
       }
@@ -205,17 +205,17 @@ class IsolationChecker extends TallyChecker {
   #checkPair(keys: Tally["keys"], one: Increment, other: Increment): void {
     const [first, last] = [one.entry.call, other.entry.call];
     const { coordinator } = first.receipt!;
-    if (coordinator !== last.receipt!.coordinator && first.mode !== "linearizable") return;
+    if (coordinator !== last.receipt!.coordinator && first.bucket !== "linearizable") return;
     const from = Math.min(first.invokedAt, last.invokedAt);
     const times = keys.flatMap((key) =>
-      this.losses.lossTimesOf(coordinator, keyIn(first.mode, key)),
+      this.losses.lossTimesOf(coordinator, keyIn(first.bucket, key)),
     );
     const isIntact = !times.some((at) => at >= from && at <= last.completedAt!);
     const isStrict = [one, other].every(({ entry }) => this.usesMajorities(entry));
     const hasOwnWrites = isIntact && (isStrict || !this.#fullNodes.has(coordinator));
     const isUnseen = !has(one, other.bit) && !has(other, one.bit);
     const isHidden = isUnseen && (this.#mayBeHidden(first, last) || this.#mayBeHidden(last, first));
-    if (!this.counts(first.mode === "linearizable" || (hasOwnWrites && !isHidden))) return;
+    if (!this.counts(first.bucket === "linearizable" || (hasOwnWrites && !isHidden))) return;
     const pair = `${keys[0]}: ${coordinator} coordinated ${one.bit} and ${other.bit}`;
     if (isUnseen) {
       this.violations.push(`${pair}, but neither has seen the other`);

@@ -37,8 +37,8 @@ class SequenceChecker extends CommandChecker {
 
   protected override checkFinalState(): void {
     for (const group of this.groups()) {
-      const { mode } = group[0]!.call;
-      if (mode !== "overwrite" && mode !== "lww") continue;
+      const { bucket } = group[0]!.call;
+      if (bucket !== "strict") continue;
       if (group.every((entry) => this.usesMajorities(entry))) this.#check(group);
     }
   }

@@ -19,7 +19,7 @@ class SerializabilityChecker extends CommandChecker {
 
   protected override checkFinalState(): void {
     for (const group of this.groups()) {
-      if (group[0]!.call.mode !== "linearizable") continue;
+      if (group[0]!.call.bucket !== "linearizable") continue;
       const order = new SerialOrder(group, {
         isExempt: () => false,
         mayVanish: (entry, key, { fromMs }) => {

@@ -112,7 +112,7 @@ class LogResponsesChecker extends LogChecker implements LogListener {
   }
 
   #onRequest(node: NodeId, sender: string, request: ClientRequest): void {
-    if (request.mode !== "linearizable") return;
+    if (!this.run.layoutOf(node).catalogue.rulesOf(request.key).isLinearizable) return;
     const partition = this.run.layoutOf(node).partitioner.of(request.key);
     const token = this.#tokens.get(partition) ?? 0;
     const arrival = { request, partition, step: ++this.#step, token };

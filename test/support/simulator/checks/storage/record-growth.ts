@@ -3,8 +3,8 @@
  *
  *     siblings   after its own put, a coordinator holds at most `siblingsMax` values
  *     context    one entry each time a node became a replica of the key, plus one for each unclean
- *                restart of such a node, each data loss, each collection or pruning, and each
- *                proposal whose fate has stayed unknown. After a bucket move, all replicas are new.
+ *                restart of such a node, each data loss, and each collection or pruning. After a
+ *                bucket move, all replicas are new.
  *
  * A record that grows with every write slows down later writes until the key is unusable. The
  * sibling limit is only guaranteed on the coordinator, right after the put. Other rows may hold
@@ -17,9 +17,7 @@
  * The holders of a partition are its replicas and, while it moves, the other nodes that must store
  * its writes.
  */
-import { type Actor, formatActor } from "#src/core/model/causality/actor.ts";
 import type { CausalRecord } from "#src/core/model/causality/record.ts";
-import { rowsOf } from "#src/core/protocol/messages.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
@@ -28,7 +26,7 @@ import type { RowWrite } from "#src/core/storage/engine.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "../base-checker.ts";
 import { DataLossTracker } from "./data-loss-tracker.ts";
-import { deltaOf, recordOf } from "./stored-records.ts";
+import { recordOf } from "./stored-records.ts";
 
 type DotMinted = Extract<CoreEvent, { readonly kind: "dot-minted" }>;
 
@@ -42,9 +40,6 @@ class RecordGrowthChecker extends BaseChecker {
     "siblings stay within their limit, and contexts grow with restarts, not with writes";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #minting: Map<NodeId, DotMinted> = new Map();
-  readonly #proposed: Set<string> = new Set();
-  /** The dots that their own node has stored. */
-  readonly #stored: Set<string> = new Set();
   /** The number of unclean restarts of each node. */
   readonly #restarts: Map<NodeId, number> = new Map();
   readonly #collections: Map<Key, number> = new Map();
@@ -63,19 +58,9 @@ class RecordGrowthChecker extends BaseChecker {
     this.observe({
       onEvent: (node, event) => {
         if (event.kind === "layout-adopted") this.#onLayout();
-        if (event.kind === "dot-minted" && !this.#proposed.has(nameOf(event))) {
-          this.#minting.set(node, event);
-        }
-        if (event.kind === "dot-minted") this.#stored.add(nameOf(event));
-        const isInDoubt = event.kind === "epoch-allocated" && event.reason === "unknown-fate";
-        if (isInDoubt || event.kind === "tombstone-collected" || event.kind === "vector-pruned") {
+        if (event.kind === "dot-minted") this.#minting.set(node, event);
+        if (event.kind === "tombstone-collected" || event.kind === "vector-pruned") {
           this.#onCollected(event.key);
-        }
-      },
-      onSend: (from, _to, message) => {
-        if (message.kind !== "write" || message.terms === undefined) return;
-        for (const { key, delta } of rowsOf(message)) {
-          this.#onProposed(from, key, deltaOf(delta), message.terms.after.length === 0);
         }
       },
       onPersist: (node, writes) => this.#onPersist(node, writes),
@@ -98,11 +83,7 @@ class RecordGrowthChecker extends BaseChecker {
 
   #checkContext(run: RunView, node: NodeId, key: Key, row: Uint8Array): void {
     this.checked++;
-    // A node ends an epoch whose last dot it has proposed, but not stored.
-    const names = recordOf(row)?.context.map(nameOf) ?? [];
-    const entries = names.filter(
-      (name) => this.#stored.has(name) || !this.#proposed.has(name),
-    ).length;
+    const entries = recordOf(row)?.context.length ?? 0;
     const events = this.#losses.durableLosses(key) + (this.#collections.get(key) ?? 0);
     const bound = events + this.#entriesOfReplicas(run.layout, key);
     if (entries <= bound) return;
@@ -141,16 +122,6 @@ class RecordGrowthChecker extends BaseChecker {
     this.#collections.set(key, (this.#collections.get(key) ?? 0) + 1);
   }
 
-  /** Other values may arrive before the coordinator stores its proposal. */
-  #onProposed(node: NodeId, key: Key, delta: CausalRecord, isFirst: boolean): void {
-    const names = delta.dots.map(nameOf);
-    if (names.length !== 1 || this.#proposed.has(names[0]!)) return;
-    this.#proposed.add(names[0]!);
-    const row = recordOf(this.run.row(node, key));
-    // The row lacks the open proposals, which may replace some of its values.
-    if (row !== undefined && isFirst) this.#checkSiblings(node, key, row.join(delta));
-  }
-
   #onPersist(node: NodeId, writes: readonly RowWrite[]): void {
     const minted = this.#minting.get(node);
     if (minted === undefined) return;
@@ -170,8 +141,4 @@ class RecordGrowthChecker extends BaseChecker {
       `${key}: a put at ${node} resulted in ${siblings} siblings, but the limit is ${siblingsMax}`,
     );
   }
-}
-
-function nameOf(dot: Actor & { readonly n: number }): string {
-  return `${formatActor(dot)}#${dot.n}`;
 }

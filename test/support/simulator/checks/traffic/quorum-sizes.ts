@@ -3,7 +3,8 @@
  * core's logic, because a checker that reused it would share its bugs.
  */
 import type { Key } from "#src/core/model/ring/key.ts";
-import type { BucketMode, Level } from "#src/core/protocol/requests.ts";
+import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
+import type { Level } from "#src/core/protocol/requests.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 
@@ -18,12 +19,11 @@ export interface Quorum {
   readonly primaries: number;
 }
 
-/** Whether fallbacks may count toward the quorums of a request in this mode. */
-export function isSloppy(run: RunView, key: Key, mode: BucketMode): boolean {
-  if (mode === "linearizable") return false;
-  const declared = run.layout.catalogue.of(key)?.quorums;
-  if (declared !== undefined) return declared === "sloppy";
-  return run.config.sloppyQuorums || (mode !== "overwrite" && mode !== "lww");
+/** Whether fallbacks may count toward the quorums of a request in this bucket. */
+export function isSloppy(run: RunView, key: Key, bucket: SimulatedBucket): boolean {
+  if (bucket === "linearizable") return false;
+  const quorums = run.layout.catalogue.of(key)?.quorums;
+  return quorums === undefined ? bucket !== "strict" : quorums === "sloppy";
 }
 
 /** Returns the quorums that had to hold this write before it was acknowledged. */
@@ -84,7 +84,7 @@ export function resolveLevel(level: Exclude<Level, "default">, replicas: number)
 /** A session uses at least a majority, even if its level is lower, and only primary replicas. */
 function quorumsOf(
   run: RunView,
-  { key, mode, session, region: own }: HistoryEntry,
+  { key, bucket, session, region: own }: HistoryEntry,
   level: Exclude<Level, "default">,
 ): readonly Quorum[] {
   const isLocal = level === "local-one" || level === "local-quorum";
@@ -94,7 +94,7 @@ function quorumsOf(
   return (regions.length === 0 ? [undefined] : regions).map((region) => {
     const size = sizeOf(run, key, region);
     const needed = Math.max(resolveLevel(level, size), session ? resolveLevel("quorum", size) : 1);
-    const primaries = session || !isSloppy(run, key, mode) ? needed : 1;
+    const primaries = session || !isSloppy(run, key, bucket) ? needed : 1;
     return { region, needed, primaries };
   });
 }

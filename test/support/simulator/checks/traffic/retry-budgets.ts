@@ -43,11 +43,7 @@ class RetryBudgetsChecker extends BaseChecker {
       onRestart: () => void this.#boots++,
       onRangeInvoke: (entry) => void this.#ranges.push(entry),
       onSend: (from, _to, message) => {
-        if (
-          message.kind === "read" ||
-          message.kind === "range-read" ||
-          message.kind === "root-read"
-        ) {
+        if (message.kind === "read" || message.kind === "range-read") {
           this.#sentReads.add(`${from} ${message.id}`);
         }
         if (message.kind === "forward-request" && READING.has(message.request.operation)) {
