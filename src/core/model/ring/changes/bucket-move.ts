@@ -1,6 +1,6 @@
 /**
  * The steps of a bucket move, which gives the keys of a bucket other partitions when its setting
- * `group` changes. Each function derives the next layout from the current one:
+ * `sharded` or `group` changes. Each function derives the next layout from the current one:
  *
  *     copying ──▶ closed ──▶ fenced ──▶ switched
  *        └───────────┴──────────┴─────▶ canceled
@@ -11,14 +11,14 @@
 import {
   type BucketMove,
   type BucketPlacement,
-  Catalogue,
+  type Catalogue,
   databaseOf,
   DECLARED_BUCKETS_MAX,
   type MoveFailure,
 } from "../catalogue.ts";
 import type { Key } from "../key.ts";
 import { Layout } from "../layout.ts";
-import { movesKeys, partitionFor } from "../groups.ts";
+import { movesKeys, partitionFor, type PlacementSettings } from "../unsharded.ts";
 
 export type CallFences = Pick<BucketPlacement, "logFenceMs">;
 
@@ -26,8 +26,9 @@ export type CallFences = Pick<BucketPlacement, "logFenceMs">;
 export function withMoveStarted(
   layout: Layout,
   bucket: string,
-  group: string | undefined,
+  wanted: PlacementSettings,
 ): Layout | { readonly problem: string } {
+  const { group } = wanted;
   if (layout.change !== undefined) {
     return { problem: `bucket ${bucket} cannot move during a layout change: wait for its end` };
   }
@@ -35,7 +36,7 @@ export function withMoveStarted(
     return { problem: "too many buckets are moving: wait for their moves to end" };
   }
   const at = layout.epoch + 1;
-  const partition = partitionFor(layout, bucket, group);
+  const partition = partitionFor(layout, bucket, wanted);
   const move: BucketMove = { partition, group, stage: "copying", startedAt: at, stageAt: at };
   const settings = settingsAfter(layout.catalogue, bucket, move);
   if ("problem" in settings) return settings;
@@ -73,12 +74,12 @@ export function withMoveCanceled(layout: Layout, bucket: string, failure?: MoveF
 export function withBucketPlaced(
   layout: Layout,
   bucket: string,
-  group: string | undefined,
+  wanted: PlacementSettings,
 ): Layout | { readonly problem: string } {
-  if (!movesKeys(layout.catalogue, bucket, group)) return layout;
-  const settings = layout.catalogue.with(bucket, { group: group ?? false });
+  if (!movesKeys(layout.catalogue, bucket, wanted)) return layout;
+  const settings = layout.catalogue.with(bucket, wanted);
   if ("problem" in settings) return settings;
-  const partition = partitionFor(layout, bucket, group);
+  const partition = partitionFor(layout, bucket, wanted);
   return nextLayout(layout, settings.withPlacement(bucket, { partition }));
 }
 
@@ -91,10 +92,11 @@ export function targetOf({ catalogue, partitioner }: Layout, key: Key): number |
 function settingsAfter(
   catalogue: Catalogue,
   bucket: string,
-  { group }: BucketMove,
+  { partition, group }: BucketMove,
 ): Catalogue | { readonly problem: string } {
-  const isDefault = group === Catalogue.EMPTY.groupOf(bucket);
-  return catalogue.with(bucket, { group: isDefault ? null : (group ?? false) });
+  const isSharded = partition === undefined;
+  const sharded = isSharded === (databaseOf(bucket) === undefined) ? null : isSharded;
+  return catalogue.with(bucket, { sharded, group: group ?? null });
 }
 
 function nextLayout(layout: Layout, catalogue: Catalogue, hasNewEpochs = false): Layout {
