@@ -791,7 +791,7 @@ function declaredLayout(): Layout {
         policy: "lru",
       },
     ],
-    ["locks", { kind: "linearizable", group: "main" }],
+    ["locks", { mode: "linearizable", sharded: false }],
   ]).withPlacement("locks", {
     partition: 3,
     movedAt: 200,

@@ -74,10 +74,11 @@ export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue
 }
 
 function toMessage(settings: BucketSettings): MessageInitShape<typeof BucketSettingsSchema> {
-  const { mode, group, r, w, ttlMs = 0, maxBytes = 0, maxKeys = 0, policy, journal } = settings;
+  const { mode, sharded, r, w, ttlMs = 0, maxBytes = 0, maxKeys = 0, policy, journal } = settings;
   return {
     mode: mode === undefined ? Mode.UNSPECIFIED : MODES[mode],
-    ...(group !== undefined && { group: group || "" }),
+    ...(sharded !== undefined && { sharded }),
+    group: settings.group ?? "",
     ...(r !== undefined && { r: toReplicaCount(r) }),
     ...(w !== undefined && { w: toReplicaCount(w) }),
     quorums: settings.quorums === undefined ? QuorumKind.UNSPECIFIED : QUORUMS[settings.quorums],
@@ -109,7 +110,8 @@ function toReplacement(message: SettingsMessage): BucketSettingsChange {
   const { r, w, ttlMs, maxBytes, maxKeys, journal } = message;
   return {
     mode: toMode(message) ?? null,
-    ...(message.group !== undefined && { group: message.group || false }),
+    ...(message.sharded !== undefined && { sharded: message.sharded }),
+    group: message.group || null,
     r: (r && toConsistencyLevel(r)) ?? null,
     w: (w && toConsistencyLevel(w)) ?? null,
     quorums: toQuorums(message.quorums) ?? null,

@@ -12,7 +12,6 @@ import { withBucketSettings } from "../../core/model/ring/changes/change-steps.t
 import { keyOf } from "../../core/model/ring/key.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
-import { Node } from "../../core/node/node.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import { forwardResponse, forwardRequest, GOODBYE, hello } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
@@ -403,13 +402,4 @@ test("host: a disk that is too full to trim a journal is not asked again on ever
   await settled(host, get);
   for (let turn = 0; turn < 100; turn++) await endOfTick();
   assert.ok(rejected > 0 && rejected < 50, `${rejected} writes were rejected`);
-});
-
-test("host: a node that is still needed announces its shutdown late in the drain", async (t) => {
-  t.mock.getter(Node.prototype, "mayLeaveAt", () => Infinity);
-  const { mock } = t.mock.method(Node.prototype, "leave");
-  const { host } = hostOf(1);
-  const closedAt = performance.now();
-  await host.close();
-  assert.ok(mock.calls[0]!.arguments[0] >= closedAt + 15);
 });

@@ -109,7 +109,7 @@ function report(n: number): MetricsSnapshot {
       tombstones: n,
       lagMs: n,
     },
-    grouped: [],
+    unsharded: [],
     journals: ["*", "orders"].map((name) => ({
       name,
       bytes: n,

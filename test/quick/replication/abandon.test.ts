@@ -1,7 +1,13 @@
 /** Requests whose client disconnects while waiting, and nodes that resume after a stall. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { KEY, SmallCluster, valuesOf, kindOrCode } from "../../support/scenarios/small-cluster.ts";
+import {
+  KEY,
+  LINEARIZABLE_KEY,
+  SmallCluster,
+  valuesOf,
+  kindOrCode,
+} from "../../support/scenarios/small-cluster.ts";
 
 test("abandon: an abandoned read frees its permit immediately and queries no more replicas", () => {
   for (const session of [false, true]) {
@@ -66,7 +72,7 @@ test("stall: requests that expired during a stall are dropped and counted, later
   const { node } = cluster.at("b");
   node.start(cluster.now);
   const short = { timeoutMs: 300, value: Uint8Array.of(118) };
-  const put = cluster.submit("a", { operation: "put", mode: "siblings", ...short });
+  const put = cluster.submit("a", { operation: "put", ...short });
   cluster.submit("a", { operation: "get", ...short });
   const toB = cluster.drop({ to: "b" });
   cluster.run();
@@ -85,7 +91,7 @@ test("stall: requests that expired during a stall are dropped and counted, later
 
 test("stall: a forwarded linearizable request is not dropped after a stall", () => {
   const cluster = new SmallCluster();
-  cluster.submit("b", { operation: "get", mode: "linearizable" });
+  cluster.submit("b", { operation: "get", key: LINEARIZABLE_KEY });
   const [forward] = cluster.drop({ to: "a" });
   assert.equal(forward?.message.kind, "forward-request");
   const { node } = cluster.at("a");

@@ -134,22 +134,28 @@ test("admission: an oversized value is rejected with the limit and the actual si
 });
 
 test("admission: a put above the sibling limit is rejected with a context that resolves the siblings", () => {
-  const cluster = new SmallCluster({ config: { siblingsMax: 3 } });
-  for (const text of ["1", "2", "3"]) cluster.put("a", text, { mode: "siblings" });
-  const rejected = failureOf(cluster.put("a", "4", { mode: "siblings" }));
+  const cluster = new SmallCluster({
+    bucket: { conflicts: "siblings" },
+    config: { siblingsMax: 3 },
+  });
+  for (const text of ["1", "2", "3"]) cluster.put("a", text);
+  const rejected = failureOf(cluster.put("a", "4"));
   assert.deepEqual([rejected.code, rejected.needed, rejected.got], ["TOO_MANY_SIBLINGS", 3, 4]);
   assert.deepEqual(valuesOf(cluster.get("b")).sort(), ["1", "2", "3"]);
   const { context } = rejected;
-  assert.equal(kindOrCode(cluster.put("a", "merged", { mode: "siblings", context })), "stored");
+  assert.equal(kindOrCode(cluster.put("a", "merged", { context })), "stored");
   assert.deepEqual(valuesOf(cluster.get("b")), ["merged"]);
   cluster.finish();
 });
 
 test("admission: the sibling limit does not apply to replication", () => {
-  const cluster = new SmallCluster({ config: { siblingsMax: 2 } });
+  const cluster = new SmallCluster({
+    bucket: { conflicts: "siblings" },
+    config: { siblingsMax: 2 },
+  });
   for (const at of "abc") {
     for (const text of ["1", "2"]) {
-      cluster.submit(at, { operation: "put", mode: "siblings", w: 1, value: bytesOf(at + text) });
+      cluster.submit(at, { operation: "put", w: 1, value: bytesOf(at + text) });
     }
   }
   cluster.run();
@@ -166,7 +172,7 @@ test("admission: a modified context, or one from another key or cluster, is reje
   const elsewhere = { k0Hi: 1, k0Lo: 2, k1Hi: 3, k1Lo: 4 };
   const foreign = sealContext(elsewhere, KEY, [createEntry({ high: 1, low: 1, epoch: 1 }, 1)]);
   for (const operation of OPERATIONS) {
-    const other = { operation, key: keyOf("carts", "user:8"), context };
+    const other = { operation, key: keyOf("default", "user:8"), context };
     assert.equal(kindOrCode(cluster.do("a", other)), "CONTEXT_INVALID");
     for (const bad of [changed, foreign, Uint8Array.of(1)]) {
       assert.equal(kindOrCode(cluster.do("a", { operation, context: bad })), "CONTEXT_INVALID");

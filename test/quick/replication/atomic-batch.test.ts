@@ -15,7 +15,7 @@ import { readRequest } from "#src/core/wire/request-decoder.ts";
 import { bytesOf, kindOrCode, SmallCluster } from "../../support/scenarios/small-cluster.ts";
 import { keepFullCoordinator } from "../../support/scenarios/full-coordinator.ts";
 
-const keyAt = (part: number): Key => tupleKeyOf("orders", ["ada", part]);
+const keyAt = (part: number): Key => tupleKeyOf("default", ["ada", part]);
 const [ONE, TWO] = [keyAt(1), keyAt(2)];
 
 function put(
@@ -99,7 +99,7 @@ test("atomic batch: the existing values are limited, even if the coordinator lac
   ] as const) {
     const cluster = new SmallCluster({ config: { recordBytesMax: 1024 } });
     for (const key of [ONE, TWO]) {
-      cluster.submit("b", { operation: "put", key, value: bytesOf(large), mode: "siblings" });
+      cluster.submit("b", { operation: "put", key, value: bytesOf(large) });
       cluster.run(stale);
     }
     assert.equal(kindOrCode(cluster.do("a", batch(items))), "VALUE_TOO_LARGE");
@@ -114,7 +114,7 @@ test("atomic batch: a replica with much larger rows than the coordinator does no
   const keys = [ONE, TWO, keyAt(3)];
   const large = "v".repeat(600);
   for (const key of keys) {
-    cluster.submit("b", { operation: "put", key, value: bytesOf(large), mode: "siblings" });
+    cluster.submit("b", { operation: "put", key, value: bytesOf(large) });
     cluster.drop({ to: "a" });
     cluster.drop({ to: "c" });
     cluster.run();
@@ -130,7 +130,7 @@ test("atomic batch: a replica with much larger rows than the coordinator does no
 
 test("atomic batch: a fallback stores the hints of all rows", () => {
   const { hintBytesMax, hintBytesPerTargetMax } = DEFAULT_CONFIG;
-  const config = { sloppyQuorums: true, hintBytesMax, hintBytesPerTargetMax };
+  const config = { hintBytesMax, hintBytesPerTargetMax };
   const cluster = new SmallCluster({ others: 1, config });
   cluster.disconnect("a", "c");
   cluster.disconnect("x", "c");
@@ -205,12 +205,12 @@ test("atomic batch: each item has its own context and TTL", () => {
   const first = cluster.do("a", batch(BOTH));
   assert.ok(first.kind === "result");
   const [one, two] = decodeAtomicResults(first.result)!;
-  cluster.put("b", "unseen", { key: TWO, mode: "siblings" });
+  cluster.putSibling("b", "unseen", TWO);
   const items = [
     put(ONE, "brief", { context: one!.context, ttlMs: 50 }),
     remove(TWO, two!.context),
   ];
-  cluster.do("c", batch(items, { mode: "siblings", ttlMs: 60_000 }));
+  cluster.do("c", batch(items, { ttlMs: 60_000 }));
   assert.deepEqual(valuesAt(cluster, "b"), [["brief"], ["unseen"]]);
   cluster.advance(100);
   assert.deepEqual(valuesAt(cluster, "b"), [[], ["unseen"]]);
@@ -219,7 +219,7 @@ test("atomic batch: each item has its own context and TTL", () => {
 
 test("atomic batch: concurrent batches have the same order in every key", () => {
   const cluster = new SmallCluster();
-  cluster.failOver(TWO);
+  cluster.disconnect("a", "b");
   cluster.submit("b", { operation: "put", key: TWO, value: bytesOf("ahead"), wallMs: 9000, w: 1 });
   cluster.drop();
   cluster.submit("b", batch([put(ONE, "b"), put(TWO, "b")]));
@@ -233,20 +233,23 @@ test("atomic batch: concurrent batches have the same order in every key", () => 
 });
 
 test("atomic batch: one invalid item rejects the whole batch", () => {
-  const cluster = new SmallCluster({ config: { siblingsMax: 1 } });
+  const cluster = new SmallCluster({
+    bucket: { conflicts: "siblings" },
+    config: { siblingsMax: 1 },
+  });
   const { context } = cluster.put("a", "old", { key: TWO });
   const first = put(ONE, "x");
   for (const [code, request] of [
     ["INVALID_REQUEST", batch([first, put(ONE, "again")])],
-    ["CROSS_PARTITION", batch([first, put(tupleKeyOf("orders", ["bob", 1]), "y")])],
-    ["INVALID_REQUEST", batch([first, put(tupleKeyOf("other", ["ada", 1]), "y")])],
-    ["CROSS_PARTITION", batch([first, put(keyOf("orders", "bob"), "y")])],
+    ["CROSS_PARTITION", batch([first, put(tupleKeyOf("default", ["bob", 1]), "y")])],
+    ["KIND_MISMATCH", batch([first, put(tupleKeyOf("other", ["ada", 1]), "y")])],
+    ["CROSS_PARTITION", batch([first, put(keyOf("default", "bob"), "y")])],
     // The request is routed by its own key.
-    ["INVALID_REQUEST", batch(BOTH, { key: tupleKeyOf("orders", ["bob", 1]) })],
+    ["INVALID_REQUEST", batch(BOTH, { key: tupleKeyOf("default", ["bob", 1]) })],
     ["INVALID_REQUEST", batch(Array.from({ length: 1_001 }, (_, part) => put(keyAt(part), "")))],
-    ["INVALID_REQUEST", batch(BOTH, { mode: "linearizable", w: "all" })],
+    ["KIND_MISMATCH", batch([put(tupleKeyOf("other", ["ada", 1]), "y")], { w: "all" })],
     ["CONTEXT_INVALID", batch([first, remove(keyAt(3), context)])],
-    ["TOO_MANY_SIBLINGS", batch(BOTH, { mode: "siblings" })],
+    ["TOO_MANY_SIBLINGS", batch(BOTH)],
   ] as const) {
     assert.equal(kindOrCode(cluster.do("a", request)), code);
   }

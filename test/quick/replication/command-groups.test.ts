@@ -8,21 +8,20 @@ import { commandNamed } from "#src/core/commands/table.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
 import { newCallId } from "#src/core/protocol/call-id.ts";
 import type { NodeConfig } from "#src/core/protocol/config.ts";
-import { rowsOf } from "#src/core/protocol/messages.ts";
 import { type ClientRequestInit, operationOf } from "#src/core/protocol/requests.ts";
-import { bytesOf, KEY, kindOrCode, SmallCluster } from "../../support/scenarios/small-cluster.ts";
-
-type Mode = "linearizable" | "overwrite";
+import {
+  bytesOf,
+  LINEARIZABLE_KEY,
+  kindOrCode,
+  SmallCluster,
+} from "../../support/scenarios/small-cluster.ts";
 
 class GroupCluster extends SmallCluster {
-  readonly #mode: Mode;
   #calls = 0;
 
-  constructor(mode: Mode, config: Partial<NodeConfig> = {}) {
+  constructor(config: Partial<NodeConfig> = {}) {
     super({ config });
-    this.#mode = mode;
-    for (const { node } of this.members.values()) node.start(this.now);
-    this.runFor(1_000);
+    this.start();
     this.tick("getdel");
   }
 
@@ -31,7 +30,7 @@ class GroupCluster extends SmallCluster {
     const body = typeof command === "string" ? parse(command) : command;
     const operation = operationOf(body);
     const call = operation === "mutate" ? newCallId(this.now, ++this.#calls / 1e6) : undefined;
-    return { operation, key: KEY, mode: this.#mode, body, call };
+    return { operation, key: LINEARIZABLE_KEY, body, call };
   }
 
   /** Submits each request as an input of its own, all in one tick. */
@@ -56,12 +55,8 @@ class GroupCluster extends SmallCluster {
   runUntilCommit(): number[] {
     for (let round = 0; round < 10; round++) {
       const counts = this.waiting({ from: "a", to: "b" }).map(({ message }) => {
-        const writes = message.kind === "request-batch" ? message.requests : [message];
         const logged = message.kind === "commit-log" ? message.messages : [];
-        return [
-          ...writes.flatMap((each) => (each.kind === "write" ? rowsOf(each) : [])),
-          ...logged.flatMap((each) => (each.kind === "log-accept" ? each.entry.rows : [])),
-        ].length;
+        return logged.flatMap((each) => (each.kind === "log-accept" ? each.entry.rows : [])).length;
       });
       if (counts.some((count) => count > 0)) return counts.filter((count) => count > 0);
       this.step();
@@ -93,172 +88,133 @@ function resent(request: ClientRequestInit): ClientRequestInit {
   return { ...request, call: { ...request.call!, isResent: true } };
 }
 
-for (const mode of ["linearizable", "overwrite"] as const) {
-  const title = `command groups, ${mode}`;
-
-  test(`${title}: a command joins no group that another write has followed`, () => {
-    const cluster = new GroupCluster(mode);
-    const first = cluster.begin(cluster.increments(1));
-    cluster.runUntilCommit();
-    const lines = ["incr", `append ${"x".repeat(20_000)}`, "incr"];
-    const ids = cluster.begin(lines.map((line) => cluster.request(line)));
-    assert.deepEqual(cluster.results([...first, ...ids]), [1, 2, 20_001, "NOT_A_NUMBER"]);
-  });
-
-  test(`${title}: 40 commands of two keys are two deltas`, () => {
-    const cluster = new GroupCluster(mode);
-    const keys = ["{slot}1", "{slot}2"].map((name) => keyOf("b", name));
-    const requests = (count: number) =>
-      cluster.increments(count).map((each, at) => ({ ...each, key: keys[at % 2]! }));
-    cluster.results(cluster.begin(requests(2)));
-    const ids = cluster.begin(requests(40));
-    const frames = cluster.runUntilCommit();
-    assert.equal(
-      frames.reduce((sum, deltas) => sum + deltas),
-      2,
-    );
-    // In an available bucket, the two prepares may ask different replicas, and so end separately.
-    if (mode === "linearizable") assert.equal(frames.length, 1);
-    assert.deepEqual(
-      cluster.results(ids),
-      upTo(20).flatMap((sum) => [sum + 1, sum + 1]),
-    );
-  });
-
-  test(`${title}: a command that fails leaves the others one delta`, () => {
-    const cluster = new GroupCluster(mode);
-    const lines = ["hset a x", "lpush a", "hincrby a 1", "hset a y b y"];
-    const ids = cluster.begin(lines.map((line) => cluster.request(line)));
-    assert.deepEqual(cluster.runUntilCommit(), [1]);
-    assert.deepEqual(cluster.results(ids), [1, "WRONG_TYPE", "NOT_A_NUMBER", 1]);
-    assert.deepEqual(cluster.tick("lpush a", "hset c x", "hdel a c"), ["WRONG_TYPE", 1, 2]);
-  });
-
-  test(`${title}: a command that fails after its changes has no effect`, () => {
-    const cluster = new GroupCluster(mode, { recordBytesMax: 64_000 });
-    for (const _ of upTo(4)) cluster.tick(`rpush ${"x".repeat(20_000)}`);
-    const pop = callOf(POP, { dataType: "list", from: "first", count: 4 });
-    assert.deepEqual(cluster.tick("rpush a", pop, "rpush b"), [5, "VALUE_TOO_LARGE", 6]);
-  });
-
-  test(`${title}: the size limit applies to each command`, () => {
-    const cluster = new GroupCluster(mode, { recordBytesMax: 8_000 });
-    const large = `hset b ${"x".repeat(9_000)}`;
-    assert.deepEqual(cluster.tick("hset a x", large, "hdel b"), [1, "VALUE_TOO_LARGE", 0]);
-    const pushes = upTo(9).map((field) => `hset ${field} ${"x".repeat(600)}`);
-    assert.deepEqual(
-      cluster.tick(...pushes),
-      pushes.map(() => 1),
-    );
-  });
-
-  test(`${title}: a large removal does not affect the others`, () => {
-    const cluster = new GroupCluster(mode);
-    cluster.tick(`sadd ${upTo(2_000).join(" ")}`);
-    const range = { by: "name", max: { name: "a" } } as const;
-    const removal = callOf(REMOVE_RANGE, { dataType: "set", range });
-    assert.deepEqual(cluster.tick("sadd x", removal, "sadd y"), [1, 2_000, 1]);
-    assert.deepEqual(cluster.tick("scard"), [2]);
-  });
-
-  test(`${title}: a stale call fails alone`, () => {
-    const cluster = new GroupCluster(mode);
-    const requests = cluster.increments(3);
-    requests[1] = { ...requests[1]!, call: newCallId(cluster.now + 60_000, 0.5) };
-    assert.deepEqual(cluster.results(cluster.begin(requests)), [1, "STALE_CALL", 2]);
-  });
-
-  test(`${title}: the timeout of the first command does not end the others`, () => {
-    const cluster = new GroupCluster(mode);
-    const ids = cluster.begin([
-      { ...cluster.request("incr"), timeoutMs: 20 },
-      ...cluster.increments(2),
-    ]);
-    cluster.runUntilCommit();
-    cluster.advance(21);
-    assert.deepEqual(cluster.results(ids), ["OUTCOME_UNKNOWN", 2, 3]);
-    assert.deepEqual(cluster.tick("incr"), [4]);
-  });
-
-  test(`${title}: a command that has timed out does not run`, () => {
-    const cluster = new GroupCluster(mode);
-    const ids = [0, 5, 0].map((timeoutMs) =>
-      cluster.submit("a", { ...cluster.request("incr"), timeoutMs }),
-    );
-    cluster.advance(6);
-    assert.deepEqual(cluster.results(ids), [1, "QUORUM_NOT_MET", 2]);
-  });
-
-  test(`${title}: each call has its reply after the coordinator has failed`, () => {
-    const cluster = new GroupCluster(mode);
-    cluster.tick(`rpush ${upTo(100).join(" ")}`);
-    const requests = upTo(20).map((element) => cluster.request(`rpush ${element}`));
-    cluster.begin(requests);
-    cluster.runUntilCommit();
-    cluster.drop({ to: "b" });
-    cluster.step();
-    for (const peer of ["b", "c"]) cluster.disconnect("a", peer);
-    const again = [requests[19]!, requests[7]!, requests[0]!].map(resent);
-    assert.deepEqual(cluster.results(cluster.begin(again, "b"), "a"), [120, 108, 101]);
-    assert.deepEqual(cluster.results(cluster.begin([cluster.request("llen")], "b"), "a"), [120]);
-  });
-
-  test(`${title}: a late request of a settled call does not run in a group`, () => {
-    const cluster = new GroupCluster(mode);
-    const late = cluster.request("incr");
-    assert.deepEqual(cluster.results(cluster.begin([resent(late)])), [1]);
-    cluster.results(cluster.begin([cluster.request("incr"), late]));
-    assert.deepEqual(cluster.tick("incr"), [3]);
-  });
-
-  test(`${title}: the history for WATCH shows changes that undo each other`, () => {
-    const cluster = new GroupCluster(mode);
-    for (const lines of [
-      ["incr", "getdel"],
-      ["sadd a", "srem a"],
-    ]) {
-      const before = cluster.tick(callOf(READ_HISTORY, undefined));
-      cluster.tick(...lines);
-      assert.notDeepEqual(cluster.tick(callOf(READ_HISTORY, undefined)), before);
-    }
-  });
-}
-
-test("command groups: a linearizable read does not overtake the commands of its tick", () => {
-  const cluster = new GroupCluster("linearizable");
-  assert.deepEqual(cluster.tick("rpush a", "rpush b", "llen", "rpush c"), [1, 2, 2, 3]);
-});
-
-test("command groups: replicas refuse a proposal if they have fenced a follower's call", () => {
-  const cluster = new GroupCluster("overwrite");
-  const requests = cluster.increments(3);
-  const ids = cluster.begin(requests);
+test("command groups: a command joins no group that another write has followed", () => {
+  const cluster = new GroupCluster();
+  const first = cluster.begin(cluster.increments(1));
   cluster.runUntilCommit();
-  cluster.advance(5);
-  const { layout } = cluster.at("a").node;
-  const partition = layout.partitioner.of(KEY);
-  const fence = {
-    id: 1,
-    partition,
-    epoch: layout.epochOf(partition),
-    call: resent(requests[1]!).call!,
-    ballot: 1,
-  };
-  cluster.receive("b", "c", { kind: "settle-request", hasMoved: false, ...fence });
-  cluster.receive("c", "b", { kind: "settle-request", hasMoved: false, ...fence });
-  const [first, fenced, last] = cluster.results(ids);
-  assert.deepEqual([fenced, new Set([first, last])], ["STALE_CALL", new Set([1, 2])]);
+  const lines = ["incr", `append ${"x".repeat(20_000)}`, "incr"];
+  const ids = cluster.begin(lines.map((line) => cluster.request(line)));
+  assert.deepEqual(cluster.results([...first, ...ids]), [1, 2, 20_001, "NOT_A_NUMBER"]);
 });
 
-test("command groups: writes with several rows share a frame if one response prepares them", () => {
-  const cluster = new GroupCluster("overwrite");
-  cluster.disconnect("a", "c");
-  const keys = [keyOf("b", "{tag}1"), keyOf("b", "{tag}2")];
-  const begin = (text: string) =>
-    cluster.begin(keys.map((key) => ({ ...cluster.request(text), key })));
-  const members = Array.from({ length: 40 }, (_, at) => at).join(" ");
-  const ids = begin(`sadd ${members}`);
-  // Each has a header and five chunks.
-  assert.deepEqual(cluster.runUntilCommit(), [12]);
-  assert.deepEqual(cluster.results(ids), [40, 40]);
+test("command groups: 40 commands of two keys are two deltas", () => {
+  const cluster = new GroupCluster();
+  const keys = ["{slot}1", "{slot}2"].map((name) => keyOf("b", name));
+  const requests = (count: number) =>
+    cluster.increments(count).map((each, at) => ({ ...each, key: keys[at % 2]! }));
+  cluster.results(cluster.begin(requests(2)));
+  const ids = cluster.begin(requests(40));
+  const frames = cluster.runUntilCommit();
+  assert.equal(
+    frames.reduce((sum, deltas) => sum + deltas),
+    2,
+  );
+  assert.equal(frames.length, 1);
+  assert.deepEqual(
+    cluster.results(ids),
+    upTo(20).flatMap((sum) => [sum + 1, sum + 1]),
+  );
+});
+
+test("command groups: a command that fails leaves the others one delta", () => {
+  const cluster = new GroupCluster();
+  const lines = ["hset a x", "lpush a", "hincrby a 1", "hset a y b y"];
+  const ids = cluster.begin(lines.map((line) => cluster.request(line)));
+  assert.deepEqual(cluster.runUntilCommit(), [1]);
+  assert.deepEqual(cluster.results(ids), [1, "WRONG_TYPE", "NOT_A_NUMBER", 1]);
+  assert.deepEqual(cluster.tick("lpush a", "hset c x", "hdel a c"), ["WRONG_TYPE", 1, 2]);
+});
+
+test("command groups: a command that fails after its changes has no effect", () => {
+  const cluster = new GroupCluster({ recordBytesMax: 64_000 });
+  for (const _ of upTo(4)) cluster.tick(`rpush ${"x".repeat(20_000)}`);
+  const pop = callOf(POP, { dataType: "list", from: "first", count: 4 });
+  assert.deepEqual(cluster.tick("rpush a", pop, "rpush b"), [5, "VALUE_TOO_LARGE", 6]);
+});
+
+test("command groups: the size limit applies to each command", () => {
+  const cluster = new GroupCluster({ recordBytesMax: 8_000 });
+  const large = `hset b ${"x".repeat(9_000)}`;
+  assert.deepEqual(cluster.tick("hset a x", large, "hdel b"), [1, "VALUE_TOO_LARGE", 0]);
+  const pushes = upTo(9).map((field) => `hset ${field} ${"x".repeat(600)}`);
+  assert.deepEqual(
+    cluster.tick(...pushes),
+    pushes.map(() => 1),
+  );
+});
+
+test("command groups: a large removal does not affect the others", () => {
+  const cluster = new GroupCluster();
+  cluster.tick(`sadd ${upTo(2_000).join(" ")}`);
+  const range = { by: "name", max: { name: "a" } } as const;
+  const removal = callOf(REMOVE_RANGE, { dataType: "set", range });
+  assert.deepEqual(cluster.tick("sadd x", removal, "sadd y"), [1, 2_000, 1]);
+  assert.deepEqual(cluster.tick("scard"), [2]);
+});
+
+test("command groups: a stale call fails alone", () => {
+  const cluster = new GroupCluster();
+  const requests = cluster.increments(3);
+  requests[1] = { ...requests[1]!, call: newCallId(cluster.now + 60_000, 0.5) };
+  assert.deepEqual(cluster.results(cluster.begin(requests)), [1, "STALE_CALL", 2]);
+});
+
+test("command groups: the timeout of the first command does not end the others", () => {
+  const cluster = new GroupCluster();
+  const ids = cluster.begin([
+    { ...cluster.request("incr"), timeoutMs: 20 },
+    ...cluster.increments(2),
+  ]);
+  cluster.runUntilCommit();
+  cluster.advance(21);
+  assert.deepEqual(cluster.results(ids), ["OUTCOME_UNKNOWN", 2, 3]);
+  assert.deepEqual(cluster.tick("incr"), [4]);
+});
+
+test("command groups: a command that has timed out does not run", () => {
+  const cluster = new GroupCluster();
+  const ids = [0, 5, 0].map((timeoutMs) =>
+    cluster.submit("a", { ...cluster.request("incr"), timeoutMs }),
+  );
+  cluster.advance(6);
+  assert.deepEqual(cluster.results(ids), [1, "QUORUM_NOT_MET", 2]);
+});
+
+test("command groups: each call has its reply after the coordinator has failed", () => {
+  const cluster = new GroupCluster();
+  cluster.tick(`rpush ${upTo(100).join(" ")}`);
+  const requests = upTo(20).map((element) => cluster.request(`rpush ${element}`));
+  cluster.begin(requests);
+  cluster.runUntilCommit();
+  cluster.drop({ to: "b" });
+  cluster.step();
+  for (const peer of ["b", "c"]) cluster.disconnect("a", peer);
+  const again = [requests[19]!, requests[7]!, requests[0]!].map(resent);
+  assert.deepEqual(cluster.results(cluster.begin(again, "b"), "a"), [120, 108, 101]);
+  assert.deepEqual(cluster.results(cluster.begin([cluster.request("llen")], "b"), "a"), [120]);
+});
+
+test("command groups: a late request of a settled call does not run in a group", () => {
+  const cluster = new GroupCluster();
+  const late = cluster.request("incr");
+  assert.deepEqual(cluster.results(cluster.begin([resent(late)])), [1]);
+  cluster.results(cluster.begin([cluster.request("incr"), late]));
+  assert.deepEqual(cluster.tick("incr"), [3]);
+});
+
+test("command groups: the history for WATCH shows changes that undo each other", () => {
+  const cluster = new GroupCluster();
+  for (const lines of [
+    ["incr", "getdel"],
+    ["sadd a", "srem a"],
+  ]) {
+    const before = cluster.tick(callOf(READ_HISTORY, undefined));
+    cluster.tick(...lines);
+    assert.notDeepEqual(cluster.tick(callOf(READ_HISTORY, undefined)), before);
+  }
+});
+
+test("command groups: a read does not overtake the commands of its tick", () => {
+  const cluster = new GroupCluster();
+  assert.deepEqual(cluster.tick("rpush a", "rpush b", "llen", "rpush c"), [1, 2, 2, 3]);
 });

@@ -11,7 +11,7 @@ import {
 
 test("delete: without a context, removes all values and reports that the key existed", () => {
   const cluster = clusterWith("x");
-  assert.deepEqual(deletedBy(cluster.delete("b")), { existed: true, held: 0b110, needed: 2 });
+  assert.deepEqual(deletedBy(cluster.delete("b")), { existed: true, held: 0b011, needed: 2 });
   for (const name of "abc") {
     assert.equal(kindOrCode(cluster.get(name)), "not-found");
     assert.ok(cluster.at(name).record().isTombstone);
@@ -30,7 +30,7 @@ test("delete: stores nothing for a key that never existed", () => {
 test("delete: with a context, removes exactly the values that it covers", () => {
   const cluster = clusterWith("seen");
   const { context } = cluster.get("a");
-  cluster.put("b", "unseen", { mode: "siblings" });
+  cluster.putSibling("b", "unseen");
   assert.equal(deletedBy(cluster.delete("c", { context })).existed, true);
   for (const name of "abc") assert.deepEqual(cluster.at(name).values(), ["unseen"]);
   cluster.finish();
@@ -133,8 +133,7 @@ test("delete: a late response to the read does not count as an acknowledgment", 
   cluster.complete();
   assert.equal(cluster.waiting({ kind: "write" }).length, 2);
   for (const { message } of late) cluster.receive("b", "a", message);
-  assert.ok(!cluster.replies.has(id), "no replica has stored the delete");
-  assert.ok(!cluster.at("a").record().isTombstone);
+  assert.ok(!cluster.replies.has(id), "only the coordinator has stored the delete");
   cluster.run();
   assert.equal(kindOrCode(cluster.reply(id)), "deleted");
   cluster.finish();
@@ -168,7 +167,7 @@ test("delete: a timeout is QUORUM_NOT_MET in the read phase and OUTCOME_UNKNOWN 
   cluster.complete();
   cluster.drop();
   cluster.advance(100);
-  assert.deepEqual(numbersOf(cluster.reply(writing)), ["OUTCOME_UNKNOWN", 2, 0]);
+  assert.deepEqual(numbersOf(cluster.reply(writing)), ["OUTCOME_UNKNOWN", 2, 1]);
   cluster.finish();
 });
 
@@ -186,7 +185,7 @@ test("delete: fails immediately when a required replica disconnects during the w
   const cluster = clusterWith("x");
   const { context } = cluster.get("a");
   const id = cluster.submit("a", { operation: "delete", context, w: "all" });
-  cluster.acceptProposals("b");
+  cluster.acceptWrites("b");
   cluster.disconnect("a", "c");
   assert.equal(kindOrCode(cluster.reply(id)), "OUTCOME_UNKNOWN");
   cluster.finish();

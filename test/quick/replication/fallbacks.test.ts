@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { keyOf, type Key } from "#src/core/model/ring/key.ts";
 import { bytesOf, KEY, SmallCluster, kindOrCode } from "../../support/scenarios/small-cluster.ts";
 
-const WITH_HINTS = { sloppyQuorums: true, hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
+const WITH_HINTS = { hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
 
 /** Returns a cluster in which replica b is disconnected from all other nodes. */
 function withoutB(others: number): SmallCluster {
@@ -17,14 +17,14 @@ function withoutB(others: number): SmallCluster {
 function beside(cluster: SmallCluster): Key {
   const { partitioner } = cluster.at("a").node.layout;
   for (let n = 0; ; n++) {
-    const key = keyOf("carts", `beside ${n}`);
+    const key = keyOf("default", `beside ${n}`);
     if (partitioner.of(key) === partitioner.of(KEY)) return key;
   }
 }
 
 function firstFallback(cluster: SmallCluster): string {
   cluster.submit("a", { operation: "put", key: beside(cluster), value: bytesOf("v"), w: 3 });
-  cluster.acceptProposals("c");
+  cluster.acceptWrites("c");
   const [hint] = cluster.drop({ kind: "hint" });
   return hint!.to;
 }
@@ -53,7 +53,7 @@ test("fallbacks: a read finds a hint on a fallback that was once unresponsive", 
   const hintHolder = firstFallback(cluster);
   cluster.runFor(2_000);
   // No messages are lost from here on.
-  assert.equal(kindOrCode(cluster.put("c", "v", { w: 3, mode: "siblings" })), "stored");
+  assert.equal(kindOrCode(cluster.put("c", "v", { w: 3 })), "stored");
   assert.equal(cluster.at(hintHolder).eventsOf("hint-stored").length, 1);
   cluster.disconnect("a", "c");
   assert.equal(kindOrCode(cluster.get("a", { r: 2 })), "found");
@@ -90,7 +90,7 @@ test("fallbacks: a read tries the next fallback when the first does not respond"
 test("fallbacks: a late acknowledgment from a replaced fallback counts", () => {
   const cluster = withoutB(2);
   const id = cluster.submit("a", { operation: "put", value: bytesOf("v"), w: 3, timeoutMs: 2_000 });
-  cluster.acceptProposals("c");
+  cluster.acceptWrites("c");
   const [first] = cluster.waiting({ kind: "hint" });
   const late = cluster.transit.filter(({ to }) => to === first!.to);
   cluster.drop({ to: first!.to });

@@ -58,7 +58,7 @@ test("fast path: a get returns what it would return alone", () => {
   cluster.put("a", "1", { key: deleted });
   cluster.delete("a", { key: deleted });
   cluster.put("a", "1", { key: expired, ttlMs: 5 });
-  for (const at of "bc") cluster.put(at, at, { key: siblings, mode: "siblings" });
+  for (const at of "bc") cluster.putSibling(at, at, siblings);
   cluster.advance(10);
   for (const ignoresContext of [false, true]) {
     const requests = [X, absent, deleted, expired, siblings].map((key) => get(key, ignoresContext));
@@ -151,10 +151,10 @@ test("fast path: other requests run in order with those around them", () => {
 test("fast path: a promoted put counts fallbacks only if its bucket has sloppy quorums", () => {
   const cluster = new SmallCluster({
     others: 2,
-    catalogue: new Catalogue([["sloppy", { quorums: "sloppy" }]]),
+    catalogue: new Catalogue([["strict", { kind: "dynamo", quorums: "strict" }]]),
     config: { hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 },
   });
-  const ids = cluster.submitAll("a", [put(keyOf("sloppy", "x"), "1"), put(X, "1")]);
+  const ids = cluster.submitAll("a", [put(X, "1"), put(keyOf("strict", "x"), "1")]);
   assert.deepEqual(transitOf(cluster), ["a>b request-batch", "a>c request-batch"]);
   cluster.drop({ from: "a" });
   cluster.run();
@@ -163,5 +163,5 @@ test("fast path: a promoted put counts fallbacks only if its bucket has sloppy q
   cluster.advance(DEFAULT_CONFIG.requestTimeoutMs);
   assert.deepEqual(kindsOf(cluster, ids), ["stored", "OUTCOME_UNKNOWN"]);
   const strict = cluster.reply(ids[1]!);
-  assert.equal(strict?.kind === "failed" && strict.got, 0);
+  assert.equal(strict?.kind === "failed" && strict.got, 1);
 });

@@ -32,7 +32,6 @@ test("forward: sends the whole request and its remaining time to the preferred c
   const options = {
     value: bytesOf("v"),
     context,
-    mode: "siblings",
     r: 1,
     w: 3,
     pr: 2,
@@ -58,11 +57,11 @@ test("forward: sends the whole request and its remaining time to the preferred c
   cluster.finish();
 });
 
-test("forward: a siblings bucket uses another replica when the preferred one is busy", () => {
+test("forward: a get uses another replica when the preferred one is busy", () => {
   const cluster = new SmallCluster({ others: 1 });
   const targets = new Set<string>();
   for (let count = 0; count < 6; count++) {
-    cluster.submit("x", { operation: "get", mode: "siblings" });
+    cluster.submit("x", { operation: "get" });
     for (const { to } of cluster.drop({ kind: "forward-request" })) targets.add(to);
   }
   assert.deepEqual([...targets].sort(), ["a", "b", "c"]);
@@ -183,11 +182,10 @@ test("forward: pings a replica without recent traffic before forwarding to it", 
   cluster.finish();
 });
 
-test("forward: an unresponsive replica costs one fallback delay, or half the time of a write", () => {
+test("forward: an unresponsive replica costs one fallback delay, or half the time of a delete", () => {
   for (const operation of ["get", "put", "delete"] as const) {
     const cluster = quietCluster();
-    const mode = operation === "get" ? "siblings" : "overwrite";
-    const id = cluster.submit("x", { operation, mode, timeoutMs: 3_000 });
+    const id = cluster.submit("x", { operation, timeoutMs: 3_000 });
     const { fallbackDelayMs } = DEFAULT_CONFIG;
     for (const [silent, halfMs] of [
       ["a", 1_500],
@@ -198,14 +196,14 @@ test("forward: an unresponsive replica costs one fallback delay, or half the tim
         [[silent, "ping"]],
       );
       assert.ok(!cluster.replies.has(id));
-      cluster.advance(operation === "get" ? fallbackDelayMs : halfMs);
+      cluster.advance(operation === "delete" ? halfMs : fallbackDelayMs);
     }
     cluster.run();
     assert.notEqual(cluster.reply(id).kind, "failed");
     const [forwarded] = cluster.at("x").eventsOf("request-forwarded");
     assert.equal(forwarded?.to, "c");
     cluster.advance(5_000);
-    cluster.submit("x", { operation, mode });
+    cluster.submit("x", { operation });
     assert.deepEqual(
       cluster.waiting({ kind: "ping" }).map(({ to }) => to),
       ["c"],
@@ -236,7 +234,7 @@ test("forward: uses replicas in the order in which they respond to pings", () =>
   const cluster = quietCluster();
   cluster.at("b").damage(KEY);
   cluster.disconnect("x", "c");
-  const id = cluster.submit("x", { operation: "put", value: bytesOf("v"), mode: "siblings" });
+  const id = cluster.submit("x", { operation: "put", value: bytesOf("v") });
   cluster.advance(DEFAULT_CONFIG.fallbackDelayMs);
   cluster.deliver({ kind: "ping", to: "b" });
   cluster.deliver({ kind: "pong" });
@@ -357,7 +355,6 @@ test("forward: returns a rejection when the remaining replicas do not respond pr
   const id = cluster.submit("x", {
     operation: "put",
     value: bytesOf("v"),
-    mode: "siblings",
     timeoutMs: 3_000,
   });
   for (const kind of ["ping", "pong", "forward-request", "forward-response"] as const) {
@@ -376,7 +373,7 @@ test("forward: returns a rejection when the remaining replicas do not respond pr
 });
 
 test("forward: returns a rejection immediately if every replica would reject the same way", () => {
-  const cluster = new SmallCluster({ others: 1 });
+  const cluster = new SmallCluster({ others: 1, bucket: { quorums: "strict" } });
   cluster.put("a", "v");
   const id = cluster.submit("x", { operation: "put", w: 3 });
   cluster.disconnect("a", "c");

@@ -244,7 +244,7 @@ test("get: an unreadable row is not repaired from a replica that missed the writ
 
 test("get: equal siblings are returned once, and the context covers them all", () => {
   const cluster = new SmallCluster();
-  for (const at of ["a", "b"]) cluster.put(at, "twin", { mode: "siblings" });
+  for (const at of ["a", "b"]) cluster.putSibling(at, "twin");
   const outcome = cluster.get("c");
   assert.deepEqual(valuesOf(outcome), ["twin"]);
   assert.equal(cluster.at("c").record().dots.length, 2);

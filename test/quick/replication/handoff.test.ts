@@ -5,7 +5,7 @@ import { layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { SmallCluster } from "../../support/scenarios/small-cluster.ts";
 
-const WITH_HINTS = { sloppyQuorums: true, hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
+const WITH_HINTS = { hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
 
 function keysFor(cluster: SmallCluster, at: string, target: string): number {
   const { targets } = cluster.at(at).node.hints(cluster.now, { kind: "list" });
@@ -38,7 +38,7 @@ test("handoff: rotates through unresponsive fallbacks when each request has time
   const requested: string[] = [];
   const put = (): void => {
     cluster.submit("a", { operation: "put", w: 3, timeoutMs: 100 });
-    cluster.acceptProposals("b");
+    cluster.acceptWrites("b");
     requested.push(...cluster.drop({ kind: "hint" }).map(({ to }) => to));
     cluster.run();
     cluster.advance(100);
@@ -48,7 +48,7 @@ test("handoff: rotates through unresponsive fallbacks when each request has time
   assert.deepEqual(requested.slice(3), requested.slice(0, 3));
   // A fallback that responds is preferred over those that do not.
   cluster.submit("a", { operation: "put", w: 3, timeoutMs: 100 });
-  cluster.acceptProposals("b");
+  cluster.acceptWrites("b");
   const [hint] = cluster.waiting({ kind: "hint" });
   cluster.run();
   cluster.advance(100);

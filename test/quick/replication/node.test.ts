@@ -26,7 +26,7 @@ test("node: a write rejected for a stale epoch continues once the coordinator ha
   cluster.complete();
   const id = cluster.submit("a", { operation: "put", value: bytesOf("w"), w: 3 });
   cluster.deliver({ kind: "write" });
-  assert.equal(cluster.waiting({ kind: "proposal-refused", from: "b" }).length, 1);
+  assert.equal(cluster.waiting({ kind: "rejected", from: "b" }).length, 1);
   cluster.run();
   assert.equal(kindOrCode(cluster.reply(id)), "stored");
   for (const name of ["a", "b", "c"]) assert.equal(cluster.at(name).node.layout.epoch, 2, name);
@@ -43,7 +43,7 @@ test("node: a get fails if a merged row has more siblings than a response can ho
   });
   const record = encodeRecord(new CausalRecord(contextOf(dots), dots));
   cluster.receive("b", "a", readRepair(1, 0, KEY, record));
-  const id = cluster.submit("a", { operation: "get", mode: "siblings" });
+  const id = cluster.submit("a", { operation: "get" });
   cluster.run();
   assert.equal(kindOrCode(cluster.reply(id)), "VALUE_TOO_LARGE");
 });
@@ -219,7 +219,7 @@ test("node: uses a peer again after it reconnects", () => {
 test("node: request IDs start at a random number", () => {
   const numbers = ["a", "b", "c"].map((at) => {
     const cluster = new SmallCluster();
-    cluster.submit(at, { operation: "put", mode: "siblings" });
+    cluster.submit(at, { operation: "put" });
     const { message } = cluster.waiting({ kind: "write" })[0]!;
     assert.ok(message.kind === "write");
     return message.id;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
-import type { BucketMode } from "#src/core/protocol/requests.ts";
+import { CONFLICT_RULES } from "#src/core/model/ring/catalogue.ts";
 import {
   bytesOf,
   KEY,
@@ -11,14 +11,12 @@ import {
 } from "../../support/scenarios/small-cluster.ts";
 import { keepFullCoordinator } from "../../support/scenarios/full-coordinator.ts";
 
-const MODES: readonly BucketMode[] = ["overwrite", "siblings", "lww", "merge"];
-
-test("put: a stored value is readable through every replica, in every mode", () => {
-  for (const mode of MODES) {
-    const cluster = new SmallCluster();
-    assert.equal(kindOrCode(cluster.put("a", "one", { mode })), "stored");
+test("put: a stored value is readable through every replica, under each conflict rule", () => {
+  for (const conflicts of CONFLICT_RULES) {
+    const cluster = new SmallCluster({ bucket: { conflicts } });
+    assert.equal(kindOrCode(cluster.put("a", "one")), "stored");
     for (const name of ["a", "b", "c"]) {
-      assert.deepEqual(valuesOf(cluster.get(name, { mode })), ["one"]);
+      assert.deepEqual(valuesOf(cluster.get(name)), ["one"]);
       assert.deepEqual(cluster.at(name).values(), ["one"]);
     }
     cluster.finish();
@@ -39,17 +37,15 @@ test("put: works with every replica count and level", () => {
 });
 
 test("put: 200 blind puts leave one value, through one coordinator or several", () => {
-  for (const mode of ["overwrite", "lww"] as const) {
-    for (const coordinators of ["a", "abc"]) {
-      const cluster = new SmallCluster();
-      for (let count = 0; count < 200; count++) {
-        const at = coordinators[count % coordinators.length]!;
-        assert.equal(kindOrCode(cluster.put(at, `value ${count}`, { mode })), "stored");
-      }
-      assert.deepEqual(valuesOf(cluster.get("b", { mode })), ["value 199"]);
-      assert.equal(cluster.at("c").record().dots.length, 1);
-      cluster.finish();
+  for (const coordinators of ["a", "abc"]) {
+    const cluster = new SmallCluster();
+    for (let count = 0; count < 200; count++) {
+      const at = coordinators[count % coordinators.length]!;
+      assert.equal(kindOrCode(cluster.put(at, `value ${count}`)), "stored");
     }
+    assert.deepEqual(valuesOf(cluster.get("b")), ["value 199"]);
+    assert.equal(cluster.at("c").record().dots.length, 1);
+    cluster.finish();
   }
 });
 
@@ -69,63 +65,52 @@ test("put: a replica that misses blind puts holds at most one value per coordina
 });
 
 test("put: blind puts in a siblings bucket are concurrent, and none is lost", () => {
-  for (const mode of ["siblings", "merge"] as const) {
-    const cluster = new SmallCluster();
-    for (let count = 0; count < 10; count++) cluster.put("abc"[count % 3]!, `${count}`, { mode });
-    const expected = Array.from({ length: 10 }, (_, index) => `${index}`);
-    assert.deepEqual(valuesOf(cluster.get("b", { mode })).sort(), expected);
-    cluster.finish();
-  }
+  const cluster = new SmallCluster({ bucket: { conflicts: "siblings" } });
+  for (let count = 0; count < 10; count++) cluster.put("abc"[count % 3]!, `${count}`);
+  const expected = Array.from({ length: 10 }, (_, index) => `${index}`);
+  assert.deepEqual(valuesOf(cluster.get("b")).sort(), expected);
+  cluster.finish();
 });
 
 test("put: two puts with the same context become siblings, and a put that saw both replaces them", () => {
-  for (const mode of ["overwrite", "siblings", "merge"] as const) {
-    const cluster = new SmallCluster();
-    const first = contextOf(cluster.put("a", "first", { mode }));
-    cluster.put("a", "left", { mode, context: first });
-    cluster.put("b", "right", { mode, context: first });
-    const both = cluster.get("c", { mode });
+  for (const conflicts of CONFLICT_RULES) {
+    const cluster = new SmallCluster({ bucket: { conflicts } });
+    const first = contextOf(cluster.put("a", "first"));
+    cluster.put("a", "left", { context: first });
+    cluster.put("b", "right", { context: first });
+    const both = cluster.get("c");
     assert.deepEqual(valuesOf(both).sort(), ["left", "right"]);
-    cluster.put("c", "both", { mode, context: contextOf(both) });
+    cluster.put("c", "both", { context: contextOf(both) });
     for (const name of "abc") assert.deepEqual(cluster.at(name).values(), ["both"]);
     cluster.finish();
   }
 });
 
-test("put: in an lww bucket, every replica returns only the newest of two concurrent values", () => {
+test("put: every replica returns concurrent values with the newest first", () => {
   const cluster = new SmallCluster();
   for (const [at, text, wallMs] of [
     ["a", "late", 9000],
     ["b", "early", 8000],
   ] as const) {
-    cluster.submit(at, { operation: "put", mode: "lww", value: bytesOf(text), wallMs, w: 1 });
+    cluster.submit(at, { operation: "put", value: bytesOf(text), wallMs, w: 1 });
   }
   cluster.run();
   for (const name of "abc") {
     assert.equal(cluster.at(name).record().dots.length, 2);
-    assert.deepEqual(valuesOf(cluster.get(name, { mode: "lww" })), ["late"]);
+    assert.deepEqual(valuesOf(cluster.get(name)), ["late", "early"]);
   }
-  cluster.put("b", "next", { mode: "lww", wallMs: 10 });
-  assert.deepEqual(valuesOf(cluster.get("a", { mode: "lww" })), ["next"], "both are replaced");
+  cluster.put("b", "next", { wallMs: 10 });
+  assert.deepEqual(valuesOf(cluster.get("a")), ["next"], "both are replaced");
   assert.equal(cluster.at("c").record().dots.length, 1);
   cluster.finish();
 });
 
-test("put: in an lww bucket, a stale context does not reduce the set of replaced values", () => {
-  const cluster = new SmallCluster();
-  const { context } = cluster.put("a", "first", { mode: "lww" });
-  cluster.put("b", "second", { mode: "lww" });
-  cluster.put("c", "third", { mode: "lww", context });
-  assert.deepEqual(cluster.at("a").values(), ["third"]);
-  cluster.finish();
-});
-
 test("put: a value with a timestamp far in the future can still be overwritten", () => {
-  for (const mode of MODES) {
-    const cluster = new SmallCluster();
-    const stored = cluster.put("a", "from the future", { mode, wallMs: 2 ** 47 });
-    cluster.put("b", "now", { mode, wallMs: 1000, context: contextOf(stored) });
-    assert.deepEqual(valuesOf(cluster.get("c", { mode })), ["now"]);
+  for (const conflicts of CONFLICT_RULES) {
+    const cluster = new SmallCluster({ bucket: { conflicts } });
+    const stored = cluster.put("a", "from the future", { wallMs: 2 ** 47 });
+    cluster.put("b", "now", { wallMs: 1000, context: contextOf(stored) });
+    assert.deepEqual(valuesOf(cluster.get("c")), ["now"]);
     cluster.finish();
   }
 });
@@ -141,10 +126,10 @@ test("put: the returned context is sufficient for the client's next put", () => 
 });
 
 test("put: the context of a blind put in a siblings bucket covers only that put", () => {
-  const cluster = new SmallCluster();
-  cluster.put("a", "theirs", { mode: "siblings" });
-  const mine = contextOf(cluster.put("a", "mine", { mode: "siblings" }));
-  cluster.put("b", "mine again", { mode: "siblings", context: mine });
+  const cluster = new SmallCluster({ bucket: { conflicts: "siblings" } });
+  cluster.put("a", "theirs");
+  const mine = contextOf(cluster.put("a", "mine"));
+  cluster.put("b", "mine again", { context: mine });
   assert.deepEqual(valuesOf(cluster.get("c")).sort(), ["mine again", "theirs"]);
   cluster.finish();
 });
@@ -165,7 +150,6 @@ test("put: is acknowledged only when W distinct replicas have stored it durably"
   cluster.run();
   cluster.transit.push(toB!);
   cluster.run();
-  assert.deepEqual(cluster.at("a").values(), [], "the coordinator stores last");
   cluster.at("b").isDiskHeld = false;
   cluster.run();
   assert.ok(!cluster.replies.has(id), "the coordinator's disk write has not completed");
@@ -230,7 +214,7 @@ test("put: a timeout after sending is OUTCOME_UNKNOWN, and the write may have ta
   cluster.advance(299);
   assert.ok(!cluster.replies.has(id));
   cluster.advance(1);
-  assert.deepEqual(numbersOf(cluster.reply(id)), ["OUTCOME_UNKNOWN", 2, 0]);
+  assert.deepEqual(numbersOf(cluster.reply(id)), ["OUTCOME_UNKNOWN", 2, 1]);
   cluster.advance(1_000);
   assert.deepEqual(valuesOf(cluster.get("b")), ["x"]);
   cluster.finish();
@@ -239,13 +223,14 @@ test("put: a timeout after sending is OUTCOME_UNKNOWN, and the write may have ta
 test("put: fails immediately when a required replica disconnects", () => {
   const cluster = new SmallCluster();
   const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: "all" });
-  cluster.acceptProposals("b");
+  cluster.at("a").complete();
+  cluster.acceptWrites("b");
   cluster.disconnect("a", "c");
-  assert.deepEqual(numbersOf(cluster.reply(id)), ["OUTCOME_UNKNOWN", 3, 1]);
+  assert.deepEqual(numbersOf(cluster.reply(id)), ["OUTCOME_UNKNOWN", 3, 2]);
   cluster.finish();
 });
 
-test("put: an acknowledgment from a replica considered disconnected counts only as a vote", () => {
+test("put: an acknowledgment from a replica considered disconnected counts", () => {
   const cluster = new SmallCluster();
   const id = cluster.submit("a", { operation: "put", value: bytesOf("x"), w: 2 });
   cluster.deliver({ kind: "write" });
@@ -256,8 +241,6 @@ test("put: an acknowledgment from a replica considered disconnected counts only 
   assert.ok(!cluster.replies.has(id));
   cluster.at("a").complete();
   assert.deepEqual(cluster.at("a").values(), ["x"]);
-  assert.ok(!cluster.replies.has(id), "the replica may have lost its disk since");
-  cluster.run();
   assert.equal(kindOrCode(cluster.reply(id)), "stored");
   cluster.finish();
 });
@@ -307,20 +290,18 @@ test("put: a coordinator whose disk was full never reuses a dot", (t) => {
   assert.equal(kindOrCode(cluster.put("a", "after", { w: "all" })), "stored");
   const dots = cluster.at("a").eventsOf("dot-minted");
   const names = dots.map(({ high, low, epoch, n }) => `${high} ${low} ${epoch} ${n}`);
-  // The row on a never saw the second write, so the third one is refused until it has read.
-  assert.deepEqual([names.length, new Set(names).size], [3, 3]);
+  // The row on a never saw the second write, so the third one meets it and commits twice.
+  assert.deepEqual([names.length, new Set(names).size], [4, 4]);
   assert.deepEqual(valuesOf(cluster.get("a", { r: "all" })), ["after"]);
   cluster.finish();
 });
 
-test("put: overwrites of two coordinators that have read the same rows remain as siblings", () => {
-  const cluster = new SmallCluster({ owners: 4 });
-  cluster.failOver();
-  const ids = ["a", "b"].map((at) => cluster.submit(at, { operation: "put", value: bytesOf(at) }));
-  cluster.deliver({ from: "b", to: "d" });
-  cluster.run();
-  for (const id of ids) assert.equal(kindOrCode(cluster.reply(id)), "stored");
-  for (const at of "ab") assert.equal(cluster.at(at).eventsOf("dot-minted").length, 1);
-  assert.deepEqual(valuesOf(cluster.get("c")).toSorted(), ["a", "b"]);
+test("put: each replica coordinates its own requests", () => {
+  const cluster = new SmallCluster();
+  for (const at of "abc") {
+    for (const outcome of [cluster.put(at, at), cluster.get(at)]) {
+      assert.equal(outcome.kind !== "failed" && outcome.receipt.coordinator, at);
+    }
+  }
   cluster.finish();
 });

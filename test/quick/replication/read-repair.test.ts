@@ -13,7 +13,7 @@ test("read repair: updates a replica that missed a write", () => {
   for (const reader of ["a", "c"]) {
     const cluster = new SmallCluster();
     putWithout(cluster, "c", "x");
-    const outcome = cluster.get(reader, { mode: "siblings", r: "all" });
+    const outcome = cluster.get(reader, { r: "all" });
     assert.deepEqual(valuesOf(outcome), ["x"]);
     assert.ok(
       outcome.kind === "found" && outcome.receipt.stored === 0b011,
@@ -103,7 +103,7 @@ test("read repair: repairs a damaged row on any replica", () => {
     cluster.put("b", "x");
     cluster.at(damaged).damage(KEY);
     assert.deepEqual(valuesOf(cluster.get("a", { r: 2 })), ["x"], damaged);
-    if (cluster.at(damaged).isDamaged(KEY)) cluster.get(damaged, { mode: "siblings" });
+    if (cluster.at(damaged).isDamaged(KEY)) cluster.get(damaged);
     assert.deepEqual(cluster.at(damaged).values(), ["x"], damaged);
     assert.equal(kindOrCode(cluster.put(damaged, "y", { w: 3 })), "stored");
     assertAgreed(cluster);

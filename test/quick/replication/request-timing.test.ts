@@ -8,7 +8,10 @@ import { bytesOf, kindOrCode, SmallCluster } from "../../support/scenarios/small
 const PUT = { operation: "put", value: bytesOf("v") } as const;
 
 /** Two plain requests take the fast path, and one takes an operation. */
-const PATHS = { "an operation": [PUT], "the fast path": [PUT, { ...PUT, key: keyOf("b", "k") }] };
+const PATHS = {
+  "an operation": [PUT],
+  "the fast path": [PUT, { ...PUT, key: keyOf("default", "k") }],
+};
 
 function assertTiming(cluster: SmallCluster, id: number, expected: object): void {
   assert.deepEqual(cluster.timings.get(id), { ...NO_WAITS, ...expected } satisfies RequestTiming);

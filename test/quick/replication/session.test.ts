@@ -163,7 +163,7 @@ test("session: a level below a majority is raised, and a higher level is unchang
 });
 
 test("session: fallbacks do not count", () => {
-  const sloppy = { sloppyQuorums: true, hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
+  const sloppy = { hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;
   const cluster = new SmallCluster({ others: 2, config: sloppy });
   cluster.put("a", "x");
   for (const owner of ["b", "c"]) cluster.disconnect("a", owner);

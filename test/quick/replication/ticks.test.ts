@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { open, text } from "gramme";
 import { temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
 import { LOG_PARTITION } from "#src/core/replication/coordinator/log/log-store.ts";
+import type { BucketKind } from "#src/core/model/ring/catalogue.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { PARTITION_COUNT_MAX } from "#src/core/model/ring/slot.ts";
 import { JOURNAL_PARTITION } from "#src/core/storage/engine.ts";
@@ -15,7 +16,7 @@ import { SmallCluster } from "../../support/scenarios/small-cluster.ts";
 const NAMES = Array.from({ length: 150 }, (_, at) => `key ${at}`);
 const VALUE = "a value that is counted";
 const LEASE = {
-  journal: "b",
+  journal: "default",
   author: "" as const,
   after: 0,
   bytesMax: 0,
@@ -33,7 +34,7 @@ for (const [operation, request, response] of [
     const cluster = new SmallCluster();
     for (const { node } of cluster.members.values()) node.start(cluster.now);
     cluster.runFor(1_000);
-    const all = NAMES.map((name) => ({ key: keyOf("b", name), mode: "linearizable" }) as const);
+    const all = NAMES.map((name) => ({ key: keyOf("b", name) }));
     for (const each of all) assert.equal(cluster.put("a", "old", each).kind, "stored");
     const framesOf = (from: string) => {
       cluster.at(from).complete();
@@ -64,17 +65,18 @@ test("ticks: a timer that fires within a tick does not split its journal row", (
   member.node.readJournal(cluster.now, cluster.now, LEASE);
   cluster.run();
   const put = (name: string) =>
-    cluster.submit("a", { operation: "put", key: keyOf("b", name), w: 1 });
+    cluster.submit("a", { operation: "put", key: keyOf("default", name), w: 1 });
   put("before");
   member.node.advance((cluster.now += 1_000), cluster.now);
   put("after");
   member.node.endTick(cluster.now);
-  const hasRow = (at: number) => member.row(JOURNAL_PARTITION, `@b/${at}` as Key) !== undefined;
+  const hasRow = (at: number) =>
+    member.row(JOURNAL_PARTITION, `@default/${at}` as Key) !== undefined;
   assert.deepEqual([hasRow(0), hasRow(1)], [true, false]);
 });
 
 /** Puts all keys in one tick. Returns the partitions of the rows with the value, for each write. */
-async function databaseWrites(mode: "overwrite" | "linearizable"): Promise<number[][]> {
+async function databaseWrites(kind: BucketKind): Promise<number[][]> {
   const writes: number[][] = [];
   const engine = modifiedEngine((database) => ({
     write: (changes) => {
@@ -86,8 +88,9 @@ async function databaseWrites(mode: "overwrite" | "linearizable"): Promise<numbe
     },
   }));
   await using db = await open({ dataDir: temporaryDirectory(), engine });
-  const bucket = db.bucket("b", text, { mode });
-  await bucket.configure({ mode, journal: { retentionMs: 600_000 } });
+  const bucket =
+    kind === "dynamo" ? db.bucket("b", text, { conflicts: "newest" }) : db.bucket("b", text);
+  await bucket.configure({ journal: { retentionMs: 600_000 } });
   await Promise.all(NAMES.map((name) => bucket.get(name)));
   await Promise.all(NAMES.map((name) => bucket.put(name, VALUE)));
   return writes;
@@ -104,7 +107,7 @@ function countsOf(partitions: readonly number[]) {
 const APPLIED = { rows: NAMES.length, journalRows: 1, hasLogEntries: false };
 
 test("ticks: the puts of a tick share one database write and one journal row", async () => {
-  assert.deepEqual((await databaseWrites("overwrite")).map(countsOf), [APPLIED]);
+  assert.deepEqual((await databaseWrites("dynamo")).map(countsOf), [APPLIED]);
 });
 
 test("ticks: the log entries of all partitions share one write, and so do their rows", async () => {

@@ -17,7 +17,7 @@ function stalledCluster(inFlightMax = 4_096, owners = 3): SmallCluster {
 
 function submitPuts(cluster: SmallCluster, count: number): number[] {
   return Array.from({ length: count }, (_, index) => {
-    const key = keyOf("b", `k${index}`);
+    const key = keyOf("default", `k${index}`);
     return cluster.submit("a", { operation: "put", key, value: bytesOf("v"), timeoutMs: 100 });
   });
 }
@@ -40,7 +40,7 @@ test("write stall: a write that cannot meet its deadline is rejected and has no 
   assert.ok(last.kind === "failed" && last.code === "OVERLOADED");
   assert.match(last.detail, /background work/);
   cluster.runFor(200);
-  assert.deepEqual(cluster.at("a").values(keyOf("b", "k99")), []);
+  assert.deepEqual(cluster.at("a").values(keyOf("default", "k99")), []);
   cluster.finish();
 });
 
@@ -58,7 +58,7 @@ test("write stall: a waiting write is dropped when its client disconnects", () =
   const id = submitPuts(cluster, 50).at(-1)!;
   cluster.at("a").node.abandon(cluster.now, new Set([id]));
   cluster.runFor(200);
-  assert.deepEqual(cluster.at("a").values(keyOf("b", "k49")), []);
+  assert.deepEqual(cluster.at("a").values(keyOf("default", "k49")), []);
   cluster.finish();
 });
 
@@ -68,7 +68,7 @@ test("write stall: reads and writes that no longer wait do not keep a write from
     cluster.at("a").node.abandon(cluster.now, new Set(submitPuts(cluster, 8)));
     cluster.runFor(200);
     for (let count = 0; count < 12; count++) {
-      cluster.submit("a", { operation: "get", key: keyOf("b", "absent") });
+      cluster.submit("a", { operation: "get", key: keyOf("default", "absent") });
     }
     const puts = submitPuts(cluster, 6);
     cluster.runFor(200);

@@ -9,7 +9,7 @@ import {
   valuesOf,
 } from "../../support/scenarios/small-cluster.ts";
 
-const OTHER = keyOf("carts", "other");
+const OTHER = keyOf("default", "other");
 
 /** Returns a cluster with two keys, of which node `a` has cached none. */
 function coldCluster(owners: number): SmallCluster {
@@ -27,7 +27,7 @@ test("row loads: a read of an uncached row does not delay a read of a cached row
   cluster.run();
   for (const coordinator of ["a", "b"]) {
     const [cold, cached] = cluster.submitAll(coordinator, [
-      { operation: "get", r: "all", key: keyOf("carts", coordinator) },
+      { operation: "get", r: "all", key: keyOf("default", coordinator) },
       { operation: "get", r: "all", key: OTHER },
     ]);
     cluster.run();
@@ -76,7 +76,7 @@ test("row loads: an overloaded disk goes on doing useful work", () => {
   for (let step = 0; step < steps; step++) {
     // Cold requests arrive at three times the disk's rate.
     for (let count = 0; count < 3 * loadsPerStep; count++) {
-      open.push(cluster.submit("a", { operation: "get", key: keyOf("carts", `${keyCount++}`) }));
+      open.push(cluster.submit("a", { operation: "get", key: keyOf("default", `${keyCount++}`) }));
     }
     cluster.runFor(10);
     cluster.at("a").finishLoads(loadsPerStep);
@@ -90,7 +90,7 @@ test("row loads: an overloaded disk goes on doing useful work", () => {
   assert.deepEqual(Object.keys(outcomes), ["not-found", "OVERLOADED"]);
   const served = outcomes["not-found"]! / (loadsPerStep * steps);
   assert.ok(served > 0.9 && served <= 1, `${served} of the loads served a request`);
-  const cached = cluster.submit("a", { operation: "get", key: keyOf("carts", "0") });
+  const cached = cluster.submit("a", { operation: "get", key: keyOf("default", "0") });
   cluster.run();
   assert.equal(kindOrCode(cluster.reply(cached)), "not-found");
   cluster.at("a").finishLoads();

@@ -112,7 +112,7 @@ test("slow disk: a degraded node is used as a fallback only if there is no other
     }
     cluster.disconnect("a", "c");
     const id = cluster.submit("a", { operation: "put", value: bytesOf("v") });
-    cluster.acceptProposals("b");
+    cluster.acceptWrites("b");
     const [hint] = cluster.waiting({ kind: "hint" });
     assert.ok(hint !== undefined);
     if (degraded.length === 1) assert.ok(!degraded.includes(hint.to), `${hint.to}`);

@@ -1,8 +1,8 @@
-/** For tests of a coordinator with a full disk, which keeps its role only as the last resort. */
+/** For tests of a coordinator with a full disk, which coordinates only as the last resort. */
 import type { TestContext } from "node:test";
 import { SlowNodes } from "#src/core/replication/admission/slow-nodes.ts";
 
-/** Until the test ends, a node does not hand over its roles after a rejected write. */
+/** Until the test ends, a node does not count as degraded after a rejected write. */
 export function keepFullCoordinator(t: TestContext): void {
   t.mock.method(SlowNodes.prototype, "onWriteRejected", () => {});
 }

@@ -12,9 +12,10 @@ import { LAN_MEMBERSHIP } from "#src/core/cluster/membership/membership-config.t
 import { DEFAULT_LAYOUT_CONFIG } from "#src/core/cluster/rebalance/layout-config.ts";
 import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
 import { type CausalRecord, EMPTY_RECORD } from "#src/core/model/causality/record.ts";
+import { sealContext } from "#src/core/model/causality/sealed-context.ts";
 import { siblingsOf } from "#src/core/model/causality/register.ts";
 import { keyOf, type Key } from "#src/core/model/ring/key.ts";
-import type { Catalogue } from "#src/core/model/ring/catalogue.ts";
+import { type BucketSettings, Catalogue, DEFAULT_BUCKET } from "#src/core/model/ring/catalogue.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
 import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
 import type { CoreEvent } from "#src/core/node/events.ts";
@@ -57,6 +58,9 @@ export interface ClusterOptions {
   readonly owners?: number;
   readonly others?: number;
   readonly config?: Partial<NodeConfig>;
+  /** The settings of the Dynamo bucket `default`, which has `KEY`. */
+  readonly bucket?: BucketSettings;
+  /** Replaces `bucket`. Any other bucket is linearizable unless this declares it. */
   readonly catalogue?: Catalogue;
   readonly epochs?: (name: string) => EpochLease;
 }
@@ -67,7 +71,8 @@ const OWNERS_ONLY: Partial<NodeConfig> = {
   hintBytesPerTargetMax: 0,
 };
 
-export const KEY: Key = keyOf("carts", "user:7");
+export const KEY: Key = keyOf(DEFAULT_BUCKET, "user:7");
+export const LINEARIZABLE_KEY: Key = keyOf("orders", "user:7");
 export const SECRET: SipKey = parseSipKey(new Uint8Array(16).fill(7));
 const PARTITIONS = 16;
 const OWNER_NAMES = ["a", "b", "c", "d", "e", "f", "g"];
@@ -243,7 +248,8 @@ export class SmallCluster {
 
   constructor(options: ClusterOptions = {}) {
     this.#owners = options.owners ?? 3;
-    this.#catalogue = options.catalogue;
+    const { catalogue, bucket } = options;
+    this.#catalogue = catalogue ?? (bucket && new Catalogue([[DEFAULT_BUCKET, bucket]]));
     const names = OWNER_NAMES.slice(0, this.#owners);
     names.push(...OTHER_NAMES.slice(0, options.others ?? 0));
     const layout = this.layout(1, names, this.#owners);
@@ -293,15 +299,9 @@ export class SmallCluster {
     this.receive(other, one, GOODBYE);
   }
 
-  /** Cuts the link between a and b, and makes b a second coordinator of the key. */
-  failOver(key: Key = KEY): void {
-    this.disconnect("a", "b");
-    this.get("b", { key });
-  }
-
   /** Runs a put on b, which a misses. */
   putWithoutA(text: string, key: Key = KEY): void {
-    this.failOver(key);
+    this.disconnect("a", "b");
     this.put("b", text, { key });
     this.connect("a", "b");
     this.run();
@@ -310,6 +310,13 @@ export class SmallCluster {
   receive(from: string, to: string, message: Message): void {
     this.at(to).node.readClock(this.now, this.now);
     this.at(to).node.receive(this.now, nodeId(from), message);
+  }
+
+  /** Starts the timers of all nodes, and lets the commit logs find their voters. */
+  start(): this {
+    for (const { node } of this.members.values()) node.start(this.now);
+    this.runFor(1_000);
+    return this;
   }
 
   /** Submits a request to a node and returns its ID. No messages are delivered yet. */
@@ -342,6 +349,11 @@ export class SmallCluster {
 
   put(at: string, text: string, options: Partial<ClientRequestInit> = {}): Outcome {
     return this.do(at, { operation: "put", value: bytesOf(text), ...options });
+  }
+
+  /** Runs a put whose context is empty, so that its value becomes a sibling of all others. */
+  putSibling(at: string, text: string, key: Key = KEY): Outcome {
+    return this.put(at, text, { key, context: sealContext(SECRET, key, []) });
   }
 
   get(at: string, options: Partial<ClientRequestInit> = {}): Outcome {
@@ -384,7 +396,7 @@ export class SmallCluster {
   }
 
   /** Lets one replica store and acknowledge the writes that wait for it. */
-  acceptProposals(replica: string): void {
+  acceptWrites(replica: string): void {
     this.deliver({ kind: "write", to: replica });
     this.at(replica).complete();
     this.deliver({ kind: "write-ack", from: replica });

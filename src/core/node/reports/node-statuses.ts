@@ -48,7 +48,7 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
       ),
     },
     log,
-    grouped: total.grouped,
+    unsharded: total.unsharded,
     journals: combineJournals(total.journals),
     regionLag: first.regionLag.map(({ region }) => {
       const lags = total.regionLag.filter((each) => each.region === region);
