@@ -11,18 +11,10 @@ export interface Target {
 
 export const TARGETS: readonly Target[] = [
   {
-    sources: [
-      "src/core/replication/coordinator/log/",
-      "src/core/protocol/ballot.ts",
-      "src/core/protocol/pending-rows.ts",
-      "src/core/replication/coordinator/log/reply-store.ts",
-      "src/core/replication/coordinator/log/linearizable.ts",
-    ],
+    sources: ["src/core/replication/coordinator/log/", "src/core/protocol/ballot.ts"],
     tests: [
       "src/core/replication/coordinator/log/",
       "src/core/protocol/ballot.test.ts",
-      "src/core/protocol/pending-rows.test.ts",
-      "src/core/replication/coordinator/log/reply-store.test.ts",
       "test/quick/consensus/log-",
     ],
   },

@@ -10,7 +10,7 @@ import type { CollectionsConfig } from "../replication/collections/config.ts";
 import type { Coordinator } from "../replication/coordinator/coordinator.ts";
 import { isMarkedRow, recordBytesOf } from "../storage/row.ts";
 import { DAMAGED, type RowRead } from "../storage/engine.ts";
-import type { PendingRows } from "../protocol/pending-rows.ts";
+import type { PendingRows } from "../replication/coordinator/log/pending-rows.ts";
 import type { CausalRecord } from "../model/causality/record.ts";
 import type { NodeDeps } from "./node-deps.ts";
 import { type BackgroundDeps, expiryCutoffMs } from "./background-wiring.ts";

@@ -19,8 +19,11 @@ import { Completions } from "../protocol/completions.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { DropReason } from "../protocol/events.ts";
 import { conflictAck, rejected, writeAck } from "../protocol/messages.ts";
-import { type PartitionRoot, partitionRoot } from "../protocol/partition-root.ts";
-import { PendingRows } from "../protocol/pending-rows.ts";
+import {
+  type PartitionRoot,
+  partitionRoot,
+} from "../replication/coordinator/log/partition-root.ts";
+import { PendingRows } from "../replication/coordinator/log/pending-rows.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
 import { BackgroundScheduler } from "../base/background-scheduler.ts";
 import { LoadMonitor } from "../replication/admission/load-monitor.ts";

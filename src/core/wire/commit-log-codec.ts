@@ -11,7 +11,8 @@ import {
 import type { RecordDigest } from "../model/causality/record-codec.ts";
 import { type Ballot, readBallot, writeBallot } from "../protocol/ballot.ts";
 import { type CallId, readCallId, writeCallId } from "../protocol/call-id.ts";
-import type { LogRow, StoredReply } from "../protocol/log-term.ts";
+import type { LogRow } from "../replication/journal/written-row.ts";
+import type { StoredReply } from "../replication/coordinator/log/log-term.ts";
 import {
   blob,
   bool,

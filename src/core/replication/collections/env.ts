@@ -2,11 +2,11 @@
 import type { BackgroundJob } from "../../base/background-scheduler.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
+import type { CausalRecord } from "../../model/causality/record.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { RowRead } from "../../storage/engine.ts";
-import type { PendingRows } from "../../protocol/pending-rows.ts";
 import type { CollectionsConfig } from "./config.ts";
 import type { CollectionMessage } from "./messages.ts";
 
@@ -29,7 +29,12 @@ export interface CollectionStore {
 
 export interface CollectionsEnv {
   readonly self: NodeId;
-  readonly pending: PendingRows;
+  /** The changes that wait in the commit logs of this node. See `PendingRows`. */
+  readonly pending: {
+    readonly isMerging: boolean;
+    rowsOf(key: Key): Iterable<Key>;
+    joinedWith(key: Key, stored: CausalRecord): CausalRecord;
+  };
   readonly config: CollectionsConfig;
   readonly store: CollectionStore;
   readonly deadlines: DeadlineWheel;

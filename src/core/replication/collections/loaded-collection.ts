@@ -20,7 +20,6 @@ import { Collection, copyOf, HEADER_ROW } from "../../model/crdt/collection.ts";
 import { chunkNumberOf, rowKeyOf } from "../../model/ring/collection-row.ts";
 import { type Key, chunkPrefix, prefixBounds } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { LogTerm } from "../../protocol/log-term.ts";
 import type { RowChange } from "../../protocol/row-change.ts";
 import { DAMAGED, type RowRead } from "../../storage/engine.ts";
 import type { CollectionsEnv } from "./env.ts";
@@ -62,7 +61,7 @@ export class LoadedCollection {
    */
   unsynced: Set<NodeId> | undefined = undefined;
   /** The last sync with a quorum by the leader of a commit log. See `LogTerm.isCurrent`. */
-  syncedIn: { readonly term: LogTerm; readonly generation: number } | undefined = undefined;
+  syncedIn: { readonly term: object; readonly generation: number } | undefined = undefined;
   readonly #env: CollectionsEnv;
   readonly #onResize: (bytes: number) => void;
   readonly #deadline: Deadline = new Deadline({ onDeadline: (now) => this.#proceed(now) });

@@ -1,7 +1,6 @@
 /** What a reader asks of one member's journal, and what it gets. */
 import { bucketOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { LogProgress } from "../../protocol/log-term.ts";
 import type { JournalSlice } from "./journal.ts";
 import { CONSUMERS_BUCKET } from "../../model/ring/catalogue.ts";
 
@@ -45,6 +44,15 @@ export interface InheritedJournal {
   readonly author: NodeId;
   /** The time of its last entry. */
   readonly end: number;
+}
+
+/** How far one member knows the commit log of a partition to be chosen. */
+export interface LogProgress {
+  readonly partition: number;
+  /** Every commit up to this fencing token is chosen, and the member has merged no later one. */
+  readonly sequence: number;
+  /** Whether the log still has rows of the bucket in question. */
+  readonly isActive: boolean;
 }
 
 export interface JournalResult extends JournalSlice {

@@ -10,10 +10,16 @@ import {
 } from "../../model/causality/record.ts";
 import { hasOnlyValue } from "../../model/causality/simple-overwrite.ts";
 import type { Key } from "../../model/ring/key.ts";
-import type { LogRow } from "../../protocol/log-term.ts";
+import type { RowDelta } from "../../protocol/messages.ts";
 import type { RowRead } from "../../storage/engine.ts";
 import { decodeRow, hasReservation, UNRESERVED_HEAD_BYTES } from "../../storage/row.ts";
 import { type JournalRow, VALUE_PATH } from "./entry.ts";
+
+/** A row of an entry in a commit log. */
+export interface LogRow extends RowDelta {
+  /** The row after the write, for the bucket's change feed, or empty. See `encodeResult`. */
+  readonly result: Uint8Array;
+}
 
 /**
  * Returns the row after a write. `delta` is the write's delta as all replicas receive it, and a

@@ -79,10 +79,9 @@ import {
   UNRESERVED_HEAD_BYTES,
   wrapRecord,
 } from "../../storage/row.ts";
-import type { LogRow } from "../../protocol/log-term.ts";
 import { type CommitId, type JournalRow, NO_STAMP } from "../journal/entry.ts";
 import { type JournaledWrite, type JournalWriter, OWN_STAMP } from "../journal/appender.ts";
-import { rowOfResult, rowsAfter, writtenRows } from "../journal/written-row.ts";
+import { type LogRow, rowOfResult, rowsAfter, writtenRows } from "../journal/written-row.ts";
 import type { AddressedRecord } from "../../stream/block.ts";
 import type { OnBlockStored } from "../../stream/stream-receiver.ts";
 import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";

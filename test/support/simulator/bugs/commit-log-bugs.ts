@@ -4,7 +4,7 @@ import { LogStore } from "#src/core/replication/coordinator/log/log-store.ts";
 import { LogRecovery } from "#src/core/replication/coordinator/log/recovery.ts";
 import { StoredReplies } from "#src/core/replication/coordinator/log/stored-replies.ts";
 import { Term } from "#src/core/replication/coordinator/log/term.ts";
-import { PendingRows } from "#src/core/protocol/pending-rows.ts";
+import { PendingRows } from "#src/core/replication/coordinator/log/pending-rows.ts";
 import { CommandPlan } from "#src/core/replication/coordinator/plans/command-plan.ts";
 import { LinearizableOperation } from "#src/core/replication/coordinator/log/linearizable.ts";
 import { withCommands, withLinearizable, withSingleFaults } from "../runner/command-run.ts";

@@ -12,7 +12,7 @@ import { assert } from "../../../base/assert.ts";
 import type { Instant } from "../../../base/instant.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import { isHigherBallot, isSameBallot } from "../../../protocol/ballot.ts";
-import type { LogRow } from "../../../protocol/log-term.ts";
+import type { LogRow } from "../../journal/written-row.ts";
 import type { RowDelta } from "../../../protocol/messages.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
 import type { LogStore } from "./log-store.ts";

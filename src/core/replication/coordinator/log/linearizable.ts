@@ -34,11 +34,11 @@ import {
   withReceipt,
 } from "./calls.ts";
 import { type CallReply, NO_REPLIES } from "../../../protocol/call-id.ts";
-import type { LogProposal, LogRow, LogTerm, ProposalFate } from "../../../protocol/log-term.ts";
+import type { LogProposal, LogTerm, ProposalFate } from "./log-term.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
-import { encodeResult } from "../../journal/written-row.ts";
+import { encodeResult, type LogRow } from "../../journal/written-row.ts";
 import { Draft, type DraftKey, entryBytesMax, entryRowsOf } from "../plans/draft.ts";
 import { loadRow } from "../plans/local-rows.ts";
 import type { CoordinatorEnv } from "../env.ts";

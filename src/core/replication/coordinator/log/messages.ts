@@ -22,8 +22,9 @@
  */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { CallId } from "../../../protocol/call-id.ts";
-import type { LogRow, StoredReply } from "../../../protocol/log-term.ts";
-import type { PartitionRoot } from "../../../protocol/partition-root.ts";
+import type { LogRow } from "../../journal/written-row.ts";
+import type { StoredReply } from "./log-term.ts";
+import type { PartitionRoot } from "./partition-root.ts";
 import { type Ballot, isHigherBallot, isSameBallot } from "../../../protocol/ballot.ts";
 
 /** The deltas of the transactions that are committed together. */

@@ -4,7 +4,7 @@ import { DeadlineWheel } from "../../../base/deadlines.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../../model/ring/node-id.ts";
 import type { CallId } from "../../../protocol/call-id.ts";
-import type { LogProposal, ReplyLookup } from "../../../protocol/log-term.ts";
+import type { LogProposal, ReplyLookup } from "./log-term.ts";
 import { ReplyStore, RETENTION_MS } from "./reply-store.ts";
 import { NO_ENTRY, type ReplyRequest } from "./messages.ts";
 import { encodeReplies, StoredReplies } from "./stored-replies.ts";

@@ -15,7 +15,7 @@ import type { Instant } from "../../../base/instant.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import { type CallId, writeCallId } from "../../../protocol/call-id.ts";
-import type { LogProposal, ReplyLookup, StoredReply } from "../../../protocol/log-term.ts";
+import type { LogProposal, ReplyLookup, StoredReply } from "./log-term.ts";
 import { REPLY_HEAD_BYTES, type ReplyStore, repliesBytes } from "./reply-store.ts";
 import type { EntrySpan, LogEntry, ReplyRequest, ReplyResponse } from "./messages.ts";
 

@@ -5,7 +5,7 @@
  * others itself. Its rows lose nothing during a term. It is therefore enough that each voter of a
  * quorum has once had a root that the leader has had too.
  */
-import { isSameRoot, type PartitionRoot } from "../../../protocol/partition-root.ts";
+import { isSameRoot, type PartitionRoot } from "./partition-root.ts";
 import type { LogEnv } from "./env.ts";
 import type { Voters } from "./voters.ts";
 

@@ -19,13 +19,8 @@ import type { Key } from "../../../model/ring/key.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import { type Ballot, isSameBallot } from "../../../protocol/ballot.ts";
 import { type CallId, isSameCall } from "../../../protocol/call-id.ts";
-import type {
-  LogProposal,
-  LogRow,
-  LogTerm,
-  ProposalFate,
-  ReplyLookup,
-} from "../../../protocol/log-term.ts";
+import type { LogRow } from "../../journal/written-row.ts";
+import type { LogProposal, LogTerm, ProposalFate, ReplyLookup } from "./log-term.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
 import type { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";

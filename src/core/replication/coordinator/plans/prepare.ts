@@ -48,7 +48,7 @@ import {
 import { mayUseFallbacks } from "../dynamo/quorum-write.ts";
 import { ReadOperation } from "../reads/read-operation.ts";
 import { RecordRead } from "../reads/record-read.ts";
-import type { LogTerm } from "../../../protocol/log-term.ts";
+import type { LogTerm } from "../log/log-term.ts";
 import { RangePage } from "../../../protocol/range-page.ts";
 import type { RangeQuery } from "../../../protocol/range.ts";
 

@@ -2,8 +2,8 @@
  * The digest of all rows that a replica has of a partition. If a read quorum has equal roots, a
  * quorum read of any key would add nothing to the local rows. See docs/internals/agreement.md.
  */
-import type { RecordDigest } from "../model/causality/record-codec.ts";
-import type { IndexReader } from "../storage/engine.ts";
+import type { RecordDigest } from "../../../model/causality/record-codec.ts";
+import type { IndexReader } from "../../../storage/engine.ts";
 
 /** It is undefined for a replica whose rows may be incomplete. */
 export type PartitionRoot = RecordDigest | undefined;

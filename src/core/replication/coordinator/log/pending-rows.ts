@@ -2,10 +2,10 @@
  * The changes that this node has proposed, and that are not in its rows yet. The next plan sees
  * each row joined with them, so it need not wait for them.
  */
-import { assert } from "../base/assert.ts";
-import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
-import { headerKeyOf, type Key } from "../model/ring/key.ts";
-import type { RowChange } from "./row-change.ts";
+import { assert } from "../../../base/assert.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../../../model/causality/record.ts";
+import { headerKeyOf, type Key } from "../../../model/ring/key.ts";
+import type { RowChange } from "../../../protocol/row-change.ts";
 
 interface PendingRow {
   /** Oldest first, which is also the usual order of their removal. */

@@ -1,12 +1,9 @@
-/**
- * The interface between the coordinator of a linearizable request and the commit log of its
- * partition, which `coordinator/log/` implements.
- */
-import type { Instant } from "../base/instant.ts";
-import type { Key } from "../model/ring/key.ts";
-import type { CallId, CallReply } from "./call-id.ts";
-import type { RowDelta } from "./messages.ts";
-import type { RowChange } from "./row-change.ts";
+/** What the operation of a request (`linearizable.ts`) uses of the commit log of its partition. */
+import type { Instant } from "../../../base/instant.ts";
+import type { Key } from "../../../model/ring/key.ts";
+import type { CallId, CallReply } from "../../../protocol/call-id.ts";
+import type { LogRow } from "../../journal/written-row.ts";
+import type { RowChange } from "../../../protocol/row-change.ts";
 
 /** A dropped commit has had no effect and never will. */
 export type ProposalFate = "chosen" | "dropped" | "unknown";
@@ -20,11 +17,6 @@ export interface StoredReply {
 
 /** A call is absent if no chosen entry has it, and unknown if no node can tell any more. */
 export type ReplyLookup = StoredReply | "absent" | "unknown";
-
-export interface LogRow extends RowDelta {
-  /** The row after the write, for the bucket's change feed, or empty. See `encodeResult`. */
-  readonly result: Uint8Array;
-}
 
 /** The commit of one request. It has no changes if the request has only read pending ones. */
 export interface LogProposal {
@@ -91,13 +83,4 @@ export interface LocalLogs {
   shouldLead(now: Instant, partition: number): boolean;
   /** Whether this node, or too many other holders, have just had no space for an entry. */
   isFull(now: Instant, partition: number): boolean;
-}
-
-/** How far one member knows the commit log of a partition to be chosen. */
-export interface LogProgress {
-  readonly partition: number;
-  /** Every commit up to this fencing token is chosen, and the member has merged no later one. */
-  readonly sequence: number;
-  /** Whether the log still has rows of the bucket in question. */
-  readonly isActive: boolean;
 }

@@ -1,11 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EMPTY_BYTES } from "../base/bytes.ts";
-import { EMPTY_CONTEXT } from "../model/causality/context.ts";
-import { type CausalRecord, EMPTY_RECORD, putDelta, REGISTER } from "../model/causality/record.ts";
-import { chunkKeyOf, type Key, keyOf } from "../model/ring/key.ts";
+import { EMPTY_BYTES } from "../../../base/bytes.ts";
+import { EMPTY_CONTEXT } from "../../../model/causality/context.ts";
+import {
+  type CausalRecord,
+  EMPTY_RECORD,
+  putDelta,
+  REGISTER,
+} from "../../../model/causality/record.ts";
+import { chunkKeyOf, type Key, keyOf } from "../../../model/ring/key.ts";
 import { PendingRows } from "./pending-rows.ts";
-import type { RowChange } from "./row-change.ts";
+import type { RowChange } from "../../../protocol/row-change.ts";
 
 const [KEY, OTHER] = [keyOf("b", "key"), keyOf("b", "other")];
 const CHUNK = chunkKeyOf(KEY, "1");
