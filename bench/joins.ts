@@ -1,6 +1,6 @@
 /**
  * Measures how fast a fourth node receives its rows: idle, under load, and over a slow link. The
- * node is removed between these cases, so that they share one data set. In an unsharded bucket the
+ * node is removed between these cases, so that they share one data set. In a grouped bucket the
  * new node replaces another one, because a join might not move that partition.
  *
  * The time runs from the agreement on the change until all partitions have moved.
@@ -69,7 +69,7 @@ export async function benchJoins(engine: string, keys: number): Promise<readonly
   });
   await withCluster(engine, async (cluster) => {
     await cluster.fill(keys, false);
-    add("unsharded", await cluster.join({ replaces: "n2" }));
+    add("grouped", await cluster.join({ replaces: "n2" }));
   });
   return results;
 }
@@ -135,7 +135,7 @@ class JoinedCluster extends ProcessCluster {
   async fill(count: number, sharded: boolean): Promise<void> {
     const store = await connect([this.addresses[0]!]);
     const bucket = store.bucket("rows", bytes);
-    if (!sharded) await bucket.configure({ sharded });
+    if (!sharded) await bucket.configure({ group: bucket.name });
     await inParallel(Math.ceil(count / FILL.keys), FILL.callers, async (batch) => {
       const items = Array.from({ length: FILL.keys }, (_, index) => {
         const key = `key-${batch * FILL.keys + index}`;

@@ -100,7 +100,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     title: "Linearizable",
     contenders: [
       {
-        name: "Gramme, unsharded bucket",
+        name: "Gramme, grouped bucket",
         start: () => startGrammeNative("linearizable", true, false),
       },
       { name: "Gramme, sharded bucket", start: () => startGrammeNative("linearizable", true) },

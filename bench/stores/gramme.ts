@@ -58,7 +58,7 @@ export async function startGrammeNative(
   const nodes = await startCluster({ isDurable });
   const db = await connect(nodes.addresses);
   const bucket = db.bucket("bench", bytes, { mode });
-  if (!sharded) await bucket.configure({ sharded });
+  if (!sharded) await bucket.configure({ group: bucket.name });
   const value = Buffer.from(VALUE);
   const client: Client = {
     put: (key) => bucket.put(key, value),

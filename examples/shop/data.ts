@@ -18,13 +18,13 @@ type OrderKey = [userId: string, orderId: string];
 type ReservationKey = [sku: string, userId: string];
 export type Shop = Awaited<ReturnType<typeof openShop>>;
 
-const TOGETHER = { mode: "linearizable", sharded: false, group: "shop" } satisfies BucketSettings;
+const TOGETHER = { group: "shop" } satisfies BucketSettings;
 const RESERVATION_MS = 2 * 60_000;
 const NEWEST = { reverse: true, limit: 20 };
 
 async function openAccounts(db: Store) {
   const users = db.bucket("users", json(User)).withKeys<string>();
-  await users.configure({ mode: "linearizable", sharded: false });
+  await users.configure({ group: "users" });
   const { byEmail } = await users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
 
   const sessions = db.bucket("sessions", text).withKeys<string>();

@@ -90,8 +90,7 @@ const LEVEL = v.nullish(v.union([v.picklist(NAMED_LEVELS), COUNT]));
 export const BUCKET_SETTINGS_CHANGE: RuleSchema<BucketSettingsChange> = v.strictObject({
   kind: v.nullish(v.picklist(BUCKET_KINDS)),
   conflicts: v.nullish(v.picklist(CONFLICT_RULES)),
-  sharded: v.nullish(v.boolean()),
-  group: v.nullish(v.string()),
+  group: v.nullish(v.union([v.string(), v.literal(false)])),
   r: LEVEL,
   w: LEVEL,
   quorums: v.nullish(v.picklist(QUORUM_KINDS)),

@@ -15,7 +15,7 @@ const COLORS = ["black", "blue", "green", "red", "sand", "teal"];
 export async function storeShopData(db: Store): Promise<readonly string[]> {
   const [users, orders] = [db.bucket("users"), db.bucket("orders")];
   const sessions = db.bucket("sessions");
-  await users.configure({ sharded: false, mode: "linearizable" });
+  await users.configure({ group: "users" });
   await users.configure({ indexes: { byEmail: { paths: ["email"], unique: true } } });
   const indexes = { byStatus: { paths: ["status", "createdAt"] }, byTotal: { paths: ["total"] } };
   await orders.configure({ journal: { retentionMs: 24 * HOUR_MS }, indexes });

@@ -20,7 +20,7 @@ type Change = Partial<Record<Name, Value>>;
 interface SettingField {
   readonly name: Name;
   readonly label: string;
-  /** A field without choices is a number, which is shown in multiples of `unit`. */
+  /** A field without choices, except the group, is a number, which is shown in multiples of `unit`. */
   readonly choices?: readonly string[];
   readonly unit?: number;
 }
@@ -33,7 +33,7 @@ const FIELDS: readonly SettingField[] = [
     label: "Conflict mode",
     choices: ["overwrite", "siblings", "lww", "linearizable"],
   },
-  { name: "sharded", label: "Sharded", choices: ["true", "false"] },
+  { name: "group", label: "Group" },
   { name: "r", label: "Read quorum", choices: LEVELS },
   { name: "w", label: "Write quorum", choices: LEVELS },
   { name: "quorums", label: "Quorums", choices: ["strict", "sloppy"] },
@@ -52,16 +52,9 @@ interface SettingsProps {
 }
 
 /** Returns short labels for the settings that matter to someone who browses the bucket. */
-export function summaryOf({
-  mode,
-  sharded,
-  group,
-  ttlMs,
-  journal,
-}: BucketSettings): readonly string[] {
+export function summaryOf({ mode, group, ttlMs, journal }: BucketSettings): readonly string[] {
   const labels = [
     mode,
-    sharded === false && "unsharded",
     group && `group ${group}`,
     ttlMs && `TTL ${formatDuration(ttlMs)}`,
     journal && `journal ${formatDuration(journal.retentionMs)}`,
@@ -118,8 +111,9 @@ function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
   const after = { ...settings, ...change };
   const isLimitEdited = "policy" in change || "maxBytes" in change || "maxKeys" in change;
   const mayEvict = isLimitEdited && after.policy === "lru" && (after.maxBytes ?? after.maxKeys);
-  const byDefault = !DATABASES.some((database) => bucket === `db${database}`);
-  const isMove = (after.sharded ?? byDefault) !== (settings.sharded ?? byDefault);
+  const byDefault = DATABASES.some((database) => bucket === `db${database}`) && bucket;
+  const isMove = (after.group ?? byDefault) !== (settings.group ?? byDefault);
+  const shown = { ...settings, group: (settings.group ?? byDefault) || "" };
   const save = () =>
     run(async () => {
       await changeSettings(bucket, change);
@@ -138,7 +132,7 @@ function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
           <SettingInput
             key={field.name}
             field={field}
-            text={texts[field.name] ?? textOf(settings, field)}
+            text={texts[field.name] ?? textOf(shown, field)}
             onInput={(text) => setTexts((before) => ({ ...before, [field.name]: text }))}
           />
         ))}
@@ -175,14 +169,12 @@ interface SettingInputProps {
   readonly onInput: (text: string) => void;
 }
 
-function SettingInput({ field: { label, choices }, text, onInput }: SettingInputProps) {
+function SettingInput({ field: { name, label, choices }, text, onInput }: SettingInputProps) {
   return (
     <Field label={label}>
       {choices === undefined ? (
         <input
-          type="number"
-          min={0}
-          step="any"
+          {...(name === "group" ? { type: "text" } : { type: "number", min: 0, step: "any" })}
           placeholder="None"
           value={text}
           onInput={(event) => onInput(event.currentTarget.value)}
@@ -210,8 +202,8 @@ function valueOf(
   { name, unit = 1 }: SettingField,
   { journal }: BucketSettings,
 ): Value {
+  if (name === "group") return text || false;
   if (text === "") return null;
-  if (name === "sharded") return text === "true";
   const number = Math.round(Number(text) * unit);
   if (name === "journal") return { ...journal, retentionMs: number };
   return Number.isNaN(number) ? text : number;

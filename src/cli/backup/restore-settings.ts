@@ -1,17 +1,17 @@
 /**
  * Restores the bucket settings of a backup. It runs after the keys are restored, so that a default
- * TTL or a size limit does not alter them on their way in. Only `sharded` and `group` come first,
+ * TTL or a size limit does not alter them on their way in. Only `group` comes first,
  * so that the keys need not move. A bucket that already has keys moves only with `overwrite`.
  */
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import {
+  Catalogue,
   type CatalogueEntry,
   changedSettings,
-  databaseOf,
   replacementBy,
 } from "../../core/model/ring/catalogue.ts";
-import { movesKeys } from "../../core/model/ring/unsharded.ts";
+import { movesKeys } from "../../core/model/ring/groups.ts";
 import { configureWithProgress } from "../kv/configure.ts";
 import { bucketOf } from "../kv/scan.ts";
 import { printStderr } from "../shared/output.ts";
@@ -34,10 +34,10 @@ export async function restorePlacements(
   entries: readonly CatalogueEntry[],
   { dryRun }: SettingsOptions,
 ): Promise<void> {
-  for (const [bucket, { sharded, group }] of entries) {
-    const isPlaced = sharded === false || (sharded === true && databaseOf(bucket) !== undefined);
+  for (const [bucket, { group }] of entries) {
+    const isPlaced = group !== undefined;
     if (!isPlaced || client.layout().catalogue.get(bucket) !== undefined) continue;
-    await restoreBucket(client, [bucket, changedSettings({}, { sharded, group })], { dryRun });
+    await restoreBucket(client, [bucket, changedSettings({}, { group })], { dryRun });
   }
 }
 
@@ -64,13 +64,12 @@ async function restoreBucket(
     return { bucket, result: "present" };
   }
   const hasOthers =
-    current !== undefined &&
-    JSON.stringify(current) !== JSON.stringify({ sharded: saved.sharded, group: saved.group });
+    current !== undefined && JSON.stringify(current) !== JSON.stringify({ group: saved.group });
   if (hasOthers && !overwrite) return { bucket, result: "changed" };
   try {
     const target = bucketOf(client, { bucket });
-    const sharded = saved.sharded ?? databaseOf(bucket) === undefined;
-    const isMove = movesKeys(client.layout().catalogue, bucket, { sharded, group: saved.group });
+    const group = new Catalogue([[bucket, saved]]).groupOf(bucket);
+    const isMove = movesKeys(client.layout().catalogue, bucket, group);
     if (isMove && (await target.keys({ limit: 1 }).toArray()).length > 0) {
       if (!overwrite) return { bucket, result: "changed" };
       printStderr(`the backup's settings ${dryRun ? "would move" : "move"} the keys of ${bucket}`);

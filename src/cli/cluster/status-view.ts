@@ -3,7 +3,7 @@ import { formatShare } from "../../core/node/reports/problems.ts";
 import { nodeOf } from "../../core/model/ring/node-id.ts";
 import { describeReplicas } from "../../core/model/ring/regions.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { allUnsharded } from "../../core/model/ring/unsharded.ts";
+import { allGrouped } from "../../core/model/ring/groups.ts";
 import type { ClusterView } from "../../core/node/reports/cluster-view.ts";
 import { sumActivity } from "../../core/node/reports/describe-cluster.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
@@ -92,7 +92,7 @@ export function formatDetails(
   return [
     formatTotals(cluster),
     ...tables.map((table) => formatTableWithin(table, COLUMNS_MAX)),
-    ...formatUnsharded(layout, responding),
+    ...formatGrouped(layout, responding),
     LEGEND,
   ].join("\n\n");
 }
@@ -230,15 +230,15 @@ function journalTable({ journals }: ClusterView): TextTable {
   return { head: ["JOURNAL", "BYTES", "CONSUMER", "LAG"], right: ["BYTES", "LAG"], rows };
 }
 
-/** Shows how unevenly the unsharded buckets that are declared or have rows load the nodes. */
-function formatUnsharded(layout: Layout, nodes: readonly NodeStatus[]): string[] {
-  const stored = new Set(nodes.flatMap(({ unsharded }) => unsharded.map(({ bucket }) => bucket)));
-  const buckets = allUnsharded(layout).filter(({ bucket }) => {
+/** Shows how unevenly the grouped buckets that are declared or have rows load the nodes. */
+function formatGrouped(layout: Layout, nodes: readonly NodeStatus[]): string[] {
+  const stored = new Set(nodes.flatMap(({ grouped }) => grouped.map(({ bucket }) => bucket)));
+  const buckets = allGrouped(layout).filter(({ bucket }) => {
     return stored.has(bucket) || layout.catalogue.get(bucket) !== undefined;
   });
   if (buckets.length === 0 || nodes.length === 0) return [];
   const meanBytes = nodes.reduce((sum, { bytes }) => sum + bytes, 0) / nodes.length;
-  const rows = nodes.map(({ id, bytes, unsharded }) => {
+  const rows = nodes.map(({ id, bytes, grouped }) => {
     const ranks = buckets.map(({ partition }) => {
       return layout.owners(partition).findIndex((owner) => nodeOf(owner) === id);
     });
@@ -247,12 +247,12 @@ function formatUnsharded(layout: Layout, nodes: readonly NodeStatus[]): string[]
     return [
       id,
       `${ranks.filter((rank) => rank >= 0).length} of ${buckets.length}`,
-      formatBytes(unsharded.reduce((sum, each) => sum + each.bytes, 0)),
+      formatBytes(grouped.reduce((sum, each) => sum + each.bytes, 0)),
       meanBytes === 0 ? "-" : `${(bytes / meanBytes).toFixed(2)} ×`,
       names.slice(0, NAMES_MAX).join(", ") + more || "-",
     ];
   });
-  const right = ["UNSHARDED BUCKETS", "THEIR BYTES", "ALL BYTES VS MEAN"];
+  const right = ["GROUPED BUCKETS", "THEIR BYTES", "ALL BYTES VS MEAN"];
   return [formatTableWithin({ head: ["NODE", ...right, "COORDINATES"], right, rows }, COLUMNS_MAX)];
 }
 

@@ -5,8 +5,11 @@ import { type BucketCount, listBuckets } from "../../client/api/key-counts.ts";
 import {
   type BucketSettings,
   type BucketSettingsChange,
+  Catalogue,
+  changedSettings,
   DATABASES,
   BUCKET_KINDS,
+  CONFLICT_RULES,
   JOURNAL_BYTES_DEFAULT,
   type JournalSettings,
   LIMIT_POLICIES,
@@ -47,8 +50,8 @@ interface ListedBucket extends BucketCount {
 
 /** The name of each setting on the command line. */
 const FLAG_NAMES: Readonly<Record<SettingName, string>> = {
-  mode: "mode",
-  sharded: "sharded",
+  kind: "kind",
+  conflicts: "conflicts",
   group: "group",
   r: "r",
   w: "w",
@@ -71,7 +74,7 @@ export function defineBucket(command: Command): void {
   defineDrop(addSubcommand(command, "drop", "Delete all keys and settings of a bucket"));
   addExamples(command, [
     ["gramme bucket", "list the buckets"],
-    ["gramme bucket set locks --mode linearizable", "clients no longer need to state the mode"],
+    ["gramme bucket set carts --kind dynamo", "the bucket stays writable without a majority"],
   ]);
 }
 
@@ -108,9 +111,19 @@ function defineShow(command: Command): void {
 
 function defineSet(command: Command): void {
   clusterFlags(command.argument("<bucket>"))
-    .addOption(new Option("-m, --mode <mode>", "conflict resolution mode").choices(BUCKET_KINDS))
-    .option("--sharded <boolean>", "false moves the bucket to one set of replicas", parseBoolean)
-    .option("--group <name>", "unsharded buckets of one group share transactions")
+    .addOption(
+      new Option("--kind <kind>", "a named bucket is linearizable by default").choices(
+        BUCKET_KINDS,
+      ),
+    )
+    .addOption(
+      new Option(
+        "--conflicts <rule>",
+        "what a Dynamo bucket keeps of concurrent puts (default: newest)",
+      ).choices(CONFLICT_RULES),
+    )
+    .option("--group <name>", "move the bucket to the partition that this group shares")
+    .option("--no-group", "spread the bucket over all partitions")
     .option(
       "-r, --r <level>",
       "default read quorum: a number, or a level such as quorum",
@@ -123,7 +136,7 @@ function defineSet(command: Command): void {
     )
     .addOption(
       new Option(
-        "--quorums <kind>",
+        "--quorums <quorums>",
         "sloppy counts fallback nodes in place of replicas that are down",
       ).choices(QUORUM_KINDS),
     )
@@ -152,19 +165,19 @@ function defineSet(command: Command): void {
       integerIn(0, DATABASES - 1),
     );
   addExamples(command, [
-    ["gramme bucket set carts --mode siblings -w all", "other settings stay as they are"],
+    ["gramme bucket set carts --kind dynamo --conflicts siblings", "keep concurrent puts"],
     ["gramme bucket set cache --max-bytes 1GiB --policy lru", "evict the least recently used keys"],
-    ["gramme bucket set bank --sharded false", "a transaction can then cover any keys"],
+    ["gramme bucket set bank --group main", "a transaction can then cover any keys"],
     ["gramme bucket set orders --journal 1d", "a change feed can then resume from a cursor"],
-    ["gramme bucket set db0 --mode overwrite", "make Redis database 0 available"],
-    ["gramme bucket set sessions --ttl 30m", ""],
+    ["gramme bucket set db0 --no-group", "shard Redis database 0"],
+    ["gramme bucket set sessions --ttl 30m", "other settings stay as they are"],
   ]);
   command.action(async (bucket: string, flags: SetFlags) => {
-    const { mode, sharded, r, w, quorums, ttl: ttlMs, maxBytes, maxKeys, policy } = flags;
+    const { kind, conflicts, group, r, w, quorums, ttl: ttlMs, maxBytes, maxKeys, policy } = flags;
     const change = {
-      mode,
-      sharded,
-      group: flags.group,
+      kind,
+      conflicts,
+      group,
       r,
       w,
       quorums,
@@ -176,7 +189,7 @@ function defineSet(command: Command): void {
       database: flags.database,
     };
     if (Object.values(change).every((value) => value === undefined)) {
-      const hint = "pass a setting, such as --mode or --ttl; see gramme bucket set --help";
+      const hint = "pass a setting, such as --kind or --ttl; see gramme bucket set --help";
       throw new CommandError(EXIT.usage, "there is nothing to set", hint);
     }
     await changeSettings(bucket, () => change, flags);
@@ -197,7 +210,7 @@ function defineUnset(command: Command): void {
   clusterFlags(command.argument("<bucket>")).argument("[setting...]", `${names} (default: all)`);
   addExamples(command, [
     ["gramme bucket unset cache max-bytes", "remove the size limit"],
-    ["gramme bucket unset cache", "remove all settings, but move no keys"],
+    ["gramme bucket unset cache", "remove all settings except kind, conflicts and group"],
   ]);
   command.action(async (bucket: string, given: readonly string[], flags: ClusterFlags) => {
     const removals = given.map((text) => {
@@ -235,17 +248,26 @@ async function describeBuckets(client: RemoteClient): Promise<{
   return {
     buckets: buckets.map((bucket) => {
       const { name } = bucket;
-      return { ...bucket, settings: catalogue.get(name) ?? {}, usage: usage.get(name) };
+      return { ...bucket, settings: effective(name, catalogue.get(name)), usage: usage.get(name) };
     }),
     isComplete,
   };
 }
 
-function printSettings(name: string, settings: BucketSettings, { json }: ClusterFlags): void {
+/** Adds the kind and the group that a bucket has by default. */
+function effective(bucket: string, declared: BucketSettings = {}): BucketSettings {
+  const kind = declared.kind ?? Catalogue.EMPTY.kindOf(bucket);
+  return changedSettings(declared, {
+    kind,
+    group: declared.group ?? Catalogue.EMPTY.groupOf(bucket),
+  });
+}
+
+function printSettings(name: string, declared: BucketSettings, { json }: ClusterFlags): void {
+  const settings = effective(name, declared);
   if (json) return printJson({ name, settings });
-  const declared = SETTING_NAMES.filter((setting) => settings[setting] !== undefined);
-  if (declared.length === 0) return print(`${name} has no settings and uses the defaults`);
-  const rows = declared.map((setting) => [FLAG_NAMES[setting], formatSetting(settings, setting)]);
+  const shown = SETTING_NAMES.filter((setting) => settings[setting] !== undefined);
+  const rows = shown.map((setting) => [FLAG_NAMES[setting], formatSetting(settings, setting)]);
   print(formatTable({ head: ["SETTING", "VALUE"], rows }));
 }
 
@@ -256,14 +278,9 @@ function formatSetting(settings: BucketSettings, name: SettingName): string {
     const { retentionMs, maxBytes = JOURNAL_BYTES_DEFAULT } = value;
     return `${formatQuantity(retentionMs, DURATION)}/${formatQuantity(maxBytes, SIZE)}`;
   }
-  if (typeof value !== "number") return String(value ?? "-");
+  if (typeof value !== "number") return value || "-";
   if (name === "ttlMs") return formatQuantity(value, DURATION);
   return name === "maxBytes" ? formatQuantity(value, SIZE) : String(value);
-}
-
-function parseBoolean(text: string): boolean {
-  if (text === "true" || text === "false") return text === "true";
-  throw new InvalidArgumentError("Expected true or false.");
 }
 
 function parseRetention(text: string): number {

@@ -65,7 +65,7 @@ function defineAdd(command: Command): void {
     .option("--unique", "refuse writes that give two keys the same values");
   addExamples(command, [
     ["gramme index add -b orders byStatus status createdAt", ""],
-    ["gramme index add -b users byEmail email --unique", "needs an unsharded bucket"],
+    ["gramme index add -b users byEmail email --unique", "needs a grouped bucket"],
   ]);
   command.action((name: string, paths: string[], flags: IndexFlags & { unique?: true }) => {
     return withBucket(flags, async (bucket) => {

@@ -48,7 +48,7 @@ export function defineRange(command: Command): void {
     [`gramme range -b orders '["ada"]'`, "list the keys whose first part is ada"],
     [`gramme range '["ada"]' --reverse -l 20`, "list the 20 highest keys"],
     [`gramme range '["ada"]' --start '["ada",10]'`, "skip the keys below 10"],
-    ["gramme range -b users", "list all keys of an unsharded bucket"],
+    ["gramme range -b users", "list all keys of a grouped bucket"],
   ]);
   command.action(async (prefix: string | undefined, flags: RangeFlags) => {
     const { bucket, reverse, versions, limit, cursor, r, timeout: timeoutMs } = flags;

@@ -285,7 +285,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   /**
    * Changes the bucket's settings for all clients, and returns the new settings. Omitted settings
    * are kept, and `null` removes one. It needs a majority of the layout voters, and the `admin`
-   * grant unless the bucket has these settings already. A change of `sharded` or `group` moves the
+   * grant unless the bucket has these settings already. A change of `kind` or `group` moves the
    * bucket's keys, which needs every member unless it is empty, and the call waits for that.
    * `indexes` adds to the existing ones. A new index is built in the background, but the call waits
    * for a unique one.
@@ -546,7 +546,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
    * result of `body`. If `body` throws, nothing is written.
    *
    * All keys must be in one partition: tuple keys with the same first part, plain keys with the
-   * same hash tag, or any keys of an unsharded bucket. Otherwise it fails with `CROSS_PARTITION`.
+   * same hash tag, or any keys of a grouped bucket. Otherwise it fails with `CROSS_PARTITION`.
    * {@link Transaction.in} adds other buckets and indexes. A call that bypasses `tx` is refused.
    *
    * Transactions are serializable while all nodes agree on the partition's preferred coordinator.
@@ -748,8 +748,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, M extends BucketM
   }
 
   /**
-   * Iterates over keys in order: the tuple keys that have the same first part, or any keys of an
-   * unsharded bucket. The cost depends on the keys returned, not on the size of the bucket.
+   * Iterates over keys in order: the tuple keys that have the same first part, or any keys of a
+   * grouped bucket. The cost depends on the keys returned, not on the size of the bucket.
    *
    * Each key is returned at most once, with a value that a `get` with the same `r` could return.
    * The range is not a snapshot: keys that are written or deleted meanwhile may or may not appear.

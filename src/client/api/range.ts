@@ -259,7 +259,7 @@ export function rangeBoundsOf(
 
 function defaultPrefix(bucket: string, bounds: readonly UserKey[]): UserKey {
   if (bounds.length === 0) {
-    const hint = 'In an unsharded bucket, [] selects all tuple keys, and "" all plain keys';
+    const hint = 'In a grouped bucket, [] selects all tuple keys, and "" all plain keys';
     throw new GrammeError("INVALID_ARGUMENT", "the check of a range needs a prefix", { hint });
   }
   if (!bounds.every(isTupleKey)) return "";

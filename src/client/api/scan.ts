@@ -164,16 +164,16 @@ export function checkScanOptions(options: ScanOptions): void {
   throw new GrammeError("INVALID_ARGUMENT", `limit must be an integer above 0, got ${limit}`);
 }
 
-/** The text is the key cursor of the sharded order, then any of the unsharded one after a dot. */
-function formatCursor({ sharded, unsharded }: LastKeys): string {
-  const keys = unsharded === undefined ? [sharded] : [sharded, unsharded];
+/** The text is the key cursor of the sharded order, then any of the grouped one after a dot. */
+function formatCursor({ sharded, grouped }: LastKeys): string {
+  const keys = grouped === undefined ? [sharded] : [sharded, grouped];
   return keys.map((after) => formatKeyCursor({ after })).join(".");
 }
 
 function parseCursor(text: string | undefined, bucket: string): LastKeys {
   const parts = typeof text === "string" ? text.split(".", 2) : [];
-  const [sharded, unsharded] = parts.map((part) => parseKeyCursor(bucket, part));
-  const cursor = { sharded: sharded?.after, unsharded: unsharded?.after };
+  const [sharded, grouped] = parts.map((part) => parseKeyCursor(bucket, part));
+  const cursor = { sharded: sharded?.after, grouped: grouped?.after };
   if (text === undefined || text === formatCursor(cursor)) return cursor;
   const hint = "Pass the unmodified cursor of an earlier scan, or omit it";
   throw new GrammeError("INVALID_ARGUMENT", "cursor is not a valid scan cursor", { hint });

@@ -312,7 +312,7 @@ function indexOutOfScope(name: string, { bucket, paths }: IndexSelection): Gramm
   const scoped = JSON.stringify([...new Set([PARTITION_KEY_PATH, ...paths])]);
   const hint =
     `Use an index with { paths: ${scoped} } and a prefix that starts with the first part of the ` +
-    "keys, or declare the bucket with configure({ sharded: false })";
+    'keys, or open the bucket in a group, as in db.group("main").bucket(…)';
   return new GrammeError("CROSS_PARTITION", problem, { hint });
 }
 

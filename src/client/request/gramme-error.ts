@@ -204,7 +204,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   BUCKET_FULL: "Delete keys, or raise the limit with gramme bucket set",
   CROSS_PARTITION:
     'Use tuple keys with the same first part, such as ["ada",1] and ["ada",2], plain keys ' +
-    "with the same hash tag, such as {ada}:cart and {ada}:total, or a bucket with sharded: false",
+    'with the same hash tag, such as {ada}:cart and {ada}:total, or db.group("main").bucket(…)',
   UNIQUE_VIOLATION: "Use other values, or query the index for the key that has them",
   INDEX_NOT_READY: "Wait for the index's ready(), or see gramme index list",
   NOT_A_NUMBER: "Add only to a key or field that is missing or holds a number",

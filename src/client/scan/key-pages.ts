@@ -27,7 +27,7 @@ import type { RowBackend } from "./row-backend.ts";
 
 export type PartitionFilter = (layout: Layout, partition: number) => boolean;
 
-type ListingOrder = "sharded" | "unsharded";
+type ListingOrder = "sharded" | "grouped";
 /** The last key that a scan has passed in each order. */
 export type LastKeys = { readonly [Order in ListingOrder]?: Key | undefined };
 
@@ -109,7 +109,7 @@ export class KeyPages {
     const { bucket, start, after = {}, count, withTypes = false } = query;
     const layout = this.#backend.layout();
     const { partitioner } = layout;
-    const order: ListingOrder = layout.catalogue.isSharded(bucket) ? "sharded" : "unsharded";
+    const order: ListingOrder = layout.catalogue.isSharded(bucket) ? "sharded" : "grouped";
     const isPassed = passedInOtherOrder(layout, order, after);
     const first = start ?? after[order];
     const from =
@@ -178,12 +178,12 @@ export class KeyPages {
     }
   }
 
-  /** An unsharded bucket has one partition, and so has the first part of a tuple prefix. */
+  /** A grouped bucket has one partition, and so has the first part of a tuple prefix. */
   #partitionsOf(query: KeyQuery): readonly number[] {
     const [layout, prefix] = [this.#backend.layout(), keyPrefixOf(query)];
     const only = isOrdered(prefix)
       ? layout.partitioner.of(prefix as Key)
-      : layout.partitioner.unshardedPartitionOf(prefix);
+      : layout.partitioner.groupPartitionOf(prefix);
     const all = only === undefined ? [...Array(layout.partitionCount).keys()] : [only];
     return all.filter((partition) => query.includes?.(layout, partition) !== false);
   }
@@ -198,9 +198,9 @@ export class KeyPages {
 function passedInOtherOrder(
   { partitioner }: Layout,
   order: ListingOrder,
-  { sharded, unsharded }: LastKeys,
+  { sharded, grouped }: LastKeys,
 ): (key: Key) => boolean {
-  if (order === "sharded") return (key) => unsharded !== undefined && key <= unsharded;
+  if (order === "sharded") return (key) => grouped !== undefined && key <= grouped;
   if (sharded === undefined) return () => false;
   const last = listingPosition(partitioner.shardedPartitionOf(sharded), sharded);
   return (key) => listingPosition(partitioner.shardedPartitionOf(key), key) <= last;

@@ -3,10 +3,11 @@
  *
  *     │ count u16 │ buckets, sorted by name … │ keyspace event flags │ count u16 │ placements │
  *
- *     bucket      name · kind, conflicts, sharded, r, w, quorums (u8)
+ *     bucket      name · kind, conflicts, r, w, quorums (u8)
  *                 · ttlMs, maxBytes, maxKeys (varint)
  *                 · policy u8 · journal · count u8 · indexes, sorted by name …
- *                 · the database plus 1 (u8) · if sharded is false, the group or an empty text
+ *                 · the database plus 1 (u8) · group
+ *     group       0 (u8) if it is absent, 1 for false, or 2 and the name
  *     index       name · the position in `UNIQUE_STAGES` (u8) · count u8 · paths …
  *     journal     retentionMs, and unless that is 0, maxBytes (varint)
  *     placement   name · the partition plus 1 (u16) · movedAt, endedAt, partialAt,
@@ -52,11 +53,10 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
   const { entries, keyspaceEvents, placements } = catalogue;
   writer.u16(entries.length);
   for (const [bucket, settings] of entries) {
-    const { sharded, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
+    const { group, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
     writer.binary(bucket);
     writer.u8(codeOf(BUCKET_KINDS, settings.kind));
     writer.u8(codeOf(CONFLICT_RULES, settings.conflicts));
-    writer.u8(codeOf(BOOLEANS, sharded));
     writer.u8(levelCodeOf(r));
     writer.u8(levelCodeOf(w));
     writer.u8(codeOf(QUORUM_KINDS, quorums));
@@ -68,7 +68,8 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
     if (journal !== undefined) writer.varint(journal.maxBytes ?? 0);
     writeIndexes(writer, settings.indexes ?? {});
     writer.u8((settings.database ?? -1) + 1);
-    if (sharded === false) writer.binary(settings.group ?? "");
+    writer.u8(codeOf(BOOLEANS, group === undefined ? undefined : group !== false));
+    if (group) writer.binary(group);
   }
   writer.binary(keyspaceEvents);
   writer.u16(placements.size);
@@ -86,7 +87,6 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
     const fields = {
       kind: readChoice(reader, BUCKET_KINDS),
       conflicts: readChoice(reader, CONFLICT_RULES),
-      sharded: readChoice(reader, BOOLEANS),
       r: readLevel(reader),
       w: readLevel(reader),
       quorums: readChoice(reader, QUORUM_KINDS),
@@ -97,9 +97,9 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
       journal: readJournal(reader),
       indexes: readIndexes(reader),
       database: readDatabase(reader),
+      group: readChoice(reader, BOOLEANS) && readName(reader),
     };
-    const group = (fields.sharded === false && reader.binary()) || undefined;
-    entries.push([bucket, changedSettings({}, { ...fields, group })]);
+    entries.push([bucket, changedSettings({}, fields)]);
   }
   const flags = reader.binary();
   const placements: [string, BucketPlacement][] = [];

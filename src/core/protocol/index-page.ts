@@ -90,7 +90,7 @@ export class IndexPage {
     const { partitioner, partitionCount, epoch } = layout;
     const only = partitionOf
       ? partitioner.of(partitionOf)
-      : partitioner.unshardedPartitionOf(`${bucket}/`);
+      : partitioner.groupPartitionOf(`${bucket}/`);
     let { from, to } = positionBounds(selection);
     if (after !== undefined && reverse) to = after < to ? after : to;
     if (after !== undefined && !reverse) from = after < from ? from : boundAfter(after);

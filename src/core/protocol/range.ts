@@ -3,7 +3,7 @@
  *
  * The request's key is the prefix with which all keys of the range start. Every position is a
  * suffix of that key, so a request cannot leave the keys for which it was authorized. The prefix is
- * a tuple key. In an unsharded bucket, it can also be a plain key, or the keyspace of either kind.
+ * a tuple key. In a grouped bucket, it can also be a plain key, or the keyspace of either kind.
  *
  *     query    │ reverse u8 │ limit │ from │ hasTo u8 │ to │
  *     result   │ hasNext u8 │ next │ count │ count × ( suffix · version · valueCount · values ) │
@@ -67,11 +67,11 @@ export function rangeAfter(query: RangeQuery, suffix: string): RangeQuery {
 /** Returns an error message if the keys with this prefix are not in one partition. */
 export function checkRangePrefix(partitioner: Partitioner, prefix: Key): string | undefined {
   if (kindOf(prefix) === "tuple" && !isKeyspace(prefix)) return undefined;
-  if (partitioner.unshardedPartitionOf(prefix) !== undefined) return undefined;
+  if (partitioner.groupPartitionOf(prefix) !== undefined) return undefined;
   const bucket = bucketOf(prefix);
   return (
     `bucket ${bucket} is sharded, so a range needs the first part of its tuple keys as a prefix; ` +
-    `to list any keys in order, declare db.bucket("${bucket}").configure({ sharded: false }), ` +
+    `to list any keys in order, run gramme bucket set ${bucket} --group main, ` +
     "or use a scan, which has no order"
   );
 }

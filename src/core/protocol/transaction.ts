@@ -18,7 +18,7 @@ export interface ProgramReply extends ReplyOutcome {
   readonly writtenBytes: number;
 }
 
-/** One page of the plain keys of the program's unsharded bucket. The bounds are user keys. */
+/** One page of the plain keys of the program's grouped bucket. The bounds are user keys. */
 export interface ListQuery extends KeyBounds {
   /** At most `RANGE_ROWS_MAX`. The keys that the program has created do not count. */
   readonly limit: number;

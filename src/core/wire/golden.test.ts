@@ -791,7 +791,7 @@ function declaredLayout(): Layout {
         policy: "lru",
       },
     ],
-    ["locks", { mode: "linearizable", sharded: false }],
+    ["locks", { kind: "linearizable", group: "main" }],
   ]).withPlacement("locks", {
     partition: 3,
     movedAt: 200,

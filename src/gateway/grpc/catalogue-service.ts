@@ -74,11 +74,10 @@ export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue
 }
 
 function toMessage(settings: BucketSettings): MessageInitShape<typeof BucketSettingsSchema> {
-  const { mode, sharded, r, w, ttlMs = 0, maxBytes = 0, maxKeys = 0, policy, journal } = settings;
+  const { mode, group, r, w, ttlMs = 0, maxBytes = 0, maxKeys = 0, policy, journal } = settings;
   return {
     mode: mode === undefined ? Mode.UNSPECIFIED : MODES[mode],
-    ...(sharded !== undefined && { sharded }),
-    group: settings.group ?? "",
+    ...(group !== undefined && { group: group || "" }),
     ...(r !== undefined && { r: toReplicaCount(r) }),
     ...(w !== undefined && { w: toReplicaCount(w) }),
     quorums: settings.quorums === undefined ? QuorumKind.UNSPECIFIED : QUORUMS[settings.quorums],
@@ -110,8 +109,7 @@ function toReplacement(message: SettingsMessage): BucketSettingsChange {
   const { r, w, ttlMs, maxBytes, maxKeys, journal } = message;
   return {
     mode: toMode(message) ?? null,
-    ...(message.sharded !== undefined && { sharded: message.sharded }),
-    group: message.group || null,
+    ...(message.group !== undefined && { group: message.group || false }),
     r: (r && toConsistencyLevel(r)) ?? null,
     w: (w && toConsistencyLevel(w)) ?? null,
     quorums: toQuorums(message.quorums) ?? null,

@@ -17,7 +17,7 @@ export const RANGE_ROUTE: Route = {
   path: "/v1/range/{bucket}",
   auth: "token",
   name: "readRange",
-  description: "Lists the entries of one first key part, or of an unsharded bucket, in order",
+  description: "Lists the entries of one first key part, or of a grouped bucket, in order",
   parameters: [
     BUCKET,
     PATH_ENCODING,

@@ -137,7 +137,7 @@ export class KeySurveys {
   ): KeyCounts {
     const { rows, node } = this.#host;
     const { catalogue, partitioner } = this.#host.layout();
-    const [bucket, only] = [bucketOf(keyspace), partitioner.unshardedPartitionOf(keyspace)];
+    const [bucket, only] = [bucketOf(keyspace), partitioner.groupPartitionOf(keyspace)];
     const stored = partitions.flatMap((partition) => {
       const totals = rows?.keyspaces(partition).get(keyspace);
       return totals !== undefined && partition === (only ?? partition) ? { partition, totals } : [];

@@ -1,7 +1,7 @@
 /** Builds the status document of a node, which `core/node/reports/status.ts` defines. */
 import type { DataSize } from "../../core/model/ring/changes/plan-report.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
-import { allUnsharded } from "../../core/model/ring/unsharded.ts";
+import { allGrouped } from "../../core/model/ring/groups.ts";
 import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import type { Shortage } from "../../core/node/condition.ts";
@@ -73,7 +73,7 @@ export function buildNodeStatus(
     load: host.node.load.report(performance.now()),
     tombstones: host.node.tombstones(),
     buckets: host.node.sizeLimits.report(),
-    unsharded: unshardedSizes(host),
+    grouped: groupedSizes(host),
     journals: host.input((node, now) => node.journalReport(now)) ?? [],
     lastTransfer,
     certificateExpiresAt,
@@ -95,7 +95,7 @@ export function reportSizes(
     return keys === 0 ? [] : [[partition, keys, bytes] as const];
   });
   const bucketMoves = [...layout.catalogue.moves].map(([bucket, move]) => {
-    const from = allUnsharded(layout).find((each) => each.bucket === bucket)?.partition;
+    const from = allGrouped(layout).find((each) => each.bucket === bucket)?.partition;
     const old = held.filter((each) => each === (from ?? each) && each !== move.partition);
     return { bucket, ...sizeOf(host, old, bucket), share: host.node.layouts.mover.shareOf(bucket) };
   });
@@ -116,8 +116,8 @@ function sizeOf(host: Host, partitions: readonly number[], bucket?: string): Dat
   return size;
 }
 
-function unshardedSizes(host: Host): NodeStatus["unsharded"] {
-  return allUnsharded(host.layout()).flatMap(({ bucket, partition }) => {
+function groupedSizes(host: Host): NodeStatus["grouped"] {
+  return allGrouped(host.layout()).flatMap(({ bucket, partition }) => {
     const { bytes } = sizeOf(host, [partition], bucket);
     return bytes === 0 ? [] : [{ bucket, bytes }];
   });

@@ -109,7 +109,7 @@ function report(n: number): MetricsSnapshot {
       tombstones: n,
       lagMs: n,
     },
-    unsharded: [],
+    grouped: [],
     journals: ["*", "orders"].map((name) => ({
       name,
       bytes: n,

@@ -210,8 +210,8 @@ export function clusterLayout(
     }
   }
   const { catalogue } = Object.entries(buckets).reduce((before, [bucket, change]) => {
-    const sharded = change.sharded ?? before.catalogue.isSharded(bucket);
-    const placed = withBucketPlaced(before, bucket, { sharded, group: change.group ?? undefined });
+    const group = (change.group ?? before.catalogue.groupOf(bucket)) || undefined;
+    const placed = withBucketPlaced(before, bucket, group);
     const next = "problem" in placed ? placed : withBucketSettings(placed, bucket, change);
     assert(!("problem" in next), "problem" in next ? next.problem : "");
     return next;

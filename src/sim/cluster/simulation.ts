@@ -267,10 +267,10 @@ export class Simulation implements RunView {
     this.#host(at as NodeId).change(planBucket(bucket, change), done);
   }
 
-  /** Like `changeBucket` for the setting `sharded`, but does nothing if the node refuses it. */
+  /** Like `changeBucket` for the setting `group`, but does nothing if the node refuses it. */
   moveBucket(bucket: string, sharded: boolean, at: string): void {
     const plan: LayoutPlan = (layout) => {
-      const next = withBucketSettings(layout, bucket, { sharded });
+      const next = withBucketSettings(layout, bucket, { group: !sharded && bucket });
       return "problem" in next ? undefined : next;
     };
     this.#host(at as NodeId).change(plan, () => {});

@@ -166,7 +166,7 @@ test("indexes: a query returns the merged value of siblings, if that matches", a
 for (const mode of ["overwrite", "linearizable"] as const) {
   test(`unique: one of many concurrent writes wins in mode ${mode}`, async () => {
     const users = db.bucket(`users-${mode}`, json<{ email?: string }>(), { mode });
-    await users.configure({ sharded: false });
+    await users.configure({ group: users.name });
     await users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
     const puts = Array.from({ length: 50 }, (_, n) =>
       users.put(`u${n}`, { email: "a" }, { retries: 20 }),
@@ -199,7 +199,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
 test("unique: a sharded bucket enforces it only within a first part", async () => {
   const bucket = db.bucket("slugs", json<{ slug: string }>());
   const global = bucket.configureIndexes({ bySlug: { paths: ["slug"], unique: true } });
-  await assert.rejects(global, /no transaction covers all keys.*sharded to false/);
+  await assert.rejects(global, /no transaction covers all keys.*in a group/);
   await bucket.configureIndexes({ bySlug: { paths: ["@partitionKey", "slug"], unique: true } });
   for (const first of ["ada", "bob"]) await bucket.put([first, 1], { slug: "a" });
   await assert.rejects(bucket.put(["ada", 2], { slug: "a" }), { code: "UNIQUE_VIOLATION" });
@@ -207,7 +207,7 @@ test("unique: a sharded bucket enforces it only within a first part", async () =
 
 test("unique: existing duplicates are reported, and nothing is enforced until they are gone", async () => {
   const bucket = db.bucket("late", json<{ n: number }>());
-  await bucket.configure({ sharded: false });
+  await bucket.configure({ group: bucket.name });
   // The equal values are on two pages of the search.
   await putAll(bucket, 1_030, (n) => ({ n: n === 1_024 ? 1_023 : n }));
   const indexes = { byN: { paths: ["n"], unique: true } } as const;
@@ -228,7 +228,7 @@ test("unique: existing duplicates are reported, and nothing is enforced until th
 
 test("unique: a client with an old catalogue does not turn it off", async () => {
   const bucket = db.bucket("staged", json<{ n: number }>());
-  await bucket.configure({ sharded: false });
+  await bucket.configure({ group: bucket.name });
   const indexes = { byN: { paths: ["n"], unique: true } } as const;
   const late = await RemoteClient.connect([dev.addresses[1]!]);
   after(() => late.close());
@@ -247,7 +247,7 @@ test("unique: a client with an old catalogue does not turn it off", async () => 
 
 test("unique: a declaration that was interrupted before its second search is resumed", async () => {
   const bucket = db.bucket("resumed", json<{ n: number }>());
-  await bucket.configure({ sharded: false });
+  await bucket.configure({ group: bucket.name });
   await putAll(bucket, 2, () => ({ n: 1 }));
   const other = await RemoteClient.connect([dev.addresses[1]!]);
   after(() => other.close());
@@ -265,8 +265,8 @@ test("unique: the advice in the refusal works for a sharded bucket with data", a
   const people = db.bucket("people");
   await putAll(people, 3, (n) => ({ n: Math.min(n, 1) }));
   const indexes = { byN: { paths: ["n"], unique: true } };
-  await assert.rejects(people.configureIndexes(indexes), /set sharded to false/);
-  await dev.json(["bucket", "set", "people", "--sharded", "false"]);
+  await assert.rejects(people.configureIndexes(indexes), /put it in a group/);
+  await dev.json(["bucket", "set", "people", "--group", "people"]);
   const { stderr } = await dev.run(["index", "add", "-b", "people", "byN", "n", "--unique"]);
   assert.match(stderr, /duplicate \[1\]: keys "k1", "k2"/);
   await people.delete("k2");
@@ -317,7 +317,7 @@ test("indexes: a single bound selects only its own type and its first values", a
 
 test("unique: many values can share the part of an entry that is stored", async () => {
   const bucket = db.bucket("links", json<{ url: string }>());
-  await bucket.configure({ sharded: false });
+  await bucket.configure({ group: bucket.name });
   await bucket.configureIndexes({ byUrl: { paths: ["url"], unique: true } });
   const urlOf = (n: number) => ({ url: "x".repeat(600) + n });
   // Each of these puts reads all earlier keys, so sending them at once would overload the node.

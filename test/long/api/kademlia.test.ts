@@ -68,7 +68,7 @@ test("kademlia: a client finds the owners of any key from one address, in severa
   );
 
   await using db = await connectKademlia([addresses[0]!], PATIENT);
-  await stores[0]!.bucket("locks").configure({ mode: "linearizable", sharded: false });
+  await stores[0]!.bucket("locks").configure({ group: "locks" });
   for (const key of keys) await db.put(key, key);
   await db.bucket("locks", text, { mode: "linearizable" }).put("leader", "n1");
   assert.equal(await db.update("total", (total) => Number(total ?? 0) + 1), 1);

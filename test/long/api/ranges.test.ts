@@ -106,9 +106,9 @@ test("ranges: invalid input is rejected with its reason", async () => {
 });
 
 for (const mode of ["overwrite", "linearizable"] as const) {
-  test(`ranges: an unsharded ${mode} bucket is listed in key order`, async () => {
+  test(`ranges: a grouped ${mode} bucket is listed in key order`, async () => {
     const bucket = db.bucket(`whole-${mode}`, text);
-    await bucket.configure({ mode, sharded: false });
+    await bucket.configure({ mode, group: bucket.name });
     const tuples = [[-1], [2, "x"], [10], ["a", 1], ["a", 2], ["ab"], ["b", 1], [Uint8Array.of(0)]];
     const plain = ["/", "a", "ab", "b", "k".repeat(4_096), Uint8Array.of(255, 255)];
     const all = [...tuples, ...plain];
@@ -152,7 +152,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
 
   test(`ranges: a transaction validates a range over a whole ${mode} bucket`, async () => {
     const bucket = db.bucket(`seats-${mode}`, text);
-    await bucket.configure({ mode, sharded: false });
+    await bucket.configure({ mode, group: bucket.name });
     const book = (key: string | TupleKey): Promise<void> =>
       bucket.transaction(async (tx) => {
         const { length } = await tx.range().toArray();
@@ -168,7 +168,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
 
 test("ranges: the error for a sharded bucket shows the declaration to make", async () => {
   const bucket = db.bucket("sorted", text);
-  const error = { code: "INVALID_REQUEST", message: /configure\(\{ sharded: false \}\)/ };
+  const error = { code: "INVALID_REQUEST", message: /gramme bucket set \S+ --group main/ };
   for (const options of [{}, { prefix: "a" }, { start: ["ada", 1], end: ["bob", 1] }]) {
     await assert.rejects(bucket.range(options).toArray(), error);
     await assert.rejects(

@@ -164,7 +164,7 @@ test("calls go on after the holder was killed, even before the process has notic
 test("processes and a thread open a new directory at once, and end in any order", async (t) => {
   const dataDir = join(temporaryDirectory(t), "new");
   const body = (count: number): string => `const seats = db.bucket("seats");
-    await seats.configure({ mode: "linearizable", sharded: false });
+    await seats.configure({ group: seats.name });
     for (let i = 0; i < ${count}; i++) {
       await db.counter("n").add();
       await seats.counter("n").add();

@@ -48,7 +48,7 @@ test("several buckets: ten buyers of one place get one ticket", async () => {
 
 for (const sharded of [true, false]) {
   test(`an index in a transaction: it limits a user to two tickets (sharded: ${sharded})`, async () => {
-    const bucket = await declared(`limited-${sharded}`, { sharded });
+    const bucket = await declared(`limited-${sharded}`, { group: !sharded && "limited" });
     const paths = sharded ? (["@partitionKey", "user"] as const) : (["user"] as const);
     await bucket.configureIndexes({ byUser: { paths } });
     const count = await winners((store, id) => {
@@ -65,7 +65,7 @@ for (const sharded of [true, false]) {
 }
 
 test("an index in a transaction: with a limit, only the part that was read conflicts", async () => {
-  const tickets = await declared("first", { sharded: false });
+  const tickets = await declared("first", { group: "first" });
   const { byPlace } = await tickets.configureIndexes({ byPlace: { paths: ["place"] } });
   for (const place of [10, 20, 30, 40]) await tickets.put(`t${place}`, { ...ADA, place });
   const runsWith = async (place: number, reverse: boolean): Promise<number> => {
@@ -82,7 +82,7 @@ test("an index in a transaction: with a limit, only the part that was read confl
 });
 
 test("a group: concurrent index queries and writes act as they would one at a time on a Map", async () => {
-  const group = { sharded: false, group: "model" };
+  const group = { group: "model" };
   const [tickets, log] = [await declared("model", group), await declared("model-log", group)];
   const { byPlace } = await tickets.configureIndexes({ byPlace: { paths: ["place"] } });
   const random = new Random(1);
@@ -136,7 +136,7 @@ test("a group: concurrent index queries and writes act as they would one at a ti
 });
 
 test("a group: each bucket keeps its unique index, size limit, TTL and feed", async () => {
-  const group = { sharded: false, group: "rules" };
+  const group = { group: "rules" };
   const first = await declared("rules-first", { ...group, maxKeys: 3 });
   const second = await declared("rules-second", { ...group, maxKeys: 2, ttlMs: 600_000 });
   await second.configureIndexes({ byPlace: { paths: ["place"], unique: true } });
@@ -158,25 +158,24 @@ test("a group: each bucket keeps its unique index, size limit, TTL and feed", as
 });
 
 test("a group: buckets join it with their data", async () => {
-  const unsharded = (name: string) => declared(`join-${name}`, { sharded: false });
-  const [first, full, empty] = [await unsharded("a"), await unsharded("b"), await unsharded("c")];
+  const grouped = (name: string) => declared(`join-${name}`, { group: `join-${name}` });
+  const [first, full, empty] = [await grouped("a"), await grouped("b"), await grouped("c")];
   for (const bucket of [first, full]) await bucket.put("k", ADA);
   for (const bucket of [first, empty, full]) await bucket.configure({ group: "join" });
-  await assert.rejects(declared("join-d", { group: "join" }), /set sharded to false/);
   await first.transaction(async (tx) => tx.in(empty).put("copy", (await tx.in(full).get("k"))!));
   assert.deepEqual([await empty.get("copy"), await first.get("k")], [ADA, ADA]);
 });
 
 test("several buckets: any other combination fails with the declaration to make", async () => {
   const [one, two] = [await declared("one"), await declared("two")];
-  const alone = await declared("alone", { sharded: false });
+  const alone = await declared("alone", { group: "alone" });
   const available = db.bucket("available", json<Ticket>());
   const write = (bucket: typeof one, first: string) =>
     one.transaction((tx) => {
       tx.put(["a"], ADA);
       tx.in(bucket).put([first, 1], ADA);
     });
-  const grouping = { code: "CROSS_PARTITION", message: /sharded: false, group: "main"/ };
+  const grouping = { code: "CROSS_PARTITION", message: /db\.group\("\w+"\)\.bucket\(/ };
   await assert.rejects(write(two, "b"), grouping);
   await assert.rejects(write(alone, "a"), grouping);
   await assert.rejects(write(available, "a"), /available with configure\(\{ mode: "linearizable"/);

@@ -21,7 +21,7 @@ async function bucketsOf<V>(
   sharded = true,
 ): Promise<[Bucket<V>, Bucket<V>, Bucket<V>, Bucket<V>]> {
   const name = `${prefix}-${mode}`;
-  await remote.bucket(name, json<V>()).configure(sharded ? { mode } : { mode, sharded });
+  await remote.bucket(name, json<V>()).configure(sharded ? { mode } : { mode, group: name });
   return stores.map((store) => store.bucket(name, json<V>())) as never;
 }
 
@@ -293,8 +293,8 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     assert.deepEqual([runs, await one.get("k")], [3, 12]);
   });
 
-  test(`transaction (${mode}): in an unsharded bucket it covers any keys`, async () => {
-    const clients = await bucketsOf<number>("unsharded", mode, false);
+  test(`transaction (${mode}): in a grouped bucket it covers any keys`, async () => {
+    const clients = await bucketsOf<number>("grouped", mode, false);
     await clients[3].put("alice", 1_000);
     await Promise.all(
       times(40, (index) =>

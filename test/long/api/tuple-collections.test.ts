@@ -36,7 +36,7 @@ function sorted(keys: readonly UserKey[]): string[] {
 for (const [name, settings] of Object.entries({
   available: {},
   linearizable: { mode: "linearizable" },
-  unsharded: { sharded: false },
+  grouped: { group: "main" },
 } as const)) {
   test(`tuple collections: large ones are separate, and are listed once (${name})`, async () => {
     const bucket = db.bucket(`separate-${name}`);

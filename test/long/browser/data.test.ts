@@ -233,7 +233,7 @@ browserTest(
 browserTest("data: a bucket move needs a confirmation", async (page) => {
   await page.goto(`${base}/#/data?bucket=moved`);
   await click(page, "Settings");
-  await page.getByLabel("Sharded").selectOption("false");
+  await page.getByLabel("Group").fill("main");
   await click(page, "Save settings");
   await click(page, "Move keys");
   await page.getByText("The settings are saved.").waitFor();

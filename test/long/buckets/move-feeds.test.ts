@@ -18,7 +18,7 @@ after(async () => {
 });
 
 function move({ name }: Bucket<number>, sharded: boolean): Promise<unknown> {
-  return operator.bucket(name).configure({ sharded });
+  return operator.bucket(name).configure({ group: !sharded && name });
 }
 
 /** A source whose values count up, and a consumer that copies each of them to a new key. */

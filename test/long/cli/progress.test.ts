@@ -10,12 +10,12 @@ import { Dev } from "../../support/clusters/cli.ts";
 import { eventually } from "../../support/eventually.ts";
 import { at, freePorts } from "../../support/ports.ts";
 
-test("progress: plans and the status count the keys of an unsharded bucket", async (t) => {
+test("progress: plans and the status count the keys of a grouped bucket", async (t) => {
   const dev = await Dev.start(["--memory"]);
   t.after(() => dev.stop());
   await using db = await connect(dev.addresses, { requestTimeoutMs: 10_000 });
   const bucket = db.bucket("large");
-  await bucket.configure({ sharded: false });
+  await bucket.configure({ group: bucket.name });
   for (let key = 0; key < 50; key++) await bucket.put(`${key}`, "x".repeat(1_000), { w: "all" });
 
   // The new member never starts, so the change stays at its beginning.
@@ -34,7 +34,7 @@ test("progress: the status shows a running bucket move", async (t) => {
   t.after(() => cluster.stop());
   await using db = await connect(cluster.addresses, { requestTimeoutMs: 10_000 });
   const bucket = db.bucket("large");
-  await bucket.configure({ sharded: false });
+  await bucket.configure({ group: bucket.name });
   for (let key = 0; key < 5; key++) await bucket.put(`${key}`, key);
   const node = cluster.nodes[0]!;
   let shown = "";
@@ -48,6 +48,6 @@ test("progress: the status shows a running bucket move", async (t) => {
   node.host.onEvent(({ kind }) => {
     if (kind === "layout-adopted") queueMicrotask(show);
   });
-  await bucket.configure({ sharded: true });
+  await bucket.configure({ group: false });
   assert.match(shown, /^bucket large: moving to all partitions: copied .* of \d keys$/m);
 });

@@ -14,7 +14,7 @@ import {
 } from "#src/core/model/causality/record.ts";
 import { DATA_TYPES, type DataType, partPath } from "#src/core/model/crdt/data-type.ts";
 import type { PartRange } from "#src/core/model/crdt/part-range.ts";
-import { DECLARED_MODES, LIMIT_POLICIES } from "#src/core/model/ring/catalogue.ts";
+import { BUCKET_KINDS, LIMIT_POLICIES } from "#src/core/model/ring/catalogue.ts";
 import { rowKeyOf } from "#src/core/model/ring/collection-row.ts";
 import { chunkKeyOf, type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { NAMED_LEVELS } from "#src/core/model/ring/level.ts";
@@ -503,8 +503,8 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
     },
     "bucket.change": (values) => {
       const settings = Object.entries({
-        mode: values.pick(DECLARED_MODES),
-        sharded: values.flag(),
+        kind: values.pick(BUCKET_KINDS),
+        group: values.flag() && "main",
         policy: values.pick(LIMIT_POLICIES),
         r: values.unsigned(),
         w: values.pick(NAMED_LEVELS),

@@ -77,7 +77,7 @@ test("databases: a mapping neither changes a mode nor takes another bucket's pla
   assert.equal(db.bucket("db3").mode, "linearizable");
 });
 
-test("databases: a database is sharded and unsharded again while a client writes", async () => {
+test("databases: a database leaves and rejoins its group while a client writes", async () => {
   await using db = await connect(cluster.addresses);
   const keys = Array.from({ length: 200 }, (_, at) => `key${at}`);
   using client = new RawRedisClient(cluster.ports[0]!);
@@ -89,7 +89,7 @@ test("databases: a database is sharded and unsharded again while a client writes
     const write = async (): Promise<void> => {
       while (!move.isDone) assert.equal(await client.send("INCR n"), `:${++count}\r\n`);
     };
-    const moved = cluster.setBucket(`db5 --sharded ${isSharded}`);
+    const moved = cluster.setBucket(`db5 ${isSharded ? "--no-group" : "--group db5"}`);
     await Promise.all([write(), moved.finally(() => (move.isDone = true))]);
     // The removal of all settings moves no key back.
     await gramme(["bucket", "unset", "db5", "--node", cluster.addresses[0]!]);
@@ -118,7 +118,7 @@ test("databases: two of three in-memory nodes restart, and no operator is needed
 
 test("databases: the cluster listener serves database 0 once it is sharded and mapped", async () => {
   await sendTo(0, "SET shared 1");
-  await cluster.setBucket("db0 --sharded true --database 0");
+  await cluster.setBucket("db0 --no-group --database 0");
   using client = new RawRedisClient(cluster.slotPorts[0]!);
   await eventually("the key has moved", async () => {
     assert.equal(await client.send("GET shared"), "$1\r\n1\r\n");

@@ -7,7 +7,7 @@ import { skip, startRedis } from "../../support/redis/redis-reference.ts";
 
 const cluster = await RedisCluster.start(["--set", "request.timeoutMs=30000"]);
 after(() => cluster[Symbol.asyncDispose]());
-await cluster.setBucket("available --database 1 --mode overwrite --sharded false");
+await cluster.setBucket("available --database 1 --kind dynamo --group available");
 
 const CALL = "return redis.call(unpack(ARGV))";
 const FILL = "for i = 1, ARGV[2] do redis.call('SET', ARGV[1] .. i, i) end";

@@ -212,8 +212,8 @@ test("MULTI: a block that cannot be isolated is refused, and writes nothing", as
   await assert.rejects(sharded.multi().set("a", 1).exec(), /CROSSSLOT/);
   await assert.rejects(sharded.multi().set("a", 1).select(2).set("a", 1).exec(), /one database/);
   await assert.rejects(sharded.multi().set("a", 1).randomkey().exec(), /EXECABORT/);
-  await assert.rejects(sharded.multi().set("a", 1).keys("*").exec(), /only in an unsharded/);
-  await assert.rejects(sharded.eval("return redis.call('DBSIZE')", 0), /only in an unsharded/);
+  await assert.rejects(sharded.multi().set("a", 1).keys("*").exec(), /only in a grouped/);
+  await assert.rejects(sharded.eval("return redis.call('DBSIZE')", 0), /only in a grouped/);
   assert.equal(await sharded.exists("a", "b"), 0);
   assert.ok(await sharded.multi().set("{t}a", 1).set("{t}b", 1).exec());
   assert.ok(await sharded.multi().select(2).set("a", 2).set("b", 2).exec());

@@ -113,7 +113,7 @@ test("auth: a narrow token reads, writes, scans and watches only its own keys", 
 test("auth: a declaration needs the admin grant only if it changes something", async () => {
   const indexes = { byN: { paths: ["n"] }, byM: { paths: ["m"], unique: false } };
   await using all = await connect(cluster, { token: root });
-  const settings = { sharded: false, indexes: { byId: { paths: ["id"], unique: true } } };
+  const settings = { group: "main", indexes: { byId: { paths: ["id"], unique: true } } };
   await all.bucket("indexed").configure(settings);
   await all.bucket("indexed").configureIndexes(indexes);
   await all.bucket("indexed").put("a", { n: 1 });
@@ -166,7 +166,7 @@ test("auth: every admin method needs a grant, and raw rows need data grants too"
         { keys: 1, slowRequests: 1 },
         { partitions: [] },
         { span: "5m" },
-        { bucket: "b", sharded: false },
+        { bucket: "b", group: "b" },
         { bucket: "b", epoch: 0 },
         { args: [], caller: 0, after: 0 },
         { node, listener: "a", sequence: 0, counts: [] },

@@ -124,7 +124,7 @@ test("gateways: HTTP requires a token and enforces its grants", async () => {
       await response.arrayBuffer();
       return response.status;
     };
-    const declaration = { sharded: false, indexes: { byN: { paths: ["n"], unique: true } } };
+    const declaration = { group: "main", indexes: { byN: { paths: ["n"], unique: true } } };
     assert.equal(await declare("shop", declaration), 403);
     assert.equal(await declare("root", declaration), 200);
     assert.equal(await declare("shop", declaration), 200);

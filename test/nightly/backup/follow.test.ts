@@ -58,7 +58,7 @@ test("follow: restores of random moments under load are consistent and on time",
   await using db = await connect(source.addresses, { requestTimeoutMs: 20_000 });
   using redis = new RawRedisClient(sourcePort);
   const bank = db.bucket<number>("bank");
-  await bank.configure({ sharded: false });
+  await bank.configure({ group: bank.name });
   for (const account of ACCOUNTS) await bank.put(account, 100);
   assert.match(await redis.send(`RPUSH list ${ELEMENTS.join(" ")}`), /8000/);
 

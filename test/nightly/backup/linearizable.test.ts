@@ -180,7 +180,7 @@ test("backup: a scan or backup directly after a put has it, even if its leader i
   const client = await RemoteClient.connect(dev.addresses);
   t.after(() => client.close());
   const locks = db.bucket("locks", text);
-  await locks.configure({ mode: "linearizable", sharded: false });
+  await locks.configure({ group: locks.name });
   await until(
     "the client has the mode",
     () => client.layout().catalogue.get("locks") !== undefined,

@@ -180,11 +180,11 @@ const CHECKS: Record<string, Check> = {
 for (const mode of ["overwrite", "linearizable"] as const) {
   for (const sharded of [true, false]) {
     for (const [name, check] of Object.entries(CHECKS)) {
-      const placement = sharded ? "sharded" : "unsharded";
+      const placement = sharded ? "sharded" : "grouped";
       test(`bucket kinds: ${name} in a bucket that is ${placement} and ${mode}`, async () => {
         const bucketName = `${name}-${placement}-${mode}`;
         const bucket = db.bucket(bucketName, json());
-        await bucket.configure({ mode, ...(!sharded && { sharded }) });
+        await bucket.configure({ mode, ...(!sharded && { group: bucketName }) });
         await check(bucket, { mode, sharded }, other.bucket(bucketName, json()));
       });
     }

@@ -42,7 +42,7 @@ async function filled(name: string): Promise<Bucket<unknown>> {
 }
 
 function move(bucket: Bucket<unknown>): Promise<unknown> {
-  return bucket.configure({ sharded: bucket.settings().sharded === false });
+  return bucket.configure({ group: !bucket.settings().group && bucket.name });
 }
 
 async function keysOf(name: string): Promise<readonly string[]> {
@@ -95,7 +95,7 @@ test("bucket move: configure reports progress, and no count includes misplaced r
     const shares: number[] = [];
     const state = { isMoving: true };
     const moving = bucket
-      .configure({ sharded }, { onProgress: (share) => shares.push(share) })
+      .configure({ group: !sharded && "main" }, { onProgress: (share) => shares.push(share) })
       .finally(() => (state.isMoving = false));
     while (state.isMoving) {
       assert.equal(await bucket.count(), KEYS.length);
@@ -205,9 +205,9 @@ test("bucket move: a continuous backup restores the moments before and after it"
   assert.deepEqual(await bucket.configure({}), {});
 });
 
-test("bucket move: only a call that names sharded starts one", async () => {
+test("bucket move: only a call that names the group starts one", async () => {
   const bucket = await filled("kept");
-  await dev.json(["bucket", "set", "kept", "--sharded", "false"]);
+  await dev.json(["bucket", "set", "kept", "--group", "kept"]);
   const grpc = createClient(Catalogue, createGrpcTransport({ baseUrl: `http://${at(grpcPort)}` }));
   const removals = [
     () => dev.json(["bucket", "unset", "kept"]),
@@ -218,7 +218,9 @@ test("bucket move: only a call that names sharded starts one", async () => {
   for (const remove of removals) {
     await bucket.configure({ group: "main", maxKeys: 1_000 });
     await remove();
-    assert.deepEqual(await bucket.configure({}), { sharded: false });
+    assert.deepEqual(await bucket.configure({}), { group: "kept" });
   }
-  assert.deepEqual((await dev.json(["bucket", "unset", "kept", "sharded"]))["settings"], {});
+  assert.deepEqual((await dev.json(["bucket", "unset", "kept", "group"]))["settings"], {
+    kind: "linearizable",
+  });
 });

@@ -114,7 +114,7 @@ test("transactions over several buckets", () =>
     assert.equal(await byUser.count(), 1);
 
     for (const name of ["members", "loans"]) {
-      await db.bucket(name).configure({ mode: "linearizable", sharded: false, group: "library" });
+      await db.bucket(name).configure({ group: "library" });
     }
     assert.equal(db.bucket("loans").settings().group, "library");
   }));
@@ -377,7 +377,7 @@ test("the guide to indexes", async (t) => {
   }
 
   const users = db.bucket("users", json<{ email: string }>(), { mode: "linearizable" });
-  await users.configure({ sharded: false });
+  await users.configure({ group: "users" });
   const { byEmail } = await users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
 
   await users.put("u1", { email: "ada@example.com" });

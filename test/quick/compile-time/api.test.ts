@@ -314,7 +314,7 @@ test("an error narrows by its code", () => {
 test("tx.in has the types of its bucket or index", async () => {
   await using store = await open({ memory: true });
   const seats = store.bucket("seats", json<{ user: string }>()).withKeys<[string, number]>();
-  await seats.configure({ mode: "linearizable", sharded: false });
+  await seats.configure({ group: "seats" });
   const { byUser } = await seats.configureIndexes({ byUser: { paths: ["user"] } });
   await store.transaction(async (tx) => {
     expectTypeOf((await tx.in(seats).get(["show", 1]))?.user).toEqualTypeOf<string | undefined>();

@@ -121,7 +121,7 @@ test("log requests: the next script of a key starts before the last one has its 
 
 test("log requests: a write that has timed out keeps its unique value while it is in the log", () => {
   const indexes = { name: { paths: ["name"], unique: true } };
-  const linearizable = { kind: "linearizable", sharded: false, indexes } as const;
+  const linearizable = { kind: "linearizable", group: "main", indexes } as const;
   const { client, first, send, resultOf, ask, hold } = callCluster({ buckets: { linearizable } });
   const put = (key: string, name: string): RequestFields => {
     const value = utf8Encode(JSON.stringify({ name }));
@@ -138,7 +138,7 @@ test("log requests: a write that has timed out keeps its unique value while it i
 test("log requests: a write reserves room in its bucket for as long as it may be chosen", () => {
   const linearizable = {
     bucket: "linearizable",
-    sharded: false,
+    group: "main",
     maxKeys: 4,
     policy: "reject",
   } as const;

@@ -243,7 +243,7 @@ function hasKey({ sim, client }: Cluster): boolean {
 }
 
 testBuckets("a resent batch that only checks a whole bucket gets its reply", (bucket) => {
-  const cluster = started(bucket, { buckets: { [bucket]: { sharded: false } } });
+  const cluster = started(bucket, { buckets: { [bucket]: { group: bucket } } });
   const { sim, replicas } = cluster;
   const key = `${bucket},/` as Key;
   const checks = [{ key, bounds: { from: "", to: RANGE_END }, version: ABSENT_VERSION }];
@@ -459,7 +459,7 @@ testBuckets(
     const call = newCall(cluster);
     assert.equal(deleteAs(cluster, call), true);
     client.run(INCREMENT, "n1");
-    sim.changeBucket(bucket, { sharded: false }, "n1");
+    sim.changeBucket(bucket, { group: bucket }, "n1");
     sim.runFor(1_500);
     assert.equal(deleteAs(cluster, call), "STALE_CALL");
     const reply = bucket === "linearizable" ? "OUTCOME_UNKNOWN" : true;
@@ -479,7 +479,7 @@ test("exactly once: a call from before a bucket move is settled, whoever has vot
     client.run({ ...INCREMENT, key: name }, "n1");
     return { own, call, hasRun };
   });
-  sim.changeBucket("strict", { sharded: false }, "n1");
+  sim.changeBucket("strict", { group: "strict" }, "n1");
   sim.runFor(1_500);
   for (const { own, call, hasRun } of calls) assert.equal(deleteAs(own, call), !hasRun);
 });
@@ -487,7 +487,7 @@ test("exactly once: a call from before a bucket move is settled, whoever has vot
 test("exactly once: a leader whose clock went back offers a time after the fence of a move", () => {
   const { sim, bucket, client, key } = started("linearizable");
   client.run(INCREMENT, "n1");
-  sim.changeBucket(bucket, { sharded: false }, "n1");
+  sim.changeBucket(bucket, { group: bucket }, "n1");
   sim.runFor(1_500);
   for (const node of sim.nodes) sim.node(node).jumpClock(-100_000);
   sim.runFor(10_000);

@@ -25,7 +25,7 @@ test("linearizable: a range over a damaged row has a lower token than a put that
 });
 
 test("linearizable: an eviction that meets an increment removes no part of its hash", () => {
-  const settings = { kind: "linearizable", sharded: false, policy: "lru", maxKeys: 200 } as const;
+  const settings = { group: "main", policy: "lru", maxKeys: 200 } as const;
   const sim = new Simulation({ seed: 1, nodes: 3, buckets: { linearizable: settings } });
   const client = new CommandClient(sim, "linearizable");
   const leader = sim.replicas(client.keyOf("sums"))[0]!;

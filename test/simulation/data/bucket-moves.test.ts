@@ -39,7 +39,7 @@ class Counters {
   }
 
   moveUntil(stage: string, sharded = false): void {
-    this.sim.changeBucket(this.#bucket, { sharded }, "n5");
+    this.sim.changeBucket(this.#bucket, { group: !sharded && this.#bucket }, "n5");
     this.until(() => this.placement.move?.stage === stage);
   }
 
@@ -130,7 +130,7 @@ test("bucket move: a member that never reports cancels it", () => {
   const counters = new Counters("strict");
   counters.stop();
   dropMessages(counters.sim, ({ kind }, _to, from) => kind === "rebalance" && from === "n3");
-  counters.sim.changeBucket("empty", { sharded: false }, "n5");
+  counters.sim.changeBucket("empty", { group: "empty" }, "n5");
   counters.until(() => counters.sim.layout.catalogue.placementOf("empty").failure?.node === "n3");
 });
 
@@ -197,7 +197,7 @@ function move(sim: Simulation, bucket: string, sharded = false): string | undefi
   const placement = (): BucketPlacement => sim.layout.catalogue.placementOf(bucket);
   sim.changeBucket(
     bucket,
-    { sharded },
+    { group: !sharded && bucket },
     sim.members.find((id) => sim.isUp(id))!,
   );
   assert.ok(sim.runUntil(() => placement().endedAt > epoch, { within: 30_000 }));

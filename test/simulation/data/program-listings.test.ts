@@ -18,7 +18,7 @@ type Bucket = "linearizable" | "strict";
 function started(bucket: Bucket) {
   const config = { hintedHandoff: false };
   const network = { ...RELIABLE_NETWORK, inOrder: true };
-  const buckets = { [bucket]: { sharded: false } };
+  const buckets = { [bucket]: { group: bucket } };
   const sim = new Simulation({ seed: 7, nodes: 3, network, config, buckets });
   sim.runFor(1_000);
   dropMessages(sim, ({ kind }) => kind === "anti-entropy");

@@ -3,7 +3,7 @@
  *
  * The catalogue is part of the layout, so it is agreed on, stored and distributed with it, and a
  * request reads it from memory. A bucket that is not declared uses the defaults. The catalogue also
- * has the partition of each unsharded bucket (see `unsharded.ts`), and the bucket of each Redis
+ * has the partition of each bucket in a group (see `groups.ts`), and the bucket of each Redis
  * database.
  */
 import { assert } from "../../base/assert.ts";
@@ -49,15 +49,11 @@ export interface BucketSettings {
   /** The conflict rule of a Dynamo bucket. The default is `newest`. */
   readonly conflicts?: ConflictRule;
   /**
-   * False keeps all keys on one set of replicas with one coordinator, so that a transaction can
-   * cover any of them. A change moves the existing keys.
+   * The buckets of a group share one partition, so a transaction can cover any of their keys. With
+   * false, the bucket is sharded. That is the default, except that the bucket `dbN` is in the group
+   * `dbN`. A change moves the existing keys.
    */
-  readonly sharded?: boolean;
-  /**
-   * Unsharded buckets with the same group share their replicas and coordinator, so that a
-   * transaction can cover all of them. A bucket that joins a group moves to it.
-   */
-  readonly group?: string;
+  readonly group?: string | false;
   /** The read quorum of requests that specify none. */
   readonly r?: DeclaredLevel;
   /** The write quorum of requests that specify none. */
@@ -102,7 +98,6 @@ export type BucketSettingsChange = {
 export const SETTING_NAMES = [
   "kind",
   "conflicts",
-  "sharded",
   "group",
   "r",
   "w",
@@ -126,7 +121,7 @@ export const REPLICAS_MAX = 16;
 
 export const KEYSPACE_EVENT_FLAGS: RegExp = /^g?\$?l?s?h?z?x?e?t?d?K?E?$/;
 
-/** The buckets `db0` to `db15`, which hold the Redis databases, are unsharded by default. */
+/** The buckets `db0` to `db15` hold the Redis databases. By default, each is its own group. */
 export const DATABASES = 16;
 const DATABASE_OF_BUCKET = new Map(
   Array.from({ length: DATABASES }, (_, at) => [databaseBucket(at), at]),
@@ -173,7 +168,7 @@ export interface MoveFailure {
 
 /** Where the keys of a bucket are, and what its moves have left behind. */
 export interface BucketPlacement {
-  /** The partition of an unsharded bucket, unless it is the default of a Redis database. */
+  /** The partition of the bucket's group, unless that is the group of a Redis database. */
   readonly partition: number | undefined;
   /** The layout epoch of the last switch, or 0. */
   readonly movedAt: number;
@@ -291,8 +286,13 @@ export class Catalogue {
     return this.#uniqueIndexes.size === 0 ? undefined : this.#uniqueIndexes.get(bucketOf(key));
   }
 
+  /** Returns undefined if the bucket is sharded. */
+  groupOf(bucket: string): string | undefined {
+    return groupFor(bucket, this.get(bucket)?.group);
+  }
+
   isSharded(bucket: string): boolean {
-    return this.get(bucket)?.sharded ?? databaseOf(bucket) === undefined;
+    return this.groupOf(bucket) === undefined;
   }
 
   placementOf(bucket: string): BucketPlacement {
@@ -342,12 +342,9 @@ export class Catalogue {
   }
 
   /** Whether the change names another place than the one to which the bucket is moving. */
-  contradictsMove(bucket: string, { sharded, group }: BucketSettingsChange): boolean {
+  contradictsMove(bucket: string, { group }: BucketSettingsChange): boolean {
     const move = this.moves.get(bucket);
-    if (move === undefined) return false;
-    if (group !== undefined && (group ?? undefined) !== move.group) return true;
-    if (sharded === undefined) return false;
-    return (sharded ?? databaseOf(bucket) === undefined) !== (move.partition === undefined);
+    return move !== undefined && group !== undefined && groupFor(bucket, group) !== move.group;
   }
 
   /** Whether the change names settings, and the bucket has all of them already. */
@@ -397,6 +394,11 @@ export function databaseOf(bucket: string): number | undefined {
   return DATABASE_OF_BUCKET.get(bucket);
 }
 
+/** Returns the group that a bucket has with this value of the setting `group`. */
+function groupFor(bucket: string, setting: BucketSettingsChange["group"]): string | undefined {
+  return (setting ?? (databaseOf(bucket) !== undefined && bucket)) || undefined;
+}
+
 function rulesFor(bucket: string, { kind, conflicts, quorums }: BucketSettings): BucketRules {
   if (kind !== "dynamo" && bucket !== DEFAULT_BUCKET) return LINEARIZABLE;
   const keepsSiblings = conflicts === "siblings";
@@ -438,13 +440,21 @@ export function replacementBy(settings: BucketSettings): BucketSettingsChange {
   return Object.fromEntries(SETTING_NAMES.map((name) => [name, settings[name] ?? null]));
 }
 
-/** Returns the change that removes all settings, but keeps `sharded` if keys would have to move. */
-export function removalOf(bucket: string, { sharded }: BucketSettings): BucketSettingsChange {
-  const isDefault = sharded === (databaseOf(bucket) === undefined);
-  return { ...replacementBy({}), sharded: isDefault ? null : undefined };
+/**
+ * Returns the change that removes all settings except `kind`, `conflicts` and `group`, on which the
+ * clients of the bucket rely. It removes those too if they only state the default.
+ */
+export function removalOf(bucket: string, settings: BucketSettings): BucketSettingsChange {
+  const rules = rulesFor(bucket, settings);
+  return {
+    ...replacementBy({}),
+    kind: rules.isLinearizable === rulesFor(bucket, {}).isLinearizable ? null : undefined,
+    conflicts: rules.keepsSiblings ? undefined : null,
+    group: groupFor(bucket, settings.group) === groupFor(bucket, null) ? null : undefined,
+  };
 }
 
-/** Returns an error message unless exactly the declared unsharded buckets have a partition. */
+/** Returns an error message unless exactly the buckets in declared groups have a partition. */
 export function checkPlacements(catalogue: Catalogue, partitionCount: number): string | undefined {
   const { entries, placements } = catalogue;
   if (placements.size > PLACEMENTS_MAX) return "too many buckets have a placement";
@@ -473,7 +483,7 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
     if (SETTING_NAMES.every((name) => settings[name] === undefined)) {
       return "a declared bucket needs at least one setting";
     }
-    const isSharded = settings.sharded ?? databaseOf(bucket) === undefined;
+    const isSharded = groupFor(bucket, settings.group) === undefined;
     const problem =
       checkKey(bucket, "any") ??
       checkSettings(settings) ??
@@ -488,17 +498,20 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
   return undefined;
 }
 
-function checkGroup(bucket: string, { group, sharded }: BucketSettings): string | undefined {
-  if (group === undefined) return undefined;
+function checkGroup(bucket: string, { group }: BucketSettings): string | undefined {
+  if (group === undefined || group === false) return undefined;
   if (checkKey(group, "any") !== undefined) {
     return "group must have 1 to 64 letters, digits, dots, dashes or underscores";
   }
+  if (group === bucket) return undefined;
   if (databaseOf(bucket) !== undefined) {
-    return `bucket ${bucket} cannot be in a group: give another bucket the setting database`;
+    return (
+      `bucket ${bucket} can only be in its own group, ${bucket}: give the setting database to ` +
+      `a bucket in group ${group}`
+    );
   }
-  return sharded === false
-    ? undefined
-    : "only an unsharded bucket has a group: set sharded to false";
+  if (databaseOf(group) === undefined) return undefined;
+  return `group ${group} is reserved for the bucket ${group}: use another name`;
 }
 
 function checkDatabase(

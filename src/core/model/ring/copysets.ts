@@ -24,9 +24,7 @@ export function copysetsOf(
   layout: Layout,
   bucket: string,
   w: DeclaredLevel,
-  partition: number | undefined = layout.partitioner.unshardedPartitionOf(
-    keyspace(bucket, "plain"),
-  ),
+  partition: number | undefined = layout.partitioner.groupPartitionOf(keyspace(bucket, "plain")),
 ): readonly Copyset[] {
   const { catalogue } = layout;
   const level = catalogue.rules(bucket).isLinearizable ? "quorum" : (catalogue.get(bucket)?.w ?? w);

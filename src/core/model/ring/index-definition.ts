@@ -9,7 +9,7 @@ export interface IndexDefinition {
    */
   readonly paths: readonly string[];
   /**
-   * Refuses a write that would give two keys the same values. The bucket must be unsharded, or the
+   * Refuses a write that would give two keys the same values. The bucket must be in a group, or the
    * first path must be `"@partitionKey"`. Entries with a null or missing field are exempt.
    */
   readonly unique?: boolean;
@@ -96,7 +96,7 @@ export function checkIndexes(indexes: IndexDefinitions, isSharded: boolean): str
     if (unique !== true || !isSharded || paths[0] === PARTITION_KEY_PATH) continue;
     return (
       `index ${name} cannot be unique, because no transaction covers all keys of a sharded ` +
-      `bucket: set sharded to false, or start its paths with ${PARTITION_KEY_PATH} to make it ` +
+      `bucket: put it in a group, or start the paths with ${PARTITION_KEY_PATH} to make the index ` +
       "unique among the keys with the same first part"
     );
   }

@@ -11,7 +11,7 @@
  */
 import type { Layout } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
-import { declaredUnsharded } from "./unsharded.ts";
+import { declaredGrouped } from "./groups.ts";
 
 export const POSITIONS = 0x1_0000_0000;
 
@@ -19,8 +19,8 @@ type Placed = readonly [node: NodeId, position: number];
 
 /** Returns the positions in the target of a layout. A node that coordinates nothing has none. */
 export function positionsIn(layout: Layout): ReadonlyMap<NodeId, number> {
-  // The coordinator of an unsharded bucket need not be the closest node.
-  const reordered = new Set(declaredUnsharded(layout).map(({ partition }) => partition));
+  // The coordinator of a grouped bucket need not be the closest node.
+  const reordered = new Set(declaredGrouped(layout).map(({ partition }) => partition));
   const others = [...layout.epochs.keys()].filter((partition) => !reordered.has(partition));
   const positions = new Map<NodeId, number>();
   for (const partition of [...others, ...reordered]) {

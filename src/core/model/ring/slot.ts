@@ -11,7 +11,7 @@
  * when the cluster is created. An ordered key has the slot of a plain key whose bytes are its
  * partition key.
  *
- * All keys of an unsharded bucket have one partition, whatever their slots are.
+ * All keys of a group have one partition, whatever their slots are.
  *
  * Slots are used only for placement: there are just 16384, and a client can easily target one. Hash
  * tables and Merkle segments use separate hashes.
@@ -56,7 +56,7 @@ export class Partitioner {
   }
 
   of(key: Key): number {
-    return this.unshardedPartitionOf(key) ?? this.shardedPartitionOf(key);
+    return this.groupPartitionOf(key) ?? this.shardedPartitionOf(key);
   }
 
   /** Returns the partition that the key has if its bucket is sharded. */
@@ -70,7 +70,7 @@ export class Partitioner {
   }
 
   /** Returns undefined if the bucket of the key is sharded. It also accepts a keyspace. */
-  unshardedPartitionOf(key: string): number | undefined {
+  groupPartitionOf(key: string): number | undefined {
     const mayBeDatabase = key.charCodeAt(0) === LETTER_D && key.charCodeAt(1) === LETTER_B;
     if (!mayBeDatabase && this.#placements.size === 0) return undefined;
     // A request asks several times, and consecutive requests often have the same bucket.
@@ -84,15 +84,15 @@ export class Partitioner {
         : this.partitionOfDatabase(database));
   }
 
-  /** Returns the partition of a bucket from `db0` to `db15` while it is unsharded. */
+  /** Returns the partition of a bucket from `db0` to `db15` while it is in its own group. */
   partitionOfDatabase(database: number): number {
     return (database * this.count) / DATABASES;
   }
 
-  /** Whether one program can use both keys: they share a slot, or an unsharded bucket. */
+  /** Whether one program can use both keys: they share a slot, or a grouped bucket. */
   areTogether(one: Key, other: Key): boolean {
-    const partition = this.unshardedPartitionOf(one);
-    if (partition !== this.unshardedPartitionOf(other)) return false;
+    const partition = this.groupPartitionOf(one);
+    if (partition !== this.groupPartitionOf(other)) return false;
     return partition === undefined
       ? slotOf(one) === slotOf(other)
       : bucketOf(one) === bucketOf(other);

@@ -1,6 +1,6 @@
 /**
  * The progress of layout changes and refills, in bytes and keys. A count of partitions would say
- * little, because an unsharded bucket is one partition of any size.
+ * little, because a grouped bucket is one partition of any size.
  *
  * What remains is the size of a partition on its owners, minus its size on the receiver. Writes
  * count on both sides, so an ETA falls only as the receiver really catches up.

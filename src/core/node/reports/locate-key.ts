@@ -9,7 +9,7 @@ import type { KeyLocation } from "./cluster-view.ts";
 export function locateKey(layout: Layout, key: Key): KeyLocation {
   const slot = slotOf(key);
   const partition = layout.partitioner.of(key);
-  const isSharded = layout.partitioner.unshardedPartitionOf(key) === undefined;
+  const isSharded = layout.partitioner.groupPartitionOf(key) === undefined;
   const replicas = layout.owners(partition);
   return {
     slot,

@@ -48,7 +48,7 @@ function combine(workers: readonly NodeStatus[]): NodeStatus {
       ),
     },
     log,
-    unsharded: total.unsharded,
+    grouped: total.grouped,
     journals: combineJournals(total.journals),
     regionLag: first.regionLag.map(({ region }) => {
       const lags = total.regionLag.filter((each) => each.region === region);

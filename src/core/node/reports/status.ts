@@ -163,8 +163,8 @@ export interface NodeStatus extends NodeCounters {
   readonly tombstones: TombstoneGcReport;
   /** The cluster-wide size of each bucket that has a size limit. */
   readonly buckets: readonly BucketUsageReport[];
-  /** The size of the rows that the node stores of each unsharded bucket that has any. */
-  readonly unsharded: readonly { readonly bucket: string; readonly bytes: Count }[];
+  /** The size of the rows that the node stores of each grouped bucket that has any. */
+  readonly grouped: readonly { readonly bucket: string; readonly bytes: Count }[];
   /** The journals that the node stores, with the lag of their named consumers. */
   readonly journals: readonly JournalReport[];
   /** The most recent partition transfers that this node received, or null if there were none. */

@@ -12,8 +12,6 @@ const NodeCondition = v.object({
   id: v.string(),
   r: DefaultLevel,
   w: DefaultLevel,
-  sloppyQuorums: v.boolean(),
-  sloppyBuckets: rules.list(v.number()),
   disconnected: rules.list(v.string()),
   full: v.union([Shortage, v.null()]),
   isSlow: v.boolean(),
@@ -233,7 +231,7 @@ const NodeStatus = v.object({
   load: LoadReport,
   tombstones: TombstoneGcReport,
   buckets: rules.list(BucketUsageReport),
-  unsharded: rules.list(v.object({
+  grouped: rules.list(v.object({
     bucket: v.string(),
     bytes: rules.COUNT,
   })),
@@ -261,7 +259,7 @@ const ClusterVerdict = v.object({
   headline: v.string(),
 });
 
-const ProblemCode = v.picklist(["quorum-lost", "writes-blocked", "votes-lost", "logs-lost", "keys-damaged", "region-down", "node-down", "link-down", "feeds-waiting", "backups-waiting", "disk-full", "memory-full", "refill-blocked", "refilling", "restore-check", "logs-recovering", "rows-damaged", "clock-wrong", "quorums-differ", "node-slow", "disk-slow", "write-stall", "certificate-expired", "hints-waiting", "overloaded", "node-starting", "join-missing", "memory-low", "certificate-expiring", "tombstones-waiting"]);
+const ProblemCode = v.picklist(["quorum-lost", "writes-blocked", "votes-lost", "logs-lost", "keys-damaged", "region-down", "node-down", "link-down", "feeds-waiting", "backups-waiting", "disk-full", "memory-full", "refill-blocked", "refilling", "restore-check", "logs-recovering", "rows-damaged", "clock-wrong", "node-slow", "disk-slow", "write-stall", "certificate-expired", "hints-waiting", "overloaded", "node-starting", "join-missing", "memory-low", "certificate-expiring", "tombstones-waiting"]);
 
 const ProblemLevel = v.picklist(["critical", "warning", "notice"]);
 

@@ -145,7 +145,7 @@ async function countKeys(
     timeoutMs: NODE_TIMEOUT_MS,
   });
   for (const bucket of buckets) {
-    const only = layout.partitioner.unshardedPartitionOf(`${bucket}/`);
+    const only = layout.partitioner.groupPartitionOf(`${bucket}/`);
     if (only === undefined ? missing.length > 0 : missing.includes(only)) totals.delete(bucket);
   }
   for (const count of counts) {

@@ -56,7 +56,7 @@ export function isDataCommand(command: CommandSpec): command is RunnableCommand<
   return command.isData === true;
 }
 
-/** A transaction in an unsharded bucket. */
+/** A transaction in a grouped bucket. */
 export interface ListingSession extends DataSession {
   readonly partitionCount: number;
   list(query: ListQuery): ListedKeys;

@@ -2,7 +2,7 @@
  * Tracks the hash slots of a connection's in-flight commands. Pipelined commands may run
  * concurrently, but those that share a slot run in the order sent, unless they only read. Scripts
  * and batched commands need not wait for each other, because `ProgramBatches` keeps their order. In
- * an unsharded bucket, a script may use any key, so it runs alongside other scripts only.
+ * a grouped bucket, a script may use any key, so it runs alongside other scripts only.
  *
  * A client that waits for each reply never has two commands in flight. Its only cost is one stored
  * reference.

@@ -1,5 +1,5 @@
 /**
- * Runs commands of one slot or unsharded bucket in isolation, and commits their writes atomically.
+ * Runs commands of one slot or grouped bucket in isolation, and commits their writes atomically.
  * They run in a transaction on the preferred coordinator of their keys. A script without keys runs
  * on this node until it uses a key, and then starts again there.
  */
@@ -68,7 +68,7 @@ export function canIsolate(session: IsolatingSession, keys: readonly Key[]): boo
 
 /**
  * Returns one reply for each command, or null if a watched key has changed. Calls for one slot or
- * one key take effect in the order of the calls, and so do a connection's scripts in an unsharded
+ * one key take effect in the order of the calls, and so do a connection's scripts in a grouped
  * bucket.
  */
 export async function runIsolated(
@@ -115,7 +115,7 @@ function tiesOf(
   keys: readonly Key[],
 ): readonly Tie[] {
   const { partitioner } = session.server.host.layout();
-  if (partitioner.unshardedPartitionOf(batch.key) === undefined) return [slotOf(batch.key)];
+  if (partitioner.groupPartitionOf(batch.key) === undefined) return [slotOf(batch.key)];
   return batch.sources.length > 0 ? [session, ...keys] : keys;
 }
 
@@ -153,7 +153,7 @@ async function runHere(
   const { server, valueBytesMax } = session;
   const { subscribers } = server.host;
   const { catalogue, partitionCount } = server.host.layout();
-  // Any key of an unsharded bucket leads to its coordinator.
+  // Any key of a grouped bucket leads to its coordinator.
   const list = (): Failed => call(redisKey(batch.programs[0]!.bucket, EMPTY_BYTES));
   const free = (): undefined => undefined;
   const wallMs = (): number => session.wallMs();

@@ -63,12 +63,12 @@ const TOO_MANY_MESSAGES =
   "ERR the messages of the script exceed request.valueBytesMax; nothing was written or published";
 export const CROSS_SLOT: string =
   "CROSSSLOT Keys in request don't hash to the same slot. This bucket is sharded, so give the " +
-  "keys of a script or block a common hash tag, as in {user:7}:name, or use an unsharded bucket; " +
+  "keys of a script or block a common hash tag, as in {user:7}:name, or use a grouped bucket; " +
   "nothing was written";
 export const CROSS_DATABASE =
   "CROSSSLOT A script or block can use the keys of only one database; nothing was written";
 const SHARDED_LISTING =
-  "CROSSSLOT A script or block can use KEYS, SCAN and DBSIZE only in an unsharded bucket. This " +
+  "CROSSSLOT A script or block can use KEYS, SCAN and DBSIZE only in a grouped bucket. This " +
   "bucket is sharded, so send the command on its own; nothing was written";
 const TOO_MANY_STEPS = "ERR the command takes too many steps for a transaction";
 
@@ -163,7 +163,7 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
   isInScript = false;
   readonly #commands: CommandFinder;
   readonly #program: Program;
-  /** Undefined in an unsharded bucket. */
+  /** Undefined in a grouped bucket. */
   readonly #slot: number | undefined;
   readonly #store: ProgramStore;
   readonly #lua: LuaEngine | undefined;

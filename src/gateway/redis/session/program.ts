@@ -27,7 +27,7 @@ export interface Program {
 }
 
 export interface ProgramBatch {
-  /** A key of the slot, or of the unsharded bucket. */
+  /** A key of the slot, or of the grouped bucket. */
   readonly key: Key;
   readonly programs: readonly Program[];
   /** Scripts by their digest. They are sent only after the coordinator has reported one missing. */

@@ -3,7 +3,7 @@
  * of them store as a double.
  *
  *     cursor = hash of the key · (partition count + 1) + section
- *     section = partition of the key, or the partition count if the bucket is unsharded
+ *     section = partition of the key, or the partition count if the bucket is grouped
  *
  * The key is the first one of the next page, so a client that deletes the keys that it gets does
  * not affect it. A gateway remembers the keys of its recent cursors, and searches the partition for
@@ -93,7 +93,7 @@ export class ScanCursors {
 
   #cursorOf(key: Key): number {
     const { partitioner, partitionCount } = this.#layout();
-    const isSharded = partitioner.unshardedPartitionOf(key) === undefined;
+    const isSharded = partitioner.groupPartitionOf(key) === undefined;
     const section = isSharded ? partitioner.of(key) : partitionCount;
     return cursorOf(key, partitionCount, section);
   }
@@ -114,7 +114,7 @@ export class ScanCursors {
   }
 }
 
-/** The default section is that of an unsharded bucket. */
+/** The default section is that of a grouped bucket. */
 export function cursorOf(
   key: Key,
   partitionCount: number,

@@ -52,7 +52,7 @@ import { keyEventItem } from "../../../server/admin/pubsub-buffer.ts";
 export const DEFAULT_USER = "default";
 /** A step reads or writes up to one page. A command with more steps would occupy its keys. */
 const ISOLATED_STEPS_MAX = 64;
-/** The limit for a command with several keys in an unsharded bucket, beyond two steps per key. */
+/** The limit for a command with several keys in a grouped bucket, beyond two steps per key. */
 const MULTI_KEY_STEPS_MAX = 1_024;
 
 const NO_KEYS: readonly Key[] = [];
@@ -208,7 +208,7 @@ export class RedisSession implements IsolatingSession {
   }
 
   /**
-   * Starts a command, outside of any transaction of `MULTI` or a script. In an unsharded bucket, a
+   * Starts a command, outside of any transaction of `MULTI` or a script. In a grouped bucket, a
    * command with several keys is a transaction, unless it waits for data or does not fit in one.
    */
   run(

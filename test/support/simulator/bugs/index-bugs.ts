@@ -84,7 +84,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
 function onSlowLog(base: RunOptions): RunOptions {
   const { simulation, workload, ...others } = withCommands(withLinearizable(base), { teams: [] });
   const network = { delayMs: 20, delayMsMean: 20 };
-  const buckets = { linearizable: { sharded: false } };
+  const buckets = { linearizable: { group: "linearizable" } };
   const puts = { clients: 6, thinkMsMean: 100, gets: 0, puts: 2, deletes: 1, expiryRate: 0 };
   return withIndexes({
     ...others,

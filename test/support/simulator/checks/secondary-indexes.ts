@@ -156,7 +156,7 @@ class UniqueChecker extends IndexChecker {
       (countSince(put, losses.lossTimes(put.key)) === 0 && put.attempts.length === 1);
     for (const key of this.keys) {
       const isNear = kindOf(key) === "tuple" && partitionKeyOf(key) === partitionKeyOf(put.key);
-      const isInScope = bucketOf(key) === bucket && (settings.sharded === false || isNear);
+      const isInScope = bucketOf(key) === bucket && (Boolean(settings.group) || isNear);
       if (key === put.key || !isInScope) continue;
       if (!this.counts(isJudged)) continue;
       const other = this.livePuts(key).find((each) => parseDocument(each.value)!.name === name);

@@ -55,7 +55,7 @@ export function withCommands(drawn: RunOptions, changes: Partial<CommandOptions>
       config: { ...simulation.config, antiEntropyIntervalMs: ANTI_ENTROPY_INTERVAL_MS },
       collections: seed % 4 === 0 ? {} : tiny,
       ...(seed % 5 === 0 && {
-        buckets: Object.fromEntries(workload.buckets.map((bucket) => [bucket, { sharded: false }])),
+        buckets: Object.fromEntries(workload.buckets.map((bucket) => [bucket, { group: bucket }])),
       }),
     },
     workload: { ...workload, w, operationsMax },
@@ -109,7 +109,7 @@ export function withNarrowWindows(drawn: RunOptions): RunOptions {
 export function withSecondBucket(drawn: RunOptions): RunOptions {
   const { simulation, commands } = drawn;
   const first = simulation.buckets?.["linearizable"];
-  const placement = first?.sharded === false && { sharded: false, group: "both" };
+  const placement = Boolean(first?.group) && { group: "both" };
   const second = {
     bucket: "linearizable",
     indexes: { byRank: { paths: [PARTITION_KEY_PATH, "rank"] } },

@@ -150,7 +150,7 @@ export class Deaths {
     const replicasOf = (key: string): readonly NodeId[] =>
       this.#inRegionOf(victim, sim.replicas(keyIn("strict", key)));
     const all = Array.from({ length: 200 }, (_, index) => `before-${index}`);
-    // The node has none of them if their bucket is unsharded and on other nodes.
+    // The node has none of them if their bucket is grouped and on other nodes.
     const own = all.filter((key) => replicasOf(key).includes(victim));
     const partner = replicasOf(own[0] ?? all[0]!).find((id) => id !== victim)!;
     sim.network.partition([victim, partner]);

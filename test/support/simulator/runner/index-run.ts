@@ -4,7 +4,7 @@
  *
  *     byRank   declared from the start
  *     byTags   on an array; added and removed again and again, so that queries meet its backfill
- *     byName   unique, in an unsharded bucket or within the first part of tuple keys
+ *     byName   unique, in a grouped bucket or within the first part of tuple keys
  */
 import type { Random } from "#src/core/base/random.ts";
 import { utf8Encode } from "#src/core/base/utf8.ts";
@@ -35,14 +35,14 @@ const FINISH_WITHIN_MS = 60_000;
 /** Apply this after the other kinds of run, because it keeps the settings of the buckets. */
 export function withIndexes(drawn: RunOptions): RunOptions {
   const { simulation, workload } = drawn;
-  const wasUnsharded = simulation.buckets?.[workload.buckets[0]!]?.sharded === false;
-  const isUnsharded = wasUnsharded || simulation.seed % 3 === 0 || simulation.seed % 7 === 0;
+  const wasGrouped = Boolean(simulation.buckets?.[workload.buckets[0]!]?.group);
+  const isGrouped = wasGrouped || simulation.seed % 3 === 0 || simulation.seed % 7 === 0;
   const settingsOf = (bucket: SimulatedBucket): BucketSettings => {
-    const paths = isUnsharded ? ["name"] : [PARTITION_KEY_PATH, "name"];
-    const hasUnique = isUnsharded || (workload.firstParts !== undefined && simulation.seed % 2 > 0);
+    const paths = isGrouped ? ["name"] : [PARTITION_KEY_PATH, "name"];
+    const hasUnique = isGrouped || (workload.firstParts !== undefined && simulation.seed % 2 > 0);
     const byName = hasUnique && { byName: { paths, unique: true } };
     const indexes = { byRank: { paths: ["rank"] }, ...byName };
-    return { ...simulation.buckets?.[bucket], ...(isUnsharded && { sharded: false }), indexes };
+    return { ...simulation.buckets?.[bucket], ...(isGrouped && { group: bucket }), indexes };
   };
   const declared = Object.fromEntries(
     workload.buckets.map((bucket) => [bucket, settingsOf(bucket)]),

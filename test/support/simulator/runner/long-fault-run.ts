@@ -64,7 +64,7 @@ export function withLongFaults(
   };
   return {
     ...run,
-    // This undoes the small limits and the unsharded buckets that come with commands.
+    // This undoes the small limits and the grouped buckets that come with commands.
     simulation: base.simulation,
     nemesis: { ...NO_FAULTS, powerLossRate: 0.5, outages },
   };

@@ -1,6 +1,6 @@
 /**
  * Adds bucket moves to a run, for `npm run sim -- --moves`. The buckets of the workload become
- * sharded and unsharded again and again.
+ * sharded and put in a group again and again.
  */
 import { PLANS } from "./nemesis.ts";
 import { type RunOptions, withModel } from "./swarm.ts";

@@ -137,7 +137,7 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
     apply: withJournal,
   },
   moves: {
-    description: "also move the buckets, by changing their setting sharded",
+    description: "also move the buckets, by changing their setting group",
     share: 0.12,
     apply: withMoves,
   },

@@ -1,6 +1,6 @@
 /**
  * The steps of a bucket move, which gives the keys of a bucket other partitions when its setting
- * `sharded` or `group` changes. Each function derives the next layout from the current one:
+ * `group` changes. Each function derives the next layout from the current one:
  *
  *     copying ──▶ closed ──▶ fenced ──▶ switched
  *        └───────────┴──────────┴─────▶ canceled
@@ -11,14 +11,14 @@
 import {
   type BucketMove,
   type BucketPlacement,
-  type Catalogue,
+  Catalogue,
   databaseOf,
   DECLARED_BUCKETS_MAX,
   type MoveFailure,
 } from "../catalogue.ts";
 import type { Key } from "../key.ts";
 import { Layout } from "../layout.ts";
-import { movesKeys, partitionFor, type PlacementSettings } from "../unsharded.ts";
+import { movesKeys, partitionFor } from "../groups.ts";
 
 export type CallFences = Pick<BucketPlacement, "logFenceMs">;
 
@@ -26,9 +26,8 @@ export type CallFences = Pick<BucketPlacement, "logFenceMs">;
 export function withMoveStarted(
   layout: Layout,
   bucket: string,
-  wanted: PlacementSettings,
+  group: string | undefined,
 ): Layout | { readonly problem: string } {
-  const { group } = wanted;
   if (layout.change !== undefined) {
     return { problem: `bucket ${bucket} cannot move during a layout change: wait for its end` };
   }
@@ -36,7 +35,7 @@ export function withMoveStarted(
     return { problem: "too many buckets are moving: wait for their moves to end" };
   }
   const at = layout.epoch + 1;
-  const partition = partitionFor(layout, bucket, wanted);
+  const partition = partitionFor(layout, bucket, group);
   const move: BucketMove = { partition, group, stage: "copying", startedAt: at, stageAt: at };
   const settings = settingsAfter(layout.catalogue, bucket, move);
   if ("problem" in settings) return settings;
@@ -74,12 +73,12 @@ export function withMoveCanceled(layout: Layout, bucket: string, failure?: MoveF
 export function withBucketPlaced(
   layout: Layout,
   bucket: string,
-  wanted: PlacementSettings,
+  group: string | undefined,
 ): Layout | { readonly problem: string } {
-  if (!movesKeys(layout.catalogue, bucket, wanted)) return layout;
-  const settings = layout.catalogue.with(bucket, wanted);
+  if (!movesKeys(layout.catalogue, bucket, group)) return layout;
+  const settings = layout.catalogue.with(bucket, { group: group ?? false });
   if ("problem" in settings) return settings;
-  const partition = partitionFor(layout, bucket, wanted);
+  const partition = partitionFor(layout, bucket, group);
   return nextLayout(layout, settings.withPlacement(bucket, { partition }));
 }
 
@@ -92,11 +91,10 @@ export function targetOf({ catalogue, partitioner }: Layout, key: Key): number |
 function settingsAfter(
   catalogue: Catalogue,
   bucket: string,
-  { partition, group }: BucketMove,
+  { group }: BucketMove,
 ): Catalogue | { readonly problem: string } {
-  const isSharded = partition === undefined;
-  const sharded = isSharded === (databaseOf(bucket) === undefined) ? null : isSharded;
-  return catalogue.with(bucket, { sharded, group: group ?? null });
+  const isDefault = group === Catalogue.EMPTY.groupOf(bucket);
+  return catalogue.with(bucket, { group: isDefault ? null : (group ?? false) });
 }
 
 function nextLayout(layout: Layout, catalogue: Catalogue, hasNewEpochs = false): Layout {

@@ -17,7 +17,7 @@ import { DRAINING, holdersOf, MOVED, survivorsOf, TRANSFERRING, WAITING } from "
 import type { LayoutNode } from "../layout.ts";
 import { Layout, LAYOUT_NODES_MAX, layoutFrom } from "../layout.ts";
 import type { NodeId } from "../node-id.ts";
-import { movesKeys, placementSettingsOf } from "../unsharded.ts";
+import { movesKeys } from "../groups.ts";
 import type { LayoutVoters } from "../voters.ts";
 
 /** The members and owners that a change leads to. */
@@ -174,7 +174,7 @@ export function withBucketSettings(
   const replicas = Math.min(layout.ownersEach, layout.nextOwners(0).length);
   const problem = catalogue.checkQuorums(replicas, bucket);
   if (problem !== undefined) return { problem };
-  const wanted = placementSettingsOf(catalogue, bucket);
+  const wanted = catalogue.groupOf(bucket);
   if (movesKeys(layout.catalogue, bucket, wanted)) {
     const isRunning = catalogue.moves.has(bucket) && !cancelsMove;
     return isRunning ? layout : withMoveStarted(layout, bucket, wanted);

@@ -10,7 +10,7 @@
  *     only one of the two                                       no change
  *     neither                                                   one transfer more
  *
- * A partition with an unsharded bucket may hold far more data than the others. It is the first
+ * A partition with a grouped bucket may hold far more data than the others. It is the first
  * choice if the source has more than its share of those and the target less, or else the last.
  */
 import type { PartitionMover } from "./balance-counts.ts";
@@ -30,14 +30,14 @@ export class Assignment implements PartitionMover {
    */
   #cursor = 0;
 
-  readonly #unsharded: PartitionSet;
-  #hasUnsharded = false;
+  readonly #grouped: PartitionSet;
+  #hasGrouped = false;
   /** The number of those partitions that each node has beyond its share. */
-  readonly #unshardedSurplus: Float64Array;
+  readonly #groupedSurplus: Float64Array;
 
   constructor(nodeCount: number, partitionCount: number, zones: Zones) {
-    this.#unsharded = new PartitionSet(partitionCount);
-    this.#unshardedSurplus = new Float64Array(nodeCount);
+    this.#grouped = new PartitionSet(partitionCount);
+    this.#groupedSurplus = new Float64Array(nodeCount);
     this.counts = new Uint32Array(nodeCount);
     this.#owned = Array.from({ length: nodeCount }, () => new PartitionSet(partitionCount));
     this.#before = Array.from({ length: nodeCount }, () => new PartitionSet(partitionCount));
@@ -47,11 +47,11 @@ export class Assignment implements PartitionMover {
   }
 
   /** Call this before the first assignment. `shares` has the target count of each node. */
-  markUnsharded(partitions: ReadonlySet<number>, shares: Uint32Array): void {
-    this.#hasUnsharded = partitions.size > 0;
-    for (const partition of partitions) this.#unsharded.add(partition);
+  markGrouped(partitions: ReadonlySet<number>, shares: Uint32Array): void {
+    this.#hasGrouped = partitions.size > 0;
+    for (const partition of partitions) this.#grouped.add(partition);
     for (const [node, share] of shares.entries()) {
-      this.#unshardedSurplus[node] = (-share * partitions.size) / this.#ownerCounts.length;
+      this.#groupedSurplus[node] = (-share * partitions.size) / this.#ownerCounts.length;
     }
   }
 
@@ -72,7 +72,7 @@ export class Assignment implements PartitionMover {
   assign(partition: number, node: number): void {
     this.#owned[node]!.add(partition);
     this.counts[node]! += 1;
-    if (this.#unsharded.has(partition)) this.#unshardedSurplus[node]! += 1;
+    if (this.#grouped.has(partition)) this.#groupedSurplus[node]! += 1;
     this.#ownerCounts[partition]! += 1;
     this.#zoneOwnerCounts[this.#zoneIndex(partition, node)]! += 1;
   }
@@ -80,7 +80,7 @@ export class Assignment implements PartitionMover {
   unassign(partition: number, node: number): void {
     this.#owned[node]!.remove(partition);
     this.counts[node]! -= 1;
-    if (this.#unsharded.has(partition)) this.#unshardedSurplus[node]! -= 1;
+    if (this.#grouped.has(partition)) this.#groupedSurplus[node]! -= 1;
     this.#ownerCounts[partition]! -= 1;
     this.#zoneOwnerCounts[this.#zoneIndex(partition, node)]! -= 1;
   }
@@ -116,14 +116,14 @@ export class Assignment implements PartitionMover {
   }
 
   #find(from: number, to: number, isFree: boolean): number {
-    const [source, target] = [this.#unshardedSurplus[from]!, this.#unshardedSurplus[to]!];
+    const [source, target] = [this.#groupedSurplus[from]!, this.#groupedSurplus[to]!];
     const isUneven = source > 0 && target < 0 && source - target > 1;
     const found = this.#findAmong(isUneven, from, to, isFree);
-    return found >= 0 || !this.#hasUnsharded ? found : this.#findAmong(!isUneven, from, to, isFree);
+    return found >= 0 || !this.#hasGrouped ? found : this.#findAmong(!isUneven, from, to, isFree);
   }
 
-  #findAmong(isUnsharded: boolean, from: number, to: number, isFree: boolean): number {
-    const unsharded = this.#unsharded.words;
+  #findAmong(isGrouped: boolean, from: number, to: number, isFree: boolean): number {
+    const grouped = this.#grouped.words;
     const sourceOwned = this.#owned[from]!.words;
     const targetOwned = this.#owned[to]!.words;
     const sourceOwnedBefore = this.#before[from]!.words;
@@ -134,7 +134,7 @@ export class Assignment implements PartitionMover {
     let costly = -1;
     for (let step = 0; step < wordCount; step++) {
       const index = (this.#cursor + step) & (wordCount - 1);
-      const allowed = (isUnsharded ? unsharded[index]! : ~unsharded[index]!) & ~targetOwned[index]!;
+      const allowed = (isGrouped ? grouped[index]! : ~grouped[index]!) & ~targetOwned[index]!;
       for (let rest = sourceOwned[index]! & allowed; rest !== 0; rest &= rest - 1) {
         const bit = rest & -rest;
         const fresh = (sourceOwnedBefore[index]! & bit) === 0;

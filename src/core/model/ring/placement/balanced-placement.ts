@@ -15,7 +15,7 @@ import { chooseCoordinators } from "../coordinators.ts";
 import { fairShares } from "./fair-shares.ts";
 import type { PlacementRequest, PlacementStrategy } from "./placement.ts";
 import { balanceCounts } from "./balance-counts.ts";
-import { declaredUnsharded } from "../unsharded.ts";
+import { declaredGrouped } from "../groups.ts";
 import { TieOrder, fillVacancies } from "./vacancies.ts";
 import { zonesOf } from "./zones.ts";
 
@@ -31,8 +31,8 @@ function place(request: PlacementRequest): Uint16Array {
 
   const order = new TieOrder(nodes);
   const assignment = new Assignment(nodes.length, partitionCount, zones);
-  const unsharded = previous === undefined ? [] : declaredUnsharded(previous);
-  assignment.markUnsharded(new Set(unsharded.map(({ partition }) => partition)), shares);
+  const grouped = previous === undefined ? [] : declaredGrouped(previous);
+  assignment.markGrouped(new Set(grouped.map(({ partition }) => partition)), shares);
   retainOwners(assignment, before, { ownersEach, shares });
   fillVacancies(assignment, { partitionCount, ownersEach, shares, order });
   balanceCounts(assignment.freeMoves, { low: shares, high: shares });

@@ -17,7 +17,7 @@ import { checkLayoutHeader, checkOwnerCount, Layout, type LayoutNode } from "../
 import { type NodeId, workerId, workerOf } from "../node-id.ts";
 import { nodeLayoutOf, membersOf, type NodeSpec } from "../node-layout.ts";
 import { ownerCount, regionsOf, type Replication } from "../regions.ts";
-import { declaredUnsharded, type UnshardedBucket } from "../unsharded.ts";
+import { declaredGrouped, type GroupedBucket } from "../groups.ts";
 import { workerFor } from "../workers.ts";
 import { zonesOf } from "./zones.ts";
 
@@ -86,7 +86,7 @@ export function planLayout(
   const request = { ...header, previous: previous && nodeLayoutOf(previous) };
   const indexes = new Map(members.map(({ id }, index) => [id, index]));
   const table = placeRegions(strategy, request);
-  spreadCoordinators(table, request, previous === undefined ? [] : declaredUnsharded(previous));
+  spreadCoordinators(table, request, previous === undefined ? [] : declaredGrouped(previous));
   const ownerIndexes = table.map((index, entry) => {
     const { id, workers = 1 } = nodes[index]!;
     return indexes.get(workerId(id, workerFor(Math.floor(entry / width), workers)))!;
@@ -144,11 +144,11 @@ function placeRegions(
   );
 }
 
-/** Reorders the owners of unsharded buckets, so that each node coordinates its share of them. */
+/** Reorders the owners of grouped buckets, so that each node coordinates its share of them. */
 function spreadCoordinators(
   table: Uint16Array,
   { nodes, partitionCount }: PlacementRequest,
-  buckets: readonly UnshardedBucket[],
+  buckets: readonly GroupedBucket[],
 ): void {
   const width = table.length / partitionCount;
   const partitions = [...new Set(buckets.map(({ partition }) => partition))];

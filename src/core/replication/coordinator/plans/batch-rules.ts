@@ -101,17 +101,17 @@ function checkTogether(
   other: Key,
 ): string | undefined {
   if (partitioner.areTogether(one, other)) return undefined;
-  const group = catalogue.of(one)?.group;
-  if (group !== undefined && group === catalogue.of(other)?.group) return undefined;
+  const group = catalogue.groupOf(bucketOf(one));
+  if (group !== undefined && group === catalogue.groupOf(bucketOf(other))) return undefined;
   const buckets = [bucketOf(one), bucketOf(other)];
   if (buckets[0] === buckets[1]) return DIFFERENT_KEYS;
-  const name = group ?? catalogue.of(other)?.group ?? "main";
+  const name = catalogue.of(one)?.group || catalogue.of(other)?.group || "main";
   const cause = buckets.every((bucket) => catalogue.isSharded(bucket))
     ? `its keys in buckets ${buckets.join(" and ")} have different first parts or hash tags`
-    : `buckets ${buckets.join(" and ")} are not in one bucket group`;
+    : `buckets ${buckets.join(" and ")} are not in one group`;
   return (
-    `${cause}; nothing was written. To use any of their keys together, declare both with ` +
-    `configure({ sharded: false, group: "${name}" })`
+    `${cause}; nothing was written. To use any of their keys together, open both as in ` +
+    `db.group("${name}").bucket("${buckets[1]}")`
   );
 }
 

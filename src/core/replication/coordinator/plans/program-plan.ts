@@ -1,6 +1,6 @@
 /**
  * The plan of a transaction: a program that reads and writes the keys of one slot or of one
- * unsharded bucket, in isolation and with one atomic write. It runs on their preferred coordinator,
+ * grouped bucket, in isolation and with one atomic write. It runs on their preferred coordinator,
  * after the earlier programs that use one of its keys (`plan-queues.ts`).
  *
  *     queued ──▶ running ──▶ prepare ──no used key has changed──▶ commit
@@ -203,7 +203,7 @@ export class ProgramPlan implements Plan {
   #open(now: Instant, run: Run, key: Key): UsedKey | Failed {
     const { env, admitted, keys } = this.#write!;
     if (kindOf(key) !== "plain" || !env.layout().partitioner.areTogether(admitted.rowId.key, key)) {
-      const detail = "a transaction can use only plain keys of one slot or one unsharded bucket";
+      const detail = "a transaction can use only plain keys of one slot or one grouped bucket";
       return failed("INVALID_REQUEST", detail);
     }
     this.#queues.join(this.#queued!, key);

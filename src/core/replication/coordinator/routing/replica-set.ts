@@ -125,7 +125,7 @@ export function needsCoordinator(
   if (isReadOnly(operation) && readNeeded === 1) return false;
   const { catalogue, partitioner } = layout;
   if (catalogue.entries.length === 0) return false;
-  return partitioner.unshardedPartitionOf(key) !== undefined || catalogue.isInDatabase(key);
+  return partitioner.groupPartitionOf(key) !== undefined || catalogue.isInDatabase(key);
 }
 
 /**

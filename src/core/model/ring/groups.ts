@@ -1,6 +1,6 @@
 /**
- * The placement of unsharded buckets, whose keys all have one partition. The buckets of a group
- * have the same one. `bucket-move.ts` has the steps with which a placement changes.
+ * The placement of groups. All keys of the buckets in a group have one partition. `bucket-move.ts`
+ * has the steps with which a bucket joins or leaves a group.
  */
 import { hash32OfString } from "../../base/hashes/hash.ts";
 import { type Catalogue, DATABASES, databaseBucket, databaseOf } from "./catalogue.ts";
@@ -8,56 +8,44 @@ import { keyspace } from "./key.ts";
 import type { Layout } from "./layout.ts";
 import type { NodeId } from "./node-id.ts";
 
-export interface UnshardedBucket {
+export interface GroupedBucket {
   readonly bucket: string;
   readonly partition: number;
 }
 
-/** The settings that decide the partitions of a bucket's keys. */
-export interface PlacementSettings {
-  readonly sharded: boolean;
-  readonly group?: string | undefined;
+/** Returns the buckets that have the setting `group`. */
+export function declaredGrouped(layout: Layout): GroupedBucket[] {
+  return allGrouped(layout).filter(({ bucket }) => layout.catalogue.get(bucket)?.group);
 }
 
-/** Returns the buckets that are declared with `sharded: false`. */
-export function declaredUnsharded(layout: Layout): UnshardedBucket[] {
-  return allUnsharded(layout).filter(
-    ({ bucket }) => layout.catalogue.get(bucket)?.sharded === false,
-  );
-}
-
-/** Like `declaredUnsharded`, and includes the buckets of unsharded Redis databases. */
-export function allUnsharded({ catalogue, partitioner }: Layout): UnshardedBucket[] {
+/** Like `declaredGrouped`, and includes the Redis databases that are in their own group. */
+export function allGrouped({ catalogue, partitioner }: Layout): GroupedBucket[] {
   const databases = Array.from({ length: DATABASES }, (_, database) => databaseBucket(database));
   const names = new Set([...databases, ...catalogue.entries.map(([bucket]) => bucket)]);
   return [...names].flatMap((bucket) => {
-    const partition = partitioner.unshardedPartitionOf(keyspace(bucket, "plain"));
+    const partition = partitioner.groupPartitionOf(keyspace(bucket, "plain"));
     return partition === undefined ? [] : [{ bucket, partition }];
   });
 }
 
-/** Whether the keys of a bucket would be in other partitions with these settings. */
+/** Whether the keys of a bucket would be in other partitions in this group, or without a group. */
 export function movesKeys(
   catalogue: Catalogue,
   bucket: string,
-  wanted: PlacementSettings,
+  group: string | undefined,
 ): boolean {
-  if (catalogue.isSharded(bucket) !== wanted.sharded) return true;
-  const partition = partitionOfGroup(catalogue, wanted.group);
+  if (catalogue.isSharded(bucket) !== (group === undefined)) return true;
+  const partition = partitionOfGroup(catalogue, group);
   return partition !== undefined && partition !== catalogue.placements.get(bucket)?.partition;
-}
-
-export function placementSettingsOf(catalogue: Catalogue, bucket: string): PlacementSettings {
-  return { sharded: catalogue.isSharded(bucket), group: catalogue.get(bucket)?.group };
 }
 
 /** Returns the partition to which a bucket must move, or undefined if it becomes sharded. */
 export function partitionFor(
   layout: Layout,
   bucket: string,
-  { sharded, group }: PlacementSettings,
+  group: string | undefined,
 ): number | undefined {
-  if (sharded) return undefined;
+  if (group === undefined) return undefined;
   const database = databaseOf(bucket);
   if (database !== undefined) return layout.partitioner.partitionOfDatabase(database);
   return partitionOfGroup(layout.catalogue, group) ?? choosePartition(layout, bucket);
@@ -72,7 +60,7 @@ function partitionOfGroup(catalogue: Catalogue, group: string | undefined): numb
 }
 
 /**
- * Chooses the partition whose coordinator has the fewest unsharded buckets for its weight, and then
+ * Chooses the partition whose coordinator has the fewest grouped buckets for its weight, and then
  * the one whose replicas have the fewest. If it can, it leaves each bucket a partition of its own.
  */
 function choosePartition(layout: Layout, bucket: string): number {
@@ -82,8 +70,8 @@ function choosePartition(layout: Layout, bucket: string): number {
   const arriving = [...layout.catalogue.moves.values()].flatMap(({ partition }) => {
     return partition === undefined ? [] : [{ partition }];
   });
-  for (const { partition } of [...allUnsharded(layout), ...arriving]) residents[partition]! += 1;
-  for (const { partition } of [...declaredUnsharded(layout), ...arriving]) {
+  for (const { partition } of [...allGrouped(layout), ...arriving]) residents[partition]! += 1;
+  for (const { partition } of [...declaredGrouped(layout), ...arriving]) {
     const owners = layout.owners(partition);
     coordinated.set(owners[0]!, (coordinated.get(owners[0]!) ?? 0) + 1);
     for (const id of owners) held.set(id, (held.get(id) ?? 0) + 1);

@@ -8,9 +8,9 @@ import { nodeId } from "./node-id.ts";
 import { planLayout } from "./placement/placement.ts";
 import { tupleKeyOf } from "./tuple.ts";
 import { withMoveSwitched } from "./changes/bucket-move.ts";
-import { declaredUnsharded } from "./unsharded.ts";
+import { declaredGrouped } from "./groups.ts";
 
-const UNSHARDED = { sharded: false };
+const GROUPED = { group: "main" };
 
 function valid(planned: Layout | { readonly problem: string }): Layout {
   assert.ok(!("problem" in planned), "problem" in planned ? planned.problem : "");
@@ -27,24 +27,24 @@ function plan(count: number, previous?: Layout): Layout {
 
 function declare(layout: Layout, count: number): Layout {
   for (let at = 0; at < count; at++) {
-    layout = valid(withBucketSettings(layout, `b${at}`, UNSHARDED));
+    layout = valid(withBucketSettings(layout, `b${at}`, { group: `b${at}` }));
   }
   for (const bucket of layout.catalogue.moves.keys()) {
-    layout = withMoveSwitched(layout, bucket, { voteFenceMs: 0, logFenceMs: 0 });
+    layout = withMoveSwitched(layout, bucket, { logFenceMs: 0 });
   }
   return layout;
 }
 
-/** Returns the difference between the nodes with the most and the fewest unsharded buckets. */
+/** Returns the difference between the nodes with the most and the fewest grouped buckets. */
 function spreadOf(layout: Layout, declared: Layout, owners: number): number {
-  const all = declaredUnsharded(declared).flatMap(({ partition }) => {
+  const all = declaredGrouped(declared).flatMap(({ partition }) => {
     return layout.owners(partition).slice(0, owners);
   });
   const counts = layout.nodes.map(({ id }) => all.filter((owner) => owner === id).length);
   return Math.max(...counts) - Math.min(...counts);
 }
 
-test("unsharded: keys of every kind have one partition, and other buckets are unaffected", () => {
+test("groups: keys of every kind have one partition, and other buckets are unaffected", () => {
   const before = plan(5);
   const { partitioner } = declare(before, 1);
   for (const bucket of ["b0", "db0", "db15", "b1", "db16", "db01"]) {
@@ -59,34 +59,35 @@ test("unsharded: keys of every kind have one partition, and other buckets are un
       );
     }
   }
-  assert.ok("problem" in withBucketSettings(before, "db0", { sharded: false, group: "g" }));
+  assert.ok("problem" in withBucketSettings(before, "db0", { group: "g" }));
+  assert.ok("problem" in withBucketSettings(before, "b", { group: "db0" }));
 });
 
-test("unsharded: a move survives other settings, and the current placement cancels it", () => {
+test("groups: a move survives other settings, and the current placement cancels it", () => {
   const open = plan(3);
-  const moving = valid(withBucketSettings(open, "b", UNSHARDED));
+  const moving = valid(withBucketSettings(open, "b", GROUPED));
   assert.ok(moving.catalogue.isSharded("b"));
-  assert.equal(withBucketSettings(moving, "b", UNSHARDED), moving);
+  assert.equal(withBucketSettings(moving, "b", GROUPED), moving);
   assert.equal(valid(withBucketSettings(moving, "b", { ttlMs: 1 })).catalogue.moves.size, 1);
-  assert.equal(valid(withBucketSettings(moving, "b", { sharded: null })).catalogue.moves.size, 0);
-  assert.ok("problem" in withBucketSettings(startChange(open, plan(4, open)), "b", UNSHARDED));
+  assert.equal(valid(withBucketSettings(moving, "b", { group: null })).catalogue.moves.size, 0);
+  assert.ok("problem" in withBucketSettings(startChange(open, plan(4, open)), "b", GROUPED));
 });
 
-test("unsharded: a declaration without a group does not cancel a move into one", () => {
+test("groups: a declaration without a group does not cancel a move into one", () => {
   const first = valid(withBucketSettings(declare(plan(5), 2), "b0", { group: "shop" }));
   const moving = valid(withBucketSettings(first, "b1", { group: "shop" }));
-  assert.ok(moving.catalogue.moves.has("b1") && moving.catalogue.satisfies("b1", UNSHARDED));
-  assert.equal(withBucketSettings(moving, "b1", UNSHARDED), moving);
+  assert.ok(moving.catalogue.moves.has("b1") && moving.catalogue.satisfies("b1", { ttlMs: null }));
+  assert.equal(withBucketSettings(moving, "b1", { ttlMs: null }), moving);
 });
 
-test("unsharded: buckets that move into a new group at once get the same partition", () => {
+test("groups: buckets that move into a new group at once get the same partition", () => {
   const { catalogue } = ["a", "b", "c"].reduce((layout, bucket) => {
-    return valid(withBucketSettings(layout, bucket, { sharded: false, group: "shop" }));
+    return valid(withBucketSettings(layout, bucket, { group: "shop" }));
   }, plan(5));
   assert.equal(new Set([...catalogue.moves.values()].map(({ partition }) => partition)).size, 1);
 });
 
-test("unsharded: buckets are spread when they are declared, and when nodes join or leave", () => {
+test("groups: buckets are spread when they are declared, and when nodes join or leave", () => {
   for (const [from, to] of [
     [3, 6],
     [4, 5],

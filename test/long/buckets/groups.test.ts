@@ -12,10 +12,10 @@ import { type Bucket, connect, json, open } from "#src/index.ts";
 import { Dev } from "../../support/clusters/cli.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
 
-const UNSHARDED = { sharded: false };
+const GROUPED = { sharded: false };
 const KEYS = Array.from({ length: 40 }, (_, index) => `key-${index}`);
 
-const dir = mkdtempSync(join(tmpdir(), "gramme-unsharded-"));
+const dir = mkdtempSync(join(tmpdir(), "gramme-grouped-"));
 const httpPort = await freeBasePort(6);
 const grpcPort = httpPort + 3;
 const dev = await Dev.start([
@@ -36,16 +36,16 @@ async function fill(bucket: Bucket<unknown>): Promise<number> {
   return new Set(results.map(({ receipt }) => receipt.coordinator)).size;
 }
 
-test("unsharded: every interface declares it, and each bucket gets its own coordinator", async () => {
+test("groups: every interface declares it, and each bucket gets its own coordinator", async () => {
   await using db = await connect(dev.addresses);
-  await db.bucket("by-api").configure(UNSHARDED);
+  await db.bucket("by-api").configure(GROUPED);
   await dev.json(["bucket", "set", "by-cli", "--sharded", "false"]);
   const url = `http://${at(httpPort)}/v1/buckets/by-http/settings`;
   const headers = { "content-type": "application/json" };
-  const response = await fetch(url, { method: "PATCH", headers, body: JSON.stringify(UNSHARDED) });
-  assert.deepEqual(await response.json(), UNSHARDED);
+  const response = await fetch(url, { method: "PATCH", headers, body: JSON.stringify(GROUPED) });
+  assert.deepEqual(await response.json(), GROUPED);
   const grpc = createClient(Catalogue, createGrpcTransport({ baseUrl: `http://${at(grpcPort)}` }));
-  const { settings } = await grpc.setBucketSettings({ bucket: "by-grpc", settings: UNSHARDED });
+  const { settings } = await grpc.setBucketSettings({ bucket: "by-grpc", settings: GROUPED });
   assert.equal(settings?.sharded, false);
 
   const coordinators = new Set<string>();
@@ -58,12 +58,12 @@ test("unsharded: every interface declares it, and each bucket gets its own coord
   assert.equal(coordinators.size, 3);
 
   const { nodes } = (await dev.json(["status"])) as { nodes: readonly NodeStatus[] };
-  for (const { unsharded } of nodes) assert.equal(unsharded.length, 4);
+  for (const { grouped } of nodes) assert.equal(grouped.length, 4);
   const { stdout } = await dev.run(["status", "--details"]);
   assert.match(stdout, /^n1 +4 of 4 +[\d.]+ KiB +[\d.]+ × +by-/m);
 });
 
-test("unsharded: a bucket with data changes its setting in both directions", async () => {
+test("groups: a bucket with data changes its setting in both directions", async () => {
   await using db = await connect(dev.addresses);
   for (const sharded of [true, false]) {
     const bucket = db.bucket(`full-${sharded}`);
@@ -76,14 +76,14 @@ test("unsharded: a bucket with data changes its setting in both directions", asy
   }
 });
 
-test("unsharded: a default bucket with data gets a unique index in place", async () => {
+test("groups: a default bucket with data gets a unique index in place", async () => {
   await using db = await connect(dev.addresses);
   const users = db.bucket("users", json<{ email: string }>());
   const addIndex = () => users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
   await Promise.all(KEYS.map((key) => users.put(key, { email: key })));
   await users.put(["twin", 1], { email: KEYS[0]! });
   await assert.rejects(addIndex(), /set sharded to false/);
-  await users.configure(UNSHARDED);
+  await users.configure(GROUPED);
   await assert.rejects(addIndex(), { code: "UNIQUE_VIOLATION" });
   await users.delete(["twin", 1]);
   await addIndex();
@@ -91,12 +91,12 @@ test("unsharded: a default bucket with data gets a unique index in place", async
   await assert.rejects(users.configure({ sharded: true }), /cannot be unique/);
 });
 
-test("unsharded: a write that races with the change succeeds, and stays readable", async () => {
+test("groups: a write that races with the change succeeds, and stays readable", async () => {
   await using admin = await connect(dev.addresses);
   await using db = await connect(dev.addresses);
   for (let round = 0; round < 60; round += 6) {
     const bucket = db.bucket(`race-${round}`);
-    const change = admin.bucket(bucket.name).configure(UNSHARDED);
+    const change = admin.bucket(bucket.name).configure(GROUPED);
     await new Promise((resolve) => setTimeout(resolve, round));
     await Promise.all([fill(bucket), change]);
     for (const key of KEYS) assert.equal(await bucket.get(key), key);
@@ -104,17 +104,17 @@ test("unsharded: a write that races with the change succeeds, and stays readable
   }
 });
 
-test("unsharded: clients that declare a bucket at the same time all succeed", async () => {
+test("groups: clients that declare a bucket at the same time all succeed", async () => {
   await Promise.all(
     [0, 1, 2, 3].map(async () => {
       await using db = await connect(dev.addresses);
-      await db.bucket("shared").configure(UNSHARDED);
+      await db.bucket("shared").configure(GROUPED);
       assert.equal(await fill(db.bucket("shared")), 1);
     }),
   );
 });
 
-test("unsharded: a restore declares the setting before it writes the keys", async () => {
+test("groups: a restore declares the setting before it writes the keys", async () => {
   const backup = join(dir, "backup");
   const placement = ["--sharded", "false", "--group", "main"];
   await dev.json(["bucket", "set", "saved", ...placement, "--max-keys", "100"]);
@@ -136,38 +136,38 @@ test("unsharded: a restore declares the setting before it writes the keys", asyn
   }
 });
 
-test("unsharded: an embedded node finds the keys after a restart", async () => {
+test("groups: an embedded node finds the keys after a restart", async () => {
   const dataDir = join(dir, "embedded");
   {
     await using db = await open({ dataDir });
-    await db.bucket("bank").configure(UNSHARDED);
+    await db.bucket("bank").configure(GROUPED);
     await fill(db.bucket("bank"));
   }
   await using db = await open({ dataDir });
   for (const key of KEYS) assert.equal(await db.bucket("bank").get(key), key);
 });
 
-test("unsharded: a move goes on after its embedded store is closed and opened", async () => {
+test("groups: a move goes on after its embedded store is closed and opened", async () => {
   const dataDir = join(dir, "interrupted");
   const first = await open({ dataDir });
   const keys = Array.from({ length: 5_000 }, (_, index) => `key-${index}`);
   await Promise.all(keys.map((key) => first.bucket("bank").put(key, key)));
-  const change = Promise.allSettled([first.bucket("bank").configure(UNSHARDED)]);
+  const change = Promise.allSettled([first.bucket("bank").configure(GROUPED)]);
   await new Promise((resolve) => setTimeout(resolve, 50));
   await first.close();
   await change;
   await using db = await open({ dataDir });
-  await db.bucket("bank").configure(UNSHARDED);
+  await db.bucket("bank").configure(GROUPED);
   assert.equal(await db.bucket("bank").count(), keys.length);
 });
 
-test("unsharded: while a member is down, only an empty bucket moves, and both stay open", async () => {
+test("groups: while a member is down, only an empty bucket moves, and both stay open", async () => {
   await dev.killNode("n2");
   await using db = await connect(dev.addresses);
   await db.bucket("late").put("key", 0);
-  await assert.rejects(db.bucket("late").configure(UNSHARDED), { code: "QUORUM_NOT_MET" });
+  await assert.rejects(db.bucket("late").configure(GROUPED), { code: "QUORUM_NOT_MET" });
   await db.bucket("late").put("key", 1);
-  await db.bucket("brand-new").configure(UNSHARDED);
+  await db.bucket("brand-new").configure(GROUPED);
   await db.bucket("brand-new").put("key", 1);
   assert.equal(await db.bucket("brand-new").get("key"), 1);
 });

@@ -1,4 +1,4 @@
-/** Unsharded buckets: one coordinator isolates the programs and plain writes of all keys. */
+/** Groups: one coordinator isolates the programs and plain writes of all keys. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { keyOf } from "#src/core/model/ring/key.ts";
@@ -7,7 +7,7 @@ import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { encodeScript } from "#src/sim/cluster/script.ts";
 import { Simulation } from "#src/sim/index.ts";
 
-const BUCKETS = { default: { sharded: false } };
+const BUCKETS = { default: { group: "main" } };
 
 /** Sends a program that reads the keys. */
 function read(sim: Simulation, node: string, names: readonly string[]): ClientOperation {
@@ -28,7 +28,7 @@ function durationOf(sim: Simulation, operations: readonly ClientOperation[]): nu
   return sim.now - startedAt;
 }
 
-test("unsharded: programs on different keys do not wait for each other's round trips", () => {
+test("groups: programs on different keys do not wait for each other's round trips", () => {
   const sim = new Simulation({ seed: 1, nodes: 5, buckets: BUCKETS });
   sim.runFor(3_000);
   const start = (at: number): ClientOperation => read(sim, "n1", [`a${at}`, `b${at}`]);
@@ -40,7 +40,7 @@ test("unsharded: programs on different keys do not wait for each other's round t
   assert.ok(manyMs < 4 * oneMs, `one program took ${oneMs} ms, and 40 took ${manyMs} ms`);
 });
 
-test("unsharded: programs that use keys in opposite orders all finish", () => {
+test("groups: programs that use keys in opposite orders all finish", () => {
   const sim = new Simulation({ seed: 2, nodes: 3, buckets: BUCKETS });
   sim.runFor(3_000);
   const programs = Array.from({ length: 30 }, (_, at) => {
@@ -49,11 +49,11 @@ test("unsharded: programs that use keys in opposite orders all finish", () => {
   durationOf(sim, programs);
 });
 
-test("unsharded: a node with an old catalogue cannot store a key in its old partition", () => {
+test("groups: a node with an old catalogue cannot store a key in its old partition", () => {
   const sim = new Simulation({ seed: 3, nodes: 3 });
   sim.runFor(3_000);
   sim.node("n3").pause();
-  sim.changeBucket("default", { sharded: false }, "n1");
+  sim.changeBucket("default", { group: "main" }, "n1");
   sim.runFor(3_000);
   const puts = ["a", "b", "c", "d"].map((key) => {
     return [key, sim.client(key, { node: "n3" }).put(key, "v")] as const;
