@@ -73,6 +73,11 @@ export interface RequestOf<Operation, Body> {
   readonly traceparent: string;
   /** The caller ignores the context and version in the response, so the node may omit them. */
   readonly ignoresContext: boolean;
+  /**
+   * Asks for the key's preferred coordinator in a Dynamo bucket too, where any replica could run a
+   * get or a put. The Redis port sets it, so that a key acts as on one server while no node fails.
+   */
+  readonly isOrdered: boolean;
   /** Set for a write that its caller resends after a lost response. It acts at most once. */
   readonly call: CallId | undefined;
 }
@@ -118,6 +123,7 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
     declined: init.declined ?? 0,
     traceparent: init.traceparent ?? "",
     ignoresContext: init.ignoresContext ?? false,
+    isOrdered: init.isOrdered ?? false,
     call: init.call,
   } as ClientRequest;
 }
@@ -157,6 +163,7 @@ export function withEnvelope(
     declined: envelope.declined ?? request.declined,
     traceparent: request.traceparent,
     ignoresContext: request.ignoresContext,
+    isOrdered: request.isOrdered,
     call: envelope.call ?? request.call,
   } as ClientRequest;
 }

@@ -11,7 +11,7 @@
  *
  *     level   0 default · 1 to 6 the names in `NAMED_LEVELS` · 7 + n for the number n
  *     flags   bit 0 forwarded, bit 1 session, bit 2 expires, bit 3 traced, bit 4 ignores the
- *             context, bit 5 declined, bit 6 has a call ID, the other zero
+ *             context, bit 5 declined, bit 6 has a call ID, bit 7 ordered
  *
  * A request with a body has it in place of the value. `protocol/range.ts` describes a range.
  *
@@ -68,6 +68,7 @@ export const TRACED = 8;
 export const IGNORES_CONTEXT = 16;
 export const DECLINED = 32;
 export const HAS_CALL = 64;
+export const ORDERED = 128;
 
 const CHECK = { key: 0, range: 1, index: 2 } as const;
 export const ENTRY_COUNT: WireField<number> = inRange(varint, 0, ATOMIC_ITEMS_MAX);
@@ -112,7 +113,8 @@ function flagsOf(request: ClientRequest): number {
   const fields = (ttlMs === 0 ? 0 : EXPIRES) | (traceparent === "" ? 0 : TRACED);
   const options = (session ? SESSION : 0) | (ignoresContext ? IGNORES_CONTEXT : 0);
   const route = (forwarded ? FORWARDED : 0) | (request.declined === 0 ? 0 : DECLINED);
-  return route | options | fields | (request.call === undefined ? 0 : HAS_CALL);
+  const order = request.isOrdered ? ORDERED : 0;
+  return route | order | options | fields | (request.call === undefined ? 0 : HAS_CALL);
 }
 
 function writeLevel(writer: ByteWriter, level: Level): void {

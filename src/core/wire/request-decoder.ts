@@ -20,6 +20,7 @@ import { commandNamed } from "../commands/table.ts";
 import { COMMAND_NAME } from "../protocol/outcome-codec.ts";
 import {
   OPERATIONS,
+  ORDERED,
   LEVEL_NAMES,
   FORWARDED,
   SESSION,
@@ -55,7 +56,7 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const context = readBytes(reader);
   const rest = readRest(reader);
   if (reader.failed || operation === undefined) return undefined;
-  if (flags >= 2 * HAS_CALL || ((flags & DECLINED) !== 0 && declined === 0)) return undefined;
+  if ((flags & DECLINED) !== 0 && declined === 0) return undefined;
   if ((expires && ttlMs === 0) || (isTraced && !isTraceparent(traceparent))) return undefined;
   const forwarded = (flags & FORWARDED) !== 0;
   const isPlain = operation === "get" || operation === "put";
@@ -81,6 +82,7 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
     declined,
     traceparent,
     ignoresContext: (flags & IGNORES_CONTEXT) !== 0,
+    isOrdered: (flags & ORDERED) !== 0,
     call,
   } as ClientRequest;
 }

@@ -392,7 +392,10 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       // The replies to `MULTI` and to the queued commands share a system call with that of `EXEC`.
       const isBlock = command.name === "exec";
       if (isBlock && this.isWritable) this.#socket.cork();
-      const isProgram = (isBlock || command.isScript) && result instanceof Promise;
+      // In a Dynamo bucket, any failure of a coordinator leaves outcomes unknown. The client gets
+      // the error there, because many clients repeat their commands after a lost connection.
+      const isProgram =
+        (isBlock || command.isScript) && result instanceof Promise && session.isLinearizable;
       const onFailed = isBlock ? this.#onBlockFailed : this.#onScriptFailed;
       this.#enqueueReply(isProgram ? result.catch(onFailed) : result, command);
     } catch (error) {

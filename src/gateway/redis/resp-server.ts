@@ -109,7 +109,6 @@ export class RespServer implements RespServerState {
         layout: () => node.host.layout(),
         close: () => node.host.close(),
       },
-      usesDefaultMode: () => true,
       retryBudget: retryBudget(),
       isClosed: false,
     };

@@ -71,8 +71,8 @@ test("cli: a setting maps a database to a bucket, and a token is bound to one", 
   const node = await RunningProcess.start(args);
   t.after(() => node.stop());
   using client = new RawRedisClient(redisPort);
-  assert.match(await client.send(asRoot, asShop), /-ERR .* bucket set carts --mode linearizable/);
-  const set = ["bucket", "set", "carts", "--database", "3", "--mode", "linearizable"];
+  assert.equal(await client.send(asRoot, asShop, "SET b 1"), "+OK\r\n".repeat(3));
+  const set = ["bucket", "set", "carts", "--database", "3"];
   const env = { GRAMME_TOKEN: asRoot.slice("AUTH ".length) };
   assert.equal((await gramme([...set, "--node", at(port)], { env })).stderr, "");
   assert.equal(await client.send(asShop, "SET a 1", "SELECT 0"), "+OK\r\n".repeat(3));

@@ -28,7 +28,7 @@ const MORE_FORMS = `
   COMMAND INFO|DOCS get; PUBSUB CHANNELS|NUMSUB glob; PSUBSCRIBE glob; PUBLISH|SPUBLISH val val
   SLOWLOG GET |count; INFO |all|keyspace
   WAIT count 1; WATCH key; GRAMME.OPTIONS r|w|pr|pw|timeoutMs count; GRAMME.BUCKET locks
-  GRAMME.OPTIONS mode linearizable|lww|siblings session TRUE|FALSE; GRAMME.SIBLINGS key
+  GRAMME.BUCKET default; GRAMME.OPTIONS session TRUE|FALSE; GRAMME.SIBLINGS key
   GRAMME.PUT str val ""; GRAMME.DEL str ""; EVAL|EVAL_RO return(ARGV[1]+0) 1 key float`;
 const COMMANDS = COMMAND_GROUPS.flatMap(({ commands }) => commands);
 const KEY = /^(str|num|hll|hash|set|zset|list|stream|geo|lex|near)\d$/;

@@ -11,18 +11,18 @@ import { FORMS } from "../../support/redis/redis-commands.ts";
 import { parseReplies, skip, startRedis } from "../../support/redis/redis-reference.ts";
 import { BY_NAME, COMMANDS, fuzz, SEEDS } from "./differential-fuzzer.ts";
 
-for (const [protocol, isSharded, isAvailable] of [
+for (const [protocol, isSharded, isDynamo] of [
   [2, false, false],
   [3, false, true],
   [2, true, false],
 ] as const) {
   const where = isSharded
     ? "sharded buckets"
-    : `RESP${protocol}${isAvailable ? " in an available database" : ""}`;
+    : `RESP${protocol}${isDynamo ? " in a Dynamo database" : ""}`;
   test(`redis: replies to random commands in ${where} as Redis does`, { skip }, async (t) => {
     await using node = await redisNode();
     for (const database of isSharded ? [0, 1] : []) await shardDatabase(node.server, database);
-    if (isAvailable) await node.server.catalogue.change("db0", { mode: "overwrite" });
+    if (isDynamo) await node.server.catalogue.change("db0", { kind: "dynamo" });
     await fuzz(t, node.port, { protocol, rounds: SEEDS / 50, isSharded });
   });
 }

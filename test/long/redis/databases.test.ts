@@ -23,25 +23,30 @@ test("databases: both listeners are linearizable, and other clients need not say
   ] as const) {
     await db.bucket(bucket).put("name", bucket);
     using client = new RawRedisClient(port!);
-    assert.match(await client.send("GRAMME.OPTIONS"), /linearizable/);
+    assert.match(await client.send("GRAMME.BUCKET"), new RegExp(`${bucket}\r.*linearizable`, "s"));
     await eventually("no redirect is due", async () => {
       assert.match(await client.send("GET name"), new RegExp(`"${bucket}"`));
     });
-    assert.match(
-      await client.send("GRAMME.OPTIONS mode overwrite", "DEL name", "DEL name"),
-      /KIND_MISMATCH/,
-    );
   }
-  assert.equal(db.bucket("default").mode, "overwrite");
-  assert.deepEqual(db.bucket("db0").settings(), { mode: "linearizable" });
 });
 
-test("databases: one setting makes a database available, and keeps its keys", async () => {
-  await sendTo(0, "SELECT 1", "SET a 1");
-  await cluster.setBucket("db1 --mode overwrite");
+test("databases: one setting makes a database a Dynamo bucket, and keeps its keys", async () => {
+  using client = new RawRedisClient(cluster.ports[1]!);
+  await client.send("SELECT 1", "SET a 1");
+  const remedy = /^-KIND_MISMATCH .*gramme bucket set db[01] --kind dynamo/;
+  for (const line of ["OPTIONS r all", "OPTIONS w local-quorum", "SIBLINGS a", 'PUT a 2 ""']) {
+    assert.match(await client.send(`GRAMME.${line}`), remedy);
+  }
+  await cluster.setBucket("db1 --kind dynamo");
   await eventually("the level is accepted", async () => {
-    assert.match(await sendTo(1, "SELECT 1", "GRAMME.OPTIONS r all", "GET a"), /\$1\r\n1/);
+    assert.equal(await client.send("GRAMME.OPTIONS r all", "GET a"), "+OK\r\n$1\r\n1\r\n");
   });
+  assert.match(await client.send("GRAMME.BUCKET"), /dynamo/);
+  await client.send("SELECT 0");
+  for (const line of ["GET a", "INCR a", "MGET a b", "KEYS *"]) {
+    assert.match(await client.send(line), remedy);
+  }
+  assert.equal(await client.send("GRAMME.OPTIONS r default", "GET a"), "+OK\r\n$-1\r\n");
 });
 
 test("databases: a mapping applies to all nodes, and no node can have its own", async () => {
@@ -51,7 +56,7 @@ test("databases: a mapping applies to all nodes, and no node can have its own", 
   using watching = new RawRedisClient(cluster.ports[2]!);
   await idle.send("SELECT 2");
   await watching.send("SELECT 2", "WATCH a");
-  await cluster.setBucket("jobs --database 2 --mode linearizable");
+  await cluster.setBucket("jobs --database 2");
   assert.equal(await watching.readUntilClose(), "");
   await sendTo(0, "GRAMME.BUCKET jobs", "SET a 1");
   await eventually("the open connection follows", async () => {
@@ -64,17 +69,16 @@ test("databases: a mapping applies to all nodes, and no node can have its own", 
   }
 });
 
-test("databases: a mapping neither changes a mode nor takes another bucket's place", async () => {
+test("databases: a mapping neither changes a kind nor takes another bucket's place", async () => {
+  await cluster.setBucket("carts --database 3 --kind dynamo");
+  await eventually("the database has the kind of its bucket", async () => {
+    assert.match(await sendTo(0, "SELECT 3", "GRAMME.BUCKET"), /carts\r.*dynamo/s);
+  });
   await using db = await connect(cluster.addresses);
-  const carts = db.bucket("carts");
-  await assert.rejects(carts.configure({ database: 3 }), /needs a mode/);
-  await carts.configure({ database: 3, mode: "overwrite" });
-  await assert.rejects(carts.configure({ mode: null }), /needs a mode/);
-  await assert.rejects(carts.configure({ database: 16 }), /from 0 to 15/);
-  await assert.rejects(db.bucket("other").configure({ database: 3, mode: "lww" }), /cannot both/);
+  await assert.rejects(db.bucket("other").configure({ database: 16 }), /from 0 to 15/);
+  await assert.rejects(db.bucket("other").configure({ database: 3 }), /cannot both/);
   await assert.rejects(db.bucket("db4").configure({ database: 5 }), /cannot hold/);
-  await assert.rejects(db.bucket("db4").configure({ w: "one" }), /set another mode/);
-  assert.equal(db.bucket("db3").mode, "linearizable");
+  await assert.rejects(db.bucket("db4").configure({ w: "one" }), /is linearizable/);
 });
 
 test("databases: a database leaves and rejoins its group while a client writes", async () => {

@@ -7,7 +7,7 @@ import { skip, startRedis } from "../../support/redis/redis-reference.ts";
 
 const cluster = await RedisCluster.start(["--set", "request.timeoutMs=30000"]);
 after(() => cluster[Symbol.asyncDispose]());
-await cluster.setBucket("available --database 1 --kind dynamo --group available");
+await cluster.setBucket("db1 --kind dynamo");
 
 const CALL = "return redis.call(unpack(ARGV))";
 const FILL = "for i = 1, ARGV[2] do redis.call('SET', ARGV[1] .. i, i) end";
@@ -43,8 +43,8 @@ async function connect(database: number, node: number): Promise<Redis> {
   return client;
 }
 
-for (const [database, mode] of ["linearizable", "available"].entries()) {
-  test(`listings, ${mode}: scripts and blocks get the replies of Redis`, { skip }, async (t) => {
+for (const [database, kind] of ["linearizable", "dynamo"].entries()) {
+  test(`listings, ${kind}: scripts and blocks get the replies of Redis`, { skip }, async (t) => {
     const theirs = new Redis(await startRedis(t)).on("error", () => {});
     t.after(() => theirs.disconnect());
     const ours = await connect(database, 0);
@@ -62,7 +62,7 @@ for (const [database, mode] of ["linearizable", "available"].entries()) {
     });
   });
 
-  test(`listings, ${mode}: a cursor works in and outside of scripts, on any node`, async () => {
+  test(`listings, ${kind}: a cursor works in and outside of scripts, on any node`, async () => {
     const clients = await Promise.all([0, 1, 2].map((node) => connect(database, node)));
     await clients[0]!.eval(FILL, 0, "page", 60);
     const found: string[] = [];
@@ -76,7 +76,7 @@ for (const [database, mode] of ["linearizable", "available"].entries()) {
     assert.equal(new Set(found).size, 60);
   });
 
-  test(`listings, ${mode}: scripts commit while keys are created and expire`, async () => {
+  test(`listings, ${kind}: scripts commit while keys are created and expire`, async () => {
     const clients = await Promise.all([0, 1, 2].map((node) => connect(database, node)));
     const take = `local keys = redis.call("KEYS", "job*")
       local count = 0

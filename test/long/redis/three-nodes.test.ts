@@ -150,8 +150,9 @@ test("three nodes: delivers published messages in order to subscribers on other 
 
 test("three nodes: a connection can set request options and read siblings and receipts", async () => {
   const client = cluster.connect(0);
+  await cluster.setBucket("carts --kind dynamo --conflicts siblings");
   await client.call("GRAMME.BUCKET", "carts");
-  await client.call("GRAMME.OPTIONS", "mode", "siblings", "w", "all");
+  await client.call("GRAMME.OPTIONS", "w", "all");
   for (const item of ["book", "pen"]) await client.set("alice", item);
   assert.match(JSON.stringify(await client.call("GRAMME.RECEIPT")), /needed\W+3.*stored\W+3/);
   const siblings = (): Promise<[string, string[]]> =>
@@ -170,14 +171,14 @@ test("three nodes: a connection can set request options and read siblings and re
   );
 });
 
-test("three nodes: string commands work in mode linearizable", async () => {
+for (const bucket of ["ids", "default"]) {
+test(`three nodes: conditional commands have one winner in the bucket ${bucket}`, async () => {
   const all = [0, 1, 2].map((node) => cluster.connect(node));
-  for (const client of all) {
-    await client.call("GRAMME.BUCKET", "ids");
-    await client.call("GRAMME.OPTIONS", "mode", "linearizable");
-  }
+  for (const client of all) await client.call("GRAMME.BUCKET", bucket);
   const [client] = all as [Redis];
   assertEachOnce(await onAllClients(async (each) => (await each.incr("next")) - 1, all));
+  const add = "local n = redis.call('GET', KEYS[1]) or 0 redis.call('SET', KEYS[1], n + 1) return n";
+  assertEachOnce(await onAllClients((each) => each.eval(add, 1, "sum"), all));
   const won = await onAllClients((each, number) => each.set("lock", number, "NX"), all);
   assert.equal(won.filter(Boolean).length, 1);
   assert.equal(await client.getset("lock", "a"), `${won.indexOf("OK")}`);
@@ -196,6 +197,8 @@ test("three nodes: string commands work in mode linearizable", async () => {
   assert.equal(await client.ttl("lock"), -1);
 });
 
+}
+
 test("three nodes: every replica receives a large value intact between small ones", async () => {
   const value = randomBytes(2 * 1024 * 1024);
   await Promise.all([first.set("before", "1"), first.set("large", value), first.set("after", "1")]);
@@ -206,14 +209,20 @@ test("three nodes: every replica receives a large value intact between small one
   await first.del("large");
 });
 
-test("three nodes: WAIT counts the replicas that store the writes, and waits for more", async () => {
+for (const bucket of ["db-cluster", "default"]) {
+test(`three nodes: WAIT counts the replicas in the bucket ${bucket}, and waits for more`, async () => {
   const client = cluster.connect(0);
+  await client.call("GRAMME.BUCKET", bucket);
   await client.set("a", "1");
   assert.equal(await client.wait(2, 0), 2);
-  cluster.nodes[2]!.kill("SIGSTOP");
-  await client.set("b", "1");
+  // A write to a Dynamo bucket has an unknown outcome if its coordinator is the one that stops.
+  const receipt = (await client.call("GRAMME.RECEIPT")) as string[];
+  const stopped = cluster.nodes[receipt.includes("n2") ? 1 : 2]!;
+  stopped.kill("SIGSTOP");
+  await client.set("a", "2");
   assert.equal(await client.wait(2, 100), 1);
   const waiting = client.wait(2, 0);
-  cluster.nodes[2]!.kill("SIGCONT");
+  stopped.kill("SIGCONT");
   assert.equal(await waiting, 2);
 });
+}

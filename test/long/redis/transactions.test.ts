@@ -6,7 +6,7 @@ import { RedisCluster } from "../../support/redis/redis-cluster.ts";
 
 const cluster = await RedisCluster.start();
 after(() => cluster[Symbol.asyncDispose]());
-await cluster.setBucket("sharded --database 1 --mode linearizable");
+await cluster.setBucket("sharded --database 1");
 const { clients } = cluster;
 const [first, second] = clients;
 

@@ -46,7 +46,7 @@ describe("streams: after a network partition", async () => {
   const servers = await Promise.all(
     cluster.nodes.map((node) => RespServer.start(node, { listen: "127.0.0.1:0" })),
   );
-  await servers[0]!.catalogue.change("db0", { mode: "overwrite" });
+  await servers[0]!.catalogue.change("db0", { kind: "dynamo" });
   const [left, right] = servers.slice(0, 2).map(({ port }) => new Redis(port)) as [Redis, Redis];
   after(async () => {
     for (const client of [left, right]) client.disconnect();

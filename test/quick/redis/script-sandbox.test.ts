@@ -10,7 +10,7 @@ import { isSliceOver } from "#src/gateway/redis/lua/time-slice.ts";
 import type { Grant } from "#src/net/auth/grant.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
-import { RawRedisClient, redisNode } from "../../support/redis/raw-redis-client.ts";
+import { RawRedisClient, redisNode, shardDatabase } from "../../support/redis/raw-redis-client.ts";
 
 declare const WebAssembly: { Module: () => object };
 
@@ -112,16 +112,19 @@ test("scripts: other work runs between the compilations of a pipeline or a block
   assert.deepEqual(isSameSlice, [false, false, false, false]);
 });
 
-test("scripts: in an available database, unknown outcomes close the connection, unless another command has run", async (t) => {
+/** No resend follows this failure, as when the retries of a call have run out. */
+const STAYS_UNKNOWN = { ...failed("OUTCOME_UNKNOWN", "the response was lost"), isSettled: true };
+
+test("scripts: unknown outcomes close the connection, unless another command has run", async (t) => {
   // Only in a sharded bucket does a plain command run alongside a script.
   await using node = await redisNode();
-  await node.server.catalogue.change("available", { database: 0, mode: "overwrite" });
+  await shardDatabase(node.server);
   const { backend } = node.server.scope;
   const submit = backend.submit.bind(backend);
   let transactions = 0;
   t.mock.method(backend, "submit", (...[request, settle]: Parameters<typeof submit>) => {
     if (request.operation !== "transaction") return submit(request, settle);
-    setImmediate(() => settle(failed("OUTCOME_UNKNOWN", "the response was lost")));
+    setImmediate(() => settle(STAYS_UNKNOWN));
     return ++transactions;
   });
   const script = 'EVAL "return 1" 1 k';
@@ -154,9 +157,9 @@ test("scripts: a lost response repeats neither a write nor a message", async (t)
   assert.ok(lost >= 3);
 });
 
-test("blocks: in an available database, an unknown outcome closes the connection, and a read is sent again", async (t) => {
+test("blocks: a read with an unknown outcome is sent again, and a write closes only a linearizable connection", async (t) => {
   await using node = await redisNode();
-  await node.server.catalogue.change("db0", { mode: "overwrite" });
+  await node.server.catalogue.change("db1", { kind: "dynamo" });
   const { backend } = node.server.scope;
   const submit = backend.submit.bind(backend);
   let transactions = 0;
@@ -164,7 +167,7 @@ test("blocks: in an available database, an unknown outcome closes the connection
     if (request.operation !== "transaction" || ++transactions % 2 === 0) {
       return submit(request, settle);
     }
-    setImmediate(() => settle(failed("OUTCOME_UNKNOWN", "the response was lost")));
+    setImmediate(() => settle(STAYS_UNKNOWN));
     return transactions;
   });
   using client = new RawRedisClient(node.port);
@@ -172,4 +175,14 @@ test("blocks: in an available database, an unknown outcome closes the connection
   assert.match(await client.send("MULTI", "EXISTS a", "EXEC"), /\*1\r\n:0\r\n$/);
   const replies = await client.readUntilClose("INCR n", "MULTI", "INCR n", "EXEC", "INCR n");
   assert.equal(replies, ":1\r\n+OK\r\n+QUEUED\r\n");
+  using dynamo = new RawRedisClient(node.port);
+  await dynamo.send("SELECT 1");
+  for (const [lines, expected] of [
+    [["MULTI", "INCR n", "EXEC"], /QUEUED\r\n-OUTCOME_UNKNOWN /],
+    [['EVAL "return 1" 1 k'], /^-OUTCOME_UNKNOWN /],
+    [['EVAL_RO "return 1" 1 k'], /^:1/],
+  ] as const) {
+    transactions = 0;
+    assert.match(await dynamo.send(...lines), expected);
+  }
 });

@@ -15,11 +15,11 @@ const FIELDS = Array.from({ length: 100 }, (_, index) => `member:${index}`);
 
 const cluster = await LocalCluster.start();
 const server = await RespServer.start(cluster.nodes[0]!, { listen: "127.0.0.1:0" });
-await server.catalogue.change("db1", { mode: "overwrite" });
+await server.catalogue.change("db1", { kind: "dynamo" });
 const linearizable = new Redis(server.port);
-const available = new Redis(server.port, { db: 1 });
+const dynamo = new Redis(server.port, { db: 1 });
 after(async () => {
-  for (const redis of [linearizable, available]) redis.disconnect();
+  for (const redis of [linearizable, dynamo]) redis.disconnect();
   await server.close();
   await cluster.stop();
 });
@@ -37,7 +37,7 @@ function chunksIn(writes: readonly RowWrite[]): number {
 for (const [hash, redis, fieldsPerWrite] of [
   ["a hash that was written at once", linearizable, 100],
   ["a hash that has grown field by field", linearizable, 1],
-  ["an available hash that was written at once", available, 100],
+  ["a hash of a Dynamo bucket that was written at once", dynamo, 100],
 ] as const) {
   test(`stored bytes: an HSET on ${hash} stores under 2,500 bytes`, async (t) => {
     const key = `hash:${fieldsPerWrite}`;
@@ -73,10 +73,10 @@ test("stored bytes: values, counters and the TTL survive the move of parts to ch
   assert.equal(await linearizable.expiretime("moved"), 4e9);
 });
 
-test("stored bytes: an available database deletes 1,280 members with one write", async (t) => {
-  await available.sadd("set", ...Array.from({ length: 1_280 }, (_, index) => index));
+test("stored bytes: a Dynamo database deletes 1,280 members with one write", async (t) => {
+  await dynamo.sadd("set", ...Array.from({ length: 1_280 }, (_, index) => index));
   const writes = recordWrites(t);
-  assert.equal(await available.del("set"), 1);
+  assert.equal(await dynamo.del("set"), 1);
   assert.ok(
     writes().some((rows) => chunksIn(rows.filter(({ row }) => row && isDeadRow(row, 0))) >= 160),
   );

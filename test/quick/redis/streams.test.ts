@@ -213,7 +213,7 @@ test("streams: a read does not decode an entry with millions of fields", async (
   const parts = [[`${ENTRIES}${encodeId(1n)}suffix`, new Uint8Array(2_000_000)]] as const;
   const body = callOf(STORE_PARTS, { dataType: "stream", mode: "put", parts });
   const key = keyOf(node.host.layout().catalogue.databases[0]!, "crafted");
-  const request = clientRequest({ operation: "mutate", key, body, mode: "linearizable" });
+  const request = clientRequest({ operation: "mutate", key, body });
   await new Promise((resolve) => node.host.submit(request, resolve));
   await assert.rejects(call("XRANGE crafted - +"), /VALUE_TOO_LARGE the reply has more than/);
 });

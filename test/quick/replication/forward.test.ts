@@ -51,7 +51,7 @@ test("forward: sends the whole request and its remaining time to the preferred c
   const { id, ...rest } = message.request;
   assert.ok(id > 0);
   const expected = { operation: "put", key: KEY, timeoutMs: 700, wallMs: 42, forwarded: true };
-  const defaults = { ignoresContext: false, declined: 0, call: undefined, body: undefined };
+  const defaults = { ignoresContext: false, isOrdered: false, declined: 0, call: undefined, body: undefined };
   assert.deepEqual(rest, { ...expected, ...options, ...defaults });
   assert.equal(cluster.at("x").eventsOf("request-forwarded").length, 1);
   cluster.finish();

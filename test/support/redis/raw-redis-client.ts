@@ -46,7 +46,7 @@ export async function redisNode(
 
 /** Maps a database to a sharded bucket. */
 export async function shardDatabase({ catalogue }: RespServer, database = 0): Promise<void> {
-  await catalogue.change(`sharded${database}`, { database, mode: "linearizable" });
+  await catalogue.change(`sharded${database}`, { database });
 }
 
 const END = "end of talk";

@@ -275,12 +275,6 @@ export class Catalogue {
     return [this.rules(DEFAULT_BUCKET), ...this.#rules.values()].some(({ isSloppy }) => isSloppy);
   }
 
-  /** Whether either Redis listener serves the key's bucket as a database. */
-  isInDatabase(key: Key): boolean {
-    const bucket = bucketOf(key);
-    return this.databases.includes(bucket) || this.clusterDatabases.includes(bucket);
-  }
-
   /** Returns the unique indexes of the key's bucket, or undefined if it has none. */
   uniqueIndexesOf(key: Key): IndexDefinitions | undefined {
     return this.#uniqueIndexes.size === 0 ? undefined : this.#uniqueIndexes.get(bucketOf(key));

@@ -133,7 +133,6 @@ export async function configSet(session: RedisSession, args: CommandArgs): Promi
     throw new CommandFailure(`ERR CONFIG SET cannot change '${name}' in Gramme: ${alternative}`);
   }
   const { catalogue } = session.server;
-  // The mode does not change, so there is no need to look for keys that it would hide.
   if (change !== undefined) await catalogue.change(session.bucket, change, session.client);
   if (flags !== undefined) await catalogue.changeKeyspaceEvents(flags, session.client);
   for (const [name, value] of thresholds) session.server.thresholds.set(name, value);

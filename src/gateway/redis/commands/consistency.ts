@@ -14,14 +14,14 @@ import { POLL_QUERY, replicaPoll } from "../../../core/protocol/replica-poll.ts"
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { bitCount } from "../../../core/base/bit-count.ts";
-import { parseCount, parseInteger, textOf } from "../../../core/commands/arguments.ts";
-import { CommandFailure, SYNTAX_ERROR } from "../../../core/commands/command-failure.ts";
+import { parseCount, parseInteger, parseOption, textOf } from "../../../core/commands/arguments.ts";
+import { arityError, CommandFailure, SYNTAX_ERROR } from "../../../core/commands/command-failure.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import { StoreCall } from "../session/command-spec.ts";
 import { sendRequest } from "../session/keyspace.ts";
 import type { RecentWrite } from "../session/receipts.ts";
-import { modeIn, parseSessionOption } from "../session/session-options.ts";
+import { assertDynamo, assertOptionsFit, parseSessionOption } from "../session/session-options.ts";
 import type { RedisSession } from "../session/session.ts";
 import { type GatewayCommand, keylessCommand, sessionCommand } from "./command.ts";
 
@@ -49,8 +49,8 @@ export const CONSISTENCY_COMMANDS: readonly GatewayCommand[] = [
   ),
   keylessCommand(
     "gramme.bucket",
-    2,
-    "Selects a bucket by name, like SELECT.",
+    -1,
+    "Selects a bucket by name, like SELECT, or returns the name and kind of the selected one.",
     selectBucket,
     EXCLUSIVE,
   ),
@@ -108,18 +108,24 @@ async function wait(session: RedisSession, args: CommandArgs): Promise<RespReply
 function sessionOptions(session: RedisSession, args: CommandArgs): RespReply {
   let chosen = session.options;
   if (args.length === 1) {
-    const current = { ...chosen, mode: modeIn(session, session.bucket) };
-    return new Map(Object.entries(current).map(([name, value]) => [name, String(value)]));
+    return new Map(Object.entries(chosen).map(([name, value]) => [name, String(value)]));
   }
   if (args.length % 2 === 0) throw new CommandFailure(SYNTAX_ERROR);
   for (let at = 1; at < args.length; at += 2) {
-    chosen = { ...chosen, ...parseSessionOption(args[at]!, args[at + 1]!) };
+    const option = parseSessionOption(args[at]!, args[at + 1]!);
+    assertOptionsFit(session.server.layout().catalogue, session.bucket, option);
+    chosen = { ...chosen, ...option };
   }
   session.options = chosen;
   return OK;
 }
 
 function selectBucket(session: RedisSession, args: CommandArgs): RespReply {
+  if (args.length > 2) throw arityError("gramme.bucket");
+  if (args.length === 1) {
+    const kind = session.server.layout().catalogue.kindOf(session.bucket);
+    return new Map(Object.entries({ name: session.bucket, kind }));
+  }
   const bucket = textOf(args[1]!);
   toFullKey(bucket, "any");
   if (bucket !== (session.boundBucket ?? bucket)) {
@@ -137,9 +143,9 @@ function receipt({ receipts: { last } }: RedisSession): RespReply {
   return last === undefined ? null : new Map<RespReply, RespReply>(Object.entries(receiptOf(last)));
 }
 
-function siblings({ bucket }: RedisSession, args: CommandArgs): StoreCall {
+function siblings(session: RedisSession, args: CommandArgs): StoreCall {
   return new StoreCall(
-    clientRequest({ operation: "get", key: redisKey(bucket, args[1]!) }),
+    clientRequest({ operation: "get", key: dynamoKey(session, args), isOrdered: true }),
     (done) => {
       return [
         contextOf(done),
@@ -171,10 +177,17 @@ function remove(session: RedisSession, args: CommandArgs): StoreCall {
 }
 
 function parseKeyAndContext(
-  { bucket }: RedisSession,
+  session: RedisSession,
   args: CommandArgs,
-): Pick<ClientRequest, "key" | "context"> {
-  return { key: redisKey(bucket, args[1]!), context: Context.parse(textOf(args.at(-1)!)).bytes };
+): Pick<ClientRequest, "key" | "context" | "isOrdered"> {
+  const key = dynamoKey(session, args);
+  return { key, context: Context.parse(textOf(args.at(-1)!)).bytes, isOrdered: true };
+}
+
+/** Returns the key of a command on siblings and contexts, which only a Dynamo bucket has. */
+function dynamoKey({ server, bucket }: RedisSession, args: CommandArgs): Key {
+  assertDynamo(server.layout().catalogue, bucket, parseOption(args[0]));
+  return redisKey(bucket, args[1]!);
 }
 
 function contextOf({ context }: SuccessOutcome): string {
@@ -214,8 +227,8 @@ async function pollReplicas(
  * every acknowledged write, which the other replicas may have only in their logs.
  */
 async function leaderOf(scope: CallScope, key: Key, timeoutMs: number): Promise<number> {
-  const read = { operation: "query", key, body: POLL_QUERY, mode: "linearizable" } as const;
-  const done = await sendRequest(scope, clientRequest({ ...read, timeoutMs }), { retries: 0 });
+  const read = clientRequest({ operation: "query", key, body: POLL_QUERY, timeoutMs });
+  const done = await sendRequest(scope, read, { retries: 0 });
   const layout = scope.backend.layout!()!;
   const at = layout.owners(layout.partitioner.of(key)).indexOf(done.receipt.coordinator);
   return at < 0 ? 0 : 1 << at;

@@ -13,7 +13,7 @@ import { parseCursor, parseScanOptions } from "../../../core/commands/scans.ts";
 import { CommandFailure, SYNTAX_ERROR } from "../../../core/commands/command-failure.ts";
 import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import type { RedisSession } from "../session/session.ts";
-import { modeIn } from "../session/session-options.ts";
+import { assertOptionsFit } from "../session/session-options.ts";
 import { parseOption } from "../../../core/commands/arguments.ts";
 import { isLocalLevel } from "../../../core/model/ring/level.ts";
 import { SUMMARY, TYPES } from "../../../core/commands/keys.ts";
@@ -186,20 +186,18 @@ async function listing(
   cursor = 0,
 ): Promise<Listing> {
   const { slots } = session.server;
-  const isLinearizable = modeIn(session, bucket) === "linearizable";
   session.assertAllowed("read", `${bucket}/${prefix}`);
-  const layout = session.server.layout();
+  const { catalogue, regions } = session.server.layout();
+  assertOptionsFit(catalogue, bucket, session.options);
   const { r } = session.options;
-  const declared = layout.catalogue.get(bucket)?.r;
-  const level = r === "default" ? (declared ?? session.server.settings.config.r) : r;
+  const level = r === "default" ? (catalogue.get(bucket)?.r ?? session.server.settings.config.r) : r;
+  const isLocal =
+    regions.length > 1 && !catalogue.rules(bucket).isLinearizable && isLocalLevel(level);
   return {
     bucket,
     prefix: `${bucket}/${prefix}`,
     // Any other level could miss keys that a listing of all replicas finds.
-    r:
-      layout.regions.length > 1 && !isLinearizable && isLocalLevel(level)
-        ? "local-quorum"
-        : "default",
+    r: isLocal ? "local-quorum" : "default",
     ...(slots !== undefined && {
       includes: await slots.preferredCoordinatorRule(cursor === 0),
     }),

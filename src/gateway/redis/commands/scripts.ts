@@ -17,7 +17,7 @@ import { audited } from "./support/audited-command.ts";
 const RUN = {
   keys: { ...NO_KEYS, countAt: 2 },
   isScript: true,
-  concurrencyNote: "Isolated and atomic at the keys' coordinator. See Transactions and scripts.",
+  concurrencyNote: "Atomic, and isolated while the keys have one coordinator.",
 } as const;
 const EXCLUSIVE = { isExclusive: true } as const;
 
@@ -91,6 +91,7 @@ async function evaluate(session: RedisSession, args: CommandArgs): Promise<RespR
     keys,
     commands: [script.args],
     sources: script.sources,
+    isReadOnly: script.command.flags.includes("readonly"),
   }))![0]!;
 }
 

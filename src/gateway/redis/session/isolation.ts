@@ -1,7 +1,8 @@
 /**
- * Runs commands of one slot or grouped bucket in isolation, and commits their writes atomically.
- * They run in a transaction on the preferred coordinator of their keys. A script without keys runs
- * on this node until it uses a key, and then starts again there.
+ * Runs commands of one slot, or of a bucket in a group, in isolation, and commits their writes
+ * atomically. They run in a transaction on the preferred coordinator of their keys. In a Dynamo
+ * bucket, they are therefore isolated only while all nodes prefer the same coordinator. A script
+ * without keys runs on this node until it uses a key, and then starts again there.
  */
 import { toGrammeError, GrammeError } from "../../../client/request/gramme-error.ts";
 import type { CallScope } from "../../../client/request/call.ts";
@@ -23,7 +24,7 @@ import { type CommandFinder, CROSS_SLOT, runPrograms } from "./program-session.t
 import type { PubSub } from "./pubsub.ts";
 import type { Receipts } from "./receipts.ts";
 import { redisKey } from "./redis-key.ts";
-import { DEFAULT_SESSION_OPTIONS, modeIn, type SessionOptions } from "./session-options.ts";
+import { type SessionOptions, withOptions } from "./session-options.ts";
 import { type ProgramBatches, type Tie } from "./program-batches.ts";
 
 const READ_RETRIES = 2;
@@ -101,11 +102,8 @@ export async function runIsolated(
   }
 }
 
-function requestOf(session: IsolatingSession, { key, programs }: ProgramBatch): ClientRequest {
-  const { options } = session;
-  const mode = modeIn(session, programs[0]!.bucket);
-  const request = clientRequest({ operation: "transaction", key, mode });
-  return options === DEFAULT_SESSION_OPTIONS ? request : { ...request, ...options, mode };
+function requestOf({ options }: IsolatingSession, { key }: ProgramBatch): ClientRequest {
+  return withOptions(clientRequest({ operation: "transaction", key }), options);
 }
 
 /** A script may use keys that it has not declared, so its connection decides its order. */

@@ -18,8 +18,8 @@ import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import {
   type ClientRequest,
   clientRequest,
-  commandRequest,
   isReadOnly,
+  operationOf,
 } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type Failed, replyOf } from "../../../core/protocol/outcomes.ts";
@@ -28,7 +28,7 @@ import { type CommandResult, StoreCall } from "./command-spec.ts";
 import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import type { ListenerStats } from "./listener-stats.ts";
 import type { Receipts } from "./receipts.ts";
-import { DEFAULT_SESSION_OPTIONS, type SessionOptions } from "./session-options.ts";
+import { type SessionOptions, withOptions } from "./session-options.ts";
 import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
 import { type Task, waitFor } from "./task.ts";
 import { toGrammeError } from "../../../client/request/gramme-error.ts";
@@ -215,30 +215,25 @@ export class SessionKeyspace implements Keyspace {
 
   #call<T>(original: ClientRequest, caller: ResultHandler<T>): void {
     const { options, server } = this.#session;
-    const scope = scopeFor(server.scope, options);
-    const declared = server.host.layout().catalogue.of(original.key)?.mode;
-    const mode = options.mode === "default" ? (declared ?? "overwrite") : options.mode;
-    const isUnchanged = options === DEFAULT_SESSION_OPTIONS && mode === original.mode;
-    const request = isUnchanged ? original : { ...original, ...options, mode };
+    const request = withOptions(original, options);
     const rejection = this.#session.checkRequest(request);
     if (rejection !== undefined) return caller.reject(toGrammeError(rejection, request));
-    new Call(scope, request, NO_OPTIONS, caller, this.#session.client).start();
+    new Call(server.scope, request, NO_OPTIONS, caller, this.#session.client).start();
   }
 }
 
 /** A plain `GET`, `SET` or `DEL` is a get, put or delete, which needs no view. */
 function requestOf(key: Key, call: CommandCall): ClientRequest {
-  if (call.command === GET) return clientRequest({ operation: "get", key, ignoresContext: true });
+  if (call.command === GET) {
+    return clientRequest({ operation: "get", key, ignoresContext: true, isOrdered: true });
+  }
   if (call.command === CLEAR) return clientRequest({ operation: "delete", key });
   const put = plainPutOf(call);
-  if (put === undefined || put.ttlMs > TTL_MS_MAX) return commandRequest(key, call);
+  if (put === undefined || put.ttlMs > TTL_MS_MAX) {
+    return clientRequest({ operation: operationOf(call), key, body: call, isOrdered: true });
+  }
   const { value, ttlMs } = put;
-  return clientRequest({ operation: "put", key, value, ttlMs, ignoresContext: true });
-}
-
-/** A request follows a change of its bucket's mode, unless the connection has chosen a mode. */
-export function scopeFor(scope: CallScope, { mode }: { readonly mode: string }): CallScope {
-  return mode === "default" ? scope : { ...scope, usesDefaultMode: () => false };
+  return clientRequest({ operation: "put", key, value, ttlMs, ignoresContext: true, isOrdered: true });
 }
 
 /** Sends a request unchanged, ignoring the connection's request options. */

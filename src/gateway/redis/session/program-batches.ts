@@ -16,7 +16,7 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
-import { scopeFor, sendRequest } from "./keyspace.ts";
+import { sendRequest } from "./keyspace.ts";
 import {
   decodeResults,
   encodePrograms,
@@ -34,7 +34,6 @@ const PROGRAM_FAULTS: ReadonlySet<string> = new Set([
   "BUCKET_FULL",
   "OUT_OF_MEMORY",
   "DISK_FULL",
-  "KIND_MISMATCH",
   // A unique index refuses the writes of programs, but checks those of single commands.
   "INVALID_REQUEST",
 ]);
@@ -42,7 +41,7 @@ const PROGRAM_FAULTS: ReadonlySet<string> = new Set([
 /** The part of a session that submits programs. */
 interface Submitter {
   /** Only programs with the same object here share a request. */
-  readonly options: { readonly mode: string };
+  readonly options: object;
   readonly receipts: Receipts;
   readonly client: RequestClient;
 }
@@ -178,11 +177,10 @@ export class ProgramBatches {
     batch: readonly Waiter[],
     sources: ProgramBatch["sources"],
   ): Promise<{ results: readonly ProgramResult[]; outcome: SuccessOutcome }> {
-    const { request, client, session } = batch[0]!;
+    const { request, client } = batch[0]!;
     const key: Key = request.key;
     const value = encodePrograms({ key, programs: batch.map(({ program }) => program), sources });
-    const scope = { ...scopeFor(this.#scope, session.options), client };
-    const outcome = await sendRequest(scope, { ...request, value });
+    const outcome = await sendRequest({ ...this.#scope, client }, { ...request, value });
     const ended = decodeResults(outcome.kind === "result" ? outcome.result : value);
     if (ended.status === "done") return { results: ended.results, outcome };
     if (ended.status === "aborted") throw new CommandFailure(ended.error);

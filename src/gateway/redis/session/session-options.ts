@@ -2,24 +2,19 @@
  * The request options that `GRAMME.OPTIONS` sets for a connection. They match the per-call options
  * of the client library.
  */
-import type { CallScope } from "../../../client/request/call.ts";
-import { defaultMode } from "../../../client/request/declared-settings.ts";
-import type { BucketMode, ClientRequest, Level } from "../../../core/protocol/requests.ts";
+import type { ClientRequest, Level } from "../../../core/protocol/requests.ts";
 import { isTraceparent } from "../../../core/base/trace-context.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { parseChoice, parseCount, parseOption } from "../../../core/commands/arguments.ts";
+import type { Catalogue } from "../../../core/model/ring/catalogue.ts";
 import { NAMED_LEVELS } from "../../../core/model/ring/level.ts";
 
-export interface SessionOptions extends Pick<
+export type SessionOptions = Pick<
   ClientRequest,
   "r" | "w" | "pr" | "pw" | "session" | "timeoutMs" | "traceparent"
-> {
-  /** `default` selects the bucket's declared mode, or else `overwrite`. */
-  readonly mode: (typeof MODES)[number];
-}
+>;
 
 export const DEFAULT_SESSION_OPTIONS: SessionOptions = {
-  mode: "default",
   r: "default",
   w: "default",
   pr: "default",
@@ -30,18 +25,32 @@ export const DEFAULT_SESSION_OPTIONS: SessionOptions = {
 };
 
 const OPTION_NAMES = Object.keys(DEFAULT_SESSION_OPTIONS).join(", ");
-const MODES = ["default", "overwrite", "siblings", "lww", "linearizable"] as const;
 const LEVELS = ["default", ...NAMED_LEVELS] as const;
+/** The options that only a Dynamo bucket has. */
+const DYNAMO_OPTIONS = ["r", "w", "pr", "pw", "session"] as const;
 
-/** Returns the mode of a connection's requests to a bucket. */
-export function modeIn(
-  {
-    server,
-    options,
-  }: { readonly server: { readonly scope: CallScope }; readonly options: SessionOptions },
+export function withOptions(request: ClientRequest, options: SessionOptions): ClientRequest {
+  return options === DEFAULT_SESSION_OPTIONS ? request : { ...request, ...options };
+}
+
+/** Throws if the bucket is linearizable, and one of the options needs a Dynamo bucket. */
+export function assertOptionsFit(
+  catalogue: Catalogue,
   bucket: string,
-): BucketMode {
-  return options.mode === "default" ? defaultMode(server.scope.backend, bucket) : options.mode;
+  options: Partial<SessionOptions>,
+): void {
+  const name = DYNAMO_OPTIONS.find(
+    (each) => each in options && options[each] !== DEFAULT_SESSION_OPTIONS[each],
+  );
+  if (name !== undefined) assertDynamo(catalogue, bucket, `the option ${name}`);
+}
+
+export function assertDynamo(catalogue: Catalogue, bucket: string, feature: string): void {
+  if (!catalogue.rules(bucket).isLinearizable) return;
+  throw new CommandFailure(
+    `KIND_MISMATCH ${feature} needs a Dynamo bucket, but ${bucket} is linearizable. Omit it, ` +
+      `select another bucket first, or run gramme bucket set ${bucket} --kind dynamo`,
+  );
 }
 
 /** Parses one option name and its value. Throws if either is invalid. */
@@ -52,8 +61,6 @@ export function parseSessionOption(option: Uint8Array, arg: Uint8Array): Partial
     throw new CommandFailure(`ERR invalid value for option '${name}': expected ${expected}`);
   };
   switch (name) {
-    case "mode":
-      return { mode: MODES.find((mode) => mode === value) ?? reject(MODES.join(", ")) };
     case "r":
     case "w":
     case "pr":

@@ -192,6 +192,10 @@ export class RedisSession implements IsolatingSession {
     return this.server.host.layout().catalogue.isSharded(this.bucket);
   }
 
+  get isLinearizable(): boolean {
+    return this.server.host.layout().catalogue.rules(this.bucket).isLinearizable;
+  }
+
   bucketOf(database: number): string {
     const bucket = this.databases[database];
     if (bucket === undefined) throw new CommandFailure(NO_SUCH_DATABASE);
@@ -264,12 +268,6 @@ export class RedisSession implements IsolatingSession {
    */
   logIn(token: Token): void {
     const { bucket } = token;
-    if (bucket !== undefined && this.server.layout().catalogue.get(bucket)?.mode === undefined) {
-      throw new CommandFailure(
-        `ERR token ${token.name} is bound to bucket ${bucket}, which needs a mode to hold a ` +
-          `Redis database; run gramme bucket set ${bucket} --mode linearizable`,
-      );
-    }
     this.user = token.name;
     this.#access = this.server.tokens!.accessFor(token, this);
     if (bucket === this.boundBucket) return;

@@ -112,7 +112,7 @@ function levelsOf(
 /**
  * Whether the request runs on the key's first responsive replica. In a Dynamo bucket, any replica
  * can run a get or a put. The writes that depend on the key's state meet on one replica, so that
- * they see each other while no node fails. So do all requests of a Redis database or a group.
+ * they see each other while no node fails. So do the requests of the Redis port and of a group.
  */
 export function needsCoordinator(
   layout: Layout,
@@ -123,9 +123,9 @@ export function needsCoordinator(
   const { key, operation } = request;
   if (isLinearizable || dependsOnState(request)) return true;
   if (isReadOnly(operation) && readNeeded === 1) return false;
+  if (request.isOrdered) return true;
   const { catalogue, partitioner } = layout;
-  if (catalogue.entries.length === 0) return false;
-  return partitioner.groupPartitionOf(key) !== undefined || catalogue.isInDatabase(key);
+  return catalogue.entries.length > 0 && partitioner.groupPartitionOf(key) !== undefined;
 }
 
 /**

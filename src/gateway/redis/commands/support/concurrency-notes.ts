@@ -4,8 +4,7 @@ import type { CommandOverrides } from "../command.ts";
 
 export const POP_OVERRIDES: CommandOverrides = {
   concurrencyNote:
-    "Decided by the key's coordinator. During a network partition, two clients may get " +
-    "the same element.",
+    "Decided by the key's coordinator. If there are two, two clients may get the same element.",
 };
 export const MOVE_OVERRIDES: CommandOverrides = {
   keys: TWO_KEYS,
