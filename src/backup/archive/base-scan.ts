@@ -35,6 +35,7 @@ import {
   printableKey,
   SCAN_PROGRESS,
 } from "./manifest.ts";
+import { replacedMembers } from "../../core/cluster/rebalance/replacement/replacement-decision.ts";
 import { hasReadQuorum } from "./read-quorum.ts";
 import { RowMerger } from "./row-merger.ts";
 import { walkPartitions } from "./walk-partitions.ts";
@@ -209,6 +210,7 @@ export class BaseScan {
         // Hints also stand in for a replica that refuses the read, as during its refill.
         return failure && { ...source, problem: failure.problem, isUnresponsive: true };
       },
+      needsHints: (layout) => replacedMembers(layout).length > 0,
       isEnough: (attempt) => {
         const { read, hasQuorum } = resultOf(attempt);
         return needs === "quorum" ? hasQuorum : read.length > 0;

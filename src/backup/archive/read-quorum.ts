@@ -1,6 +1,7 @@
 /** Decides whether a base backup has read enough nodes to have every acknowledged write. */
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
+import { replacedMembers } from "../../core/cluster/rebalance/replacement/replacement-decision.ts";
 import type { KnownCopysets } from "../../core/replication/journal/copyset-history.ts";
 
 /**
@@ -13,7 +14,8 @@ export function hasReadQuorum(
   unread: readonly NodeId[],
   known: KnownCopysets | undefined,
 ): boolean {
-  if (!owners.some((id) => unread.includes(id))) return true;
+  // A replaced member may have been the one owner of a sloppy quorum.
+  if (![...owners, ...replacedMembers(layout)].some((id) => unread.includes(id))) return true;
   const inRegionOf = (ids: readonly NodeId[], member: NodeId): readonly NodeId[] =>
     ids.filter((id) => layout.regionOf(id) === layout.regionOf(member));
   const isRegional =

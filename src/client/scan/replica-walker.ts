@@ -33,6 +33,8 @@ export interface ReplicaWalk<Result> {
   read(result: Result, source: NodeSource): Promise<NodeFailure | undefined>;
   /** Whether the rows have strict quorums. */
   isStrict?(result: Result): boolean;
+  /** Whether the other members list their hints although every replica responds. */
+  needsHints?(layout: Layout): boolean;
   /** Decides in place of `r` whether an attempt suffices although some nodes have failed. */
   isEnough?(result: Result): boolean;
 }
@@ -81,7 +83,7 @@ export class ReplicaWalker {
     const deadlineAt = performance.now() + this.#retryWindowMs;
     for (let moves = 0; ;) {
       const layout = this.#backend.layout();
-      const sources = partitions.map((each) => this.#sourcesOf(layout, each, r, withHints));
+      const sources = partitions.map((each) => this.#sourcesOf(layout, each, walk));
       const result = walk.begin(layout);
       const failures = [
         ...(await this.#read(sources, walk, result, true)),
@@ -110,18 +112,20 @@ export class ReplicaWalker {
       // Nodes recover, and a moved partition soon appears in the layout.
       const isLate = performance.now() >= deadlineAt;
       await sleep(MOVE_RETRY_DELAY_MS);
-      const { owners } = this.#sourcesOf(this.#backend.layout(), first.partition, r, false);
+      const { owners } = this.#sourcesOf(this.#backend.layout(), first.partition, walk);
       const isMoved = owners.join() !== first.owners.join() && ++moves < MOVES_MAX;
       if (isLate && !isMoved) return { result, incomplete };
     }
   }
 
-  #sourcesOf(layout: Layout, partition: number, r: Level, withHints: boolean): PartitionSources {
+  #sourcesOf<Result>(layout: Layout, partition: number, walk: ReplicaWalk<Result>): PartitionSources {
+    const { r, sources } = walk;
     const owners = isLocalLevel(r)
       ? layout.localOwners(partition, this.#backend.region ?? "")
       : layout.owners(partition);
     const isAnyDown = owners.some((owner) => this.#unresponsive.has(owner));
-    if (!withHints || !isAnyDown) return { partition, owners, others: undefined };
+    const needsHints = isAnyDown || walk.needsHints?.(layout) === true;
+    if (sources === "one-replica" || !needsHints) return { partition, owners, others: undefined };
     const others = layout.nodes.filter(({ id, region = "" }) => {
       const isInScope = !isLocalLevel(r) || region === layout.regionOf(owners[0]!);
       return isInScope && !owners.includes(id);

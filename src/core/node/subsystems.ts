@@ -12,6 +12,7 @@ import { Reachability } from "../cluster/membership/reachability.ts";
 import { ClusterLayout } from "../cluster/rebalance/cluster-layout.ts";
 import { BARRIER_WRITE } from "../cluster/rebalance/system-rows.ts";
 import { bucketOf, type Key } from "../model/ring/key.ts";
+import { replacedMembers } from "../cluster/rebalance/replacement/replacement-decision.ts";
 import { copysetsOf, neededMembers } from "../model/ring/copysets.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
@@ -302,7 +303,8 @@ export abstract class Subsystems {
     const owners = layout.owners(partition);
     if (2 * owners.filter((id) => absent.includes(id)).length >= owners.length) return false;
     const sets = copysetsOf(layout, bucket, this.deps.config.w, partition);
-    return neededMembers(sets, absent, layout.catalogue.rules(bucket).isSloppy).length === 0;
+    const { isSloppy } = layout.catalogue.rules(bucket);
+    return neededMembers(sets, absent, isSloppy, replacedMembers(layout)).length === 0;
   }
 
   /** A member that has lost data cannot tell which writes it has shared with the absent ones. */
@@ -317,7 +319,7 @@ export abstract class Subsystems {
     if (unsafe.length > 0 || (recovery.usesLogs && recovery.lost().length > 0)) return false;
     const sets = copysetsOf(layout, bucket, this.deps.config.w);
     // Only the absent members may know of a sloppy write to a bucket that seems empty.
-    return neededMembers(sets, absent, true).length === 0;
+    return neededMembers(sets, absent, true, replacedMembers(layout)).length === 0;
   }
 
   #storeBlock(rows: readonly AddressedRecord[], isTransfer: boolean, done: OnBlockStored): void {
@@ -343,7 +345,6 @@ export abstract class Subsystems {
     return {
       afterMs: () => config.replaceAfterMs,
       freeBytes: () => (rows.isFull === true ? 0 : (freeBytes?.() ?? Infinity)),
-      hasSloppyBuckets: () => this.layout.catalogue.hasSloppyBuckets,
       undamaged: () => {
         const { recovery } = this.logs;
         const damaged = new Set(recovery.usesLogs ? recovery.lost() : []);

@@ -1,6 +1,9 @@
 /** When the countdown to the replacement of a dead node starts, and what stops it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { hasReadQuorum } from "#src/backup/archive/read-quorum.ts";
+import { replacedMembers } from "#src/core/cluster/rebalance/replacement/replacement-decision.ts";
+import { copysetsOf, neededMembers } from "#src/core/model/ring/copysets.ts";
 import { TRANSFERRING } from "#src/core/model/ring/changes/layout-change.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { assessCluster } from "#src/core/node/reports/cluster-health.ts";
@@ -161,6 +164,12 @@ for (const returning of ["replica", "fallback"] as const) {
     sim.runFor(60_000);
     assert.deepEqual(sim.layout.removed, []);
     assert.match(status(sim), /does not remove .* only copies of writes with a sloppy quorum/);
+    // Their partitions have new replicas, but backups and expiry still wait for the two.
+    const [after, silent] = [sim.layout, [replica, fallback]];
+    assert.ok(after.epochs.every((_, at) => !silent.some((id) => after.isOwner(id, at))));
+    const sets = copysetsOf(after, "siblings", "quorum");
+    assert.deepEqual(neededMembers(sets, silent, true, replacedMembers(after)), silent);
+    assert.ok(!hasReadQuorum(after, after.owners(0), silent, undefined));
     // A healthy node can still leave.
     const live = members.filter((id) => sim.isUp(id));
     sim.changeMembers(live.slice(0, -1), live[0]!, () => {});

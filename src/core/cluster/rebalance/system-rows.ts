@@ -9,7 +9,6 @@
  *     incomplete    a stamped bitmap of the partitions that this actor has not refilled
  *     filled-12     the epoch at which the node had received all rows of partition 12
  *     moved-carts   the end of the move after which bucket carts had no misplaced rows
- *     sloppy        the hashes of the buckets that have had a write with a sloppy quorum
  *     erased, taken placeholders, written to learn when earlier erasures or merges are durable
  *
  * A stamped row starts with the actor ID of the node that wrote it. A node takes a new actor when

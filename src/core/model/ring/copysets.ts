@@ -73,17 +73,21 @@ export function copysetsOfAll(layout: Layout, w: DeclaredLevel): readonly Copyse
   return [...sets.filter(({ isSloppy }) => !isSloppy), sloppy[0]!];
 }
 
-/** Returns the missing members that may have a write which no other member has. */
+/**
+ * Returns the missing members that may have a write which no other member has. The `replaced`
+ * members have lost their partitions while they were silent, and still count as owners.
+ */
 export function neededMembers(
   sets: readonly Copyset[],
   missing: readonly NodeId[],
   hasSloppyWrites: boolean,
+  replaced: readonly NodeId[] = [],
 ): readonly NodeId[] {
   // Even a sloppy quorum includes an owner.
   const lacksOwner = sets.some(({ members, isSloppy }) => {
     return !isSloppy && members.some((id) => missing.includes(id));
   });
-  if (!lacksOwner) return [];
+  if (!lacksOwner && !replaced.some((id) => missing.includes(id))) return [];
   const needed = sets.flatMap(({ members, copies, isSloppy }) => {
     const absent = missing.filter((id) => members.includes(id));
     if (absent.length < copies || (isSloppy && !hasSloppyWrites)) return [];

@@ -5,6 +5,7 @@
  */
 import type { DataSize } from "../../model/ring/changes/plan-report.ts";
 import { formatCount } from "../../base/format-count.ts";
+import { replacedMembers } from "../../cluster/rebalance/replacement/replacement-decision.ts";
 import { copysetsOf, copysetsOfAll, neededMembers } from "../../model/ring/copysets.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
@@ -311,7 +312,8 @@ class Assessment {
             : { ...set, copies: Math.min(set.copies, set.members.length / 2) };
         });
       });
-      const needed = neededMembers(sets, missing, isSloppy);
+      const replaced = name === ALL_BUCKETS ? replacedMembers(layout) : [];
+      const needed = neededMembers(sets, missing, isSloppy, replaced);
       if (needed.length === 0) continue;
       if (name !== ALL_BUCKETS) feeds.set(name, needed);
       else this.#add("backups-waiting", "", needed, `Backups ${waitFor(needed)}`);

@@ -1,11 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../../../base/bytes.ts";
-import {
-  withBucketSettings,
-  withMaintenance,
-  withPause,
-} from "../../../model/ring/changes/change-steps.ts";
+import { withMaintenance, withPause } from "../../../model/ring/changes/change-steps.ts";
 import { createStrategy } from "../../../model/ring/placement/create-strategy.ts";
 import { stepTowards, targetLayoutOf } from "../../../model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
@@ -50,7 +46,6 @@ function decide(
   const live = layout.nodes.filter(({ id }) => !dead.includes(nodeOf(id)));
   return decideReplacement(layout, dead[0]!, {
     afterMs: AFTER_MS,
-    hasSloppyBuckets: layout.catalogue.entries.some(([, { mode }]) => mode === "siblings"),
     silentMs: new Map(dead.map((id) => [id, AFTER_MS])),
     reports: new Map(live.map(({ id }) => [id, { ...usual, ...changes[id] }])),
     standbys: standbys.map((node) => ({ node, freeBytes: 1e6 })),
@@ -97,10 +92,6 @@ test("replacement: it waits while the node may have the last copy of a write", (
   assert.equal(decide(cluster(6), "n0 n5").kind, "no-quorum");
   assert.equal(decide(cluster(5), "n0", { n1: { intact: [] } }).kind, "no-quorum");
   assert.equal(decide(cluster(5), "n0", { n1: { skipped: [N0] } }).kind, "only-copy");
-  const zoned = cluster(9, inThreeZones);
-  const sloppy = withBucketSettings(zoned, "carts", { mode: "siblings" }) as Layout;
-  assert.equal(decide(sloppy).kind, "replace");
-  assert.equal(decide(sloppy, "n0 n6").kind, "sloppy");
 });
 
 test("replacement: a second node is replaced during the change, unless that is paused", () => {

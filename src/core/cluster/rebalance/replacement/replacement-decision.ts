@@ -25,7 +25,6 @@ export interface ReplacementView {
   /** The responses to the latest survey, by member. There are none early in the countdown. */
   readonly reports: ReadonlyMap<NodeId, SurveyReport>;
   readonly standbys: readonly Standby[];
-  readonly hasSloppyBuckets: boolean;
 }
 
 /** The node may have the last copy of a write, because of what has happened to `nodes`. */
@@ -160,11 +159,14 @@ function checkAgreement(
   return agreedMs < afterMs ? countdown(agreedMs) : undefined;
 }
 
-/** Waits if a write that a quorum has acknowledged may be on silent nodes only. */
+/**
+ * Waits if a write that a strict quorum has acknowledged may be on silent nodes only. A sloppy
+ * quorum delays only the removal (see `checkRemoval`), so that the other replicas are restored.
+ */
 function checkWrites(
   layout: Layout,
   dead: NodeId,
-  { reports, silentMs, hasSloppyBuckets }: ReplacementView,
+  { reports }: ReplacementView,
 ): ReplacementWait | undefined {
   const intact = new Map(
     [...reports].map(([id, report]) => [id, new Set(report.intact.map((each) => each.partition))]),
@@ -174,10 +176,7 @@ function checkWrites(
   const nodes = [...reports.keys()].filter((id) =>
     reports.get(id)!.skipped.some((member) => nodeOf(member) === dead),
   );
-  if (nodes.length > 0) return { kind: "only-copy", nodes };
-  // Backups and expiry wait for the nodes of a sloppy quorum only while one of them is an owner.
-  const silent = [...silentMs.keys()];
-  return hasSloppyBuckets && silent.length > 1 ? { kind: "sloppy", nodes: silent } : undefined;
+  return nodes.length > 0 ? { kind: "only-copy", nodes } : undefined;
 }
 
 /** Returns the members that leave because the cluster replaces them, unless they are lost. */

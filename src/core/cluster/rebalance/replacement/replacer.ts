@@ -26,7 +26,6 @@ export interface ReplacementEnv {
   readonly freeBytes: () => number;
   /** Returns a test for the partitions in which this member has lost no row and no commit log. */
   readonly undamaged: () => (partition: number) => boolean;
-  readonly hasSloppyBuckets: () => boolean;
 }
 
 export interface ReplacerDeps extends RebalanceDeps, ReplacementEnv {
@@ -174,8 +173,7 @@ export class Replacer {
   #view(now: Instant, reports: ReplacementView["reports"] = new Map()): ReplacementView {
     const standbys = [...this.#standbys.values()].filter(({ until }) => now < until);
     const [afterMs, silentMs] = [this.#deps.afterMs(), this.#silentMs(now)];
-    const hasSloppyBuckets = this.#deps.hasSloppyBuckets();
-    return { afterMs, silentMs, reports, standbys, hasSloppyBuckets };
+    return { afterMs, silentMs, reports, standbys };
   }
 
   #candidates({ silentMs }: ReplacementView): readonly NodeId[] {
