@@ -226,3 +226,30 @@ test(`three nodes: WAIT counts the replicas in the bucket ${bucket}, and waits f
   assert.equal(await waiting, 2);
 });
 }
+
+test("three nodes: a Dynamo bucket has one coordinator per key, whose failure is reported promptly", async () => {
+  const all = [0, 1, 2].map((node) => cluster.connect(node));
+  const coordinators = new Set<string>();
+  for (const client of all) {
+    await client.call("GRAMME.BUCKET", "default");
+    for (const [name, ...args] of [["SET", "1"], ["GET"], ["STRLEN"], ["INCR"]]) {
+      await client.call(name!, "owned", ...args);
+      const receipt = (await client.call("GRAMME.RECEIPT")) as string[];
+      coordinators.add(receipt[receipt.indexOf("coordinator") + 1]!);
+    }
+  }
+  assert.equal(coordinators.size, 1);
+  const at = Number([...coordinators][0]!.slice(1));
+  const [writer, reader] = all.toSpliced(at, 1) as [Redis, Redis];
+  // The reply must not wait for this timeout.
+  await writer.call("GRAMME.OPTIONS", "timeoutMs", 30_000);
+  cluster.nodes[at]!.kill("SIGSTOP");
+  try {
+    const unknown = assert.rejects(writer.incr("owned"), /OUTCOME_UNKNOWN .*stopped responding/);
+    assert.deepEqual(await reader.multi().get("owned").exec(), [[null, "2"]]);
+    await unknown;
+    assert.equal(await writer.incr("owned"), 3);
+  } finally {
+    cluster.nodes[at]!.kill("SIGCONT");
+  }
+});
