@@ -74,6 +74,7 @@ export function DevPanel() {
         <ErrorState error={action.error ?? demoRun.error} />
         {view?.load && (
           <p class="dev-load">
+            Load on the linearizable bucket <code>{view.load.bucket}</code>:{" "}
             {plural(view.load.succeeded, "request")} succeeded, {view.load.failed} failed
           </p>
         )}

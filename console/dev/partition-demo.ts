@@ -25,7 +25,8 @@ export interface DemoState {
   readonly replicas: readonly ReplicaState[];
 }
 
-export const DEMO_BUCKET = "demo";
+/** Only a Dynamo bucket accepts writes on both sides of a partition. */
+export const DEMO_BUCKET = "default";
 export const STEP_TITLES = [
   "Store a shopping cart",
   "Cut the network",
@@ -65,7 +66,9 @@ export class PartitionDemo {
     const stored = await this.#put(left, FIRST, "all");
     const context = stored.headers.get("gramme-context")!;
     const count = plural(this.#replicas.length, "replica");
-    await this.#step(`A client stores "${FIRST}" on all ${count}.`, () => allHave(FIRST));
+    await this.#step(`A client stores "${FIRST}" on all ${count} of a Dynamo bucket.`, () =>
+      allHave(FIRST),
+    );
     try {
       await perform({ kind: "cut", links: linksOf(view, right) });
       await this.#step(`${right} still runs, but it cannot reach any other node.`);
@@ -161,7 +164,7 @@ export class PartitionDemo {
   }
 
   #put(id: string, body: string, w: string, context?: string): Promise<Response> {
-    const path = `${throughNode(id)}v1/kv/${this.#path}?mode=siblings&w=${w}`;
+    const path = `${throughNode(id)}v1/kv/${this.#path}?w=${w}`;
     return request(path, {
       method: "PUT",
       body,

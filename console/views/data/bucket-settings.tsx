@@ -20,23 +20,21 @@ type Change = Partial<Record<Name, Value>>;
 interface SettingField {
   readonly name: Name;
   readonly label: string;
-  /** A field without choices, except the group, is a number, which is shown in multiples of `unit`. */
+  /** Apart from the group, a field without choices is a number, which is shown in multiples of `unit`. */
   readonly choices?: readonly string[];
   readonly unit?: number;
+  readonly needsDynamo?: true;
 }
 
 const LEVELS = ["one", "quorum", "all", "local-one", "local-quorum", "each-quorum"];
 const DATABASES = Array.from({ length: 16 }, (_, database) => String(database));
 const FIELDS: readonly SettingField[] = [
-  {
-    name: "mode",
-    label: "Conflict mode",
-    choices: ["overwrite", "siblings", "lww", "linearizable"],
-  },
+  { name: "kind", label: "Kind", choices: ["dynamo", "linearizable"] },
   { name: "group", label: "Group" },
-  { name: "r", label: "Read quorum", choices: LEVELS },
-  { name: "w", label: "Write quorum", choices: LEVELS },
-  { name: "quorums", label: "Quorums", choices: ["strict", "sloppy"] },
+  { name: "conflicts", label: "Conflict rule", choices: ["newest", "siblings"], needsDynamo: true },
+  { name: "quorums", label: "Quorums", choices: ["strict", "sloppy"], needsDynamo: true },
+  { name: "r", label: "Read quorum", choices: LEVELS, needsDynamo: true },
+  { name: "w", label: "Write quorum", choices: LEVELS, needsDynamo: true },
   { name: "ttlMs", label: "Default TTL (s)", unit: 1_000 },
   { name: "maxBytes", label: "Size limit (MiB)", unit: 2 ** 20 },
   { name: "maxKeys", label: "Key limit" },
@@ -52,9 +50,16 @@ interface SettingsProps {
 }
 
 /** Returns short labels for the settings that matter to someone who browses the bucket. */
-export function summaryOf({ mode, group, ttlMs, journal }: BucketSettings): readonly string[] {
+export function summaryOf({
+  kind,
+  conflicts,
+  group,
+  ttlMs,
+  journal,
+}: BucketSettings): readonly string[] {
   const labels = [
-    mode,
+    kind === "dynamo" ? "Dynamo" : kind,
+    conflicts === "siblings" && "keeps siblings",
     group && `group ${group}`,
     ttlMs && `TTL ${formatDuration(ttlMs)}`,
     journal && `journal ${formatDuration(journal.retentionMs)}`,
@@ -104,16 +109,26 @@ function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
   const [isConfirming, setConfirming] = useState(false);
   // Only edited fields are sent, so that a concurrent change of another setting is kept.
   const change: Change = {};
+  const isDynamo = (texts.kind ?? settings.kind) === "dynamo";
+  const fields = FIELDS.filter(({ needsDynamo }) => isDynamo || !needsDynamo);
   for (const field of FIELDS) {
     const text = texts[field.name];
-    if (text !== undefined) change[field.name] = valueOf(text, field, settings);
+    if (fields.includes(field)) {
+      if (text !== undefined) change[field.name] = valueOf(text, field, settings);
+    } else if (settings[field.name] !== undefined) change[field.name] = null;
   }
   const after = { ...settings, ...change };
   const isLimitEdited = "policy" in change || "maxBytes" in change || "maxKeys" in change;
   const mayEvict = isLimitEdited && after.policy === "lru" && (after.maxBytes ?? after.maxKeys);
-  const byDefault = DATABASES.some((database) => bucket === `db${database}`) && bucket;
-  const isMove = (after.group ?? byDefault) !== (settings.group ?? byDefault);
-  const shown = { ...settings, group: (settings.group ?? byDefault) || "" };
+  const defaultGroup = DATABASES.some((database) => bucket === `db${database}`) && bucket;
+  const shown = { ...settings, group: settings.group ?? defaultGroup };
+  const isMove = (after.group ?? defaultGroup) !== shown.group;
+  const isKindChanged = after.kind !== settings.kind;
+  const [title, confirmLabel] = mayEvict
+    ? [`Evict keys from ${bucket}?`, "Evict keys"]
+    : isKindChanged
+      ? [`Change the kind of ${bucket}?`, "Change the kind"]
+      : [`Move the keys of ${bucket}?`, "Move keys"];
   const save = () =>
     run(async () => {
       await changeSettings(bucket, change);
@@ -122,13 +137,13 @@ function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
     });
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
-    if (mayEvict || isMove) setConfirming(true);
+    if (mayEvict || isMove || isKindChanged) setConfirming(true);
     else save();
   };
   return (
     <form class="stack" onSubmit={submit}>
       <fieldset class="data-fields" disabled={!isAdmin}>
-        {FIELDS.map((field) => (
+        {fields.map((field) => (
           <SettingInput
             key={field.name}
             field={field}
@@ -149,11 +164,12 @@ function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
       </div>
       {isConfirming && (
         <ConfirmDialog
-          title={mayEvict ? `Evict keys from ${bucket}?` : `Move the keys of ${bucket}?`}
-          confirmLabel={mayEvict ? "Evict keys" : "Move keys"}
+          title={title}
+          confirmLabel={confirmLabel}
           onConfirm={save}
           onClose={() => setConfirming(false)}
         >
+          {isKindChanged && "Clients that rely on the present kind then fail with KIND_MISMATCH. "}
           {isMove && "All keys are copied to other partitions, and writes pause briefly. "}
           {Boolean(mayEvict) &&
             "Whenever the bucket exceeds its limit, the least recently used keys are deleted."}
@@ -170,18 +186,19 @@ interface SettingInputProps {
 }
 
 function SettingInput({ field: { name, label, choices }, text, onInput }: SettingInputProps) {
+  const numeric = name === "group" ? {} : ({ type: "number", min: 0, step: "any" } as const);
   return (
     <Field label={label}>
       {choices === undefined ? (
         <input
-          {...(name === "group" ? { type: "text" } : { type: "number", min: 0, step: "any" })}
+          {...numeric}
           placeholder="None"
           value={text}
           onInput={(event) => onInput(event.currentTarget.value)}
         />
       ) : (
         <select value={text} onChange={(event) => onInput(event.currentTarget.value)}>
-          {[...new Set(["", ...choices, text])].map((choice) => (
+          {[...new Set([...(name === "kind" ? [] : [""]), ...choices, text])].map((choice) => (
             <option key={choice} value={choice}>
               {choice || "Default"}
             </option>
@@ -194,7 +211,7 @@ function SettingInput({ field: { name, label, choices }, text, onInput }: Settin
 
 function textOf(settings: BucketSettings, { name, unit = 1 }: SettingField): string {
   const value = (name === "journal" ? settings.journal?.retentionMs : settings[name]) ?? "";
-  return typeof value === "number" ? String(value / unit) : String(value);
+  return typeof value === "number" ? String(value / unit) : String(value || "");
 }
 
 function valueOf(

@@ -67,8 +67,8 @@ export function DataView() {
 function BucketPage({ bucket, settings, revision, onChange }: BucketPageProps) {
   const { query, key, panel, go } = useDataRoute();
   const [consistency, setConsistency] = useState("");
-  const { mode, indexes = {} } = settings;
-  const isLinearizable = mode === "linearizable";
+  const { kind, indexes = {} } = settings;
+  const isLinearizable = kind === "linearizable";
   const ref = { bucket, isLinearizable, consistency: isLinearizable ? "" : consistency };
   const canWrite = useGrants().can("write", `${bucket}/${grantSubjectOf(query.prefix)}`);
   const onDropped = () => {

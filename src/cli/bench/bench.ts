@@ -7,6 +7,8 @@
  */
 import { readFileSync } from "node:fs";
 import { Option, type Command } from "commander";
+import { GrammeError } from "../../client/request/gramme-error.ts";
+import { toFullKey } from "../../client/request/user-key.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import { type Address, parseAddress } from "../../net/tcp/address.ts";
 import { freePorts, LocalCluster, localMembers } from "../node/local-cluster.ts";
@@ -29,11 +31,18 @@ import { formatCount, print, printJson, printStderr, formatTable } from "../shar
 import { Progress } from "../shared/progress.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
 import { preload, runLoad, type LoadOperation, type LoadPlan, type LoadResult } from "./load.ts";
-import { nativeTarget, type Workload, type BenchTarget, type ConnectionOptions } from "./target.ts";
+import {
+  BUCKET,
+  nativeTarget,
+  type Workload,
+  type BenchTarget,
+  type ConnectionOptions,
+} from "./target.ts";
 import { httpTarget, redisTarget } from "./text-targets.ts";
 
 interface BenchFlags extends ClusterFlags {
   readonly protocol: "native" | keyof typeof DEFAULT_PORTS;
+  readonly bucket?: string;
   readonly connections?: number;
   readonly rate?: number;
   readonly operation: LoadOperation;
@@ -75,6 +84,10 @@ export function defineBench(command: Command): void {
         defaultMs: 1_000,
       }),
     )
+    .option(
+      "-b, --bucket <name>",
+      `bucket for the keys (default: ${BUCKET}, which is linearizable)`,
+    )
     .option("-r, --r <level>", "replicas that must respond to a read", parseLevel)
     .option("-w, --w <level>", "replicas that must acknowledge a write", parseLevel)
     .addOption(
@@ -87,12 +100,19 @@ export function defineBench(command: Command): void {
     .option("--local", "benchmark a temporary three-node cluster on this machine");
   addExamples(command, [
     ["gramme bench --local", "use a temporary cluster"],
+    ["gramme bench --local -b default -r 1 -w 1", "measure a Dynamo bucket"],
     ["gramme bench -o put --value-bytes 1024 --in-flight 256", "load a running cluster"],
     ["gramme bench --protocol redis --rate 5000", "measure at a fixed rate"],
   ]);
   command.action(async (flags: BenchFlags) => {
     const remote = ["--node", "--tls-ca", "--tls-cert", "--tls-key"];
     if (flags.local) rejectFlags(command, remote, "has no effect with --local");
+    if (flags.bucket !== undefined) toFullKey(flags.bucket, "any");
+    else if ((flags.r ?? flags.w) !== undefined) {
+      const problem = `--r and --w need a Dynamo bucket, but ${BUCKET} is linearizable`;
+      const hint = "Add --bucket default, or name another Dynamo bucket";
+      throw new GrammeError("KIND_MISMATCH", problem, { hint });
+    }
     if (flags.protocol === "native") {
       rejectFlags(command, ["--connections"], "requires --protocol redis, http or grpc");
     } else {
@@ -130,9 +150,10 @@ async function bench(flags: BenchFlags): Promise<void> {
   const { protocol, operation, valueBytes, inFlight, rate, keys } = flags;
   const seconds = flags.duration / 1_000;
   const warmUp = flags.warmUp / 1_000;
-  const { r = "default", w = "default" } = flags;
+  const { bucket = BUCKET, r = "default", w = "default" } = flags;
   const plan: LoadPlan = { operation, inFlight, rate, keys, seconds, warmUpSeconds: warmUp };
   const target = await createTarget(flags, {
+    bucket,
     keys,
     value: new Uint8Array(valueBytes).fill(0x67),
     r,
@@ -153,7 +174,7 @@ async function bench(flags: BenchFlags): Promise<void> {
   target.close();
   const pace = rate === undefined ? `${inFlight} in flight` : `${rate} per second`;
   const title = `${protocol}: ${operation}, ${valueBytes} bytes, ${pace}`;
-  if (flags.json) printJson({ protocol, valueBytes, r, w, ...plan, ...result });
+  if (flags.json) printJson({ protocol, bucket, valueBytes, r, w, ...plan, ...result });
   else printResult(title, result);
   if (result.latency.count === 0) process.exitCode = EXIT.unavailable;
 }

@@ -26,7 +26,7 @@ const FRAME_PREFIX = new Uint8Array(5);
 
 export function grpcTarget(
   options: ConnectionOptions,
-  { keys: length, value, r, w }: Workload,
+  { bucket = BUCKET, keys: length, value, r, w }: Workload,
 ): BenchTarget {
   const put = create(PutRequestSchema, {
     value,
@@ -38,7 +38,7 @@ export function grpcTarget(
   // requests.
   const encodedKeys = Array.from({ length }, (_, index) => {
     const keyFields = create(GetRequestSchema, {
-      bucket: BUCKET,
+      bucket,
       key: Buffer.from(keyName(index)),
     });
     return toBinary(GetRequestSchema, keyFields);

@@ -3,7 +3,6 @@
  * target for the native protocol.
  */
 import type { RequestBackend } from "../../client/request/backend.ts";
-import { defaultMode } from "../../client/request/declared-settings.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { clientRequest, type Level } from "../../core/protocol/requests.ts";
 import type { Address } from "../../net/tcp/address.ts";
@@ -18,6 +17,8 @@ export interface BenchTarget {
 }
 
 export interface Workload {
+  /** The default is `BUCKET`. Only a Dynamo bucket takes other levels than "default". */
+  readonly bucket?: string | undefined;
   readonly keys: number;
   readonly value: Uint8Array;
   readonly r: Level;
@@ -35,6 +36,7 @@ export interface ConnectionOptions {
   readonly ca?: Buffer | undefined;
 }
 
+/** It is linearizable, like every named bucket that is not declared. */
 export const BUCKET = "gramme.bench";
 export const CONNECTION_LOST = "CONNECTION_LOST";
 
@@ -74,13 +76,12 @@ export function connectionPool(
 
 export function nativeTarget(
   backend: RequestBackend,
-  { keys: length, value, r, w }: Workload,
+  { bucket = BUCKET, keys: length, value, r, w }: Workload,
 ): BenchTarget {
-  const keys = Array.from({ length }, (_, index) => keyOf(BUCKET, keyName(index)));
-  const mode = defaultMode(backend, BUCKET);
+  const keys = Array.from({ length }, (_, index) => keyOf(bucket, keyName(index)));
   // Requests are immutable and reusable. Building them up front keeps that cost out of the result.
-  const puts = keys.map((key) => clientRequest({ operation: "put", key, value, mode, r, w }));
-  const gets = keys.map((key) => clientRequest({ operation: "get", key, mode, r, w }));
+  const puts = keys.map((key) => clientRequest({ operation: "put", key, value, r, w }));
+  const gets = keys.map((key) => clientRequest({ operation: "get", key, r, w }));
   return {
     send: (isPut, key, onResponse) => {
       backend.submit((isPut ? puts : gets)[key]!, (outcome) => {

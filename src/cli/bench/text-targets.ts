@@ -27,7 +27,10 @@ interface TextProtocol {
   failure(head: string): string | undefined;
 }
 
-export function redisTarget(options: ConnectionOptions, { value, r, w }: Workload): BenchTarget {
+export function redisTarget(
+  options: ConnectionOptions,
+  { bucket = BUCKET, value, r, w }: Workload,
+): BenchTarget {
   const text = Buffer.from(value).toString("latin1");
   const command = (...args: string[]): string =>
     `*${args.length}\r\n${args.map((arg) => `$${arg.length}\r\n${arg}\r\n`).join("")}`;
@@ -36,7 +39,7 @@ export function redisTarget(options: ConnectionOptions, { value, r, w }: Workloa
     handshake: [
       ...(options.token === undefined ? [] : [command("AUTH", options.token)]),
       ...(hasOptions ? [command("GRAMME.OPTIONS", "r", `${r}`, "w", `${w}`)] : []),
-      command("GRAMME.BUCKET", BUCKET),
+      command("GRAMME.BUCKET", bucket),
     ],
     headEnd: "\r\n",
     request: (isPut, key) =>
@@ -47,7 +50,10 @@ export function redisTarget(options: ConnectionOptions, { value, r, w }: Workloa
   return connectionPool(options, (next) => new TextConnection(protocol, options, next));
 }
 
-export function httpTarget(options: ConnectionOptions, { value, r, w }: Workload): BenchTarget {
+export function httpTarget(
+  options: ConnectionOptions,
+  { bucket = BUCKET, value, r, w }: Workload,
+): BenchTarget {
   const bearer = options.token === undefined ? "" : `authorization: Bearer ${options.token}\r\n`;
   const rest = ` HTTP/1.1\r\nhost: localhost\r\n${bearer}`;
   const body = `content-length: ${value.length}\r\n\r\n${Buffer.from(value).toString("latin1")}`;
@@ -57,7 +63,7 @@ export function httpTarget(options: ConnectionOptions, { value, r, w }: Workload
     handshake: [],
     headEnd: "\r\n\r\n",
     request: (isPut, key) =>
-      `${isPut ? "PUT" : "GET"} /v1/kv/${BUCKET}/${keyName(key)}${isPut ? put : get}`,
+      `${isPut ? "PUT" : "GET"} /v1/kv/${bucket}/${keyName(key)}${isPut ? put : get}`,
     bodyBytes: (head) => Number(/\ncontent-length: (\d+)/i.exec(head)?.[1] ?? 0),
     failure: (head) =>
       /^HTTP\/1.1 (?:20.|300)/.test(head) ? undefined : `HTTP ${head.slice(9, 12)}`,

@@ -233,7 +233,7 @@ function includesLink(links: readonly DevLink[], [a, b]: DevLink): boolean {
 /** The light, steady load that the console can start. It uses the generator of `gramme bench`. */
 class DevLoad {
   #run: AbortController | undefined = undefined;
-  #counts = { succeeded: 0, failed: 0 };
+  #counts = { bucket: BUCKET, succeeded: 0, failed: 0 };
 
   get counts(): DevView["load"] {
     return this.#run?.signal.aborted === false ? this.#counts : null;
@@ -241,10 +241,11 @@ class DevLoad {
 
   async start(addresses: readonly string[]): Promise<void> {
     if (this.counts !== null) return;
-    const counts = (this.#counts = { succeeded: 0, failed: 0 });
+    const counts = (this.#counts = { bucket: BUCKET, succeeded: 0, failed: 0 });
     const run = (this.#run = new AbortController());
     try {
       // The targets of `gramme bench` do not retry or resend, unlike the client of an application.
+      // Only in a linearizable bucket can it resend a write that was in flight on a failed node.
       const store = await connect(addresses);
       const bucket = store.bucket(BUCKET, bytes);
       const target: BenchTarget = {

@@ -38,10 +38,10 @@ interface Steps {
 
 export function defineAtomicBatch(command: Command): void {
   command.argument("<steps...>", `${FORMS_TEXT}. A KEY that starts with [ is a tuple`);
-  ttlFlag(requestFlags(command, ["read", "write"], ["overwrite", "siblings", "lww", "merge"]));
+  ttlFlag(requestFlags(command, ["read", "write"]));
   addExamples(command, [
     [`gramme atomic-batch put '["ada",2]' tea delete '["ada",1]'`, ""],
-    ["gramme atomic-batch if-version {a}x V put {a}y 1", "V is printed by get --json"],
+    ["gramme atomic-batch -b stock if-version {a}x V put {a}y 1", "V is from get --json"],
   ]);
   command.action(async (args: readonly string[], flags: RequestFlags) => {
     const { items, checks } = parseSteps(args);
@@ -49,7 +49,7 @@ export function defineAtomicBatch(command: Command): void {
     checkAtomicBatchSize(batch);
     const target = { key: toUserKey(batchKeysOf(batch)[0]!), body: batch };
     const done = await withCluster(flags, (client) => {
-      return sendRequest(client, buildRequest(client, "batch", flags, target));
+      return sendRequest(client, buildRequest("batch", flags, target));
     });
     if (!flags.json) return print(`stored ${formatCount(items.length, "write")} atomically`);
     const types = items.map(({ type }) => type);

@@ -25,7 +25,7 @@ export function defineBatch(command: Command): void {
     const results = await withCluster(flags, (client) => {
       return mapConcurrent([...pairs], async ([key, value]): Promise<FailedPut[]> => {
         try {
-          await sendRequest(client, buildRequest(client, "put", flags, { key, value }));
+          await sendRequest(client, buildRequest("put", flags, { key, value }));
           return [];
         } catch (error) {
           if (GrammeError.is(error)) return [{ key, error }];

@@ -3,23 +3,19 @@ import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import { formatCount } from "../../core/base/format-count.ts";
-import { BUCKET_KINDS, type DeclaredMode } from "../../core/model/ring/catalogue.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples, type ClusterFlags, clusterFlags } from "../shared/flags.ts";
 import { print, printJson } from "../shared/output.ts";
-import { modeFlag, prefixOption } from "./request-flags.ts";
+import { prefixOption } from "./request-flags.ts";
 import { bucketOf } from "./scan.ts";
 
 interface KeyFilter {
-  readonly mode?: DeclaredMode;
   readonly prefix?: UserKey;
 }
 
 export function defineCount(command: Command): void {
-  modeFlag(clusterFlags(command.argument("<bucket>")), BUCKET_KINDS).addOption(
-    prefixOption("count only"),
-  );
+  clusterFlags(command.argument("<bucket>")).addOption(prefixOption("count only"));
   addExamples(command, [["gramme bucket count carts -p user:", ""]]);
   command.action(async (name: string, flags: ClusterFlags & KeyFilter) => {
     const count = await withCluster(flags, (client) => countKeys(client, name, flags));
@@ -46,10 +42,6 @@ export function defineDrop(command: Command): void {
   });
 }
 
-function countKeys(
-  client: RemoteClient,
-  bucket: string,
-  { mode, prefix }: KeyFilter,
-): Promise<number> {
-  return bucketOf(client, { bucket, mode }).count({ prefix });
+function countKeys(client: RemoteClient, bucket: string, { prefix }: KeyFilter): Promise<number> {
+  return bucketOf(client, { bucket }).count({ prefix });
 }

@@ -19,12 +19,11 @@ import { withCluster } from "../shared/cluster.ts";
 import { addExamples, type ClusterFlags, clusterFlags, integerIn } from "../shared/flags.ts";
 import { printStderr } from "../shared/output.ts";
 import { waitForStopSignal } from "../shared/stop-signal.ts";
-import { bucketFlag, modeFlag, prefixOption } from "./request-flags.ts";
+import { bucketFlag, prefixOption } from "./request-flags.ts";
 import { bucketOf, lineOf, write } from "./scan.ts";
 
 interface FeedFlags extends ClusterFlags {
   readonly bucket: string;
-  readonly mode?: "overwrite" | "siblings" | "lww" | "linearizable";
   readonly prefix?: string | TupleKey;
   readonly count?: number;
   readonly cursor?: string;
@@ -39,15 +38,7 @@ interface FeedFlags extends ClusterFlags {
 
 type Feed = Changes<Uint8Array>;
 
-const FOLLOWING_FLAGS = [
-  "mode",
-  "prefix",
-  "count",
-  "cursor",
-  "snapshot",
-  "consumer",
-  "untilCaughtUp",
-];
+const FOLLOWING_FLAGS = ["prefix", "count", "cursor", "snapshot", "consumer", "untilCaughtUp"];
 
 export function defineChanges(command: Command): void {
   feedFlags(command)
@@ -103,12 +94,7 @@ export function defineWatch(command: Command): void {
 }
 
 function feedFlags(command: Command): Command {
-  return modeFlag(bucketFlag(clusterFlags(command)), [
-    "overwrite",
-    "siblings",
-    "lww",
-    "linearizable",
-  ])
+  return bucketFlag(clusterFlags(command))
     .addOption(prefixOption("follow only"))
     .option("--count <count>", "exit after this many changes", integerIn(1, 2 ** 48));
 }

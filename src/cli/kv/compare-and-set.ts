@@ -6,6 +6,7 @@ import type { Command } from "commander";
 import type { SuccessOutcome } from "../../client/request/call.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
+import { needsLinearizable } from "../../core/model/ring/catalogue.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { singleOutcomeOf, versionIn } from "../../client/request/key-version.ts";
 import { fencingTokenOf } from "../../client/request/receipt.ts";
@@ -26,25 +27,22 @@ export function defineCompareAndSet(command: Command): void {
   ttlFlag(bucketFlag(clusterFlags(command)));
   command.option("--expect <value>", "required current value (default: the key has no value)");
   addExamples(command, [
-    ["gramme compare-and-set job alice", "acquire a lock"],
-    ["gramme compare-and-set job bob --expect alice", "exit with 7 unless alice holds it"],
-    ["gramme compare-and-set job alice --ttl 30s --json", "acquire a lease and its token"],
-    ["gramme get -m linearizable job", "read the current holder"],
+    ["gramme compare-and-set -b locks job alice", "acquire a lock"],
+    ["gramme compare-and-set -b locks job bob --expect alice", "exit with 7 unless alice holds it"],
+    ["gramme compare-and-set -b locks job alice --ttl 30s --json", "acquire a lease"],
+    ["gramme get -b locks job", "read the current holder"],
   ]);
   command.action(async (key: string, text: string, flags: CompareFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);
-    const options = { ...flags, mode: "linearizable" } as const;
     const outcome = await withCluster(flags, async (client) => {
-      const read = await sendRequest(
-        client,
-        buildRequest(client, "get", { ...options, ttl: 0 }, { key }),
-      );
+      // The put would be refused too, but a different value must not be reported first.
+      if (!client.layout().catalogue.rules(flags.bucket).isLinearizable) {
+        throw new GrammeError("KIND_MISMATCH", needsLinearizable(flags.bucket, "compare-and-set"));
+      }
+      const read = await sendRequest(client, buildRequest("get", { ...flags, ttl: 0 }, { key }));
       assertExpectedValue(read, flags.expect);
       const ifVersion = versionIn(read)!;
-      return sendRequest(
-        client,
-        buildRequest(client, "put", { ...options, ifVersion }, { key, value }),
-      );
+      return sendRequest(client, buildRequest("put", { ...flags, ifVersion }, { key, value }));
     });
     const stored = singleOutcomeOf("put", outcome);
     const fencingToken = fencingTokenOf(stored);
@@ -67,7 +65,6 @@ function assertExpectedValue(read: SuccessOutcome, expected: string | undefined)
     expected === undefined
       ? "the key already has a value"
       : "the key has a different value than --expect";
-  const hint =
-    "Read the value with gramme get -m linearizable, and pass it as --expect to replace it";
+  const hint = "Read the value with gramme get, and pass it as --expect to replace it";
   throw new GrammeError("CONFLICT", problem, { hint });
 }

@@ -14,11 +14,12 @@ import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { printJson, printStderr } from "../shared/output.ts";
 import { encodeValues } from "./outcome-document.ts";
-import { modeOf, parseKey, type RequestFlags } from "./request-flags.ts";
+import { parseKey, type RequestFlags } from "./request-flags.ts";
 
 interface ReplicaFlags extends RequestFlags {
   readonly replica: string;
   readonly raw?: true;
+  readonly siblings?: true;
 }
 
 const TIMEOUT_MS = 5_000;
@@ -35,11 +36,16 @@ export async function getFromReplica(
     "has no effect with --replica",
   );
   const fullKey = toFullKey(flags.bucket, parseKey(key, flags));
-  const { mode, record } = await withCluster(flags, async (client) => {
-    return { mode: modeOf(client, flags), record: await fetchCopy(client, fullKey, flags) };
+  const { rules, record } = await withCluster(flags, async (client) => {
+    const { catalogue } = client.layout();
+    return {
+      rules: catalogue.rules(flags.bucket),
+      record: await fetchCopy(client, fullKey, flags),
+    };
   });
   const siblings = siblingsOf(record, Date.now()).map(({ value }) => value);
-  const shown = mode === "linearizable" || raw ? siblings.slice(0, 1) : siblings;
+  const showsAll = flags.json || flags.siblings || rules.keepsSiblings;
+  const shown = showsAll && !rules.isLinearizable && !raw ? siblings : siblings.slice(0, 1);
   const found = shown.length > 0;
   const isTombstone = record !== EMPTY_RECORD && record.isTombstone;
   if (!found) process.exitCode = EXIT.notFound;
@@ -88,5 +94,7 @@ async function fetchCopy(
   const record = copy.kind === "stored" ? decodeRecord(copy.bytes) : undefined;
   if (record !== undefined) return record;
   const problem = `the copy on ${replica} is damaged`;
-  throw new CommandError(EXIT.damaged, problem, "repair it with gramme get --consistency all");
+  const isDynamo = !layout.catalogue.rulesOf(key).isLinearizable;
+  const hint = `repair it with gramme ${isDynamo ? "get --consistency all" : "repair"}`;
+  throw new CommandError(EXIT.damaged, problem, hint);
 }

@@ -1,15 +1,15 @@
 /**
  * `gramme put`, `get` and `delete`: single-key commands that each send one request.
  *
- * `get` prints only the value to stdout. If there are siblings, it prints all of them, newest
- * first, and explains on stderr how to resolve them with a put that carries the read's context.
+ * `get` prints only the value to stdout. With `--siblings`, or under the conflict rule `siblings`,
+ * it prints all concurrent values, newest first, and explains on stderr how to resolve them.
  */
 import { Option, type Command } from "commander";
 import type { SuccessOutcome } from "../../client/request/call.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { fencingTokenOf } from "../../client/request/receipt.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import type { BucketMode } from "../../core/protocol/requests.ts";
+import type { BucketRules } from "../../core/model/ring/catalogue.ts";
 import {
   formatContext,
   receiptDocument,
@@ -36,6 +36,7 @@ import { singleOutcomeOf, versionIn } from "../../client/request/key-version.ts"
 
 interface GetFlags extends RequestFlags {
   readonly raw?: true;
+  readonly siblings?: true;
   readonly replica?: string;
 }
 
@@ -51,29 +52,28 @@ export function definePut(command: Command): void {
   keyArgument(command).argument("<value>", "the value, or - to read it from stdin");
   ttlFlag(versionFlag(contextFlag(requestFlags(command, ["write"]))));
   command.addOption(
-    new Option("--if-absent", "write only if the key does not exist").conflicts([
-      "ifVersion",
-      "context",
-    ]),
+    new Option(
+      "--if-absent",
+      "write only if the key does not exist (linearizable buckets)",
+    ).conflicts(["ifVersion", "context"]),
   );
   addExamples(command, [
     ["gramme put user:1 alice", ""],
     ["gramme put photo - < photo.jpg", "store binary data"],
-    ["gramme put -m siblings cart book", "keep concurrent writes as siblings"],
     ["gramme put cart book,pen --context TOKEN", "resolve the siblings read by get --json"],
     [`gramme put --tuple '["ada",17]' tea`, "store a key for gramme range"],
     ["gramme put user:1 alice -w all", "wait for all replicas"],
     ["gramme put session:7 alice --ttl 30m", "expire after 30 minutes"],
-    ["gramme put -m linearizable job alice --if-absent", "acquire a lock"],
-    ["gramme put user:1 bob --if-version V", "V is printed by get --json"],
+    ["gramme put -b locks job alice --if-absent", "acquire a lock"],
+    ["gramme put -b users 1 bob --if-version V", "V is printed by get --json"],
   ]);
   command.action(async (key: string, text: string, flags: RequestFlags) => {
     const value = text === "-" ? await readInput() : utf8Encode(text);
-    const { done, receipt, context, elapsedMs, mode } = await runOperation("put", flags, {
+    const { done, receipt, context, elapsedMs, rules } = await runOperation("put", flags, {
       key,
       value,
     });
-    const result = { key, stored: true, context, ...versionFields(mode, done) };
+    const result = { key, stored: true, context, ...versionFields(rules, done) };
     if (flags.json) printJson({ ...result, receipt, elapsedMs });
     else print(`stored, ${formatAcks(receipt)}`);
   });
@@ -86,12 +86,16 @@ export function defineGet(command: Command): void {
       "json",
     ),
   );
+  command.addOption(
+    new Option("--siblings", "print all concurrent values, newest first").conflicts("raw"),
+  );
   command.option("--replica <node>", "read only this replica's copy, which may be stale");
   addExamples(command, [
     ["gramme get user:1", ""],
     ["gramme get user:1 --replica n2", "see whether n2 has a write"],
     ["gramme get user:1 -r all", "read from all replicas"],
     ["gramme get photo --raw > photo.jpg", "read binary data"],
+    ["gramme get cart --siblings", "print the values of concurrent writes"],
     ["gramme get cart --json", "include siblings, context and receipt"],
   ]);
   command.action(async (key: string, flags: GetFlags) => {
@@ -103,24 +107,26 @@ export function defineGet(command: Command): void {
     const isFound = result.done.kind === "found";
     if (!isFound) process.exitCode = EXIT.notFound;
     if (flags.json) {
-      return printJson({ ...getDocument(key, result), ...versionFields(result.mode, result.done) });
+      return printJson({
+        ...getDocument(key, result),
+        ...versionFields(result.rules, result.done),
+      });
     }
     if (!isFound) {
       const hint = flags.bucket === BUCKET_DEFAULT ? " (for Redis keys, try --bucket db0)" : "";
       return printStderr(`not found in bucket ${flags.bucket}${hint}`);
     }
-    printValues(result.done, flags.raw === true, flags.bucket);
+    printValues(result.done, result.rules, flags);
   });
 }
 
 export function defineDelete(command: Command): void {
-  // A delete works the same way in every mode except linearizable.
-  requestFlags(keyArgument(command), ["read", "write"], ["overwrite", "linearizable"]);
+  requestFlags(keyArgument(command), ["read", "write"]);
   versionFlag(contextFlag(command));
   addExamples(command, [
     ["gramme delete user:1", ""],
     ["gramme delete cart --context TOKEN", "delete only the versions read by get --json"],
-    ["gramme delete -m linearizable job", "release a lock"],
+    ["gramme delete -b locks job", "release a lock"],
   ]);
   command.action(async (key: string, flags: RequestFlags) => {
     const { done, receipt, context, elapsedMs } = await runOperation("delete", flags, { key });
@@ -134,23 +140,24 @@ async function runOperation(
   operation: "get" | "put" | "delete",
   flags: RequestFlags,
   target: { readonly key: string; readonly value?: Uint8Array },
-): Promise<OperationResult<ReceiptDocument> & { readonly mode: BucketMode }> {
+): Promise<OperationResult<ReceiptDocument> & { readonly rules: BucketRules }> {
   const key = parseKey(target.key, flags);
   // An invalid key is reported even if the cluster is unreachable.
   toFullKey(flags.bucket, key);
   return withCluster(flags, async (client) => {
-    const request = buildRequest(client, operation, flags, { ...target, key });
+    const request = buildRequest(operation, flags, { ...target, key });
     const startedAt = performance.now();
     const outcome = await sendRequest(client, request);
     const done = operation === "get" ? outcome : singleOutcomeOf(operation, outcome);
     const elapsedMs = Math.round((performance.now() - startedAt) * 1_000) / 1_000;
     const receipt = receiptDocument(done.receipt, request, client.layout());
-    return { done, receipt, context: formatContext(done), elapsedMs, mode: request.mode };
+    const rules = client.layout().catalogue.rules(flags.bucket);
+    return { done, receipt, context: formatContext(done), elapsedMs, rules };
   });
 }
 
-function versionFields(mode: BucketMode, done: SuccessOutcome): object {
-  if (mode !== "linearizable") return { version: versionIn(done) };
+function versionFields({ isLinearizable }: BucketRules, done: SuccessOutcome): object {
+  if (!isLinearizable) return { version: versionIn(done) };
   return { version: versionIn(done), fencingToken: fencingTokenOf(done) ?? null };
 }
 
@@ -163,9 +170,11 @@ export function getDocument(key: string, result: OperationResult<object>): objec
   return { key, found, value, values, siblings, encoding, context, receipt, elapsedMs };
 }
 
-function printValues(done: SuccessOutcome, isRaw: boolean, bucket: string): void {
+function printValues(done: SuccessOutcome, rules: BucketRules, flags: GetFlags): void {
   if (done.kind !== "found") return;
-  const { siblings } = done;
+  const { raw: isRaw, bucket } = flags;
+  const siblings =
+    flags.siblings || rules.keepsSiblings ? done.siblings : done.siblings.slice(0, 1);
   for (const { value } of isRaw ? siblings.slice(0, 1) : siblings) {
     process.stdout.write(value);
     if (!isRaw) process.stdout.write("\n");

@@ -3,7 +3,6 @@
  */
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import { defaultMode } from "../../client/request/declared-settings.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { readReplica } from "../../client/scan/read-replica.ts";
 import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
@@ -45,10 +44,9 @@ export function defineLocate(command: Command): void {
       const { slot, partition } = locateKey(layout, key);
       const name = flags.tuple ? `${flags.bucket}/${userKey}` : key;
       const location = { key: name, slot, partition, epoch: layout.epochOf(partition) };
-      const mode = defaultMode(client, flags.bucket);
       // Unlike a get, this reads a key of any type.
       const body = callOf(SUMMARY, undefined);
-      const request = clientRequest({ operation: "query", key, mode, body });
+      const request = clientRequest({ operation: "query", key, body });
       const reading = sendRequest(client, request).then(({ receipt }) => {
         return receiptDocument(receipt, request, layout);
       });

@@ -3,17 +3,10 @@
  * meaning of each option.
  */
 import { InvalidArgumentError, Option, type Command } from "commander";
-import type { RequestBackend } from "../../client/request/backend.ts";
-import { defaultMode } from "../../client/request/declared-settings.ts";
 import { Context } from "../../client/request/context.ts";
 import { parsePrefix, parseTuple } from "../../client/request/tuple-json.ts";
 import { toFullKey, type UserKey } from "../../client/request/user-key.ts";
-import type {
-  BucketMode,
-  ClientRequest,
-  Level,
-  OperationKind,
-} from "../../core/protocol/requests.ts";
+import type { ClientRequest, Level, OperationKind } from "../../core/protocol/requests.ts";
 import { clientRequest, TTL_MS_MAX } from "../../core/protocol/requests.ts";
 import { clusterFlags, durationOption, parseLevel, type ClusterFlags } from "../shared/flags.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
@@ -25,7 +18,6 @@ import { withCondition } from "../../client/request/key-version.ts";
 export interface RequestFlags extends ClusterFlags {
   readonly bucket: string;
   readonly tuple?: true;
-  readonly mode?: BucketMode | undefined;
   readonly consistency?: NamedLevel;
   readonly r?: Level;
   readonly w?: Level;
@@ -75,26 +67,16 @@ export function parseKey(text: string, { tuple }: Pick<RequestFlags, "tuple">): 
   return text;
 }
 
-export function modeFlag(command: Command, modes: readonly BucketMode[]): Command {
-  return command.addOption(
-    new Option(
-      "-m, --mode <mode>",
-      "conflict resolution mode (default: the bucket's, or overwrite)",
-    ).choices(modes),
-  );
-}
-
 /** Adds the flags shared by all key commands, and the quorum flags for the accesses listed. */
 export function requestFlags(
   command: Command,
   accesses: readonly (keyof typeof QUORUM_FLAGS)[],
-  modes: readonly BucketMode[] = ["overwrite", "siblings", "lww", "merge", "linearizable"],
 ): Command {
   const level = new Option(
     "-c, --consistency <level>",
-    "consistency level (default: the bucket's)",
+    "consistency level in a Dynamo bucket (default: the bucket's)",
   );
-  modeFlag(bucketFlag(clusterFlags(command)), modes);
+  bucketFlag(clusterFlags(command));
   command.addOption(level.choices(NAMED_LEVELS));
   for (const access of accesses) {
     for (const [flags, description] of QUORUM_FLAGS[access]) {
@@ -132,20 +114,21 @@ const QUORUM_FLAGS = {
 /** Adds `--context` to a write command. Its value comes from `get --json`. */
 export function contextFlag(command: Command): Command {
   return command.addOption(
-    new Option("--context <token>", "replace only the versions read by this get --json").argParser(
-      (token) => {
-        if (!/^[A-Za-z0-9_-]+$/.test(token)) {
-          throw new InvalidArgumentError("Expected the context printed by get --json.");
-        }
-        return Context.parse(token).bytes;
-      },
-    ),
+    new Option(
+      "--context <token>",
+      "replace only the versions read by this get --json (Dynamo buckets)",
+    ).argParser((token) => {
+      if (!/^[A-Za-z0-9_-]+$/.test(token)) {
+        throw new InvalidArgumentError("Expected the context printed by get --json.");
+      }
+      return Context.parse(token).bytes;
+    }),
   );
 }
 
 /** Adds `--if-version`. Its value comes from `get --json`. */
 export function versionFlag(command: Command): Command {
-  const description = "write only if this is the current version";
+  const description = "write only if this is the current version (linearizable buckets)";
   return command.addOption(new Option("--if-version <version>", description).conflicts("context"));
 }
 
@@ -158,27 +141,16 @@ export function ttlFlag(command: Command): Command {
   return command.addOption(ttlOption("time to live, such as 500ms, 90s, 15m, 12h or 7d"));
 }
 
-/** Returns the mode in `--mode`, or else the bucket's default. */
-export function modeOf(
-  client: Pick<RequestBackend, "layout">,
-  { bucket, mode }: Pick<RequestFlags, "bucket" | "mode">,
-): BucketMode {
-  return mode ?? defaultMode(client, bucket);
-}
-
 export function buildRequest(
-  client: Pick<RequestBackend, "layout">,
   operation: OperationKind,
   flags: RequestFlags,
   target: { readonly key: UserKey; readonly value?: Uint8Array; readonly body?: AtomicBatch },
 ): ClientRequest {
   const { consistency = "default", r = consistency, w = consistency } = flags;
-  const mode = modeOf(client, flags);
   const request = clientRequest({
     operation,
     key: toFullKey(flags.bucket, target.key),
     body: target.body,
-    mode,
     r,
     w,
     pr: flags.pr ?? "default",

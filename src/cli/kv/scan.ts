@@ -16,7 +16,6 @@ import { OpenStoreScope } from "../../client/api/buckets.ts";
 import { tupleToJson } from "../../client/request/tuple-json.ts";
 import { isTupleKey, toFullKey, type UserKey } from "../../client/request/user-key.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import type { BucketMode } from "../../core/protocol/requests.ts";
 import { stringify } from "../../gateway/http/json-text.ts";
 import { keyFields, valueFields } from "../../gateway/http/response.ts";
 import { withCluster } from "../shared/cluster.ts";
@@ -28,11 +27,10 @@ import {
   type ClusterFlags,
 } from "../shared/flags.ts";
 import { printStderr } from "../shared/output.ts";
-import { bucketFlag, modeFlag, prefixOption } from "./request-flags.ts";
+import { bucketFlag, prefixOption } from "./request-flags.ts";
 
 interface ScanFlags extends ClusterFlags {
   readonly bucket: string;
-  readonly mode?: Exclude<BucketMode, "merge"> | undefined;
   readonly prefix?: UserKey;
   readonly keys?: true;
   readonly limit?: number;
@@ -43,11 +41,14 @@ const TAB = Uint8Array.of(0x09);
 const LINE_END = Uint8Array.of(0x0a);
 
 export function defineScan(command: Command): void {
-  bucketFlag(clusterFlags(command));
-  modeFlag(command, ["overwrite", "siblings", "lww", "linearizable"])
+  bucketFlag(clusterFlags(command))
     .addOption(prefixOption("list only"))
     .option("-k, --keys", "list keys without their values")
-    .option("-r, --r <level>", "replicas to require; a low level may miss keys", parseLevel)
+    .option(
+      "-r, --r <level>",
+      "replicas to require in a Dynamo bucket; a low level may miss keys",
+      parseLevel,
+    )
     .option("-l, --limit <count>", "stop after this many keys", integerIn(1, 2 ** 48));
   addExamples(command, [
     ["gramme scan", "list all keys and values, unsorted"],
@@ -82,14 +83,14 @@ export function printNothingFound(bucket: string): void {
   printStderr(`nothing found in bucket ${bucket} (for other buckets, see gramme bucket list)`);
 }
 
-/** It does not use a store, which would allow only the mode `overwrite` for the default bucket. */
+/** Returns a handle that follows the catalogue's kind, and declares nothing. */
 export function bucketOf(
   client: RemoteClient,
-  { bucket, mode }: Pick<ScanFlags, "bucket" | "mode">,
+  { bucket }: Pick<ScanFlags, "bucket">,
 ): Bucket<Uint8Array> {
   toFullKey(bucket, "any");
   const scope = new OpenStoreScope(client, (key) => client.layout().ownersOf(key), client);
-  return new Bucket(scope, bucket, bytes, { mode });
+  return new Bucket(scope, bucket, bytes, {});
 }
 
 /** Returns a line in the format of an HTTP listing. */

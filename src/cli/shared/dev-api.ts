@@ -16,8 +16,12 @@ export interface DevProcess {
 export interface DevView {
   readonly nodes: readonly DevProcess[];
   readonly cutLinks: readonly DevLink[];
-  /** The requests of the running load, as its client has seen them. */
-  readonly load: { readonly succeeded: number; readonly failed: number } | null;
+  /** The requests of the running load to its linearizable bucket, as its client has seen them. */
+  readonly load: {
+    readonly bucket: string;
+    readonly succeeded: number;
+    readonly failed: number;
+  } | null;
 }
 
 export type DevAction =

@@ -28,7 +28,7 @@ import { keyTypeOf } from "../../core/model/crdt/data-type.ts";
 import { effectiveExpiryOf, NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { keyFields } from "../../gateway/http/response.ts";
-import { bucketFlag, modeFlag, modeOf, prefixOption } from "../kv/request-flags.ts";
+import { bucketFlag, prefixOption } from "../kv/request-flags.ts";
 import { bucketOf, printNothingFound, write } from "../kv/scan.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
@@ -92,7 +92,6 @@ const ENTRY_MEMBERS = { count: 1_000, length: 64 * 1024 };
 
 export function defineExport(command: Command): void {
   bucketFlag(clusterFlags(command)).argument("<file>", "the file to write, or - for stdout");
-  modeFlag(command, ["overwrite", "siblings", "lww", "linearizable"]);
   command.addOption(prefixOption("export only"));
   addExamples(fileFlags(command, "keys that are left out", "omitted"), [
     ["gramme export -b users users.ndjson", ""],
@@ -240,7 +239,7 @@ function csvLine(cells: string[]): string {
 /** Reads whole records, because a get returns no expiry time. */
 function scanKeys(client: RemoteClient, flags: ExportFlags, cursor?: string): Scan<ReadKey> {
   const scope = new OpenStoreScope(client, (key) => client.layout().ownersOf(key), client);
-  const mode = modeOf(client, flags);
+  const mode = client.layout().catalogue.kindOf(flags.bucket);
   const query = { operation: "query", body: RECORD_QUERY } as const;
   const read = (key: Key): Promise<ReadKey | typeof GONE> => {
     const ref = { scope, mode, key };

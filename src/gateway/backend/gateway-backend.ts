@@ -13,7 +13,7 @@ import { KeyQueue } from "../../client/api/key-queue.ts";
 import { MemberRows, type LocalNodeRows } from "../../client/remote/member-rows.ts";
 import { UNCOPIED_BYTES_MIN } from "../../core/base/bytes.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
-import type { BucketMode } from "../../core/protocol/requests.ts";
+import type { BucketRules } from "../../core/model/ring/catalogue.ts";
 import type { Host } from "../../server/runtime/host.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { TrafficStats } from "../../server/runtime/traffic-stats.ts";
@@ -34,12 +34,6 @@ export interface ServedNode extends LocalNodeRows {
   readonly readiness?: { readonly reasons: readonly string[] };
   readonly traffic?: TrafficStats;
 }
-
-/**
- * The bucket modes available over the network. `merge` needs a resolver function, which a request
- * cannot carry.
- */
-export type WireMode = Exclude<BucketMode, "merge">;
 
 /**
  * Decodes values into Buffers for writing to a socket. Small ones come from the Node.js pool, and
@@ -98,15 +92,14 @@ export class GatewayBackend {
     return this.#node;
   }
 
-  /**
-   * Returns a bucket handle for one request. Each request chooses its own mode: unlike two parts of
-   * one program, two clients cannot be expected to coordinate. Without a mode, the handle uses
-   * the declared one.
-   */
-  bucket(name: string, mode: WireMode | undefined, guard: ScopeGuard): Bucket<Uint8Array> {
+  /** Returns a handle for one request. It follows the catalogue's kind, and declares nothing. */
+  bucket(name: string, guard: ScopeGuard): Bucket<Uint8Array> {
     this.assertLayoutKnown();
-    const scope = { ...this.scope(guard), usesDefaultMode: () => mode === undefined };
-    return new Bucket(scope, name, POOLED_BYTES_CODEC, { mode });
+    return new Bucket(this.scope(guard), name, POOLED_BYTES_CODEC, {});
+  }
+
+  rules(bucket: string): BucketRules {
+    return this.node.host.layout().catalogue.rules(bucket);
   }
 
   /** Throws while the node's bucket settings may not be those of its cluster. */

@@ -28,6 +28,7 @@ import { CallPacer } from "./call-pacer.ts";
 import { errorInterceptor, toConnectError } from "./error-status.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
 import { registerServices } from "./services.ts";
+import { unknownFieldInterceptor } from "./unknown-fields.ts";
 import { UNAUTHENTICATED } from "../../net/tcp/unauthenticated-pool.ts";
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
 import {
@@ -93,7 +94,12 @@ export class GrpcCallHandler {
     const createHandler = (readMaxBytes: number): Handle =>
       connectNodeAdapter({
         routes: (router) => registerServices(router, backend),
-        interceptors: [errorInterceptor(onBug), authInterceptor(authenticator)],
+        interceptors: [
+          errorInterceptor(onBug),
+          authInterceptor(authenticator),
+          unknownFieldInterceptor,
+        ],
+        jsonOptions: { ignoreUnknownFields: false },
         contextValues: ({ socket }) =>
           initialCallValues(deps.connections.find(socket)?.remote ?? ""),
         readMaxBytes,

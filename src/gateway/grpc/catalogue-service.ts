@@ -1,67 +1,65 @@
 /** The `gramme.v1.Catalogue` service, which configures, counts and drops buckets. */
-import type { MessageInitShape } from "@bufbuild/protobuf";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
-import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import {
   type BucketSettings,
   type BucketSettingsChange,
   type DeclaredLevel,
   type JournalSettings,
-  removalOf,
 } from "../../core/model/ring/catalogue.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
-import { guardOf } from "./call-auth.ts";
-import { Mode, type ReplicaCountSchema } from "./generated/gramme/v1/call_pb.ts";
+import type { ReplicaCountSchema } from "./generated/gramme/v1/call_pb.ts";
 import {
   type BucketSettings as SettingsMessage,
-  type BucketSettingsSchema,
+  BucketKind,
+  BucketSettingsSchema,
   type Catalogue,
+  ConflictRule,
   type JournalSettings as JournalMessage,
   LimitPolicy,
   QuorumKind,
 } from "./generated/gramme/v1/catalogue_pb.ts";
 import { prefixFrom } from "./keys.ts";
-import { allowManyListeners, bucketFor, toConsistencyLevel, toMode } from "./request-options.ts";
+import { allowManyListeners, bucketFor, toConsistencyLevel } from "./request-options.ts";
 import { GRPC_LEVELS } from "./levels.ts";
 
-const MODES = {
-  overwrite: Mode.OVERWRITE,
-  siblings: Mode.SIBLINGS,
-  lww: Mode.LWW,
-  linearizable: Mode.LINEARIZABLE,
-};
+type SettingsInit = MessageInitShape<typeof BucketSettingsSchema>;
+
+const KINDS = { dynamo: BucketKind.DYNAMO, linearizable: BucketKind.LINEARIZABLE };
+const CONFLICTS = { newest: ConflictRule.NEWEST, siblings: ConflictRule.SIBLINGS };
 const QUORUMS = { strict: QuorumKind.STRICT, sloppy: QuorumKind.SLOPPY };
 const POLICIES = { reject: LimitPolicy.REJECT, lru: LimitPolicy.LRU };
 
 export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue> {
+  const messageOf = (name: string, settings: BucketSettings): SettingsInit => {
+    return toMessage({ kind: backend.node.layout().catalogue.kindOf(name), ...settings });
+  };
   return {
     listDeclaredBuckets: () => {
       backend.assertLayoutKnown();
       const { entries } = backend.node.layout().catalogue;
       return {
-        buckets: Object.fromEntries(entries.map(([name, each]) => [name, toMessage(each)])),
+        buckets: Object.fromEntries(entries.map(([name, each]) => [name, messageOf(name, each)])),
       };
     },
     getBucketSettings: (request, call) => {
-      return { settings: toMessage(bucketFor(backend, request, call).settings()) };
+      const bucket = bucketFor(backend, request, call);
+      return { settings: messageOf(bucket.name, bucket.settings()) };
     },
     setBucketSettings: async (request, call) => {
-      const { settings } = request;
       const bucket = bucketFor(backend, request, call);
-      const removal = { ...removalOf(bucket.name, bucket.settings()), indexes: {} };
-      const change = { ...removal, ...(settings && toReplacement(settings)) };
-      return { settings: toMessage(await bucket.configure(change)) };
+      const change = toReplacement(request.settings ?? create(BucketSettingsSchema));
+      return { settings: messageOf(bucket.name, await bucket.configure(change)) };
     },
     countKeys: async (request, call) => {
-      const { bucket, r } = request;
+      const { r } = request;
       const options = {
         prefix: prefixFrom(request),
         r: r && toConsistencyLevel(r),
         signal: allowManyListeners(call).signal,
       };
-      const from = backend.bucket(bucket || BUCKET_DEFAULT, toMode(request), guardOf(call));
-      return { count: BigInt(await from.count(options)) };
+      return { count: BigInt(await bucketFor(backend, request, call).count(options)) };
     },
     dropBucket: async (request, call) => {
       if (request.bucket === "") {
@@ -73,18 +71,20 @@ export function catalogue(backend: GatewayBackend): ServiceImpl<typeof Catalogue
   };
 }
 
-function toMessage(settings: BucketSettings): MessageInitShape<typeof BucketSettingsSchema> {
-  const { mode, group, r, w, ttlMs = 0, maxBytes = 0, maxKeys = 0, policy, journal } = settings;
+function toMessage(settings: BucketSettings): SettingsInit {
+  const { kind, conflicts, group, r, w, quorums, policy, journal } = settings;
+  const { ttlMs = 0, maxBytes = 0, maxKeys = 0 } = settings;
   return {
-    mode: mode === undefined ? Mode.UNSPECIFIED : MODES[mode],
+    ...(kind !== undefined && { kind: KINDS[kind] }),
+    ...(conflicts !== undefined && { conflicts: CONFLICTS[conflicts] }),
     ...(group !== undefined && { group: group || "" }),
     ...(r !== undefined && { r: toReplicaCount(r) }),
     ...(w !== undefined && { w: toReplicaCount(w) }),
-    quorums: settings.quorums === undefined ? QuorumKind.UNSPECIFIED : QUORUMS[settings.quorums],
+    ...(quorums !== undefined && { quorums: QUORUMS[quorums] }),
     ttlMs: BigInt(ttlMs),
     maxBytes: BigInt(maxBytes),
     maxKeys: BigInt(maxKeys),
-    policy: policy === undefined ? LimitPolicy.UNSPECIFIED : POLICIES[policy],
+    ...(policy !== undefined && { policy: POLICIES[policy] }),
     indexes: Object.fromEntries(
       Object.entries(settings.indexes ?? {}).map(([name, { paths, unique = false }]) => {
         return [name, { paths: [...paths], unique }];
@@ -107,16 +107,20 @@ function toReplicaCount(level: DeclaredLevel): MessageInitShape<typeof ReplicaCo
 
 function toReplacement(message: SettingsMessage): BucketSettingsChange {
   const { r, w, ttlMs, maxBytes, maxKeys, journal } = message;
+  const kind = nameOf(KINDS, message.kind, "BucketKind") ?? undefined;
+  const conflicts = nameOf(CONFLICTS, message.conflicts, "ConflictRule");
   return {
-    mode: toMode(message) ?? null,
-    ...(message.group !== undefined && { group: message.group || false }),
+    // Clients rely on these three settings, so a message that omits one keeps it.
+    kind,
+    group: message.group === "" ? false : message.group,
+    conflicts: conflicts ?? (kind === "linearizable" ? null : undefined),
     r: (r && toConsistencyLevel(r)) ?? null,
     w: (w && toConsistencyLevel(w)) ?? null,
-    quorums: toQuorums(message.quorums) ?? null,
+    quorums: nameOf(QUORUMS, message.quorums, "QuorumKind"),
     ttlMs: Number(ttlMs) || null,
     maxBytes: Number(maxBytes) || null,
     maxKeys: Number(maxKeys) || null,
-    policy: toPolicy(message.policy) ?? null,
+    policy: nameOf(POLICIES, message.policy, "LimitPolicy"),
     journal: journal === undefined ? null : toJournal(journal),
     database: message.database ?? null,
     indexes: Object.fromEntries(
@@ -129,16 +133,14 @@ function toJournal({ retentionMs, maxBytes }: JournalMessage): JournalSettings {
   return { retentionMs: Number(retentionMs), ...(maxBytes > 0n && { maxBytes: Number(maxBytes) }) };
 }
 
-function toQuorums(kind: QuorumKind): BucketSettings["quorums"] {
-  if (kind === QuorumKind.UNSPECIFIED) return undefined;
-  if (kind === QuorumKind.STRICT) return "strict";
-  if (kind === QuorumKind.SLOPPY) return "sloppy";
-  throw new GrammeError("INVALID_ARGUMENT", `${kind} is not a value of the QuorumKind enum`);
-}
-
-function toPolicy(policy: LimitPolicy): BucketSettings["policy"] {
-  if (policy === LimitPolicy.UNSPECIFIED) return undefined;
-  if (policy === LimitPolicy.REJECT) return "reject";
-  if (policy === LimitPolicy.LRU) return "lru";
-  throw new GrammeError("INVALID_ARGUMENT", `${policy} is not a value of the LimitPolicy enum`);
+/** Returns the name of an enum value, or null for 0, which means that it is unspecified. */
+function nameOf<Name extends string>(
+  values: Readonly<Record<Name, number>>,
+  value: number,
+  enumName: string,
+): Name | null {
+  if (value === 0) return null;
+  const name = (Object.keys(values) as Name[]).find((each) => values[each] === value);
+  if (name !== undefined) return name;
+  throw new GrammeError("INVALID_ARGUMENT", `${value} is not a value of the ${enumName} enum`);
 }

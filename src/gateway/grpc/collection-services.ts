@@ -34,7 +34,7 @@ function resolveLocation(
     });
   }
   return {
-    bucket: bucketFor(backend, { bucket: location.bucket, options }, scope),
+    bucket: bucketFor(backend, location, scope),
     key: keyFrom(location.key, location.tuple),
   };
 }

@@ -9,7 +9,6 @@ import type {
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import type { ScanOptions } from "../../client/api/scan.ts";
 import type { Bucket } from "../../client/api/bucket.ts";
-import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
 import type { WatchOptions } from "../../client/api/feed-contract.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Scan } from "../../client/api/scan.ts";
@@ -22,10 +21,8 @@ import {
   type GrpcCallContext,
   contextOption,
   toCallOptions,
-  toMode,
   ttlOption,
 } from "./request-options.ts";
-import { guardOf } from "./call-auth.ts";
 import { type FeedMessage, feedMessages } from "./feed-messages.ts";
 import { toFailure } from "./error-status.ts";
 import type {
@@ -56,8 +53,11 @@ export class KvService {
     this.#backend = backend;
   }
 
-  readonly get: ServiceImpl<typeof KV>["get"] = async ({ bucket, key, tuple, options }, scope) => {
-    const from = bucketFor(this.#backend, { bucket, options }, scope);
+  readonly get: ServiceImpl<typeof KV>["get"] = async (
+    { bucket, key, tuple, allSiblings, options },
+    scope,
+  ) => {
+    const from = bucketFor(this.#backend, { bucket }, scope);
     const {
       values,
       context,
@@ -65,8 +65,9 @@ export class KvService {
       fencingToken = 0,
       version,
     } = await from.getSiblings(keyFrom(key, tuple), toCallOptions(options, scope));
+    const showsAll = allSiblings || this.#backend.rules(from.name).keepsSiblings;
     return {
-      values: [...values],
+      values: showsAll ? [...values] : values.slice(0, 1),
       context: context.bytes,
       receipt,
       fencingToken: BigInt(fencingToken),
@@ -78,7 +79,7 @@ export class KvService {
     { bucket, key, tuple, value, context: seen, ifAbsent, ifVersion, ttlMs, options },
     scope,
   ) => {
-    const into = bucketFor(this.#backend, { bucket, options }, scope);
+    const into = bucketFor(this.#backend, { bucket }, scope);
     const callOptions = Object.assign(
       toCallOptions(options, scope),
       contextOption(seen),
@@ -98,7 +99,7 @@ export class KvService {
     { bucket, key, tuple, context, ifVersion, options },
     scope,
   ) => {
-    const from = bucketFor(this.#backend, { bucket, options }, scope);
+    const from = bucketFor(this.#backend, { bucket }, scope);
     const callOptions = {
       ...toCallOptions(options, scope),
       ...contextOption(context),
@@ -111,7 +112,7 @@ export class KvService {
     { bucket, items, ttlMs, options },
     scope,
   ) => {
-    const into = bucketFor(this.#backend, { bucket, options }, scope);
+    const into = bucketFor(this.#backend, { bucket }, scope);
     const callOptions = {
       ...toCallOptions(options, allowManyListeners(scope)),
       ...ttlOption(ttlMs),
@@ -125,7 +126,7 @@ export class KvService {
     { bucket, checks, items, ttlMs, options },
     scope,
   ) => {
-    const into = bucketFor(this.#backend, { bucket, options }, scope);
+    const into = bucketFor(this.#backend, { bucket }, scope);
     const writes = items.map(toAtomicItem);
     const callOptions = {
       ...toCallOptions(options, scope),
@@ -160,7 +161,7 @@ export class KvService {
     // A message that was sent may not have been processed, so only the client can commit.
     const named = consumer === "" ? {} : { consumer, autoCommit: false };
     const options = { ...feedOptions(request, scope), snapshot, ...named };
-    yield* feedMessages(this.#feedBucket(request, scope).changes(options));
+    yield* feedMessages(bucketFor(this.#backend, request, scope).changes(options));
   }
 
   readonly commitCursor: ServiceImpl<typeof KV>["commitCursor"] = async (request, scope) => {
@@ -175,11 +176,9 @@ export class KvService {
   };
 
   async *watch(request: WatchRequest, scope: GrpcCallContext): AsyncGenerator<FeedMessage> {
-    yield* feedMessages(await this.#feedBucket(request, scope).watch(feedOptions(request, scope)));
-  }
-
-  #feedBucket(request: ChangesRequest | WatchRequest, scope: GrpcCallContext): Bucket<Uint8Array> {
-    return this.#backend.bucket(request.bucket || BUCKET_DEFAULT, toMode(request), guardOf(scope));
+    yield* feedMessages(
+      await bucketFor(this.#backend, request, scope).watch(feedOptions(request, scope)),
+    );
   }
 }
 

@@ -13,23 +13,12 @@ import type {
 } from "../../client/request/call-options.ts";
 import { Context } from "../../client/request/context.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import type { GatewayBackend, WireMode } from "../backend/gateway-backend.ts";
+import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { guardOf, traceparentOf } from "./call-auth.ts";
-import {
-  Level,
-  Mode,
-  type ReplicaCount,
-  type RequestOptions,
-} from "./generated/gramme/v1/call_pb.ts";
+import { Level, type ReplicaCount, type RequestOptions } from "./generated/gramme/v1/call_pb.ts";
 
 /** The caller's authorization and trace context, cancellation signal and deadline. */
 export type GrpcCallContext = Pick<HandlerContext, "values" | "signal" | "timeoutMs">;
-
-interface BucketRequest {
-  /** Empty for the default bucket. */
-  readonly bucket: string;
-  readonly options?: RequestOptions | undefined;
-}
 
 type GrpcCallOptions = Omit<DeleteOptions, "context" | "ifVersion">;
 
@@ -45,37 +34,19 @@ const LEVELS: Readonly<Record<Level, CallOptions["consistency"]>> = {
   [Level.EACH_QUORUM]: "each-quorum",
 };
 
-const MODES: Readonly<Record<Mode, WireMode | undefined>> = {
-  [Mode.UNSPECIFIED]: undefined,
-  [Mode.OVERWRITE]: "overwrite",
-  [Mode.SIBLINGS]: "siblings",
-  [Mode.LWW]: "lww",
-  [Mode.LINEARIZABLE]: "linearizable",
-};
-
 /** Disables the listener leak warning, because many concurrent requests share the call's signal. */
 export function allowManyListeners(scope: GrpcCallContext): GrpcCallContext {
   setMaxListeners(0, scope.signal);
   return scope;
 }
 
-/** Returns the requested bucket, restricted to the caller's permissions. */
+/** Returns the requested bucket with the caller's permissions. An empty name means `default`. */
 export function bucketFor(
   backend: GatewayBackend,
-  { bucket, options }: BucketRequest,
+  { bucket }: { readonly bucket: string },
   scope: GrpcCallContext,
 ): Bucket<Uint8Array> {
-  return backend.bucket(bucket || BUCKET_DEFAULT, toMode(options), guardOf(scope));
-}
-
-export function toMode(options: Pick<RequestOptions, "mode"> | undefined): WireMode | undefined {
-  const mode = options?.mode ?? Mode.UNSPECIFIED;
-  if (mode in MODES) return MODES[mode];
-  throw new GrammeError(
-    "INVALID_ARGUMENT",
-    `unknown mode ${options?.mode}; ` +
-      "use MODE_OVERWRITE, MODE_SIBLINGS, MODE_LWW or MODE_LINEARIZABLE",
-  );
+  return backend.bucket(bucket || BUCKET_DEFAULT, guardOf(scope));
 }
 
 /**

@@ -131,11 +131,11 @@ export const BATCH_ROUTES: readonly Route[] = [
     path: "/v1/atomic-batch",
     auth: "token",
     name: "runAtomicBatch",
-    description: "Writes up to 1,000 keys of one partition if all checks hold, all or none",
+    description: "Writes up to 1,000 keys of one partition, all or none",
     parameters: PARAMETERS,
     requestBody: {
       type: "application/json",
-      description: "The checks, and the writes to store together",
+      description: "The writes to store together, and checks if the bucket is linearizable",
       schema: bodySchemaOf(ATOMIC_BATCH_BODY),
     },
     responses: {
@@ -151,18 +151,18 @@ export const BATCH_ROUTES: readonly Route[] = [
 ];
 
 async function batch(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
-  const { mode, options } = parseBatchOptions(request);
+  const options = parseBatchOptions(request);
   const { bucket, items } = await readJsonBody(request, BATCH_BODY, { hasValues: true });
-  const results = await ctx.bucket(bucket, mode).batchSettled(items, options);
+  const results = await ctx.bucket(bucket).batchSettled(items, options);
   return jsonResponse({ results: results.map(resultDocument) });
 }
 
 async function atomicBatch(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
-  const { mode, options } = parseBatchOptions(request);
+  const options = parseBatchOptions(request);
   const { bucket, checks, items } = await readJsonBody(request, ATOMIC_BATCH_BODY, {
     hasValues: true,
   });
-  const results = await ctx.bucket(bucket, mode).atomicBatch(items, { ...options, checks });
+  const results = await ctx.bucket(bucket).atomicBatch(items, { ...options, checks });
   return jsonResponse({ results: results.map(resultDocument) });
 }
 

@@ -4,8 +4,6 @@ import type { CountOptions } from "../../client/api/bucket.ts";
 import {
   BUCKET,
   bucketParam,
-  MODE,
-  parseCallOptions,
   PATH_ENCODING,
   PREFIX,
   prefixParam,
@@ -24,12 +22,11 @@ export const BUCKET_CONTENTS_ROUTES: readonly Route[] = [
     auth: "token",
     name: "countKeys",
     description: "Counts the keys of a bucket",
-    parameters: [BUCKET, PATH_ENCODING, PREFIX, MODE, ...R],
+    parameters: [BUCKET, PATH_ENCODING, PREFIX, ...R],
     responses: numberResponse("count", "The number of keys"),
     handle: async (request, ctx) => {
-      const { mode } = parseCallOptions(request);
       const { r } = request.query as CountOptions;
-      const bucket = ctx.bucket(bucketParam(request), mode);
+      const bucket = ctx.bucket(bucketParam(request));
       const count = await bucket.count({
         prefix: prefixParam(request),
         r,
@@ -47,7 +44,7 @@ export const BUCKET_CONTENTS_ROUTES: readonly Route[] = [
     parameters: [BUCKET, PATH_ENCODING],
     responses: numberResponse("deleted", "The number of keys deleted"),
     handle: async (request, ctx) => {
-      const bucket = ctx.bucket(bucketParam(request), undefined);
+      const bucket = ctx.bucket(bucketParam(request));
       return jsonResponse({ deleted: await bucket.drop({ signal: signalOf(request) }) });
     },
   },

@@ -1,17 +1,17 @@
 /** The routes that read and change the settings of a bucket. */
-import { removalOf } from "../../core/model/ring/catalogue.ts";
+import { type BucketSettings, removalOf } from "../../core/model/ring/catalogue.ts";
 import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-rules.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import { BUCKET, bucketParam, PATH_ENCODING } from "./request-options.ts";
-import { jsonResponse, JSON_TYPE } from "./response.ts";
+import { type HttpResponse, jsonResponse, JSON_TYPE } from "./response.ts";
 import { component } from "./response-schemas.ts";
-import type { Route } from "./route.ts";
+import type { Route, RouteContext } from "./route.ts";
 
 const PATH = "/v1/buckets/{bucket}/settings";
 const RESPONSES: Route["responses"] = {
   200: {
     type: JSON_TYPE,
-    description: "The settings, which are empty if the bucket is not declared",
+    description: "The kind of the bucket, and its declared settings",
     schema: component("BucketSettings"),
   },
 };
@@ -25,7 +25,10 @@ export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
     description: "Returns the settings of a bucket",
     parameters: [BUCKET, PATH_ENCODING],
     responses: RESPONSES,
-    handle: (request, ctx) => jsonResponse(ctx.bucket(bucketParam(request), undefined).settings()),
+    handle: (request, ctx) => {
+      const bucket = ctx.bucket(bucketParam(request));
+      return respond(ctx, bucket.name, bucket.settings());
+    },
   },
   {
     method: "PATCH",
@@ -42,8 +45,8 @@ export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
     responses: RESPONSES,
     handle: async (request, ctx) => {
       const change = await readJsonBody(request, BUCKET_SETTINGS_CHANGE);
-      const bucket = ctx.bucket(bucketParam(request), undefined);
-      return jsonResponse(await bucket.configure(change));
+      const bucket = ctx.bucket(bucketParam(request));
+      return respond(ctx, bucket.name, await bucket.configure(change));
     },
   },
   {
@@ -55,8 +58,16 @@ export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
     parameters: [BUCKET, PATH_ENCODING],
     responses: RESPONSES,
     handle: async (request, ctx) => {
-      const bucket = ctx.bucket(bucketParam(request), undefined);
-      return jsonResponse(await bucket.configure(removalOf(bucket.name, bucket.settings())));
+      const bucket = ctx.bucket(bucketParam(request));
+      return respond(
+        ctx,
+        bucket.name,
+        await bucket.configure(removalOf(bucket.name, bucket.settings())),
+      );
     },
   },
 ];
+
+function respond(ctx: RouteContext, bucket: string, settings: BucketSettings): HttpResponse {
+  return jsonResponse({ kind: ctx.node.layout().catalogue.kindOf(bucket), ...settings });
+}

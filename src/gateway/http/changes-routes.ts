@@ -17,7 +17,6 @@ import type { Changes } from "../../client/api/changes.ts";
 import type { WatchOptions } from "../../client/api/feed-contract.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { bytesToBinary } from "../../core/base/utf8.ts";
-import type { WireMode } from "../backend/gateway-backend.ts";
 import { changeDocument } from "./change-document.ts";
 import { errorDocument } from "./http-error.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
@@ -25,7 +24,6 @@ import { stringify } from "./json-text.ts";
 import {
   BUCKET,
   bucketParam,
-  MODE,
   PATH_ENCODING,
   PREFIX,
   prefixParam,
@@ -43,7 +41,6 @@ const PARAMETERS: readonly RouteParameter[] = [
   BUCKET,
   PATH_ENCODING,
   PREFIX,
-  MODE,
   query("cursor", "text", "Resumes after the event that had this cursor"),
   {
     name: "Last-Event-ID",
@@ -87,7 +84,9 @@ export const CHANGES_ROUTES: readonly Route[] = [
       const snapshot = request.query["snapshot"] === true;
       const consumer = request.query["consumer"] as string | undefined;
       const named = consumer === undefined ? {} : { consumer, autoCommit: false };
-      const feed = bucketOf(request, ctx).changes({ ...optionsOf(request), snapshot, ...named });
+      const feed = ctx
+        .bucket(bucketParam(request))
+        .changes({ ...optionsOf(request), snapshot, ...named });
       return respond(feed, consumer === undefined);
     },
   },
@@ -106,7 +105,7 @@ export const CHANGES_ROUTES: readonly Route[] = [
     responses: { 204: "The cursor is stored", 412: "Another stream has taken over" },
     handle: async (request, ctx) => {
       const { lease, cursor } = await readJsonBody(request, COMMIT);
-      await bucketOf(request, ctx).commitCursor(consumerParam(request), lease, cursor);
+      await ctx.bucket(bucketParam(request)).commitCursor(consumerParam(request), lease, cursor);
       return { status: 204 };
     },
   },
@@ -122,7 +121,7 @@ export const CHANGES_ROUTES: readonly Route[] = [
       412: "The consumer is running",
     },
     handle: async (request, ctx) => {
-      const existed = await bucketOf(request, ctx).removeConsumer(consumerParam(request));
+      const existed = await ctx.bucket(bucketParam(request)).removeConsumer(consumerParam(request));
       return jsonResponse({ existed });
     },
   },
@@ -134,13 +133,10 @@ export const CHANGES_ROUTES: readonly Route[] = [
     description: "Streams the changes of any bucket from now on",
     parameters: PARAMETERS,
     responses: RESPONSES,
-    handle: async (request, ctx) => respond(await bucketOf(request, ctx).watch(optionsOf(request))),
+    handle: async (request, ctx) =>
+      respond(await ctx.bucket(bucketParam(request)).watch(optionsOf(request))),
   },
 ];
-
-function bucketOf(request: RouteRequest, ctx: RouteContext): Bucket<Uint8Array> {
-  return ctx.bucket(bucketParam(request), request.query["mode"] as WireMode | undefined);
-}
 
 function consumerParam({ pathParams }: RouteRequest): string {
   return bytesToBinary(pathParams["consumer"]!);

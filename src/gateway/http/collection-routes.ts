@@ -91,9 +91,9 @@ export const COLLECTION_ROUTES: readonly Route[] = [
       ),
     },
     handle: async (request, ctx) => {
-      const { mode, options } = parseCallOptions(request);
+      const options = parseCallOptions(request);
       const change = await readJsonBody(request, CHANGE, { hasValues: true });
-      const bucket = ctx.bucket(bucketParam(request), mode);
+      const bucket = ctx.bucket(bucketParam(request));
       const result = await changeCollection(bucket, keyParam(request), change, options);
       return jsonResponse(resultDocument(result));
     },
@@ -102,8 +102,8 @@ export const COLLECTION_ROUTES: readonly Route[] = [
 
 async function readCollection(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
   const { limit, offset, reverse, cursor, min, max, member, ...query } = request.query;
-  const { mode, options } = parseCallOptions({ query, header: (name) => request.header(name) });
-  const collection = ctx.bucket(bucketParam(request), mode).collection(keyParam(request));
+  const options = parseCallOptions({ query, header: (name) => request.header(name) });
+  const collection = ctx.bucket(bucketParam(request)).collection(keyParam(request));
   const selector = {
     limit: limit as number | undefined,
     offset: offset as number | undefined,

@@ -79,12 +79,12 @@ export const INDEX_ROUTES: readonly Route[] = [
 ];
 
 function indexOf(request: RouteRequest, ctx: RouteContext): SecondaryIndex<Uint8Array> {
-  const bucket = ctx.bucket(bucketParam(request), parseCallOptions(request).mode);
+  const bucket = ctx.bucket(bucketParam(request));
   return bucket.index(bytesToBinary(request.pathParams["index"]!));
 }
 
 function optionsOf(request: RouteRequest): IndexRangeOptions {
-  const options: Record<string, unknown> = { ...parseCallOptions(request).options };
+  const options: Record<string, unknown> = { ...parseCallOptions(request) };
   for (const name of ["prefix", "start", "end"]) {
     const text = request.query[name];
     if (text !== undefined) options[name] = parseIndexValues(String(text), name);

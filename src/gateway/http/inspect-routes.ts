@@ -21,7 +21,6 @@ import {
   bucketParam,
   keyParam,
   KEY_PARAMETERS,
-  MODE,
   parseCallOptions,
   READ_PARAMETERS,
 } from "./request-options.ts";
@@ -75,7 +74,7 @@ export const INSPECT_ROUTES: readonly Route[] = [
     auth: "admin",
     name: "getReplicas",
     description: "Reads each replica's copy of a key, without a quorum and without read repair",
-    parameters: [...KEY_PARAMETERS, MODE],
+    parameters: KEY_PARAMETERS,
     responses: {
       200: jsonBody(
         "The copies, starting with the preferred coordinator's",
@@ -117,13 +116,9 @@ async function listBuckets(ctx: RouteContext): Promise<BucketsDocument> {
 
 async function inspectKey(request: RouteRequest, ctx: RouteContext): Promise<InspectedKey> {
   const { cursor, ...others } = request.query;
-  const { mode: stated, options } = parseCallOptions({
-    query: others,
-    header: (name) => request.header(name),
-  });
-  const { mode } = ctx.bucket(bucketParam(request), stated);
+  const options = parseCallOptions({ query: others, header: (name) => request.header(name) });
   const checked = checkOptions("get", options);
-  const ref = { scope: ctx.scope, mode, key: fullKeyParam(request) };
+  const ref = { scope: ctx.scope, key: fullKeyParam(request) };
   const query = { operation: "query", body: RECORD_QUERY } as const;
   const read = await sendRequest(ref, query, checked, (done) => done);
   const context = new Context(read.context).toString();

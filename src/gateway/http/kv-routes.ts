@@ -1,7 +1,4 @@
-/**
- * The routes for a single key. Values are raw bytes. A read returns all siblings, so that no
- * concurrent write is hidden, unless the client requests only the newest.
- */
+/** The routes for a single key. Values are raw bytes. */
 import { errorDocument, HttpError } from "./http-error.ts";
 import {
   IF_NONE_MATCH,
@@ -27,7 +24,7 @@ const SIBLINGS: RouteParameter = {
   in: "query",
   valueType: "text",
   allowedValues: ["all", "newest"],
-  description: "Whether to return all siblings (the default) or only the newest",
+  description: "Whether to return all siblings or only the newest (default: by the conflict rule)",
 };
 const CONFLICT = "The condition has failed, and ETag has the current version";
 const VALUE: BodySpec = { type: BYTES_TYPE, description: "The value" };
@@ -80,22 +77,23 @@ export const KV_ROUTES: readonly Route[] = [
 ];
 
 async function get(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
-  const { mode, options } = parseCallOptions(request);
-  const bucket = ctx.bucket(bucketParam(request), mode);
+  const options = parseCallOptions(request);
+  const bucket = ctx.bucket(bucketParam(request));
   const found = await bucket.getSiblings(keyParam(request), options);
   const headers = responseHeaders(found);
   const { values } = found;
   const [newest] = values;
   if (newest === undefined) return notFound(headers);
-  if (values.length === 1 || request.query["siblings"] === "newest") {
+  const { siblings = ctx.rules(bucket.name).keepsSiblings ? "all" : "newest" } = request.query;
+  if (values.length === 1 || siblings === "newest") {
     return { status: 200, type: BYTES_TYPE, headers, body: newest };
   }
   return { ...jsonResponse(values.map(valueFields), 300), headers };
 }
 
 async function put(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
-  const { mode, options } = parseCallOptions(request);
-  const bucket = ctx.bucket(bucketParam(request), mode);
+  const options = parseCallOptions(request);
+  const bucket = ctx.bucket(bucketParam(request));
   const preconditions = parsePreconditions(request);
   const value = await request.body();
   const stored = await bucket.put(keyParam(request), value, Object.assign(options, preconditions));
@@ -103,8 +101,8 @@ async function put(request: RouteRequest, ctx: RouteContext): Promise<HttpRespon
 }
 
 async function remove(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
-  const { mode, options } = parseCallOptions(request);
-  const bucket = ctx.bucket(bucketParam(request), mode);
+  const options = parseCallOptions(request);
+  const bucket = ctx.bucket(bucketParam(request));
   const existed = await bucket.delete(keyParam(request), {
     ...options,
     ...parsePreconditions(request),

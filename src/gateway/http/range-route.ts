@@ -33,13 +33,13 @@ export const RANGE_ROUTE: Route = {
   ],
   responses: { 200: LISTING },
   handle: async (request, ctx) => {
-    const { mode, options } = parseCallOptions(request);
+    const options = parseCallOptions(request);
     const { values = true, ...rangeOptions }: Record<string, unknown> = { ...options };
     for (const name of ["prefix", "start", "end"]) {
       const text = request.query[name];
       if (text !== undefined) rangeOptions[name] = parsePrefix(String(text));
     }
-    const range = ctx.bucket(bucketParam(request), mode).range(rangeOptions);
+    const range = ctx.bucket(bucketParam(request)).range(rangeOptions);
     return listingResponse(range, ({ key, value, version }) => ({
       ...keyFields(key),
       ...(values === true && valueFields(value)),

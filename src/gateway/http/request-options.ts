@@ -11,7 +11,6 @@ import { parsePrefix, parseTuple } from "../../client/request/tuple-json.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import { bytesToBinary, utf8Decode } from "../../core/base/utf8.ts";
 import { isTraceparent } from "../../core/base/trace-context.ts";
-import type { WireMode } from "../backend/gateway-backend.ts";
 import { HttpError } from "./http-error.ts";
 import type { RouteRequest, RouteParameter } from "./route.ts";
 import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
@@ -22,13 +21,11 @@ const FENCING_TOKEN_HEADER = "gramme-fencing-token";
 const RECEIPT_HEADER = "gramme-receipt";
 
 export const RESPONSE_HEADERS: Readonly<Record<string, string>> = {
-  ETag: "The version of the key, for If-Match",
-  "Gramme-Context": "The context to send with the next write",
+  ETag: "The version of the key, for If-Match in a linearizable bucket",
+  "Gramme-Context": "The context to send with the next write to a Dynamo bucket",
   "Gramme-Receipt": "The coordinator, and the number of replicas that took part",
   "Gramme-Fencing-Token": "The fencing token of a value in a linearizable bucket",
 };
-
-const MODES: readonly WireMode[] = ["overwrite", "siblings", "lww", "linearizable"];
 
 export function query(
   name: string,
@@ -38,13 +35,11 @@ export function query(
   return { name, in: "query", valueType, description };
 }
 
-export const MODE: RouteParameter = {
-  ...query("mode", "text", "The bucket mode (default: the declared mode, or overwrite)"),
-  allowedValues: MODES,
-};
 export const COMMON_PARAMETERS: readonly RouteParameter[] = [
-  MODE,
-  { ...query("consistency", "text", "Sets r and w"), allowedValues: NAMED_LEVELS },
+  {
+    ...query("consistency", "text", "Sets r and w, which only a Dynamo bucket has"),
+    allowedValues: NAMED_LEVELS,
+  },
   query(
     "session",
     "flag",
@@ -87,20 +82,20 @@ const PRECONDITIONS: readonly RouteParameter[] = [
     in: "header",
     valueType: "text",
     description:
-      "The context of an earlier response; the write replaces only the values that it covers",
+      "In a Dynamo bucket, replace only the values that this context of an earlier response covers",
   },
   {
     name: "If-Match",
     in: "header",
     valueType: "text",
-    description: "Write only if this is the current version, otherwise return 412",
+    description: "In a linearizable bucket, write only if this is the current version",
   },
 ];
 export const IF_NONE_MATCH: RouteParameter = {
   name: "If-None-Match",
   in: "header",
   valueType: "text",
-  description: "With `*`, write only if the key has no value, otherwise return 412",
+  description: "In a linearizable bucket, `*` writes only if the key has no value",
 };
 
 export const READ_PARAMETERS: readonly RouteParameter[] = [...COMMON_PARAMETERS, ...READ_QUORUM];
@@ -150,15 +145,10 @@ export function prefixParam(request: Pick<RouteRequest, "query">): UserKey | und
   return text ? parsePrefix(text) : undefined;
 }
 
-/** Returns the bucket mode and the call options of a request. */
-export function parseCallOptions(request: Pick<RouteRequest, "query" | "header">): {
-  mode: WireMode | undefined;
-  options: CallOptions;
-} {
-  const { mode } = request.query;
+export function parseCallOptions(request: Pick<RouteRequest, "query" | "header">): CallOptions {
   const options: Record<string, unknown> = {};
   for (const name in request.query) {
-    if (name === "mode" || name === "siblings" || name === "path" || name === "tuple") continue;
+    if (name === "siblings" || name === "path" || name === "tuple") continue;
     options[name] = request.query[name];
   }
   const [consistency, traceparent] = [
@@ -167,7 +157,7 @@ export function parseCallOptions(request: Pick<RouteRequest, "query" | "header">
   ];
   if (consistency !== undefined) options["consistency"] ??= consistency;
   if (isTraceparent(traceparent)) options["traceparent"] = traceparent;
-  return { mode: mode as WireMode | undefined, options };
+  return options;
 }
 
 /** Returns the context and the conditions of a write from its headers. */

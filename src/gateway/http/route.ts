@@ -6,13 +6,14 @@ import type { JsonSchema } from "@valibot/to-json-schema";
 import type { Bucket, StoreScope } from "../../client/api/bucket.ts";
 import type { BucketListing } from "../../client/api/key-counts.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
+import type { BucketRules } from "../../core/model/ring/catalogue.ts";
 import type { GrantsView } from "../../core/node/reports/cluster-view.ts";
 import { type NodeStatus, withoutKeys } from "../../core/node/reports/status.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 import type { Authenticator, ScopeGuard, AuthRequirement } from "../auth/authenticator.ts";
 import type { ClusterMonitor } from "../backend/cluster-monitor.ts";
-import type { GatewayBackend, ServedNode, WireMode } from "../backend/gateway-backend.ts";
+import type { GatewayBackend, ServedNode } from "../backend/gateway-backend.ts";
 import type { Readiness } from "../backend/readiness.ts";
 import type { HttpResponse } from "./response.ts";
 
@@ -128,6 +129,7 @@ export class RouteContext {
 
   /** Enforces the caller's grants, like a bucket. */
   get scope(): StoreScope {
+    this.#backend.assertLayoutKnown();
     return this.#backend.scope(this.#guard);
   }
 
@@ -145,8 +147,12 @@ export class RouteContext {
     return this.#caller.authenticator.grantsOf(this.#caller.header);
   }
 
-  bucket(name: string, mode: WireMode | undefined): Bucket<Uint8Array> {
-    return this.#backend.bucket(name, mode, this.#guard);
+  bucket(name: string): Bucket<Uint8Array> {
+    return this.#backend.bucket(name, this.#guard);
+  }
+
+  rules(bucket: string): BucketRules {
+    return this.#backend.rules(bucket);
   }
 
   async status(): Promise<NodeStatus> {

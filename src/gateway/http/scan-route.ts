@@ -51,9 +51,9 @@ export const SCAN_ROUTE: Route = {
 };
 
 async function scan(request: RouteRequest, ctx: RouteContext): Promise<HttpResponse> {
-  const { mode, options } = parseCallOptions(request);
+  const options = parseCallOptions(request);
   const found = ctx
-    .bucket(bucketParam(request), mode)
+    .bucket(bucketParam(request))
     .entries({ values: true, ...options, prefix: prefixParam(request) });
   return listingResponse(found, ({ key, type, value }) => ({
     ...keyFields(key),

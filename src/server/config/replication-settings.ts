@@ -59,15 +59,16 @@ export type ReplicationOptions = {
 };
 
 const LEVEL = consistencyLevel(REPLICAS_MAX);
+const DYNAMO_ONLY = "; this and local levels apply only to Dynamo buckets";
 const CLUSTER_WIDE = { isClusterWide: true };
 
 export const REQUEST = section({
-  r: coreSetting("r", LEVEL, "Number of replicas that must respond to a read", {
+  r: coreSetting("r", LEVEL, "Number of replicas that must respond to a read" + DYNAMO_ONLY, {
     ...CLUSTER_WIDE,
     flag: "--r <level>",
     helpAll: "Cluster-wide settings",
   }),
-  w: coreSetting("w", LEVEL, "Number of replicas that must store a write", {
+  w: coreSetting("w", LEVEL, "Number of replicas that must store a write" + DYNAMO_ONLY, {
     ...CLUSTER_WIDE,
     flag: "--w <level>",
     helpAll: "Cluster-wide settings",

@@ -17,7 +17,6 @@ function layoutOf(...names: readonly string[]): Layout {
 /** Returns the monitor of n0. */
 function monitorOf(layout: () => Layout, full: Shortage | null = null): HealthMonitor {
   return new HealthMonitor({
-    onSloppyBuckets: () => {},
     self: nodeId("n0"),
     layout,
     condition: () => ({ ...HEALTHY, id: "n0", full }),

@@ -203,7 +203,7 @@ test("host: responds to a forwarded request through the transport", async () => 
 test("host: fires the node's deadlines without further input", async () => {
   const { host, transport } = hostOf(2);
   host.receive(N2, hello(1, 1, 0));
-  const outcome = await settled(host, { ...put, mode: "siblings", timeoutMs: 20, w: "all" });
+  const outcome = await settled(host, { ...put, timeoutMs: 20, w: "all" });
   assert.equal(outcome.kind === "failed" && outcome.code, "OUTCOME_UNKNOWN");
   assert.ok(transport.sent.some(({ kind }) => kind === "write"));
   await host.close();

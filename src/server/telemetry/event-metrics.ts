@@ -96,11 +96,6 @@ function reads(registry: MetricRegistry): Handlers {
     "gramme_reads_with_siblings_total",
     "Reads that found several concurrent values",
   );
-  const conflicts = registry.counter(
-    "gramme_overwrite_conflicts_total",
-    "Keys of overwrite buckets whose concurrent values an update, a transaction or a " +
-      "conditional write replaced",
-  );
   const repairs = registry.counter(
     "gramme_read_repairs_total",
     "Read repairs sent to stale replicas, before (foreground) or after (background) " +

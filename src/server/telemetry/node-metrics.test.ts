@@ -40,7 +40,6 @@ const EVENTS: readonly NodeEvent[] = [
     traceparent: "",
   },
   { kind: "replica-responded", peer: N2, phase: "read", elapsedMs: 1 },
-  { kind: "siblings-overwritten", key: KEY },
   { kind: "siblings-seen", key: KEY, count: 2 },
   { kind: "read-repaired", key: KEY, target: N2, late: false },
   { kind: "row-damaged", key: KEY },

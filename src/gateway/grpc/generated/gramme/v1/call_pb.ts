@@ -12,21 +12,15 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/call.proto.
  */
 export const file_gramme_v1_call: GenFile = /*@__PURE__*/
-  fileDesc("ChRncmFtbWUvdjEvY2FsbC5wcm90bxIJZ3JhbW1lLnYxIo0CCg5SZXF1ZXN0T3B0aW9ucxIdCgRtb2RlGAEgASgOMg8uZ3JhbW1lLnYxLk1vZGUSJQoLY29uc2lzdGVuY3kYAiABKA4yEC5ncmFtbWUudjEuTGV2ZWwSIgoBchgDIAEoCzIXLmdyYW1tZS52MS5SZXBsaWNhQ291bnQSIwoCcHIYBCABKAsyFy5ncmFtbWUudjEuUmVwbGljYUNvdW50EiIKAXcYBSABKAsyFy5ncmFtbWUudjEuUmVwbGljYUNvdW50EiMKAnB3GAYgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIPCgdzZXNzaW9uGAcgASgIEhIKCnRpbWVvdXRfbXMYCCABKA0iSgoMUmVwbGljYUNvdW50Eg8KBWNvdW50GAEgASgNSAASIQoFbGV2ZWwYAiABKA4yEC5ncmFtbWUudjEuTGV2ZWxIAEIGCgRraW5kIoEBCgdSZWNlaXB0EhMKC2Nvb3JkaW5hdG9yGAEgASgJEg0KBWVwb2NoGAIgASgNEg4KBm5lZWRlZBgDIAEoDRIQCghhbnN3ZXJlZBgEIAEoDRIOCgZzdG9yZWQYBSABKA0SDgoGaGludGVkGAYgASgNEhAKCHNpYmxpbmdzGAcgASgNIo8BCgdGYWlsdXJlEgwKBGNvZGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIMCgRoaW50GAMgASgJEhEKCXJldHJ5YWJsZRgEIAEoCBIOCgZuZWVkZWQYBSABKA0SCwoDZ290GAYgASgNEhYKDnJldHJ5X2FmdGVyX21zGAcgASgNEg8KB3ZlcnNpb24YCCABKAkqkgEKBUxldmVsEhUKEUxFVkVMX1VOU1BFQ0lGSUVEEAASDQoJTEVWRUxfT05FEAESEAoMTEVWRUxfUVVPUlVNEAISDQoJTEVWRUxfQUxMEAMSEwoPTEVWRUxfTE9DQUxfT05FEAQSFgoSTEVWRUxfTE9DQUxfUVVPUlVNEAUSFQoRTEVWRUxfRUFDSF9RVU9SVU0QBipoCgRNb2RlEhQKEE1PREVfVU5TUEVDSUZJRUQQABISCg5NT0RFX09WRVJXUklURRABEhEKDU1PREVfU0lCTElOR1MQAhIMCghNT0RFX0xXVxADEhUKEU1PREVfTElORUFSSVpBQkxFEARiBnByb3RvMw");
+  fileDesc("ChRncmFtbWUvdjEvY2FsbC5wcm90bxIJZ3JhbW1lLnYxIvQBCg5SZXF1ZXN0T3B0aW9ucxIlCgtjb25zaXN0ZW5jeRgCIAEoDjIQLmdyYW1tZS52MS5MZXZlbBIiCgFyGAMgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIjCgJwchgEIAEoCzIXLmdyYW1tZS52MS5SZXBsaWNhQ291bnQSIgoBdxgFIAEoCzIXLmdyYW1tZS52MS5SZXBsaWNhQ291bnQSIwoCcHcYBiABKAsyFy5ncmFtbWUudjEuUmVwbGljYUNvdW50Eg8KB3Nlc3Npb24YByABKAgSEgoKdGltZW91dF9tcxgIIAEoDUoECAEQAiJKCgxSZXBsaWNhQ291bnQSDwoFY291bnQYASABKA1IABIhCgVsZXZlbBgCIAEoDjIQLmdyYW1tZS52MS5MZXZlbEgAQgYKBGtpbmQigQEKB1JlY2VpcHQSEwoLY29vcmRpbmF0b3IYASABKAkSDQoFZXBvY2gYAiABKA0SDgoGbmVlZGVkGAMgASgNEhAKCGFuc3dlcmVkGAQgASgNEg4KBnN0b3JlZBgFIAEoDRIOCgZoaW50ZWQYBiABKA0SEAoIc2libGluZ3MYByABKA0ijwEKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEgwKBGhpbnQYAyABKAkSEQoJcmV0cnlhYmxlGAQgASgIEg4KBm5lZWRlZBgFIAEoDRILCgNnb3QYBiABKA0SFgoOcmV0cnlfYWZ0ZXJfbXMYByABKA0SDwoHdmVyc2lvbhgIIAEoCSqSAQoFTGV2ZWwSFQoRTEVWRUxfVU5TUEVDSUZJRUQQABINCglMRVZFTF9PTkUQARIQCgxMRVZFTF9RVU9SVU0QAhINCglMRVZFTF9BTEwQAxITCg9MRVZFTF9MT0NBTF9PTkUQBBIWChJMRVZFTF9MT0NBTF9RVU9SVU0QBRIVChFMRVZFTF9FQUNIX1FVT1JVTRAGYgZwcm90bzM");
 
 /**
- * Per-call options. All fields are optional.
+ * Per-call options. All fields are optional. A linearizable bucket takes only timeout_ms, and
+ * refuses the others with KIND_MISMATCH.
  *
  * @generated from message gramme.v1.RequestOptions
  */
 export type RequestOptions = Message<"gramme.v1.RequestOptions"> & {
-  /**
-   * The bucket mode. All clients of a bucket should use the same mode.
-   *
-   * @generated from field: gramme.v1.Mode mode = 1;
-   */
-  mode: Mode;
-
   /**
    * Sets r and w, unless they are set explicitly.
    *
@@ -293,59 +287,4 @@ export type Level = (typeof Level)[keyof typeof Level] | UnknownEnum;
  */
 export const LevelSchema: GenEnum<Level> = /*@__PURE__*/
   enumDesc(file_gramme_v1_call, 0);
-
-/**
- * How a write treats concurrent values.
- *
- * @generated from enum gramme.v1.Mode
- */
-export const Mode = {
-  /**
-   * The bucket's declared mode, or else MODE_OVERWRITE.
-   *
-   * @generated from enum value: MODE_UNSPECIFIED = 0;
-   */
-  UNSPECIFIED: 0,
-
-  /**
-   * A write replaces the existing value.
-   *
-   * @generated from enum value: MODE_OVERWRITE = 1;
-   */
-  OVERWRITE: 1,
-
-  /**
-   * Concurrent values are kept as siblings until a write's context covers them all.
-   *
-   * @generated from enum value: MODE_SIBLINGS = 2;
-   */
-  SIBLINGS: 2,
-
-  /**
-   * Last write wins: reads return only the newest of concurrent values.
-   *
-   * @generated from enum value: MODE_LWW = 3;
-   */
-  LWW: 3,
-
-  /**
-   * A majority of the replicas orders all requests, so a key never has siblings.
-   *
-   * @generated from enum value: MODE_LINEARIZABLE = 4;
-   */
-  LINEARIZABLE: 4,
-} as const;
-
-/**
- * How a write treats concurrent values.
- *
- * @generated from enum gramme.v1.Mode
- */
-export type Mode = (typeof Mode)[keyof typeof Mode] | UnknownEnum;
-
-/**
- * Describes the enum gramme.v1.Mode.
- */
-export const ModeSchema: GenEnum<Mode> = /*@__PURE__*/
-  enumDesc(file_gramme_v1_call, 1);
 

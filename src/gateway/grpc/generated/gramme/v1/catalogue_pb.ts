@@ -7,7 +7,7 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Mode, ReplicaCount } from "./call_pb.ts";
+import type { ReplicaCount } from "./call_pb.ts";
 import { file_gramme_v1_call } from "./call_pb.ts";
 import type { KeyPart } from "./kv_pb.ts";
 import { file_gramme_v1_kv } from "./kv_pb.ts";
@@ -17,7 +17,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/catalogue.proto.
  */
 export const file_gramme_v1_catalogue: GenFile = /*@__PURE__*/
-  fileDesc("ChlncmFtbWUvdjEvY2F0YWxvZ3VlLnByb3RvEglncmFtbWUudjEi8AMKDkJ1Y2tldFNldHRpbmdzEh0KBG1vZGUYASABKA4yDy5ncmFtbWUudjEuTW9kZRIiCgFyGAIgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIiCgF3GAMgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIOCgZ0dGxfbXMYBCABKAQSEQoJbWF4X2J5dGVzGAUgASgEEhAKCG1heF9rZXlzGAYgASgEEiYKBnBvbGljeRgHIAEoDjIWLmdyYW1tZS52MS5MaW1pdFBvbGljeRISCgVncm91cBgIIAEoCUgAiAEBEisKB2pvdXJuYWwYCSABKAsyGi5ncmFtbWUudjEuSm91cm5hbFNldHRpbmdzEjcKB2luZGV4ZXMYCiADKAsyJi5ncmFtbWUudjEuQnVja2V0U2V0dGluZ3MuSW5kZXhlc0VudHJ5EiYKB3F1b3J1bXMYCyABKA4yFS5ncmFtbWUudjEuUXVvcnVtS2luZBIVCghkYXRhYmFzZRgMIAEoDUgBiAEBGkoKDEluZGV4ZXNFbnRyeRILCgNrZXkYASABKAkSKQoFdmFsdWUYAiABKAsyGi5ncmFtbWUudjEuSW5kZXhEZWZpbml0aW9uOgI4AUIICgZfZ3JvdXBCCwoJX2RhdGFiYXNlIjAKD0luZGV4RGVmaW5pdGlvbhINCgVwYXRocxgBIAMoCRIOCgZ1bmlxdWUYAiABKAgiOgoPSm91cm5hbFNldHRpbmdzEhQKDHJldGVudGlvbl9tcxgBIAEoBBIRCgltYXhfYnl0ZXMYAiABKAQiHAoaTGlzdERlY2xhcmVkQnVja2V0c1JlcXVlc3QirgEKG0xpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZRJECgdidWNrZXRzGAEgAygLMjMuZ3JhbW1lLnYxLkxpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZS5CdWNrZXRzRW50cnkaSQoMQnVja2V0c0VudHJ5EgsKA2tleRgBIAEoCRIoCgV2YWx1ZRgCIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5nczoCOAEiKgoYR2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCSJIChlHZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlEisKCHNldHRpbmdzGAEgASgLMhkuZ3JhbW1lLnYxLkJ1Y2tldFNldHRpbmdzIlcKGFNldEJ1Y2tldFNldHRpbmdzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5ncmFtbWUudjEuQnVja2V0U2V0dGluZ3MiSAoZU2V0QnVja2V0U2V0dGluZ3NSZXNwb25zZRIrCghzZXR0aW5ncxgBIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5ncyKfAQoQQ291bnRLZXlzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEh0KBG1vZGUYAyABKA4yDy5ncmFtbWUudjEuTW9kZRIiCgFyGAQgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIoCgx0dXBsZV9wcmVmaXgYBSADKAsyEi5ncmFtbWUudjEuS2V5UGFydCIiChFDb3VudEtleXNSZXNwb25zZRINCgVjb3VudBgBIAEoBCIjChFEcm9wQnVja2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkiJQoSRHJvcEJ1Y2tldFJlc3BvbnNlEg8KB2RlbGV0ZWQYASABKAQqWQoKUXVvcnVtS2luZBIbChdRVU9SVU1fS0lORF9VTlNQRUNJRklFRBAAEhYKElFVT1JVTV9LSU5EX1NUUklDVBABEhYKElFVT1JVTV9LSU5EX1NMT1BQWRACKloKC0xpbWl0UG9saWN5EhwKGExJTUlUX1BPTElDWV9VTlNQRUNJRklFRBAAEhcKE0xJTUlUX1BPTElDWV9SRUpFQ1QQARIUChBMSU1JVF9QT0xJQ1lfTFJVEAIy3QMKCUNhdGFsb2d1ZRJpChNMaXN0RGVjbGFyZWRCdWNrZXRzEiUuZ3JhbW1lLnYxLkxpc3REZWNsYXJlZEJ1Y2tldHNSZXF1ZXN0GiYuZ3JhbW1lLnYxLkxpc3REZWNsYXJlZEJ1Y2tldHNSZXNwb25zZSIDkAIBEmMKEUdldEJ1Y2tldFNldHRpbmdzEiMuZ3JhbW1lLnYxLkdldEJ1Y2tldFNldHRpbmdzUmVxdWVzdBokLmdyYW1tZS52MS5HZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlIgOQAgESYwoRU2V0QnVja2V0U2V0dGluZ3MSIy5ncmFtbWUudjEuU2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0GiQuZ3JhbW1lLnYxLlNldEJ1Y2tldFNldHRpbmdzUmVzcG9uc2UiA5ACAhJLCglDb3VudEtleXMSGy5ncmFtbWUudjEuQ291bnRLZXlzUmVxdWVzdBocLmdyYW1tZS52MS5Db3VudEtleXNSZXNwb25zZSIDkAIBEk4KCkRyb3BCdWNrZXQSHC5ncmFtbWUudjEuRHJvcEJ1Y2tldFJlcXVlc3QaHS5ncmFtbWUudjEuRHJvcEJ1Y2tldFJlc3BvbnNlIgOQAgJiBnByb3RvMw", [file_gramme_v1_call, file_gramme_v1_kv]);
+  fileDesc("ChlncmFtbWUvdjEvY2F0YWxvZ3VlLnByb3RvEglncmFtbWUudjEirgQKDkJ1Y2tldFNldHRpbmdzEiMKBGtpbmQYDiABKA4yFS5ncmFtbWUudjEuQnVja2V0S2luZBIqCgljb25mbGljdHMYDyABKA4yFy5ncmFtbWUudjEuQ29uZmxpY3RSdWxlEiIKAXIYAiABKAsyFy5ncmFtbWUudjEuUmVwbGljYUNvdW50EiIKAXcYAyABKAsyFy5ncmFtbWUudjEuUmVwbGljYUNvdW50Eg4KBnR0bF9tcxgEIAEoBBIRCgltYXhfYnl0ZXMYBSABKAQSEAoIbWF4X2tleXMYBiABKAQSJgoGcG9saWN5GAcgASgOMhYuZ3JhbW1lLnYxLkxpbWl0UG9saWN5EisKB2pvdXJuYWwYCSABKAsyGi5ncmFtbWUudjEuSm91cm5hbFNldHRpbmdzEjcKB2luZGV4ZXMYCiADKAsyJi5ncmFtbWUudjEuQnVja2V0U2V0dGluZ3MuSW5kZXhlc0VudHJ5EiYKB3F1b3J1bXMYCyABKA4yFS5ncmFtbWUudjEuUXVvcnVtS2luZBIVCghkYXRhYmFzZRgMIAEoDUgAiAEBEhIKBWdyb3VwGA0gASgJSAGIAQEaSgoMSW5kZXhlc0VudHJ5EgsKA2tleRgBIAEoCRIpCgV2YWx1ZRgCIAEoCzIaLmdyYW1tZS52MS5JbmRleERlZmluaXRpb246AjgBQgsKCV9kYXRhYmFzZUIICgZfZ3JvdXBKBAgBEAJKBAgIEAkiMAoPSW5kZXhEZWZpbml0aW9uEg0KBXBhdGhzGAEgAygJEg4KBnVuaXF1ZRgCIAEoCCI6Cg9Kb3VybmFsU2V0dGluZ3MSFAoMcmV0ZW50aW9uX21zGAEgASgEEhEKCW1heF9ieXRlcxgCIAEoBCIcChpMaXN0RGVjbGFyZWRCdWNrZXRzUmVxdWVzdCKuAQobTGlzdERlY2xhcmVkQnVja2V0c1Jlc3BvbnNlEkQKB2J1Y2tldHMYASADKAsyMy5ncmFtbWUudjEuTGlzdERlY2xhcmVkQnVja2V0c1Jlc3BvbnNlLkJ1Y2tldHNFbnRyeRpJCgxCdWNrZXRzRW50cnkSCwoDa2V5GAEgASgJEigKBXZhbHVlGAIgASgLMhkuZ3JhbW1lLnYxLkJ1Y2tldFNldHRpbmdzOgI4ASIqChhHZXRCdWNrZXRTZXR0aW5nc1JlcXVlc3QSDgoGYnVja2V0GAEgASgJIkgKGUdldEJ1Y2tldFNldHRpbmdzUmVzcG9uc2USKwoIc2V0dGluZ3MYASABKAsyGS5ncmFtbWUudjEuQnVja2V0U2V0dGluZ3MiVwoYU2V0QnVja2V0U2V0dGluZ3NSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLmdyYW1tZS52MS5CdWNrZXRTZXR0aW5ncyJIChlTZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlEisKCHNldHRpbmdzGAEgASgLMhkuZ3JhbW1lLnYxLkJ1Y2tldFNldHRpbmdzIoYBChBDb3VudEtleXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSIgoBchgEIAEoCzIXLmdyYW1tZS52MS5SZXBsaWNhQ291bnQSKAoMdHVwbGVfcHJlZml4GAUgAygLMhIuZ3JhbW1lLnYxLktleVBhcnRKBAgDEAQiIgoRQ291bnRLZXlzUmVzcG9uc2USDQoFY291bnQYASABKAQiIwoRRHJvcEJ1Y2tldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJIiUKEkRyb3BCdWNrZXRSZXNwb25zZRIPCgdkZWxldGVkGAEgASgEKl8KCkJ1Y2tldEtpbmQSGwoXQlVDS0VUX0tJTkRfVU5TUEVDSUZJRUQQABIWChJCVUNLRVRfS0lORF9EWU5BTU8QARIcChhCVUNLRVRfS0lORF9MSU5FQVJJWkFCTEUQAipjCgxDb25mbGljdFJ1bGUSHQoZQ09ORkxJQ1RfUlVMRV9VTlNQRUNJRklFRBAAEhgKFENPTkZMSUNUX1JVTEVfTkVXRVNUEAESGgoWQ09ORkxJQ1RfUlVMRV9TSUJMSU5HUxACKlkKClF1b3J1bUtpbmQSGwoXUVVPUlVNX0tJTkRfVU5TUEVDSUZJRUQQABIWChJRVU9SVU1fS0lORF9TVFJJQ1QQARIWChJRVU9SVU1fS0lORF9TTE9QUFkQAipaCgtMaW1pdFBvbGljeRIcChhMSU1JVF9QT0xJQ1lfVU5TUEVDSUZJRUQQABIXChNMSU1JVF9QT0xJQ1lfUkVKRUNUEAESFAoQTElNSVRfUE9MSUNZX0xSVRACMt0DCglDYXRhbG9ndWUSaQoTTGlzdERlY2xhcmVkQnVja2V0cxIlLmdyYW1tZS52MS5MaXN0RGVjbGFyZWRCdWNrZXRzUmVxdWVzdBomLmdyYW1tZS52MS5MaXN0RGVjbGFyZWRCdWNrZXRzUmVzcG9uc2UiA5ACARJjChFHZXRCdWNrZXRTZXR0aW5ncxIjLmdyYW1tZS52MS5HZXRCdWNrZXRTZXR0aW5nc1JlcXVlc3QaJC5ncmFtbWUudjEuR2V0QnVja2V0U2V0dGluZ3NSZXNwb25zZSIDkAIBEmMKEVNldEJ1Y2tldFNldHRpbmdzEiMuZ3JhbW1lLnYxLlNldEJ1Y2tldFNldHRpbmdzUmVxdWVzdBokLmdyYW1tZS52MS5TZXRCdWNrZXRTZXR0aW5nc1Jlc3BvbnNlIgOQAgISSwoJQ291bnRLZXlzEhsuZ3JhbW1lLnYxLkNvdW50S2V5c1JlcXVlc3QaHC5ncmFtbWUudjEuQ291bnRLZXlzUmVzcG9uc2UiA5ACARJOCgpEcm9wQnVja2V0EhwuZ3JhbW1lLnYxLkRyb3BCdWNrZXRSZXF1ZXN0Gh0uZ3JhbW1lLnYxLkRyb3BCdWNrZXRSZXNwb25zZSIDkAICYgZwcm90bzM", [file_gramme_v1_call, file_gramme_v1_kv]);
 
 /**
  * A field that is unset or 0 is not declared.
@@ -26,11 +26,18 @@ export const file_gramme_v1_catalogue: GenFile = /*@__PURE__*/
  */
 export type BucketSettings = Message<"gramme.v1.BucketSettings"> & {
   /**
-   * Calls without a mode use it, and calls with another mode fail with KIND_MISMATCH.
+   * A response always has the kind, even if it is not declared.
    *
-   * @generated from field: gramme.v1.Mode mode = 1;
+   * @generated from field: gramme.v1.BucketKind kind = 14;
    */
-  mode: Mode;
+  kind: BucketKind;
+
+  /**
+   * Only a Dynamo bucket has conflicts, r, w and quorums.
+   *
+   * @generated from field: gramme.v1.ConflictRule conflicts = 15;
+   */
+  conflicts: ConflictRule;
 
   /**
    * The quorums of calls that specify none.
@@ -69,14 +76,6 @@ export type BucketSettings = Message<"gramme.v1.BucketSettings"> & {
   policy: LimitPolicy;
 
   /**
-   * The buckets of a group share one partition. An empty name makes the bucket sharded. A change
-   * moves the keys, so the bucket keeps its group if this is unset.
-   *
-   * @generated from field: optional string group = 8;
-   */
-  group?: string | undefined;
-
-  /**
    * Keeps a journal of the bucket's changes, for KV.Changes.
    *
    * @generated from field: gramme.v1.JournalSettings journal = 9;
@@ -96,11 +95,19 @@ export type BucketSettings = Message<"gramme.v1.BucketSettings"> & {
   quorums: QuorumKind;
 
   /**
-   * The Redis database, from 0 to 15, that this bucket holds. It needs a mode.
+   * The Redis database, from 0 to 15, that this bucket holds.
    *
    * @generated from field: optional uint32 database = 12;
    */
   database?: number | undefined;
+
+  /**
+   * The buckets of a group share one partition. An empty name shards the bucket. A change moves the
+   * keys.
+   *
+   * @generated from field: optional string group = 13;
+   */
+  group?: string | undefined;
 };
 
 /**
@@ -122,7 +129,7 @@ export type IndexDefinition = Message<"gramme.v1.IndexDefinition"> & {
   paths: string[];
 
   /**
-   * Refuses a write that would give two keys the same values.
+   * Refuses a write that would give two keys the same values. The bucket must be linearizable.
    *
    * @generated from field: bool unique = 2;
    */
@@ -290,11 +297,6 @@ export type CountKeysRequest = Message<"gramme.v1.CountKeysRequest"> & {
   prefix: Uint8Array;
 
   /**
-   * @generated from field: gramme.v1.Mode mode = 3;
-   */
-  mode: Mode;
-
-  /**
    * If set, only that many replicas must respond, and keys stored only on others may be missed.
    *
    * @generated from field: gramme.v1.ReplicaCount r = 4;
@@ -372,13 +374,89 @@ export const DropBucketResponseSchema: GenMessage<DropBucketResponse> = /*@__PUR
   messageDesc(file_gramme_v1_catalogue, 12);
 
 /**
+ * @generated from enum gramme.v1.BucketKind
+ */
+export const BucketKind = {
+  /**
+   * @generated from enum value: BUCKET_KIND_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * It stays writable through faults, and keeps concurrent writes. The bucket "default" is one.
+   *
+   * @generated from enum value: BUCKET_KIND_DYNAMO = 1;
+   */
+  DYNAMO: 1,
+
+  /**
+   * It acts as one server. Every other bucket has this kind, unless it is declared otherwise.
+   *
+   * @generated from enum value: BUCKET_KIND_LINEARIZABLE = 2;
+   */
+  LINEARIZABLE: 2,
+} as const;
+
+/**
+ * @generated from enum gramme.v1.BucketKind
+ */
+export type BucketKind = (typeof BucketKind)[keyof typeof BucketKind] | UnknownEnum;
+
+/**
+ * Describes the enum gramme.v1.BucketKind.
+ */
+export const BucketKindSchema: GenEnum<BucketKind> = /*@__PURE__*/
+  enumDesc(file_gramme_v1_catalogue, 0);
+
+/**
+ * How a Dynamo bucket treats a put without a context, and a get of concurrent values.
+ *
+ * @generated from enum gramme.v1.ConflictRule
+ */
+export const ConflictRule = {
+  /**
+   * A bucket that has never declared a rule has CONFLICT_RULE_NEWEST.
+   *
+   * @generated from enum value: CONFLICT_RULE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * The put replaces the earlier values, and a get returns the newest value.
+   *
+   * @generated from enum value: CONFLICT_RULE_NEWEST = 1;
+   */
+  NEWEST: 1,
+
+  /**
+   * The put adds a sibling, and a get returns all siblings.
+   *
+   * @generated from enum value: CONFLICT_RULE_SIBLINGS = 2;
+   */
+  SIBLINGS: 2,
+} as const;
+
+/**
+ * How a Dynamo bucket treats a put without a context, and a get of concurrent values.
+ *
+ * @generated from enum gramme.v1.ConflictRule
+ */
+export type ConflictRule = (typeof ConflictRule)[keyof typeof ConflictRule] | UnknownEnum;
+
+/**
+ * Describes the enum gramme.v1.ConflictRule.
+ */
+export const ConflictRuleSchema: GenEnum<ConflictRule> = /*@__PURE__*/
+  enumDesc(file_gramme_v1_catalogue, 1);
+
+/**
  * Whether fallback nodes count toward a quorum in place of replicas that are down.
  *
  * @generated from enum gramme.v1.QuorumKind
  */
 export const QuorumKind = {
   /**
-   * Sloppy in MODE_SIBLINGS or with --sloppy-quorums, and strict otherwise.
+   * The same as QUORUM_KIND_SLOPPY.
    *
    * @generated from enum value: QUORUM_KIND_UNSPECIFIED = 0;
    */
@@ -410,7 +488,7 @@ export type QuorumKind = (typeof QuorumKind)[keyof typeof QuorumKind] | UnknownE
  * Describes the enum gramme.v1.QuorumKind.
  */
 export const QuorumKindSchema: GenEnum<QuorumKind> = /*@__PURE__*/
-  enumDesc(file_gramme_v1_catalogue, 0);
+  enumDesc(file_gramme_v1_catalogue, 2);
 
 /**
  * What happens to a write when a bucket is at its size limit.
@@ -451,7 +529,7 @@ export type LimitPolicy = (typeof LimitPolicy)[keyof typeof LimitPolicy] | Unkno
  * Describes the enum gramme.v1.LimitPolicy.
  */
 export const LimitPolicySchema: GenEnum<LimitPolicy> = /*@__PURE__*/
-  enumDesc(file_gramme_v1_catalogue, 1);
+  enumDesc(file_gramme_v1_catalogue, 3);
 
 /**
  * @generated from service gramme.v1.Catalogue
@@ -468,7 +546,7 @@ export const Catalogue: GenService<{
     output: typeof ListDeclaredBucketsResponseSchema;
   },
   /**
-   * Returns the settings of a bucket. They are empty if the bucket is not declared.
+   * Returns the kind of a bucket, and its declared settings.
    *
    * @generated from rpc gramme.v1.Catalogue.GetBucketSettings
    */
@@ -478,7 +556,8 @@ export const Catalogue: GenService<{
     output: typeof GetBucketSettingsResponseSchema;
   },
   /**
-   * Replaces the settings of a bucket, but only adds to its indexes. See Indexes.RemoveIndex.
+   * Replaces the settings of a bucket, but keeps kind, conflicts and group unless they are set,
+   * and only adds to its indexes. See Indexes.RemoveIndex.
    *
    * @generated from rpc gramme.v1.Catalogue.SetBucketSettings
    */
@@ -498,7 +577,7 @@ export const Catalogue: GenService<{
     output: typeof CountKeysResponseSchema;
   },
   /**
-   * Deletes the keys of all modes one by one, and removes the settings. It requires the read and
+   * Deletes the keys one by one, and removes the settings. It requires the read and
    * write grants for the bucket, and the admin grant if the bucket has settings.
    *
    * @generated from rpc gramme.v1.Catalogue.DropBucket
