@@ -125,6 +125,11 @@ class Handle implements Backend, StoreRows {
     return this.#shared.rows.layout();
   }
 
+  async refreshLayout(): Promise<void> {
+    const { directory, client } = this.#shared;
+    if (directory.node === undefined) await client!.refreshLayout();
+  }
+
   wallMs(): number {
     const { directory, client } = this.#shared;
     return (directory.node?.host ?? client!).wallMs();

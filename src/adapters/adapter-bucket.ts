@@ -15,9 +15,9 @@ export function selectBucket<V>(
     throw new GrammeError("INVALID_ARGUMENT", "the adapter needs a store or a bucket", { hint });
   }
   if ("bucket" in target) return openDefault(target);
-  if (target.mode !== "siblings" && target.mode !== "merge") return target;
-  const problem = `a put does not replace the old value in a bucket of mode ${target.mode}`;
-  const hint = "Pass a bucket of mode overwrite, lww or linearizable to the adapter";
+  if (!target["~keepsSiblings"]) return target;
+  const problem = `a put does not replace the old value in bucket ${target.name}, which keeps siblings`;
+  const hint = 'Pass a linearizable bucket, or one with { conflicts: "newest" }, to the adapter';
   throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
 }
 

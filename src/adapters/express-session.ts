@@ -4,14 +4,15 @@
  *
  * A request loads its session when it starts and saves it when it ends. If that save were a put, it
  * would undo a logout in between. Only the first save of a new session is therefore a put. Every
- * other save, and every touch, is an `update` that leaves a missing session missing.
+ * other save, and every touch, is an `update` that leaves a missing session missing. Only a
+ * linearizable bucket can promise that.
  */
-import type { Bucket } from "../client/api/bucket.ts";
 import type { Buckets } from "../client/api/buckets.ts";
 import { KeyQueue } from "../client/api/key-queue.ts";
+import type { LinearizableBucket } from "../client/api/linearizable-bucket.ts";
 import { DELETE, type Updater } from "../client/api/update.ts";
 import { checkNames, checkTtl } from "../client/request/call-options.ts";
-import { GrammeError } from "../client/request/gramme-error.ts";
+import { GrammeError, kindMismatch } from "../client/request/gramme-error.ts";
 import { json } from "../client/request/json-codec.ts";
 import { clampTtl, putWithTtl, selectBucket } from "./adapter-bucket.ts";
 
@@ -52,8 +53,8 @@ const LIFETIME_DRIFT_MS_MAX = 1_000;
  * Returns a store for express-session, with all of its optional methods. It never closes `target`.
  *
  * @param expressSession The express-session module, which provides the base class.
- * @param target A bucket of JSON values, or a store, in which case it uses the linearizable
- * bucket `sessions`.
+ * @param target A linearizable bucket of JSON values, or a store, in which case it uses the bucket
+ * `sessions`.
  *
  * @example
  * ```ts
@@ -62,7 +63,7 @@ const LIFETIME_DRIFT_MS_MAX = 1_000;
  */
 export function createSessionStore<Base extends SessionStoreBase>(
   expressSession: { readonly Store: abstract new () => Base },
-  target: Buckets | Bucket<unknown>,
+  target: Buckets | LinearizableBucket<unknown>,
   options: SessionStoreOptions = {},
 ): Required<Base> {
   if (typeof expressSession?.Store !== "function") {
@@ -72,10 +73,11 @@ export function createSessionStore<Base extends SessionStoreBase>(
   checkNames("createSessionStore", options, OPTION_NAMES);
   const { ttlMs = TTL_MS_DEFAULT } = options;
   checkTtl(ttlMs);
-  const bucket = selectBucket(target, (store) =>
-    store.bucket("sessions", json(), { mode: "linearizable" }),
-  );
-  const sessions = new Sessions(bucket as Bucket<StoredSession>, ttlMs);
+  if (target?.kind === "dynamo" && !("bucket" in target)) {
+    throw kindMismatch(target.name, "a session store");
+  }
+  const bucket = selectBucket<unknown>(target, (store) => store.bucket("sessions", json()));
+  const sessions = new Sessions(bucket as LinearizableBucket<StoredSession>, ttlMs);
   const Store: abstract new () => SessionStoreBase = expressSession.Store;
 
   class GrammeSessionStore extends Store {
@@ -120,14 +122,14 @@ export function createSessionStore<Base extends SessionStoreBase>(
 }
 
 class Sessions {
-  readonly #bucket: Bucket<StoredSession>;
+  readonly #bucket: LinearizableBucket<StoredSession>;
   readonly #ttlMs: number;
   /** The session objects that were loaded or saved. */
   readonly #known: WeakMap<object, KnownSession> = new WeakMap();
   /** Applies the writes of a session in call order, because callers need not wait for a save. */
   readonly #queue: KeyQueue = new KeyQueue();
 
-  constructor(bucket: Bucket<StoredSession>, ttlMs: number) {
+  constructor(bucket: LinearizableBucket<StoredSession>, ttlMs: number) {
     this.#bucket = bucket;
     this.#ttlMs = ttlMs;
   }
@@ -213,11 +215,7 @@ class Sessions {
       const changed = current && change(current);
       return changed && (ttlMs > 0 ? changed : DELETE);
     };
-    await this.#bucket.update(id, updater, {
-      ttlMs: clampTtl(ttlMs),
-      // In other modes a session can have siblings. `get` also returns the newest.
-      merge: (siblings) => siblings[0],
-    });
+    await this.#bucket.update(id, updater, { ttlMs: clampTtl(ttlMs) });
   }
 
   #ttlMsOf({ cookie }: StoredSession): number {

@@ -3,6 +3,7 @@
  *
  *     setup ─▶ the steps ─▶ heal and restart ─▶ operations end ─▶ replicas agree ─▶ invariant
  */
+import { type Confirm, confirmInCatalogue } from "../client/api/declaration.ts";
 import { Store } from "../client/api/store.ts";
 import { sleep } from "../client/request/clock.ts";
 import { type ErrorCode, GrammeError } from "../client/request/gramme-error.ts";
@@ -83,6 +84,7 @@ class Runner<State> {
   readonly #time: VirtualTime;
   readonly #sessions: ReadonlyMap<string, Session>;
   readonly #running = new Map<Session, Task<State>>();
+  readonly #written = new Set<string>();
   readonly #history: HistoryItem[] = [];
   readonly #operations: { readonly name: string; readonly isOk: boolean }[] = [];
   #partition: Partition | undefined = undefined;
@@ -276,12 +278,14 @@ class Runner<State> {
   }
 
   #connect(name: string): Session {
-    const backend = new SimulatedBackend(this.#sim, this.#time, name);
+    const backend = new SimulatedBackend(this.#sim, this.#time, name, this.#written);
     const status = (): never => {
       const hint = "Call status only on a store from open() or connect()";
       throw new GrammeError("INVALID_ARGUMENT", "a simulated store has no status", { hint });
     };
-    return { name, backend, db: new Store({ backend, rows: undefined, status }) };
+    const confirm: Confirm = (bucket, stated) =>
+      confirmInCatalogue(backend, backend, bucket, stated);
+    return { name, backend, db: new Store({ backend, rows: undefined, confirm, status }) };
   }
 
   #note(event: string): void {

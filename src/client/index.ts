@@ -39,7 +39,6 @@ export type {
 } from "./api/collections/page-options.ts";
 export type {
   Bucket,
-  BucketOptions,
   ClearOptions,
   ConfigureOptions,
   CountOptions,
@@ -48,8 +47,19 @@ export type {
   ScanEntry,
   TypedEntry,
 } from "./api/bucket.ts";
+export type { DynamoBucket, MergingBucket } from "./api/dynamo-bucket.ts";
+export type { LinearizableBucket } from "./api/linearizable-bucket.ts";
+export type {
+  BucketGroup,
+  DynamoOptions,
+  MergeOptions,
+  OpenBucket,
+  QuorumOptions,
+} from "./api/bucket-group.ts";
 export type {
   KeyPrefix,
+  NoConditions,
+  NoLevels,
   RangeKey,
   RangePrefix,
   SelectedKey,
@@ -106,7 +116,7 @@ export type {
   AtomicBatchOptions,
   AtomicBatchResult,
 } from "./api/atomic-batch.ts";
-export type { Transaction, TransactionPutOptions } from "./api/transaction.ts";
+export type { StoreTransaction, Transaction, TransactionPutOptions } from "./api/transaction.ts";
 export type {
   TransactionCounter,
   TransactionList,
@@ -150,12 +160,12 @@ export type { Receipt } from "./request/receipt.ts";
 export type { PlainKey, TupleKey, UserKey } from "./request/user-key.ts";
 export type { ChangeView, LayoutView, NodeView } from "./api/layout-view.ts";
 export type { NodeStatus, PeerStatus, AntiEntropyStatus } from "../core/node/reports/status.ts";
-export type { BucketMode } from "../core/protocol/requests.ts";
 export type {
+  BucketKind,
   BucketSettings,
   BucketSettingsChange,
+  ConflictRule,
   DeclaredLevel,
-  DeclaredMode,
   LimitPolicy,
   QuorumKind,
 } from "../core/model/ring/catalogue.ts";

@@ -17,6 +17,7 @@ import { DEFAULT_OVERLAY } from "../core/kademlia/overlay-config.ts";
 import { overlayIdOfPartition, overlayIdOfRecord } from "../core/kademlia/overlay-id.ts";
 import { parseAddress } from "../net/tcp/address.ts";
 import { NO_OVERLAY, OverlayHost } from "../server/transport/overlay-host.ts";
+import { BucketChecks } from "./bucket-checks.ts";
 import { CLOSEST_NODES, RoutedClient } from "./routed-client.ts";
 
 /** Options for {@link connectKademlia}. They mean the same as those of `connect`. */
@@ -42,7 +43,7 @@ export interface KeyLookup {
 
 /**
  * A client of a Kademlia cluster that holds no layout. It has the calls for keys, collections and
- * transactions. Scans, indexes, change feeds and settings need `connect`.
+ * transactions. Scans, indexes, change feeds and `configure` need `connect`.
  */
 export class KademliaStore extends Buckets {
   readonly #overlay: OverlayHost;
@@ -79,7 +80,8 @@ export class KademliaStore extends Buckets {
   }
 
   private constructor(overlay: OverlayHost, client: RoutedClient) {
-    super(client, (key) => client.ownersOf(key));
+    const checks = new BucketChecks(client);
+    super(client, (key) => client.ownersOf(key), { confirm: checks.confirm });
     this.#overlay = overlay;
     this.#client = client;
   }

@@ -15,6 +15,7 @@ import type { Contact } from "../core/kademlia/messages.ts";
 import { overlayIdOfPartition } from "../core/kademlia/overlay-id.ts";
 import type { Outcome } from "../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../core/protocol/requests.ts";
+import { Catalogue } from "../core/model/ring/catalogue.ts";
 import type { Key } from "../core/model/ring/key.ts";
 import { Partitioner } from "../core/model/ring/slot.ts";
 import type { HandshakeMessage } from "../core/wire/handshake.ts";
@@ -50,6 +51,8 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
   readonly socketEnv: SocketEnv;
   readonly limits: RemoteOptions;
   readonly partitioner: Partitioner;
+  /** The Dynamo buckets that the store has used, whose writes must not have call IDs. */
+  catalogue: Catalogue = Catalogue.EMPTY;
   readonly #overlay: OverlayHost;
   readonly #routes: Map<number, Route> = new Map();
   readonly #lookups: Map<number, Promise<LookupResult>> = new Map();

@@ -5,7 +5,7 @@
  *     {"type":"put",…}            with --json, which also has the cursor
  */
 import { type Command, Option } from "commander";
-import type { Bucket } from "../../client/api/bucket.ts";
+import type { AnyBucket } from "../../client/api/any-bucket.ts";
 import type { Change } from "../../client/api/change.ts";
 import type { Changes } from "../../client/api/changes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
@@ -134,7 +134,7 @@ function manageDeadLetters(flags: FeedFlags, name: string): Promise<void> {
 
 async function follow(
   flags: FeedFlags,
-  open: (bucket: Bucket<Uint8Array>) => Promise<Feed>,
+  open: (bucket: AnyBucket) => Promise<Feed>,
 ): Promise<void> {
   await withCluster(flags, async (client) => {
     const feed = await open(bucketOf(client, flags));

@@ -1,6 +1,6 @@
 /** `gramme index`: adds, removes and queries the secondary indexes of a bucket. */
 import type { Command } from "commander";
-import type { Bucket } from "../../client/api/bucket.ts";
+import type { AnyBucket } from "../../client/api/any-bucket.ts";
 import type { IndexRangeOptions } from "../../client/api/indexes/index-contract.ts";
 import type { ConsistencyLevel } from "../../client/request/call-options.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -48,7 +48,7 @@ export function defineIndex(command: Command): void {
 
 function withBucket<T>(
   flags: IndexFlags,
-  use: (bucket: Bucket<Uint8Array>) => Promise<T>,
+  use: (bucket: AnyBucket) => Promise<T>,
 ): Promise<T> {
   return withCluster(flags, (client) => use(bucketOf(client, flags)));
 }
@@ -165,7 +165,7 @@ function selectorOf(prefix: string | undefined, flags: QueryFlags): IndexRangeOp
   };
 }
 
-async function printIndexes(bucket: Bucket<Uint8Array>, { json }: IndexFlags): Promise<void> {
+async function printIndexes(bucket: AnyBucket, { json }: IndexFlags): Promise<void> {
   const indexes = await Promise.all(
     Object.keys(bucket.settings().indexes ?? {}).map(async (name) => {
       return { name, ...(await bucket.index(name).status()) };

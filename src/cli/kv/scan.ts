@@ -8,7 +8,7 @@
  */
 import { once } from "node:events";
 import type { Command } from "commander";
-import { Bucket } from "../../client/api/bucket.ts";
+import { AnyBucket } from "../../client/api/any-bucket.ts";
 import type { ConsistencyLevel } from "../../client/request/call-options.ts";
 import { bytes } from "../../client/request/codec.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
@@ -84,13 +84,10 @@ export function printNothingFound(bucket: string): void {
 }
 
 /** Returns a handle that follows the catalogue's kind, and declares nothing. */
-export function bucketOf(
-  client: RemoteClient,
-  { bucket }: Pick<ScanFlags, "bucket">,
-): Bucket<Uint8Array> {
+export function bucketOf(client: RemoteClient, { bucket }: Pick<ScanFlags, "bucket">): AnyBucket {
   toFullKey(bucket, "any");
   const scope = new OpenStoreScope(client, (key) => client.layout().ownersOf(key), client);
-  return new Bucket(scope, bucket, bytes, {});
+  return new AnyBucket(scope, bucket, bytes);
 }
 
 /** Returns a line in the format of an HTTP listing. */

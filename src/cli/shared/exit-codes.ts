@@ -55,7 +55,6 @@ export function exitCodeOf(code: ErrorCode): ExitCode {
     case "CONTEXT_INVALID":
     case "VALUE_TOO_LARGE":
     case "TOO_MANY_SIBLINGS":
-    case "UNMERGED_SIBLINGS":
     case "WRONG_TYPE":
     case "NOT_A_NUMBER":
     case "KIND_MISMATCH":

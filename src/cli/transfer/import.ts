@@ -6,7 +6,7 @@
  */
 import { createReadStream, statSync } from "node:fs";
 import { type Command, InvalidArgumentError } from "commander";
-import type { Bucket } from "../../client/api/bucket.ts";
+import type { AnyBucket } from "../../client/api/any-bucket.ts";
 import { OpenStoreScope } from "../../client/api/buckets.ts";
 import { requestHandle } from "../../client/api/collections/collection-handle.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
@@ -175,7 +175,7 @@ function report({ stored, expired }: Counts, rejects: Rejects, { json }: ImportF
 
 class RowWriter {
   readonly counts: Counts;
-  readonly #bucket: Bucket<Uint8Array>;
+  readonly #bucket: AnyBucket;
   readonly #scope: OpenStoreScope;
   readonly #options: PutOptions;
   readonly #rejects: Rejects;

@@ -1,47 +1,31 @@
-/**
- * The base class of `Store` and `KademliaStore`. It opens buckets, tracks their modes and closes
- * the backend.
- */
+/** The base class of `Store` and `KademliaStore`. It opens buckets and closes the backend. */
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
-import type { Key } from "../../core/model/ring/key.ts";
-import type { BucketMode } from "../../core/protocol/requests.ts";
+import { DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
+import { checkKey, type Key } from "../../core/model/ring/key.ts";
 import { KeyPages } from "../scan/key-pages.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import { type AdminBackend, CatalogueClient } from "./catalogue-client.ts";
-import { declaredSettings } from "../request/declared-settings.ts";
-import type { BucketOptions, StoreScope } from "./bucket.ts";
-import { Bucket } from "./bucket.ts";
 import { closed } from "../request/call.ts";
-import { checkNames, invalidOption } from "../request/call-options.ts";
-import { type Codec, withReadBack } from "../request/codec.ts";
+import { invalidOption, type TransactionOptions } from "../request/call-options.ts";
 import type { RequestBackend } from "../request/backend.ts";
 import { CallQueue } from "../request/call-queue.ts";
-import { GrammeError } from "../request/gramme-error.ts";
-import { json, JSON_OR_TEXT } from "../request/json-codec.ts";
+import { JSON_OR_TEXT } from "../request/json-codec.ts";
+import { BucketAccess } from "./bucket-access.ts";
+import { type BucketGroup, BucketOpener, type OpenBucket } from "./bucket-group.ts";
+import { type Confirm, confirmInCatalogue, Declarations } from "./declaration.ts";
+import { DynamoBucket } from "./dynamo-bucket.ts";
 import { KeyQueue } from "./key-queue.ts";
-import { toFullKey, type UserKey } from "../request/user-key.ts";
+import { consumerRecords } from "./linearizable-bucket.ts";
 import { OpenFeeds } from "./open-feeds.ts";
+import { startTransaction } from "./run-transaction.ts";
+import type { StoreScope } from "./store-scope.ts";
+import { type StoreTransaction, Transaction } from "./transaction.ts";
 
-export const BUCKET_DEFAULT = "default";
-
-/**
- * The number of buckets whose mode is remembered. Beyond it, the oldest buckets still work but are
- * no longer checked.
- */
-const RULES_MAX = 10_000;
-
-const OPTIONS: ReadonlySet<string> = new Set<keyof BucketOptions<unknown>>(["mode", "merge"]);
-const MODES: ReadonlySet<string> = new Set([
-  "overwrite",
-  "siblings",
-  "lww",
-  "merge",
-  "linearizable",
-]);
+export const BUCKET_DEFAULT: string = DEFAULT_BUCKET;
 
 /**
- * The operations common to `Store` and `KademliaStore`. A store is itself the bucket
+ * The operations common to `Store` and `KademliaStore`. A store is itself the Dynamo bucket
  * `default`, which has JSON values of type `unknown`, and it opens all other buckets.
  *
  * @example
@@ -50,53 +34,89 @@ const MODES: ReadonlySet<string> = new Set([
  * const users = db.bucket<User>("users"); // bucket "users", JSON values of type User
  * ```
  */
-export class Buckets extends Bucket<unknown> implements AsyncDisposable {
-  readonly #scope: OpenStoreScope;
-  #closing: Promise<void> | undefined = undefined;
-
-  /** Scans, change feeds and changes of settings are unavailable without `rows`. */
-  constructor(
-    backend: RequestBackend,
-    ownersOf: (key: Key) => readonly string[],
-    rows?: RowBackend & AdminBackend,
-  ) {
-    const scope = new OpenStoreScope(backend, ownersOf, rows);
-    super(scope, BUCKET_DEFAULT, JSON_OR_TEXT, {});
-    this.#scope = scope;
-  }
-
+export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
   /**
-   * Returns a view of the named bucket. The codec defaults to JSON. The call sends no request and
-   * is cheap to repeat. It throws `INVALID_ARGUMENT` if this store has already opened the bucket
-   * with a different mode or resolver.
+   * Returns a handle to the named bucket. The codec defaults to JSON. The call sends no request and
+   * is cheap to repeat.
+   *
+   * Without options, the bucket is linearizable. Any option makes it a Dynamo bucket, which the
+   * first call of the handle declares. That call fails with `KIND_MISMATCH` if the bucket already
+   * has the other kind.
    *
    * @example
    * ```ts
    * const users = db.bucket("users", json<User>());
    * const orders = db.bucket("orders", json(orderSchema)).withKeys<[string, number]>();
-   * const locks = db.bucket("locks", text, { mode: "linearizable" });
+   * const tags = db.bucket("tags", json<string[]>(), { conflicts: "siblings" });
    * ```
    */
-  bucket<V = unknown, K extends UserKey = UserKey, Input = V, M extends BucketMode = BucketMode>(
-    name: string,
-    codec: Codec<V, Input> = (name === BUCKET_DEFAULT ? JSON_OR_TEXT : json()) as Codec<V, Input>,
-    options: BucketOptions<V, M> = {},
-  ): Bucket<V, K, Input, M> {
-    if (typeof name !== "string") throw invalidOption("the name of a bucket", "a string", name);
-    toFullKey(name, "any");
-    if (typeof codec?.encode !== "function" || typeof codec.decode !== "function") {
-      throw invalid(
-        "the second argument of bucket is not a codec",
-        "Pass json(), text or bytes before the options",
-      );
-    }
-    checkBucketOptions(options as BucketOptions<unknown>);
-    const bucket = new Bucket<V, K, Input, M>(this.#scope, name, withReadBack(codec), options);
-    this.#scope.registerRule(
-      name,
-      options.merge === undefined ? options.mode : `merge by ${options.merge.name}`,
+  readonly bucket: OpenBucket;
+  readonly #scope: OpenStoreScope;
+  readonly #access: BucketAccess<unknown>;
+  readonly #declarations: Declarations;
+  readonly #opener: BucketOpener;
+  #closing: Promise<void> | undefined = undefined;
+
+  /** Without `rows`, it has no scans, feeds or `configure`, and declares buckets by `confirm`. */
+  constructor(
+    backend: RequestBackend,
+    ownersOf: (key: Key) => readonly string[],
+    cluster: { readonly rows: RowBackend & AdminBackend } | { readonly confirm: Confirm },
+  ) {
+    const scope = new OpenStoreScope(
+      backend,
+      ownersOf,
+      "rows" in cluster ? cluster.rows : undefined,
     );
-    return bucket;
+    const parts = { scope, name: DEFAULT_BUCKET, codec: JSON_OR_TEXT, records: consumerRecords };
+    const access = new BucketAccess<unknown>(parts);
+    super(access);
+    this.#scope = scope;
+    this.#access = access;
+    const confirm: Confirm = (bucket, stated) => {
+      if ("confirm" in cluster) return cluster.confirm(bucket, stated);
+      return confirmInCatalogue(backend, scope.catalogue!, bucket, stated);
+    };
+    this.#declarations = new Declarations(backend, confirm);
+    this.#opener = new BucketOpener(scope, this.#declarations);
+    this.bucket = this.#opener.in(undefined);
+  }
+
+  /**
+   * Returns a group, whose buckets share one partition. Transactions, unique indexes and ranges
+   * then cover all of their keys. The call sends no request.
+   *
+   * @example
+   * ```ts
+   * const main = db.group("main");
+   * const users = main.bucket("users", json<User>());
+   * const teams = main.bucket("teams", json<string[]>());
+   * ```
+   */
+  group(name: string): BucketGroup {
+    if (typeof name !== "string" || checkKey(name, "any") !== undefined) {
+      throw invalidOption("the name of a group", "1 to 64 characters from A-Z a-z 0-9 . _ -", name);
+    }
+    return { name, bucket: this.#opener.in(name) };
+  }
+
+  /**
+   * Like {@link LinearizableBucket.transaction}, but `body` reaches keys only through `tx.in`.
+   *
+   * @example
+   * ```ts
+   * await db.transaction((tx) => {
+   *   tx.in(users).put("ada", { name: "Ada" });
+   *   tx.in(teams).put("engines", ["ada"]);
+   * });
+   * ```
+   */
+  transaction<Result>(
+    body: (tx: StoreTransaction) => Result | PromiseLike<Result>,
+    options?: TransactionOptions,
+  ): Promise<Result> {
+    const access = this.#access;
+    return startTransaction(access, (attempt) => new Transaction(attempt, access), body, options);
   }
 
   /**
@@ -107,8 +127,9 @@ export class Buckets extends Bucket<unknown> implements AsyncDisposable {
     this.#scope.isClosed = true;
     const { journals, backend, queue } = this.#scope;
     const close = (): Promise<void> => queue.whenEmpty(() => backend.close());
+    const drain = (): Promise<void> => this.#declarations.whenStarted()?.then(close) ?? close();
     // Named consumers commit their cursors first.
-    this.#closing ??= journals?.feeds.close().then(close) ?? close();
+    this.#closing ??= journals?.feeds.close().then(drain) ?? drain();
     return this.#closing;
   }
 
@@ -134,11 +155,6 @@ export class OpenStoreScope implements StoreScope {
   readonly catalogue: CatalogueClient | undefined;
   readonly admin: AdminBackend | undefined;
   isClosed = false;
-  /**
-   * The mode or resolver of each opened bucket, so that one program cannot open it in two ways. It
-   * is undefined for a bucket that was only opened without a mode.
-   */
-  readonly #rules: Map<string, string | undefined> = new Map([[BUCKET_DEFAULT, undefined]]);
 
   constructor(
     backend: RequestBackend,
@@ -154,51 +170,4 @@ export class OpenStoreScope implements StoreScope {
     this.catalogue = rows === undefined ? undefined : new CatalogueClient(rows);
     this.admin = rows;
   }
-
-  usesDefaultMode(bucket: string): boolean {
-    return this.#rules.has(bucket) && this.#rules.get(bucket) === undefined;
-  }
-
-  /** Throws if the bucket is already open in another way. */
-  registerRule(name: string, stated: string | undefined): void {
-    const rules = this.#rules;
-    const before = rules.get(name);
-    const declared = declaredSettings(this.backend, name)?.mode;
-    const [known, rule] = [before ?? declared ?? "overwrite", stated ?? declared ?? "overwrite"];
-    // The nodes check requests against a declared mode, but they know nothing of resolvers.
-    const isCheckedByNodes = declared !== undefined && (MODES.has(known) || MODES.has(rule));
-    if (rules.has(name) && known !== rule && !isCheckedByNodes) {
-      const problem = `bucket ${name} is already open as ${known} and cannot be opened as ${rule}`;
-      throw invalid(problem, "Use the same mode and resolver wherever you open this bucket");
-    }
-    if (!rules.has(name) && rules.size >= RULES_MAX) rules.delete(rules.keys().next().value!);
-    rules.set(name, stated ?? before);
-  }
-}
-
-/** Validates options at run time, for JavaScript callers. */
-function checkBucketOptions(options: BucketOptions<unknown>): void {
-  checkNames("a bucket", options, OPTIONS);
-  const { mode, merge } = options;
-  if (merge !== undefined && typeof merge?.resolve !== "function") {
-    throw invalid("merge is not a resolver", "Pass { merge: resolver(name, (siblings) => value) }");
-  }
-  if (mode !== undefined && !MODES.has(mode)) {
-    throw invalid(
-      `unknown bucket mode ${String(mode)}`,
-      "Valid modes are overwrite, siblings, lww, merge and linearizable",
-    );
-  }
-  const hasResolver = merge !== undefined;
-  const needsResolver = (mode ?? (hasResolver ? "merge" : "overwrite")) === "merge";
-  if (hasResolver === needsResolver) return;
-  const problem = `mode ${mode} ${hasResolver ? "takes no" : "needs a"} resolver`;
-  throw invalid(
-    problem,
-    "Pass { merge: resolver(name, …) } with mode merge, and with no other mode",
-  );
-}
-
-function invalid(problem: string, hint: string): GrammeError {
-  return new GrammeError("INVALID_ARGUMENT", problem, { hint });
 }

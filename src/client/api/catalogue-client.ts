@@ -77,6 +77,10 @@ export class CatalogueClient {
     return { ...(layout.epoch >= result.epoch ? layout.catalogue : planned).get(bucket) };
   }
 
+  declare(bucket: string, settings: BucketSettings): Promise<BucketSettings> {
+    return this.change(bucket, settings);
+  }
+
   /** Sets `Catalogue.keyspaceEvents`. */
   async changeKeyspaceEvents(flags: string, client: RequestClient): Promise<void> {
     await this.#agree("keyspace-events.change", { flags }, client);

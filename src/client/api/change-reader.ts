@@ -81,10 +81,9 @@ export class ChangeReader<V> {
   }
 
   #open(cursor: string | undefined, needsQuorum = false): Promise<JournalReader> {
-    const { bucket, rows, leaseMs, hasSiblings } = this.#source;
-    const { mode, quorums } = rows.layout().catalogue.get(bucket) ?? {};
+    const { bucket, rows, leaseMs } = this.#source;
     return JournalReader.open(rows, {
-      isSloppy: hasSiblings && (mode ?? quorums) === undefined,
+      isSloppy: rows.layout().catalogue.rules(bucket).isSloppy,
       journal: bucket,
       leaseMs,
       prefix: this.prefix,

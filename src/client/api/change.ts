@@ -133,8 +133,6 @@ export type EncodedChange = KeyChange & {
 export interface ValueDecoding<V> {
   readonly codec: Codec<V>;
   readonly merge: Resolver<V> | undefined;
-  /** Whether older siblings are hidden. */
-  readonly isLww: boolean;
   /** Receives the origin of each change, for the markers and dead letters of a handler. */
   readonly encodings?: WeakMap<object, EncodedChange>;
 }
@@ -174,7 +172,7 @@ export function toChange<V>(
     expiresAt: expiresMs === Infinity ? undefined : expiresMs,
   } as const;
   const decoded = withValue({}, () => {
-    if (siblings.length === 1 || rules.isLww) {
+    if (siblings.length === 1) {
       return { value: decodeWith(rules.codec, siblings[0]!.value, key) };
     }
     const values = siblings.map(({ value }) => decodeWith(rules.codec, value, key));

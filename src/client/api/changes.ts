@@ -115,6 +115,7 @@ export class Changes<V, K extends UserKey = UserKey>
     feeds.add(this.#entry);
     signal?.addEventListener("abort", this.close);
     if (signal?.aborted === true) this.close();
+    await this.#source.ready();
     const changes = await this.#reader();
     changes.assertJournaled();
     const firstCursor = (): Promise<string> => changes.firstCursor();

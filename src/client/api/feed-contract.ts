@@ -58,8 +58,8 @@ export interface ChangesSource<V> {
   readonly bucket: string;
   readonly rows: RowBackend;
   readonly rules: ValueDecoding<V>;
-  /** Whether the bucket was opened in the mode `siblings` or `merge`. */
-  readonly hasSiblings: boolean;
+  /** Returns what the feed must wait for, such as the declaration of the bucket. */
+  readonly ready: () => Promise<void> | undefined;
   /** See `JournalReaderOptions`. */
   readonly leaseMs: number;
   /** The open feeds of the store, which closes them. */

@@ -1,7 +1,6 @@
 /** Builds and sends a request for one key. */
 import type { Key } from "../../core/model/ring/key.ts";
 import {
-  type BucketMode,
   type ClientRequest,
   clientRequest,
   type ClientRequestInit,
@@ -16,12 +15,14 @@ import {
   requestTimeoutMs,
   writeLevel,
 } from "../request/call-options.ts";
-import { Call, type CallScope, type SuccessOutcome } from "../request/call.ts";
+import { Call, type CallScope, type ResultHandler, type SuccessOutcome } from "../request/call.ts";
 import { contextBytes } from "../request/context.ts";
+import type { Declaration } from "./declaration.ts";
 
 export interface BucketRef {
   readonly scope: CallScope;
-  readonly mode: BucketMode;
+  /** Set for a handle that states the bucket's kind. Its requests wait for the check of that. */
+  readonly declaration?: Declaration | undefined;
 }
 
 export interface KeyRef extends BucketRef {
@@ -31,7 +32,6 @@ export interface KeyRef extends BucketRef {
 type RequestContent = Pick<ClientRequestInit, "operation" | "value" | "body">;
 
 export function keyRequest(
-  mode: BucketMode,
   key: Key,
   { operation, value = EMPTY_BYTES, body }: RequestContent,
   options: AnyOptions,
@@ -41,7 +41,6 @@ export function keyRequest(
     key,
     value,
     body,
-    mode,
     context: contextBytes(options.context),
     r: readLevel(options),
     w: writeLevel(options),
@@ -53,16 +52,28 @@ export function keyRequest(
   });
 }
 
+export function startCall<T>(
+  { scope, declaration }: BucketRef,
+  request: ClientRequest,
+  options: AnyOptions,
+  caller: ResultHandler<T>,
+): void {
+  const call = new Call(scope, request, options, caller);
+  const ready = scope.isClosed ? undefined : declaration?.ready(options);
+  if (ready === undefined) call.start();
+  else declaration!.store.hold(ready.then(() => call.start(true)).catch(caller.reject));
+}
+
 export function sendRequest<T>(
-  { scope, mode, key }: KeyRef,
+  ref: KeyRef,
   content: RequestContent,
   options: AnyOptions,
   read: (done: SuccessOutcome) => T,
   readConflict?: (context: Uint8Array) => T,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    const built = keyRequest(mode, key, content, options);
-    new Call(scope, built, options, { read, readConflict, resolve, reject }).start();
+    const built = keyRequest(ref.key, content, options);
+    startCall(ref, built, options, { read, readConflict, resolve, reject });
   });
 }
 

@@ -1,5 +1,4 @@
 /** Builds the entries of ranges, scans and feeds, whose values may be unreadable. */
-import { GrammeError } from "../request/gramme-error.ts";
 
 /**
  * Adds the fields that `decode` returns. One value that the codec rejects must not hide its key or
@@ -12,7 +11,6 @@ export function withValue<Target extends object, Fields extends { readonly value
   try {
     return Object.assign(target, decode());
   } catch (error) {
-    if (GrammeError.is(error, "UNMERGED_SIBLINGS")) throw error;
     const get = (): never => {
       throw error;
     };

@@ -16,12 +16,14 @@ import {
   writtenItemsOf,
 } from "../../core/protocol/atomic-batch.ts";
 import { CONFLICT_RETRIES_DEFAULT, ConflictRetries } from "../../core/retry/conflict-retries.ts";
-import type { ReadWriteOptions } from "../request/call-options.ts";
+import { checkOptions, invalidOption, type ReadWriteOptions } from "../request/call-options.ts";
 import { aborted, clockOf, closed } from "../request/call.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import type { TimeBudget } from "../request/time-budget.ts";
+import { refuseInCallback } from "../request/running-callback.ts";
+import { TimeBudget } from "../request/time-budget.ts";
 import { sendAtomicBatch } from "./atomic-batch.ts";
 import type { KeyQueue } from "./key-queue.ts";
+import type { StoreScope } from "./store-scope.ts";
 import type { BucketRef } from "./key-request.ts";
 import { type Conflict, type KeyRead, TransactionAttempt } from "./transaction-attempt.ts";
 import type { Key } from "../../core/model/ring/key.ts";
@@ -34,6 +36,28 @@ export interface TransactionJob<Result> {
   /** Set for an update. Its one read is consistent by itself, so only a write needs a check. */
   readonly onlyKey?: Key;
   readonly run: (attempt: TransactionAttempt) => Result | PromiseLike<Result>;
+}
+
+/** Implements the method `transaction`. `viewOf` returns the argument of `body`. */
+export async function startTransaction<View, Result>(
+  { scope, name }: { readonly scope: StoreScope; readonly name: string },
+  viewOf: (attempt: TransactionAttempt) => View,
+  body: (tx: View) => Result | PromiseLike<Result>,
+  given: ReadWriteOptions | undefined,
+): Promise<Result> {
+  const options = checkOptions("transaction", given);
+  if (typeof body !== "function") throw invalidOption("the callback", "a function", body);
+  refuseInCallback(name);
+  return runTransaction({
+    bucket: { scope },
+    options,
+    budget: new TimeBudget(options.timeoutMs, clockOf(scope)),
+    queue: scope.updates,
+    run: (attempt) => {
+      const view = viewOf(attempt);
+      return attempt.run(() => body(view));
+    },
+  });
 }
 
 export async function runTransaction<Result>(job: TransactionJob<Result>): Promise<Result> {
@@ -73,15 +97,14 @@ async function runAttempt<Result>(
   const isValidated =
     onlyKey === undefined && (failure === undefined || dependsOnData(failure.error));
   const turn = retries.afterRun(clock.now() - startedAt);
-  const { batch, bucket } = attempt;
-  const sender = { ...job, bucket };
+  const { batch } = attempt;
   const onlyChecks = { checks: batch.checks, items: [] };
   let conflict: Conflict | undefined;
-  if ("result" in ended && attempt.hasWrites) conflict = await sendInTurn(sender, batch, turn);
-  else if (isValidated) conflict = await sendInTurn(sender, onlyChecks, turn);
+  if ("result" in ended && attempt.hasWrites) conflict = await sendInTurn(job, batch, turn);
+  else if (isValidated) conflict = await sendInTurn(job, onlyChecks, turn);
   else if (turn.isRerun && failure === undefined) {
     // This only ends the turn early. If it fails, the turn expires.
-    await sendInTurn(sender, onlyChecks, { ...turn, turnMs: 0 }).catch(() => {});
+    await sendInTurn(job, onlyChecks, { ...turn, turnMs: 0 }).catch(() => {});
   }
   if (conflict !== undefined) return { conflict };
   if ("error" in ended) throw ended.error;

@@ -37,8 +37,8 @@ export type ScanPages = Pick<KeyPages, "page">;
 export interface ScanDeps<Item> {
   readonly pages: ScanPages;
   readonly bucket: string;
-  /** See `KeyQuery`. */
-  readonly hasSiblings?: boolean;
+  /** Returns what a page must wait for, such as the declaration of the bucket. */
+  readonly ready?: () => Promise<void> | undefined;
   /** Whether `read` needs the types of the keys. */
   readonly withTypes?: boolean;
   /** Returns the item for a listed key, or `GONE` if the key no longer exists. */
@@ -128,13 +128,13 @@ export class Scan<Item> implements AsyncIterable<Item> {
   }
 
   async #fetchPage(after: LastKeys): Promise<KeyPage> {
-    const { pages, bucket, hasSiblings = false, withTypes = false, assertOpen } = this.#deps;
+    const { pages, bucket, withTypes = false, assertOpen, ready } = this.#deps;
     assertOpen();
+    await ready?.();
     if (this.#signal?.aborted === true) throw aborted(this.#signal);
     const count = Math.min(this.#remaining, PAGE_KEYS);
     const request = {
       bucket,
-      hasSiblings,
       prefix: this.#prefix,
       r: this.#r,
       withTuples: this.#withTuples,

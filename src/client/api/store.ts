@@ -7,6 +7,7 @@ import type { RowBackend } from "../scan/row-backend.ts";
 import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
 import type { AdminBackend } from "./catalogue-client.ts";
 import { Buckets } from "./buckets.ts";
+import type { Confirm } from "./declaration.ts";
 import type { Backend } from "../request/backend.ts";
 import type { LayoutView } from "./layout-view.ts";
 import { layoutView } from "./layout-view.ts";
@@ -21,6 +22,8 @@ export interface StoreAccess {
   readonly backend: Backend;
   /** Undefined in a simulation, which has no scans or feeds. */
   readonly rows: StoreRows | undefined;
+  /** Declares the buckets of a store that has no `rows`. */
+  readonly confirm?: Confirm;
   /** Returns the status of the embedded node, or of all reachable nodes for a remote client. */
   status(): Promise<readonly NodeStatus[]>;
 }
@@ -40,7 +43,12 @@ export class Store extends Buckets {
   readonly #access: StoreAccess;
 
   constructor(access: StoreAccess) {
-    super(access.backend, (key) => access.backend.layout().ownersOf(key), access.rows);
+    const { backend, rows, confirm } = access;
+    super(
+      backend,
+      (key) => backend.layout().ownersOf(key),
+      rows ? { rows } : { confirm: confirm! },
+    );
     this.#access = access;
   }
 

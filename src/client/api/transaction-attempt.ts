@@ -26,11 +26,10 @@ import {
 } from "../../core/protocol/atomic-batch.ts";
 import type { IndexSelection } from "../../core/protocol/index-page.ts";
 import type { RangeQuery, RangeResult, RangeResultEntry } from "../../core/protocol/range.ts";
-import { type BucketMode } from "../../core/protocol/requests.ts";
 import { callOf, type CommandCall } from "../../core/commands/command.ts";
 import type { DataType } from "../../core/model/crdt/data-type.ts";
 import type { GetOptions, ReadWriteOptions } from "../request/call-options.ts";
-import { GrammeError } from "../request/gramme-error.ts";
+import { GrammeError, kindMismatch } from "../request/gramme-error.ts";
 import { parseVersion } from "../request/key-version.ts";
 import { outsideCallback, runCallback } from "../request/running-callback.ts";
 import type { TimeBudget } from "../request/time-budget.ts";
@@ -43,7 +42,7 @@ import {
   CLEAR_SIGNATURE,
   READ_PARTS_SIGNATURE,
 } from "../../core/commands/signatures.ts";
-import { needsLinearizable } from "../../core/model/ring/catalogue.ts";
+import { DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
 
 /** A stored value, as a get or a conflict has returned it. */
 export interface KeyRead {
@@ -66,9 +65,9 @@ interface KeyWrites {
 const TEXT_QUERY = callOf(READ_PARTS_SIGNATURE, { dataType: "text", names: [""] });
 
 export class TransactionAttempt {
-  /** It has the mode of the buckets that the attempt uses. */
-  bucket: BucketRef;
-  #firstBucket: string | undefined = undefined;
+  readonly bucket: BucketRef;
+  /** The checks and declarations of the joined buckets, which must precede all requests. */
+  readonly #declarations: Promise<void>[] = [];
   readonly #options: ReadWriteOptions;
   readonly #budget: TimeBudget;
   readonly #known: Conflict | undefined;
@@ -102,25 +101,32 @@ export class TransactionAttempt {
     return runCallback(callback, (error) => (this.#failure ??= { error }));
   }
 
-  /** Throws unless a bucket belongs to the store of the attempt. */
-  checkStore({ backend }: BucketRef["scope"], bucket: string): void {
-    if (backend === this.bucket.scope.backend) return;
-    const hint = "Open all buckets of a transaction from the result of one open() or connect()";
-    throw new GrammeError("INVALID_ARGUMENT", `bucket ${bucket} is of another store`, { hint });
-  }
-
-  /** Must precede each read or write of a bucket. Throws if the attempt cannot cover it. */
-  use(name: string, mode: BucketMode): void {
-    if (this.#firstBucket === undefined) {
-      this.#firstBucket = name;
-      this.bucket = { scope: this.bucket.scope, mode };
+  /** Adds a bucket to the attempt. Throws unless it belongs to the same store. */
+  join({ scope, declaration }: BucketRef, bucket: string): void {
+    if (scope.backend !== this.bucket.scope.backend) {
+      const hint = "Open all buckets of a transaction from the result of one open() or connect()";
+      throw new GrammeError("INVALID_ARGUMENT", `bucket ${bucket} is of another store`, { hint });
     }
-    if (name === this.#firstBucket) return;
-    if (this.bucket.mode !== "linearizable") this.#refuseMode(this.#firstBucket);
-    if (mode !== "linearizable") this.#refuseMode(name);
+    if (declaration?.kind === "dynamo") this.refuse(bucket);
+    const ready = declaration?.ready(this.#budget.withRemaining(this.#options));
+    if (ready === undefined) return;
+    this.#declarations.push(ready);
+    this.#deferred.push(ready.catch((error: unknown) => (this.#failure ??= { error })));
   }
 
-  /** Returns the siblings of a key, after the writes of this attempt. */
+  /** Must precede each read or write, because the `tx` of a store has the bucket `default`. */
+  use(bucket: string): void {
+    if (bucket === DEFAULT_BUCKET) this.refuse(bucket);
+  }
+
+  /** Fails the attempt, which has reached a Dynamo bucket. */
+  refuse(bucket: string): never {
+    const error = kindMismatch(bucket, "a transaction");
+    this.#failure ??= { error };
+    throw error;
+  }
+
+  /** Returns the values of a key, after the writes of this attempt. */
   async values(key: Key): Promise<readonly Uint8Array[]> {
     this.#assertRunning();
     const writes = this.#writes.get(key);
@@ -182,8 +188,7 @@ export class TransactionAttempt {
     const { name, selection, needed } = request;
     const { bucket, isLinearizable, partitionOf } = selection;
     return this.#request(request.options, async (options) => {
-      if (!isLinearizable) this.#refuseMode(bucket);
-      this.use(bucket, "linearizable");
+      if (!isLinearizable) this.refuse(bucket);
       const isSharded = this.bucket.scope.backend.layout!()!.catalogue.isSharded(bucket);
       if (isSharded && partitionOf === undefined) throw indexOutOfScope(name, selection);
       const written = new Map([...this.#writes].filter(([key]) => bucketOf(key) === bucket));
@@ -282,18 +287,13 @@ export class TransactionAttempt {
   async #request<T>(own: GetOptions, send: (options: ReadWriteOptions) => Promise<T>): Promise<T> {
     this.#assertRunning();
     try {
+      if (this.#declarations.length > 0) await Promise.all(this.#declarations);
       const options = { ...this.#budget.withRemaining(this.#options), ...own };
       return await outsideCallback(() => send(options));
     } catch (error) {
       this.#failure ??= { error };
       throw error;
     }
-  }
-
-  #refuseMode(bucket: string): never {
-    const error = new GrammeError("KIND_MISMATCH", needsLinearizable(bucket, "a transaction"));
-    this.#failure ??= { error };
-    throw error;
   }
 
   #addCheck(check: AtomicCheck): void {

@@ -1,16 +1,9 @@
-/** The `Transaction` class, through which the callback of `Bucket.transaction` reads and writes. */
+/** The `Transaction` class, through which the callback of `LinearizableBucket.transaction` reads and writes. */
 import type { DataType } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import {
-  checkNames,
-  checkTtl,
-  invalidOption,
-  type TransactionOptions,
-} from "../request/call-options.ts";
-import { type Codec, decodeWith, encodeWith, isDiscardedPromise } from "../request/codec.ts";
-import { GrammeError } from "../request/gramme-error.ts";
+import { checkNames, checkTtl, invalidOption } from "../request/call-options.ts";
+import { type Codec, decodeWith, encodeWith } from "../request/codec.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
-import { type Resolver, resolveWith } from "../request/resolver.ts";
 import { outsideCallback } from "../request/running-callback.ts";
 import { toFullKey, type UserKey } from "../request/user-key.ts";
 import { CollectionHandle } from "./collections/collection-handle.ts";
@@ -29,7 +22,6 @@ import {
   type TransactionSortedSet,
   type TransactionStream,
 } from "./collections/transaction-collections.ts";
-import type { BucketMode } from "../../core/protocol/requests.ts";
 import { callOf } from "../../core/commands/command.ts";
 import type { KeyPrefix, RangeKey, RangePrefix } from "./type-parameters.ts";
 import { withValue } from "./listed-entry.ts";
@@ -46,19 +38,19 @@ export interface TransactionPutOptions {
   readonly keepTtl?: boolean | undefined;
 }
 
-/** How the values of a bucket are encoded, and how its siblings are merged. */
+/** The bucket whose keys a transaction reads and writes. */
 export interface ValueRules<V> {
   readonly name: string;
-  readonly mode: BucketMode;
   readonly codec: Codec<V, unknown>;
-  readonly resolver: Resolver<V> | undefined;
-  readonly merge: TransactionOptions<V>["merge"];
 }
+
+/** The argument of the callback of {@link Buckets.transaction}, which has no bucket of its own. */
+export type StoreTransaction = Pick<Transaction<unknown>, "in" | "outside">;
 
 const PUT_OPTIONS: ReadonlySet<string> = new Set<keyof TransactionPutOptions>(["ttlMs", "keepTtl"]);
 
 /**
- * The reads and writes of one run of a {@link Bucket.transaction}. Reads return promises, and see
+ * The reads and writes of one run of a {@link LinearizableBucket.transaction}. Reads return promises, and see
  * the earlier writes of the transaction. Writes return nothing, and are sent when the callback
  * ends.
  */
@@ -66,7 +58,7 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
   readonly #attempt: TransactionAttempt;
   readonly #rules: ValueRules<V>;
 
-  /** Used by {@link Bucket.transaction}. Call that method instead. */
+  /** Used by {@link LinearizableBucket.transaction}. Call that method instead. */
   constructor(attempt: TransactionAttempt, rules: ValueRules<V>) {
     this.#attempt = attempt;
     this.#rules = rules;
@@ -104,14 +96,10 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
     throw invalidOption("the argument of tx.outside", "a function", run);
   }
 
-  /**
-   * Returns the value of a key, or undefined if it has none. Siblings are merged by the `merge`
-   * option or the bucket's rule. Without either, an `overwrite` bucket returns the newest, like
-   * {@link Bucket.get}, and a `siblings` bucket fails with `UNMERGED_SIBLINGS`.
-   */
+  /** Returns the value of a key, or undefined if it has none. */
   async get(key: K): Promise<V | undefined> {
     const at = this.#key(key);
-    return mergedValue(this.#rules, await this.#attempt.values(at), at);
+    return this.#decode(await this.#attempt.values(at), at);
   }
 
   /** Reads several keys concurrently, and returns their values in the order of `keys`. */
@@ -146,7 +134,7 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
     options: Omit<RangeOptions<K, Prefix, Start, End>, "versions"> = {},
   ): KeyRange<V, RangeKey<K, Prefix, Start, End>> {
     const attempt = this.#attempt;
-    attempt.use(this.#rules.name, this.#rules.mode);
+    attempt.use(this.#rules.name);
     if ((options as RangeOptions | undefined)?.versions !== undefined) {
       throw invalidOption(
         "versions",
@@ -158,18 +146,18 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
       {
         bucket: this.#rules.name,
         page: (...request) => attempt.page(...request),
-        resolve: (siblings, key) => mergedValue(this.#rules, siblings, key) as V,
+        resolve: (siblings, key) => this.#decode(siblings, key) as V,
         get: async (key) => {
           const values = await attempt.values(key);
           if (values.length === 0) return GONE;
-          return withValue({}, () => ({ value: mergedValue(this.#rules, values, key) as V }));
+          return withValue({}, () => ({ value: this.#decode(values, key) as V }));
         },
       },
       options,
     );
   }
 
-  /** Replaces whatever the key holds with a value, in every bucket mode. */
+  /** Replaces whatever the key holds with a value. */
   put(key: K, value: Input, options: TransactionPutOptions = {}): void {
     checkNames("a put in a transaction", options, PUT_OPTIONS);
     const { ttlMs, keepTtl = false } = options;
@@ -217,8 +205,12 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
     return deferredStream<V, Input>(this.#collection("stream", key), this.#rules.codec);
   }
 
+  #decode([value]: readonly Uint8Array[], key: Key): V | undefined {
+    return value && decodeWith(this.#rules.codec, value, key);
+  }
+
   #key(key: UserKey): Key {
-    this.#attempt.use(this.#rules.name, this.#rules.mode);
+    this.#attempt.use(this.#rules.name);
     return toFullKey(this.#rules.name, key);
   }
 
@@ -232,28 +224,4 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
     });
     return { handle, defer: (write) => attempt.defer(write) };
   }
-}
-
-/** A write replaces all siblings, so a bucket that promises to keep them needs a merge rule. */
-export function mergedValue<V>(
-  { mode, codec, resolver, merge }: ValueRules<V>,
-  values: readonly Uint8Array[],
-  key: Key,
-): V | undefined {
-  const used = mode === "overwrite" && merge === undefined ? values.slice(0, 1) : values;
-  const siblings = used.map((value) => decodeWith(codec, value, key));
-  if (siblings.length < 2) return siblings[0];
-  if (merge !== undefined) return synchronous(merge(siblings), "merge");
-  if (resolver !== undefined) return resolveWith(resolver, siblings, key);
-  const problem = `the key has ${siblings.length} concurrent values, so nothing was written`;
-  throw new GrammeError("UNMERGED_SIBLINGS", problem, { key, got: siblings.length });
-}
-
-/** Throws if a callback that must be synchronous has returned a promise. */
-export function synchronous<T>(value: T, callback: "update" | "merge"): T {
-  if (!isDiscardedPromise(value)) return value;
-  const hint = "Do asynchronous work before the call, or in the callback of a transaction";
-  throw new GrammeError("INVALID_ARGUMENT", `the ${callback} callback returned a promise`, {
-    hint,
-  });
 }

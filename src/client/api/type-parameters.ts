@@ -1,5 +1,4 @@
-/** The types that follow from the key type and the mode of a bucket. They have no run-time form. */
-import type { BucketMode } from "../../core/protocol/requests.ts";
+/** The types that follow from the key type and the kind of a bucket. They have no run-time form. */
 import type { PlainKey, TupleKey, UserKey } from "../request/user-key.ts";
 
 /** The first parts of a tuple key of type `K`, from one part to all of them. */
@@ -52,32 +51,25 @@ type MayStartWith<K, Prefix> = Prefix extends readonly [infer Wanted, ...infer W
     ? false
     : true;
 
-/** A linearizable bucket always uses a majority of the replicas, and has no siblings to merge. */
-interface NoLevels {
+/** A linearizable bucket always uses a majority of the replicas, and has no siblings. */
+export interface NoLevels {
   readonly consistency?: undefined;
   readonly r?: undefined;
   readonly w?: undefined;
   readonly pr?: undefined;
   readonly pw?: undefined;
   readonly session?: undefined;
-  readonly merge?: undefined;
+  readonly context?: undefined;
 }
 
-type IfLinearizable<M extends BucketMode, Type> = {
-  readonly [Mode in BucketMode]: Mode extends "linearizable" ? Type : unknown;
-}[M];
+/** No write of a Dynamo bucket depends on a condition. */
+export interface NoConditions {
+  readonly ifVersion?: undefined;
+  readonly ifAbsent?: undefined;
+  readonly checks?: undefined;
+}
 
-/** Excludes the options that the mode `M` rejects. It excludes none if the mode is not known. */
-export type ForMode<M extends BucketMode> = IfLinearizable<M, NoLevels>;
-
-/** Like {@link ForMode}, for a put. */
-export type ForPutMode<M extends BucketMode> = IfLinearizable<
-  M,
-  NoLevels & { readonly context?: undefined }
->;
-
-/** The fields that a put always returns in the mode `M`. */
-export type PutFields<M extends BucketMode> = IfLinearizable<
-  M,
-  { readonly version: string; readonly fencingToken: number }
->;
+/** A unique index is a condition on every put. */
+export type IndexLimits<Limits> = "checks" extends keyof Limits
+  ? { readonly [name: string]: { readonly paths: unknown; readonly unique?: false } }
+  : unknown;

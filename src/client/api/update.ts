@@ -1,27 +1,35 @@
 /**
- * Implements `Bucket.update`: a transaction on one key. The updates of a store run one at a time
- * for each key, so that they do not conflict with each other.
+ * Implements `update`. In a linearizable bucket it is a transaction on one key. In a Dynamo bucket
+ * it is a get, and then a put with the context of that get. The updates of a store run one at a
+ * time for each key, so that they neither conflict nor become siblings of each other.
  */
-import { type UpdateOptions, checkOptions } from "../request/call-options.ts";
+import { TTL_MS_MAX } from "../../core/model/ring/catalogue.ts";
+import type { Key } from "../../core/model/ring/key.ts";
 import { aborted, clockOf } from "../request/call.ts";
-import { decodeWith, encodeWith } from "../request/codec.ts";
-import { GrammeError } from "../request/gramme-error.ts";
+import {
+  checkOptions,
+  invalidOption,
+  type ReadWriteOptions,
+  type UpdateOptions,
+} from "../request/call-options.ts";
+import { decodeWith, encodeWith, isDiscardedPromise } from "../request/codec.ts";
+import { Context } from "../request/context.ts";
+import { declaredSettings } from "../request/declared-settings.ts";
+import { GrammeError, kindMismatch } from "../request/gramme-error.ts";
 import { refuseInCallback, runUpdateCallback } from "../request/running-callback.ts";
 import { TimeBudget } from "../request/time-budget.ts";
-import type { KeyRef } from "./key-request.ts";
-import type { KeyQueue } from "./key-queue.ts";
-import { declaredSettings } from "../request/declared-settings.ts";
-import { TTL_MS_MAX } from "../../core/model/ring/catalogue.ts";
-import { bucketOf } from "../../core/model/ring/key.ts";
+import type { UserKey } from "../request/user-key.ts";
+import { type BucketAccess, unexpectedOutcome } from "./bucket-access.ts";
+import { type KeyRef, sendRequest } from "./key-request.ts";
+import { readTtl } from "./key-ttl.ts";
 import { runTransaction } from "./run-transaction.ts";
 import type { TransactionAttempt } from "./transaction-attempt.ts";
-import { mergedValue, synchronous, type ValueRules } from "./transaction.ts";
 
-/** Return this from the callback of {@link Bucket.update} to delete the key. */
+/** Return this from the callback of `update` to delete the key. */
 export const DELETE: unique symbol = Symbol.for("gramme.delete");
 
 /**
- * The callback of {@link Bucket.update}. It may run more than once, so it must be synchronous and
+ * The callback of `update`. It may run more than once, so it must be synchronous and
  * free of side effects.
  *
  * @param current The key's value, or undefined if it has none.
@@ -29,56 +37,107 @@ export const DELETE: unique symbol = Symbol.for("gramme.delete");
  */
 export type Updater<V, Input = V> = (current: V | undefined) => Input | typeof DELETE | undefined;
 
-export interface UpdateJob<V> extends Pick<ValueRules<V>, "codec" | "resolver"> {
+interface UpdateJob<V> {
+  readonly access: BucketAccess<V>;
   readonly ref: KeyRef;
-  readonly queue: KeyQueue;
   readonly change: Updater<V, unknown>;
+  readonly options: ReadWriteOptions;
+  readonly budget: TimeBudget;
+  /** Undefined keeps the expiry. */
+  readonly ttlMs: number | undefined;
 }
 
 export async function runUpdate<V>(
-  { ref, queue, codec, resolver, change }: UpdateJob<V>,
-  given: UpdateOptions<V> = {},
+  access: BucketAccess<V>,
+  userKey: UserKey,
+  change: Updater<V, unknown>,
+  given: UpdateOptions = {},
 ): Promise<V | undefined> {
+  const { scope, name } = access;
+  const ref = access.ref(userKey);
   const { signal, timeoutMs } = checkOptions("update", given);
-  const { ttlMs: requestedTtlMs, merge, ...options } = given;
-  if (typeof change !== "function" || typeof (merge ?? change) !== "function") {
-    throw new GrammeError("INVALID_ARGUMENT", "the callback and merge must be functions");
-  }
+  const { ttlMs: requestedTtlMs, ...options } = given;
+  if (typeof change !== "function") throw invalidOption("the callback", "a function", change);
   if (signal?.aborted === true) throw aborted(signal);
-  const { scope, key, mode } = ref;
-  const name = bucketOf(key);
   refuseInCallback(name);
-  // A write without an expiry would get the bucket's default TTL.
-  const hasDefaultTtl = declaredSettings(scope.backend, name)?.ttlMs !== undefined;
-  const ttlMs = requestedTtlMs === Infinity && hasDefaultTtl ? TTL_MS_MAX : requestedTtlMs;
-  const run = async (attempt: TransactionAttempt): Promise<V | undefined> => {
-    const values = await attempt.values(key);
-    const changed = runUpdateCallback(() => {
-      const current = mergedValue({ name, mode, codec, resolver, merge }, values, key);
-      return synchronous(change(current), "update");
-    });
-    if (changed !== undefined && changed !== DELETE) {
-      const value = encodeWith(codec, changed, key);
-      attempt.put(key, value, ttlMs);
-      // A schema may have added defaults to the callback's result.
-      return decodeWith(codec, value, key);
-    }
-    if (values.length === 0) return undefined;
-    // A forgotten `return` must not delete the key.
-    if (changed === undefined) throw returnedNothing(ref);
-    attempt.delete(key);
-    return undefined;
-  };
   const budget = new TimeBudget(timeoutMs, clockOf(scope));
-  await queue.acquire(key, signal, budget.deadlineAt);
+  await scope.updates.acquire(ref.key, signal, budget.deadlineAt);
   try {
-    return await runTransaction({ bucket: ref, options, budget, queue, onlyKey: key, run });
+    if (!scope.isClosed) await access.ready(budget.withRemaining(options));
+    const job = { access, ref, change, options, budget, ttlMs: requestedTtlMs };
+    if (access.isLinearizable) return await updateInTransaction(job);
+    if (access.merge === undefined) throw kindMismatch(name, "an update without a resolver");
+    return await updateWithContext(job);
   } finally {
-    queue.release(key);
+    scope.updates.release(ref.key);
   }
 }
 
-function returnedNothing({ key }: KeyRef): GrammeError {
+function updateInTransaction<V>(job: UpdateJob<V>): Promise<V | undefined> {
+  const { access, ref, options, budget, ttlMs } = job;
+  const { key } = ref;
+  const run = async (attempt: TransactionAttempt): Promise<V | undefined> => {
+    const value = changedValue(job, await attempt.values(key));
+    if (value === DELETE) attempt.delete(key);
+    if (value === DELETE || value === undefined) return undefined;
+    attempt.put(key, value, ttlMs && ttlToWrite(access, ttlMs));
+    // A schema may have added defaults to the callback's result.
+    return decodeWith(access.codec, value, key);
+  };
+  const queue = access.scope.updates;
+  return runTransaction({ bucket: ref, options, budget, queue, onlyKey: key, run });
+}
+
+async function updateWithContext<V>(job: UpdateJob<V>): Promise<V | undefined> {
+  const { access, ref, options, budget } = job;
+  const { r, pr, w, pw, ...shared } = options;
+  const readOptions = budget.withRemaining({ ...shared, r, pr });
+  const [read, remainingMs] = await Promise.all([
+    sendRequest(ref, { operation: "get" }, readOptions, (done) => {
+      if (done.kind !== "found" && done.kind !== "not-found") return unexpectedOutcome(done);
+      const values = done.kind === "found" ? done.siblings.map(({ value }) => value.slice()) : [];
+      return { values, context: new Context(done.context) };
+    }),
+    job.ttlMs ?? readTtl(ref, readOptions),
+  ]);
+  const value = changedValue(job, read.values);
+  if (value === undefined) return undefined;
+  const writeOptions = budget.withRemaining({ ...shared, w, pw, context: read.context });
+  if (value === DELETE)
+    return sendRequest(ref, { operation: "delete" }, writeOptions, () => undefined);
+  const ttlMs = remainingMs && ttlToWrite(access, remainingMs);
+  const putOptions = { ...writeOptions, ttlMs: ttlMs === Infinity ? undefined : ttlMs };
+  await sendRequest(ref, { operation: "put", value }, putOptions, () => undefined);
+  return decodeWith(access.codec, value, ref.key);
+}
+
+/** Runs the callback, and returns its encoded result, or undefined if there is nothing to write. */
+function changedValue<V>(
+  { access, ref: { key }, change }: UpdateJob<V>,
+  siblings: readonly Uint8Array[],
+): Uint8Array | typeof DELETE | undefined {
+  const exists = siblings.length > 0;
+  const changed = runUpdateCallback(() =>
+    change(exists ? access.resolve(siblings, key) : undefined),
+  );
+  if (isDiscardedPromise(changed)) {
+    const hint = "Do asynchronous work before the call, or in the callback of a transaction";
+    throw new GrammeError("INVALID_ARGUMENT", "the update callback returned a promise", { hint });
+  }
+  if (changed !== undefined && changed !== DELETE) return encodeWith(access.codec, changed, key);
+  if (!exists) return undefined;
+  // A forgotten `return` must not delete the key.
+  if (changed === undefined) throw returnedNothing(key);
+  return DELETE;
+}
+
+/** A write without an expiry would get the bucket's default TTL. */
+function ttlToWrite<V>({ scope, name }: BucketAccess<V>, ttlMs: number): number {
+  const hasDefaultTtl = declaredSettings(scope.backend, name)?.ttlMs !== undefined;
+  return ttlMs === Infinity && !hasDefaultTtl ? ttlMs : Math.min(Math.ceil(ttlMs), TTL_MS_MAX);
+}
+
+function returnedNothing(key: Key): GrammeError {
   const problem = "the update callback returned undefined, so update changed nothing";
   const hint = 'Return the new value, or import DELETE from "gramme" and return it';
   return new GrammeError("INVALID_ARGUMENT", problem, { hint, key });

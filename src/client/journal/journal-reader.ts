@@ -198,7 +198,7 @@ export class JournalReader {
       );
       const results = new Map(members.map((node, at) => [node, responses[at]]));
       const { journal, needsQuorum = false, isSloppy } = this.#options;
-      const isLinearizable = this.#backend.layout().catalogue.get(journal)?.mode === "linearizable";
+      const isLinearizable = this.#backend.layout().catalogue.kindOf(journal) === "linearizable";
       const position = JournalMerge.positionNow(journal, results, isLinearizable);
       const canStart = !needsQuorum || JournalMerge.hasQuorum(results, isSloppy);
       if (position !== undefined && canStart) return position;

@@ -144,6 +144,15 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     return layout;
   }
 
+  /** A node responds in order, so the layout has arrived when the status does. */
+  async refreshLayout(): Promise<void> {
+    await this.#call<string>(undefined, undefined, (to, settle) => {
+      to.requestLayout();
+      to.requestStatus(settle);
+      return () => {};
+    }).catch(() => undefined);
+  }
+
   wallMs(): number {
     return Date.now() + this.#clockOffsetMs;
   }

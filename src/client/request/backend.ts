@@ -8,6 +8,7 @@
  */
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
+import type { Catalogue } from "../../core/model/ring/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { LocalValue } from "../../core/protocol/outcomes.ts";
@@ -26,6 +27,10 @@ export interface RequestBackend {
   wallMs?(): number | undefined;
   /** Returns the latest known layout. A Kademlia client has none. */
   layout?(): Layout | undefined;
+  /** What a backend without a layout has learned about the buckets that it uses. */
+  readonly catalogue?: Catalogue;
+  /** Fetches the layout, if the backend only has a copy of it. It resolves even if that fails. */
+  refreshLayout?(): Promise<void>;
   /**
    * Starts a request and returns an ID that the backend assigns; `request.id` is ignored. `settle`
    * is called exactly once, and never synchronously, unless the request is canceled. An error

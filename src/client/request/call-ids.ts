@@ -3,7 +3,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import { type ClientRequest, takesCallId } from "../../core/protocol/requests.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import type { RequestBackend } from "./backend.ts";
-import { Catalogue } from "../../core/model/ring/catalogue.ts";
+import { catalogueOf } from "./declared-settings.ts";
 
 /**
  * How far the time of the nodes is ahead of that of the backend. All connections of a gateway have
@@ -14,7 +14,7 @@ const OFFSETS_MS = new WeakMap<Layout, number>();
 /** Returns the time for the call ID of a request, or undefined if it takes none. */
 export function callTimeOf(backend: RequestBackend, request: ClientRequest): number | undefined {
   const layout = backend.layout?.();
-  if (!takesCallId(request, layout?.catalogue ?? Catalogue.EMPTY)) return undefined;
+  if (!takesCallId(request, layout?.catalogue ?? catalogueOf(backend))) return undefined;
   return wallMsOf(backend) + ((layout && OFFSETS_MS.get(layout)) ?? 0);
 }
 

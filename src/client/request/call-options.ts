@@ -100,17 +100,11 @@ export interface ReadWriteOptions extends GetOptions, WriteOptions {}
 /** Options for {@link Bucket.batch}. `ttlMs` applies to the puts that do not set their own. */
 export interface BatchOptions extends ReadWriteOptions, TtlOptions {}
 
-/** Options for {@link Bucket.transaction}. The levels apply to its reads and to its commit. */
-export interface TransactionOptions<V = unknown> extends ReadWriteOptions {
-  /**
-   * Combines siblings, newest first, into the value that the callback receives. It takes precedence
-   * over the bucket's resolver. `(siblings) => siblings[0]` discards all but the newest.
-   */
-  readonly merge?: ((siblings: readonly V[]) => V | undefined) | undefined;
-}
+/** Options for {@link LinearizableBucket.transaction}. */
+export type TransactionOptions = Omit<CallOptions, "consistency" | "session">;
 
-/** Options for {@link Bucket.update}. */
-export interface UpdateOptions<V = unknown> extends TransactionOptions<V> {
+/** Options for {@link LinearizableBucket.update} and {@link MergingBucket.update}. */
+export interface UpdateOptions extends ReadWriteOptions {
   /** A new time to live in milliseconds, or `Infinity` for none. By default the expiry is kept. */
   readonly ttlMs?: number | undefined;
 }
@@ -173,9 +167,9 @@ const KNOWN: { readonly [Name in CallName]: ReadonlySet<string> } = {
   get: GET,
   put: PUT,
   delete: DELETE,
-  update: new Set([...READ_WRITE, "ttlMs", "merge"]),
+  update: new Set([...READ_WRITE, "ttlMs"]),
   batch: new Set([...READ_WRITE, "ttlMs"]),
-  transaction: new Set([...READ_WRITE, "merge"]),
+  transaction: READ_WRITE,
   atomicBatch: new Set([...READ_WRITE, "ttlMs", "checks"]),
   touch: READ_WRITE,
   clear: new Set([...READ_WRITE, "prefix", "all"]),

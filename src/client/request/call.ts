@@ -70,6 +70,7 @@ export class Call<T> implements QueuedCall {
   readonly #retriesMax: number | undefined;
   #waiter: QueuePlace | undefined = undefined;
   #isAdmitted = false;
+  #hasWaited = false;
   #retries: Retries | undefined = undefined;
   #callMadeAt = 0;
   #id = 0;
@@ -96,23 +97,26 @@ export class Call<T> implements QueuedCall {
     this.#onAbort = options.signal === undefined ? undefined : () => this.#abort();
   }
 
-  start(): void {
-    if (this.#scope.isClosed) return this.#caller.reject(closed());
+  /** A call that has waited for the declaration of its bucket was made before the store closed. */
+  start(hasWaited = false): void {
+    this.#hasWaited = hasWaited;
+    if (this.#scope.isClosed && !hasWaited) return this.#caller.reject(closed());
     this.#scope.retryBudget.deposit();
     if (this.#signal !== undefined) {
       if (this.#signal.aborted) return this.#caller.reject(aborted(this.#signal));
       this.#signal.addEventListener("abort", this.#onAbort!, { once: true });
     }
     const { queue } = this.#scope;
-    if (queue === undefined) this.#submitFirst(false);
+    if (queue === undefined) this.#submitFirst();
     else this.#waiter = queue.add(this, this.#request);
   }
 
   onAdmitted(hasWaited: boolean): void {
     this.#waiter = undefined;
     this.#isAdmitted = true;
+    this.#hasWaited ||= hasWaited;
     // Calls may share a signal, whose listener for this call is about to run.
-    if (this.#signal?.aborted !== true) this.#submitFirst(hasWaited);
+    if (this.#signal?.aborted !== true) this.#submitFirst();
   }
 
   onRefused(failure: CallFailure): void {
@@ -121,14 +125,14 @@ export class Call<T> implements QueuedCall {
   }
 
   /** The call ID is made only now, because a node refuses an old one. */
-  #submitFirst(hasWaited: boolean): void {
+  #submitFirst(): void {
     const callMs = isReadOnly(this.#request.operation) ? undefined : this.#callMs;
     if (callMs !== undefined) {
       const clock = clockOf(this.#scope);
       this.#callMadeAt = clock.now();
       this.#request = withCallId(this.#request, newCallId(callMs, clock.random()));
     }
-    if (!hasWaited || this.#deadlineAt === Infinity) return this.#submit(this.#request);
+    if (!this.#hasWaited || this.#deadlineAt === Infinity) return this.#submit(this.#request);
     const { id, wallMs, forwarded } = this.#request;
     const timeoutMs = Math.max(1, Math.floor(this.#deadlineAt - clockOf(this.#scope).now()));
     this.#submit(withEnvelope(this.#request, { id, timeoutMs, wallMs, forwarded }));

@@ -3,7 +3,6 @@
  * new layout whenever the settings change, so no request is needed.
  */
 import { type BucketSettings, Catalogue } from "../../core/model/ring/catalogue.ts";
-import type { BucketMode } from "../../core/protocol/requests.ts";
 import type { RequestBackend } from "./backend.ts";
 
 /** Returns undefined if the bucket has no settings, or if the backend has no layout. */
@@ -14,11 +13,15 @@ export function declaredSettings(
   return backend.layout?.()?.catalogue.get(bucket);
 }
 
+export function catalogueOf(backend: Pick<RequestBackend, "layout" | "catalogue">): Catalogue {
+  return backend.layout?.()?.catalogue ?? backend.catalogue ?? Catalogue.EMPTY;
+}
+
 /** Returns the mode of a request whose caller states none. */
 export function defaultMode(
   backend: Pick<RequestBackend, "layout">,
   bucket: string,
-): Exclude<BucketMode, "merge"> {
+): "linearizable" | "siblings" | "overwrite" {
   const rules = (backend.layout?.()?.catalogue ?? Catalogue.EMPTY).rules(bucket);
   return rules.isLinearizable ? "linearizable" : rules.keepsSiblings ? "siblings" : "overwrite";
 }

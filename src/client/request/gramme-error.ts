@@ -8,6 +8,7 @@ import type { CallFailure, ThrottleReason } from "../../core/retry/call-outcome.
 import type { FailureCode } from "../../core/protocol/outcomes.ts";
 import { isRetryable } from "../../core/retry/retries.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { needsLinearizable } from "../../core/model/ring/catalogue.ts";
 import { bucketOf, kindOf } from "../../core/model/ring/key.ts";
 import { formatUserKey, isValidKey, type Tuple } from "../../core/model/ring/tuple.ts";
 import { formatVersion } from "../../core/model/crdt/key-version.ts";
@@ -24,8 +25,6 @@ import { brand } from "./brand.ts";
  * - `OPEN_FAILED`: the store could not be opened. See `cause`.
  * - `CODEC_FAILED`: a codec could not encode or decode a value.
  * - `RESOLVER_FAILED`: a merge resolver threw.
- * - `UNMERGED_SIBLINGS`: a transaction or `update` found concurrent values and has no rule to merge
- * them.
  * - `INDEX_NOT_READY`: a secondary index is still being built.
  * - `INVALID_ARGUMENT`: a key, option or setting is invalid.
  */
@@ -37,7 +36,6 @@ export type ErrorCode =
   | "OPEN_FAILED"
   | "CODEC_FAILED"
   | "RESOLVER_FAILED"
-  | "UNMERGED_SIBLINGS"
   | "INDEX_NOT_READY"
   | "INVALID_ARGUMENT";
 
@@ -174,17 +172,16 @@ function readableKey(key: string): string {
   return `${bucketOf(key)}/${formatUserKey(key)}`;
 }
 
-/** An invalid argument or request has no general remedy. Its problem states what is expected. */
+/** A code without a hint has no general remedy. Its problem states what is expected. */
 const HINTS: { readonly [Code in ErrorCode]: string } = {
   INVALID_REQUEST: "",
   CONTEXT_INVALID: "Read the key again and use the context of that read",
   VALUE_TOO_LARGE:
     "Store less data, or raise the limit named in the message (a node setting on every node)",
-  TOO_MANY_SIBLINGS:
-    "Merge the siblings with update and its merge option, or with getSiblings and put",
+  TOO_MANY_SIBLINGS: "Merge the siblings with a resolver and update, or with getSiblings and put",
   QUORUM_NOT_MET:
-    "Retry, and run gramme status for the cause. Outside linearizable buckets, you can also " +
-    "lower the consistency level, or count fallback nodes with the bucket setting quorums: sloppy",
+    "Retry, and run gramme status for the cause. In a Dynamo bucket, you can also " +
+    "lower the consistency level",
   OUTCOME_UNKNOWN:
     "Read the key before retrying: the write may have been stored, or may appear later",
   OVERLOADED: "Retry after retryAfterMs, with fewer concurrent requests",
@@ -200,7 +197,7 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
     "Delete keys, raise --max-memory, or add nodes. On the log engine, you can also run " +
     "gramme convert --engine rocksdb",
   DISK_FULL: "Delete keys, enlarge the volumes, or add nodes",
-  KIND_MISMATCH: "Omit the mode to use the declared one (see gramme bucket show)",
+  KIND_MISMATCH: "",
   BUCKET_FULL: "Delete keys, or raise the limit with gramme bucket set",
   CROSS_PARTITION:
     'Use tuple keys with the same first part, such as ["ada",1] and ["ada",2], plain keys ' +
@@ -215,10 +212,13 @@ const HINTS: { readonly [Code in ErrorCode]: string } = {
   OPEN_FAILED: "See the error's cause",
   CODEC_FAILED: "Use the same codec for reads and writes, and see the error's cause",
   RESOLVER_FAILED: "Make the resolver handle any list of siblings, and see the error's cause",
-  UNMERGED_SIBLINGS:
-    "Pass { merge: (siblings) => value } as an option, or open the bucket with a resolver",
   INVALID_ARGUMENT: "",
 };
+
+/** Refuses a feature that a Dynamo bucket lacks. */
+export function kindMismatch(bucket: string, feature: string): GrammeError {
+  return new GrammeError("KIND_MISMATCH", needsLinearizable(bucket, feature));
+}
 
 /** Converts a backend failure to the error that the API caller receives. */
 export function toGrammeError(failure: CallFailure, request: ClientRequest): GrammeError {

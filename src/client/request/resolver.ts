@@ -1,4 +1,4 @@
-/** Resolvers, which merge the siblings of a key on the client when a `merge` bucket is read. */
+/** Resolvers, which merge the siblings of a key on the client when a Dynamo bucket is read. */
 import { invalidOption } from "./call-options.ts";
 import { isDiscardedPromise } from "./codec.ts";
 import { GrammeError } from "./gramme-error.ts";
@@ -14,7 +14,7 @@ export interface Resolver<V> {
 const NAME = /^[A-Za-z0-9._-]{1,64}$/;
 
 /**
- * Creates a resolver for a `merge` bucket.
+ * Creates a resolver for the option `merge` of a bucket.
  *
  * Resolvers run on the client during reads, so every program that opens the bucket must use the
  * same one. The function must be commutative, associative and idempotent, because merged values are

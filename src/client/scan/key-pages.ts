@@ -37,8 +37,6 @@ export interface KeyQuery {
   readonly prefix?: string;
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r?: Level;
-  /** Whether the bucket was opened in the mode `siblings` or `merge`. */
-  readonly hasSiblings?: boolean;
   /** Restricts the query to some partitions. */
   readonly includes?: PartitionFilter;
   /** Without this, only plain keys are listed. */
@@ -160,9 +158,8 @@ export class KeyPages {
     start: string,
     wanted: () => number,
   ): AsyncGenerator<KeyUnion, void> {
-    const { withTuples = false, hasSiblings = false, bucket, signal } = query;
-    const isSloppy =
-      hasSiblings && this.#backend.layout().catalogue.get(bucket)?.quorums !== "strict";
+    const { withTuples = false, bucket, signal } = query;
+    const { isSloppy } = this.#backend.layout().catalogue.rules(bucket);
     const [prefix, r] = [keyPrefixOf(query), this.#levelOf(query)];
     const listing = { prefix, withTuples, r, isSloppy, signal };
     const all = this.#partitionsOf(query);

@@ -9,7 +9,7 @@
 import type { GrantsView } from "../../core/node/reports/cluster-view.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { formatGrant } from "../../net/auth/grant.ts";
-import type { StoreScope } from "../../client/api/bucket.ts";
+import type { StoreScope } from "../../client/api/store-scope.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import {
   AuthorizedBackend,

@@ -5,7 +5,8 @@
  * from a dead one. Until then, calls that need the node fail with UNAVAILABLE and the reason.
  */
 import type { ScopeGuard } from "../auth/authenticator.ts";
-import { Bucket, type StoreScope } from "../../client/api/bucket.ts";
+import { AnyBucket } from "../../client/api/any-bucket.ts";
+import type { StoreScope } from "../../client/api/store-scope.ts";
 import { bytes, type Codec } from "../../client/request/codec.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { CatalogueClient } from "../../client/api/catalogue-client.ts";
@@ -93,9 +94,9 @@ export class GatewayBackend {
   }
 
   /** Returns a handle for one request. It follows the catalogue's kind, and declares nothing. */
-  bucket(name: string, guard: ScopeGuard): Bucket<Uint8Array> {
+  bucket(name: string, guard: ScopeGuard): AnyBucket {
     this.assertLayoutKnown();
-    return new Bucket(this.scope(guard), name, POOLED_BYTES_CODEC, {});
+    return new AnyBucket(this.scope(guard), name, POOLED_BYTES_CODEC);
   }
 
   rules(bucket: string): BucketRules {

@@ -1,6 +1,6 @@
 /** The services for counters and collections. Each call maps to one client library call. */
 import type { ServiceImpl } from "@connectrpc/connect";
-import type { Bucket } from "../../client/api/bucket.ts";
+import type { AnyBucket } from "../../client/api/any-bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
@@ -27,7 +27,7 @@ function resolveLocation(
   backend: GatewayBackend,
   { location, options }: LocatedRequest,
   scope: GrpcCallContext,
-): { readonly bucket: Bucket<Uint8Array>; readonly key: UserKey } {
+): { readonly bucket: AnyBucket; readonly key: UserKey } {
   if (location === undefined) {
     throw new GrammeError("INVALID_ARGUMENT", "location is required", {
       hint: "Set location.key or location.tuple, and location.bucket for a named bucket",
@@ -43,7 +43,7 @@ export function counters(backend: GatewayBackend): ServiceImpl<typeof Counters> 
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
-  ): ReturnType<Bucket<Uint8Array>["counter"]> => {
+  ): ReturnType<AnyBucket["counter"]> => {
     const { bucket, key } = resolveLocation(backend, request, scope);
     return bucket.counter(key);
   };
@@ -67,7 +67,7 @@ export function sets(backend: GatewayBackend): ServiceImpl<typeof Sets> {
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
-  ): ReturnType<Bucket<Uint8Array>["memberSet"]> => {
+  ): ReturnType<AnyBucket["memberSet"]> => {
     const { bucket, key } = resolveLocation(backend, request, scope);
     return bucket.memberSet(key);
   };
@@ -97,7 +97,7 @@ export function maps(backend: GatewayBackend): ServiceImpl<typeof Maps> {
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
-  ): ReturnType<Bucket<Uint8Array>["fieldMap"]> => {
+  ): ReturnType<AnyBucket["fieldMap"]> => {
     const { bucket, key } = resolveLocation(backend, request, scope);
     return bucket.fieldMap(key);
   };
@@ -133,7 +133,7 @@ export function sortedSets(backend: GatewayBackend): ServiceImpl<typeof SortedSe
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
-  ): ReturnType<Bucket<Uint8Array>["sortedSet"]> => {
+  ): ReturnType<AnyBucket["sortedSet"]> => {
     const { bucket, key } = resolveLocation(backend, request, scope);
     return bucket.sortedSet(key);
   };
@@ -171,7 +171,7 @@ export function lists(backend: GatewayBackend): ServiceImpl<typeof Lists> {
   const at = (
     request: LocatedRequest,
     scope: GrpcCallContext,
-  ): ReturnType<Bucket<Uint8Array>["valueList"]> => {
+  ): ReturnType<AnyBucket["valueList"]> => {
     const { bucket, key } = resolveLocation(backend, request, scope);
     return bucket.valueList(key);
   };

@@ -43,7 +43,6 @@ const STATUS_OF: { readonly [Name in ErrorCode]: Code } = {
   TIMED_OUT: Code.DeadlineExceeded,
   ABORTED: Code.Canceled,
   CODEC_FAILED: Code.Internal,
-  UNMERGED_SIBLINGS: Code.FailedPrecondition,
   RESOLVER_FAILED: Code.Internal,
 };
 

@@ -8,7 +8,7 @@ import type {
 } from "../../client/api/atomic-batch.ts";
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import type { ScanOptions } from "../../client/api/scan.ts";
-import type { Bucket } from "../../client/api/bucket.ts";
+import type { AnyBucket } from "../../client/api/any-bucket.ts";
 import type { WatchOptions } from "../../client/api/feed-contract.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Scan } from "../../client/api/scan.ts";
@@ -222,7 +222,7 @@ export async function* pagesOf(
 }
 
 function scanOf(
-  from: Bucket<Uint8Array>,
+  from: AnyBucket,
   request: ScanRequest,
   scope: GrpcCallContext,
 ): Scan<ScanItem> {

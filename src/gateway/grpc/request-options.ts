@@ -4,7 +4,7 @@
  */
 import { setMaxListeners } from "node:events";
 import type { HandlerContext } from "@connectrpc/connect";
-import type { Bucket } from "../../client/api/bucket.ts";
+import type { AnyBucket } from "../../client/api/any-bucket.ts";
 import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
 import type {
   CallOptions,
@@ -45,7 +45,7 @@ export function bucketFor(
   backend: GatewayBackend,
   { bucket }: { readonly bucket: string },
   scope: GrpcCallContext,
-): Bucket<Uint8Array> {
+): AnyBucket {
   return backend.bucket(bucket || BUCKET_DEFAULT, guardOf(scope));
 }
 

@@ -49,7 +49,6 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   WRONG_HOST: 421,
   INTERNAL: 500,
   CODEC_FAILED: 500,
-  UNMERGED_SIBLINGS: 409,
   RESOLVER_FAILED: 500,
   NOT_IMPLEMENTED: 501,
   // The client may retry after the delay in Retry-After.

@@ -3,7 +3,8 @@
  * document and the documentation tests all read these definitions.
  */
 import type { JsonSchema } from "@valibot/to-json-schema";
-import type { Bucket, StoreScope } from "../../client/api/bucket.ts";
+import type { AnyBucket } from "../../client/api/any-bucket.ts";
+import type { StoreScope } from "../../client/api/store-scope.ts";
 import type { BucketListing } from "../../client/api/key-counts.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
 import type { BucketRules } from "../../core/model/ring/catalogue.ts";
@@ -147,7 +148,7 @@ export class RouteContext {
     return this.#caller.authenticator.grantsOf(this.#caller.header);
   }
 
-  bucket(name: string): Bucket<Uint8Array> {
+  bucket(name: string): AnyBucket {
     return this.#backend.bucket(name, this.#guard);
   }
 

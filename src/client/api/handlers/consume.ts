@@ -7,9 +7,7 @@
  */
 import { createHash } from "node:crypto";
 import { inspect } from "node:util";
-import { bucketOf } from "../../../core/model/ring/key.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
-import type { BucketMode } from "../../../core/protocol/requests.ts";
 import { checkNames, invalidOption } from "../../request/call-options.ts";
 import { type ErrorCode, GrammeError } from "../../request/gramme-error.ts";
 import { toFullKey } from "../../request/user-key.ts";
@@ -28,7 +26,6 @@ import { IN_SNAPSHOT, SnapshotMarkers } from "./snapshot-markers.ts";
 export interface HandlerSource<V> {
   readonly bucket: {
     readonly name: string;
-    readonly mode: BucketMode;
     transaction(body: (tx: Transaction<V>) => Promise<void>): Promise<void>;
   };
   readonly consumer: NamedConsumer;
@@ -71,9 +68,6 @@ const OUTAGE_CODES: readonly ErrorCode[] = [
   "OUT_OF_MEMORY",
   "INDEX_NOT_READY",
 ];
-
-/** Ends `consume`, because every change would fail in the same way. */
-class UnsupportedHandler extends GrammeError {}
 
 export async function consume<V>(source: HandlerSource<V>, options: ConsumeOptions): Promise<void> {
   checkConsumeOptions(source.handler, options);
@@ -336,18 +330,7 @@ class Owner<V> {
       }
       const written = attempt.batch.items[0]?.key;
       if (written === undefined) return;
-      if (attempt.bucket.mode !== "linearizable") {
-        throw needsLinearizable("a handler writes", bucketOf(written));
-      }
-      const declared = this.#source.layout().catalogue.get(bucket.name)?.mode;
-      if (bucket.mode === "linearizable" && declared === undefined) {
-        // Its journal also has repairs, which repeat a change without its position.
-        throw needsLinearizable("a handler that writes consumes", bucket.name);
-      }
       if (change.isSnapshot) {
-        if (bucket.mode !== "linearizable") {
-          throw needsLinearizable("a handler that writes has a snapshot of", bucket.name);
-        }
         // A later owner may have removed the markers of the snapshot.
         await this.#confirmLease();
       }
@@ -401,17 +384,10 @@ function isOutage(error: unknown): boolean {
 }
 
 function isCausedByChange(error: unknown): boolean {
-  const isOwn = [MarkerConflict, LeaseEnded, UnsupportedHandler].some(
-    (type) => error instanceof type,
-  );
-  return !isOwn && !isOutage(error) && !GrammeError.is(error, "FORBIDDEN");
-}
-
-function needsLinearizable(use: string, bucket: string): GrammeError {
-  const problem =
-    `${use} bucket ${bucket}, which is not declared linearizable, so a ` + "write could repeat";
-  const hint = 'Configure it with { mode: "linearizable" }, or accept repeats with tx.outside';
-  return new UnsupportedHandler("INVALID_ARGUMENT", problem, { hint });
+  const isOwn = [MarkerConflict, LeaseEnded].some((type) => error instanceof type);
+  // After these, every change would fail in the same way.
+  const isRefused = GrammeError.is(error, "FORBIDDEN") || GrammeError.is(error, "KIND_MISMATCH");
+  return !isOwn && !isOutage(error) && !isRefused;
 }
 
 function failureOf(error: unknown, attempts: number): Failure {

@@ -5,9 +5,8 @@ import type {
 } from "../../../core/model/ring/index-definition.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { IndexPage, IndexSelection } from "../../../core/protocol/index-page.ts";
-import type { BucketMode } from "../../../core/protocol/requests.ts";
+import type { BucketRef } from "../key-request.ts";
 import type { GetOptions } from "../../request/call-options.ts";
-import type { CallScope } from "../../request/call.ts";
 import type { UserKey } from "../../request/user-key.ts";
 import type { RowBackend } from "../../scan/row-backend.ts";
 
@@ -149,10 +148,11 @@ export interface IndexSource<V> {
   readonly bucket: string;
   /** The definitions that the types of the handle assume. */
   readonly declared?: IndexDefinitions;
-  readonly scope: CallScope;
+  readonly ref: BucketRef;
   /** Set if the queries belong to a transaction, which checks each page when it commits. */
   readonly attempt?: { indexPage(request: IndexPageRequest): Promise<MatchPage> };
-  readonly mode: () => BucketMode;
+  /** Returns what a query must wait for, such as the declaration of the bucket. */
+  readonly ready: (options: GetOptions) => Promise<void> | undefined;
   /** Throws if the store is closed. */
   readonly rows: () => RowBackend;
   /** Returns undefined if the key has no value. */

@@ -191,10 +191,11 @@ export function selectionOf<V>(
   const [first] = prefix ?? sharedValuesOf(start, end);
   const isPart = typeof first === "number" || (typeof first === "string" && first !== "");
   const hasPartition = paths[0] === PARTITION_KEY_PATH && isPart;
-  const isLinearizable = source.mode() === "linearizable";
+  const isLinearizable = rows.layout().catalogue.rules(bucket).isLinearizable;
   const level = r ?? consistency;
   if (isLinearizable && level !== undefined) {
-    throw invalid("a linearizable bucket always uses a majority", "Remove r and consistency");
+    const problem = `bucket ${bucket} is linearizable, so it always uses a majority of the replicas`;
+    throw new GrammeError("KIND_MISMATCH", problem, { hint: "Remove r and consistency" });
   }
   return {
     bucket,
@@ -238,10 +239,11 @@ function boundsOf({ prefix, start, end }: IndexSelector, paths: readonly string[
 
 /** A client without a connection misses new indexes. Any request brings it the current layout. */
 async function reconnectIfUnknown<V>(
-  { bucket, rows, read }: IndexSource<V>,
+  { bucket, rows, read, ready }: IndexSource<V>,
   name: string,
   options: GetOptions,
 ): Promise<void> {
+  await ready(options);
   if (rows().layout().catalogue.get(bucket)?.indexes?.[name] !== undefined) return;
   await outsideCallback(() => read(toFullKey(bucket, "any"), options)).catch(() => undefined);
 }

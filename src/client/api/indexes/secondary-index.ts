@@ -39,7 +39,7 @@ export class SecondaryIndex<
 
   /** Used by {@link Transaction.in}. Call that method instead. */
   "~join"(attempt: TransactionAttempt): TransactionIndex<V, K, Values> {
-    attempt.checkStore(this.#source.scope, this.#source.bucket);
+    attempt.join(this.#source.ref, this.#source.bucket);
     return new SecondaryIndex<V, K, Values>({ ...this.#source, attempt }, this.name);
   }
 

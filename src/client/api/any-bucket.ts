@@ -1,0 +1,27 @@
+/**
+ * The bucket handle of the gateways, the CLI and backups, which serve buckets of either kind. It
+ * follows the kind in the catalogue and declares nothing. Its type accepts the options of both
+ * kinds, and the nodes refuse those that do not apply.
+ */
+import type { Codec } from "../request/codec.ts";
+import type { UserKey } from "../request/user-key.ts";
+import { Bucket } from "./bucket.ts";
+import { BucketAccess } from "./bucket-access.ts";
+import { BucketFeeds } from "./bucket-feeds.ts";
+import type { DeadLetters } from "./handlers/dead-letters.ts";
+import { consumerRecords } from "./linearizable-bucket.ts";
+import type { StoreScope } from "./store-scope.ts";
+
+export class AnyBucket<V = Uint8Array> extends Bucket<V, UserKey, V, unknown> {
+  readonly #access: BucketAccess<V>;
+
+  constructor(scope: StoreScope, name: string, codec: Codec<V>) {
+    const access = new BucketAccess({ scope, name, codec, records: consumerRecords });
+    super(access);
+    this.#access = access;
+  }
+
+  deadLetters(consumer: string): DeadLetters<V> {
+    return new BucketFeeds(this.#access).deadLetters(consumer);
+  }
+}

@@ -1,0 +1,254 @@
+/** The state of one bucket handle, and the reads that the classes of both kinds are built on. */
+import { isLocalLevel } from "../../core/model/ring/level.ts";
+import { AssertionFailure } from "../../core/base/assert.ts";
+import { isEmptySealedContext } from "../../core/model/causality/sealed-context.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import { type BucketKind } from "../../core/model/ring/catalogue.ts";
+import { catalogueOf } from "../request/declared-settings.ts";
+import type { SuccessOutcome } from "../request/call.ts";
+import { closed } from "../request/call.ts";
+import type { CallOptions, GetOptions } from "../request/call-options.ts";
+import { checkOptions } from "../request/call-options.ts";
+import type { Codec } from "../request/codec.ts";
+import { decodeWith, encodeWith } from "../request/codec.ts";
+import { Context } from "../request/context.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+import { readListedValue, type ListedRead, NEVER_SEEN } from "./listed-value.ts";
+import { fencingTokenOf, receiptOf } from "../request/receipt.ts";
+import type { Resolver } from "../request/resolver.ts";
+import { resolveWith } from "../request/resolver.ts";
+import { checkScanOptions, GONE, Scan, type ScanDeps, type ScanOptions } from "./scan.ts";
+import type { Siblings } from "./single-key.ts";
+import { type BucketRef, type KeyRef, keyRequest, sendRequest, startCall } from "./key-request.ts";
+import type { UserKey } from "../request/user-key.ts";
+import { toFullKey } from "../request/user-key.ts";
+import type { IndexSource } from "./indexes/index-contract.ts";
+import type { ConsumerRecords } from "./consumer-records.ts";
+import { activeTraceparent } from "../../net/telemetry.ts";
+import { versionIn } from "../request/key-version.ts";
+import { isInCallback, refuseInCallback } from "../request/running-callback.ts";
+
+import type { Declaration } from "./declaration.ts";
+import type { StoreScope } from "./store-scope.ts";
+
+export interface AccessParts<V> {
+  readonly scope: StoreScope;
+  readonly name: string;
+  readonly codec: Codec<V, unknown>;
+  readonly merge?: Resolver<V> | undefined;
+  /** Without one, the handle follows the kind in the catalogue, and declares nothing. */
+  readonly declaration?: Declaration | undefined;
+  /** Opens the bucket `_consumers`. It is passed in, because its class depends on this one. */
+  readonly records: <Value>(scope: StoreScope) => ConsumerRecords<Value>;
+}
+
+export class BucketAccess<V> {
+  readonly scope: StoreScope;
+  readonly name: string;
+  readonly codec: Codec<V, unknown>;
+  readonly merge: Resolver<V> | undefined;
+  readonly records: AccessParts<V>["records"];
+  readonly bucket: BucketRef;
+  readonly #declaration: Declaration | undefined;
+
+  constructor({ scope, name, codec, merge, declaration, records }: AccessParts<V>) {
+    this.scope = scope;
+    this.name = name;
+    this.codec = codec;
+    this.merge = merge;
+    this.records = records;
+    this.bucket = { scope, declaration };
+    this.#declaration = declaration;
+  }
+
+  get kind(): BucketKind {
+    return this.#declaration?.kind ?? catalogueOf(this.scope.backend).kindOf(this.name);
+  }
+
+  /** Whether the bucket is linearizable now. Its kind may have changed since it was opened. */
+  get isLinearizable(): boolean {
+    const kind = this.scope.backend.layout?.()?.catalogue.kindOf(this.name) ?? this.kind;
+    return kind === "linearizable";
+  }
+
+  get keepsSiblings(): boolean {
+    const isStated = this.#declaration?.stated.conflicts === "siblings";
+    return isStated || catalogueOf(this.scope.backend).rules(this.name).keepsSiblings;
+  }
+
+  /** See {@link Declaration.ready}. */
+  ready(options: CallOptions): Promise<void> | undefined {
+    return this.#declaration?.ready(options);
+  }
+
+  /** Like `ready`, but only for a handle that has settings to declare. */
+  declare(): Promise<void> | undefined {
+    return this.#declaration?.hasSettings === true ? this.ready({}) : undefined;
+  }
+
+  withoutDeclaration(): BucketAccess<V> {
+    const { scope, name, codec, merge, records } = this;
+    return new BucketAccess({ scope, name, codec, merge, records });
+  }
+
+  ref(key: UserKey): KeyRef {
+    return { scope: this.scope, declaration: this.#declaration, key: toFullKey(this.name, key) };
+  }
+
+  indexSource(): IndexSource<V> {
+    const decode = (siblings: readonly Uint8Array[], key: Key): V => this.resolve(siblings, key);
+    return {
+      bucket: this.name,
+      ref: this.bucket,
+      ready: (options) => this.ready(options),
+      rows: () => this.journals().rows,
+      read: (key, options) => {
+        const ref = { ...this.bucket, key };
+        return sendRequest(ref, { operation: "get" }, options, (done) => {
+          if (done.kind !== "found") return undefined;
+          return { siblings: done.siblings.map(({ value }) => value), version: versionIn(done)! };
+        }).catch((error: unknown) => {
+          if (!GrammeError.is(error, "WRONG_TYPE")) throw error;
+          return undefined;
+        });
+      },
+      decode,
+      encoded: (siblings, key) => {
+        if (siblings.length === 1 || this.merge === undefined) return siblings[0]!;
+        try {
+          return encodeWith(this.codec, decode(siblings, key), key);
+        } catch (error) {
+          // The match then throws when its value is read.
+          if (GrammeError.is(error, "CODEC_FAILED")) return siblings[0]!;
+          throw error;
+        }
+      },
+    };
+  }
+
+  resolve(siblings: readonly Uint8Array[], key: Key): V {
+    const used = this.merge === undefined ? siblings.slice(0, 1) : siblings;
+    const values = used.map((value) => decodeWith(this.codec, value, key));
+    return this.fold(values, key) as V;
+  }
+
+  journals(): NonNullable<StoreScope["journals"]> {
+    const { journals, isClosed } = this.scope;
+    toFullKey(this.name, "any");
+    if (isClosed) throw closed();
+    if (journals === undefined) throw scanUnsupported();
+    return journals;
+  }
+
+  scan<Item>(options: ScanOptions, read: ScanDeps<Item>["read"], withTypes = false): Scan<Item> {
+    const { pages } = this.scope;
+    checkScanOptions(options);
+    if (pages === undefined) throw scanUnsupported();
+    const assertOpen = (): void => {
+      refuseInCallback(this.name);
+      if (this.scope.isClosed) throw closed();
+    };
+    const ready = (): Promise<void> | undefined => this.ready({ signal: options.signal });
+    return new Scan({ pages, bucket: this.name, withTypes, read, assertOpen, ready }, options);
+  }
+
+  getLocal(key: UserKey): Promise<V | undefined> | undefined {
+    const { backend, isClosed } = this.scope;
+    if (backend.readLocal === undefined || isClosed || isInCallback()) return undefined;
+    if (activeTraceparent() !== undefined || this.#declaration?.holds === false) return undefined;
+    let at: Key;
+    try {
+      at = toFullKey(this.name, key);
+    } catch {
+      // The request reports the invalid key.
+      return undefined;
+    }
+    const value = backend.readLocal(at);
+    if (value === undefined) return undefined;
+    return new Promise((resolve) => {
+      resolve(value === null ? undefined : decodeWith(this.codec, value, at));
+    });
+  }
+
+  get<T>(
+    key: UserKey,
+    options: GetOptions | undefined,
+    read: (done: SuccessOutcome, request: ClientRequest) => T,
+  ): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const checked = checkOptions("get", options);
+      const at = toFullKey(this.name, key);
+      const request = keyRequest(at, { operation: "get" }, checked);
+      startCall(this.bucket, request, checked, { read, resolve, reject });
+    });
+  }
+
+  /** Returns the read level of a call or of the bucket, if it excludes other regions. */
+  localLevel({ r, consistency }: Pick<GetOptions, "r" | "consistency">): GetOptions["r"] {
+    const layout = this.scope.backend.layout?.();
+    if (layout === undefined || layout.regions.length < 2 || this.isLinearizable) {
+      return undefined;
+    }
+    const level = r ?? consistency ?? layout.catalogue.get(this.name)?.r;
+    return isLocalLevel(level) ? level : undefined;
+  }
+
+  /** Reads a key that a listing has returned. `readFound` gets only outcomes that have a value. */
+  listed<T>(
+    key: Key,
+    options: GetOptions,
+    readFound: (done: SuccessOutcome, request: ClientRequest) => T,
+  ): Promise<T | typeof GONE> {
+    const r = this.localLevel(options);
+    const read = (done: SuccessOutcome, request: ClientRequest): ListedRead<T> => {
+      if (done.kind !== "not-found") return readFound(done, request);
+      return !this.isLinearizable && isEmptySealedContext(done.context) ? NEVER_SEEN : GONE;
+    };
+    return readListedValue(r === undefined ? options : { ...options, r }, (getOptions) => {
+      return new Promise<ListedRead<T>>((resolve, reject) => {
+        const request = keyRequest(key, { operation: "get" }, getOptions);
+        startCall(this.bucket, request, getOptions, { read, resolve, reject });
+      });
+    });
+  }
+
+  /** The outcome readers are created once per bucket, which avoids a closure per call. */
+  readonly readValue = (done: SuccessOutcome, { key }: ClientRequest): V | undefined => {
+    if (done.kind === "not-found") return undefined;
+    if (done.kind !== "found") return unexpectedOutcome(done);
+    const { siblings } = done;
+    if (siblings.length === 1 || this.merge === undefined) {
+      return decodeWith(this.codec, siblings[0]!.value, key);
+    }
+    return this.fold(this.#decodeAll(done.siblings, key), key);
+  };
+
+  readonly readSiblings = (done: SuccessOutcome, { key }: ClientRequest): Siblings<V> => {
+    if (done.kind !== "found" && done.kind !== "not-found") return unexpectedOutcome(done);
+    const values = done.kind === "found" ? this.#decodeAll(done.siblings, key) : [];
+    const [context, receipt] = [new Context(done.context), receiptOf(done.receipt)];
+    const fencingToken = fencingTokenOf(done);
+    const read = { values, context, version: versionIn(done)!, receipt };
+    return fencingToken === undefined ? read : { ...read, fencingToken };
+  };
+
+  #decodeAll(siblings: readonly { readonly value: Uint8Array }[], key: Key): V[] {
+    return siblings.map(({ value }) => decodeWith(this.codec, value, key));
+  }
+
+  fold(siblings: readonly V[], key: Key): V | undefined {
+    if (siblings.length < 2 || this.merge === undefined) return siblings[0];
+    return resolveWith(this.merge, siblings, key);
+  }
+}
+
+export function unexpectedOutcome(done: SuccessOutcome): never {
+  throw new AssertionFailure(`unexpected outcome ${done.kind} for this request`);
+}
+
+function scanUnsupported(): GrammeError {
+  const hint = "Use a store from open() or connect() for scans, indexes and change feeds";
+  const problem = "a Kademlia client or a simulated store cannot list or watch keys";
+  return new GrammeError("INVALID_ARGUMENT", problem, { hint });
+}

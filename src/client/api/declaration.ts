@@ -1,0 +1,238 @@
+/**
+ * Checks what a bucket handle states about its bucket, before the handle's first call.
+ *
+ *     the cached catalogue agrees ─────────────────────────────────────────▶ the call runs
+ *     it does not ─▶ refresh the layout ─▶ it agrees now ──────────────────▶ the call runs
+ *                                     ├──▶ it has the other kind ──────────▶ KIND_MISMATCH
+ *                                     └──▶ it lacks the handle's settings ─▶ declare them
+ *
+ * Later calls keep working through a change of kind or group. Only if the settings were removed,
+ * as by `drop`, does the handle declare them again.
+ */
+import {
+  type BucketKind,
+  type BucketSettings,
+  type Catalogue,
+  DEFAULT_BUCKET,
+} from "../../core/model/ring/catalogue.ts";
+import { DEADLINE_MS_DEFAULT } from "../../core/retry/retries.ts";
+import type { RequestBackend } from "../request/backend.ts";
+import { aborted } from "../request/call.ts";
+import type { CallOptions } from "../request/call-options.ts";
+import { type ClientClock, SYSTEM_CLOCK } from "../request/clock.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+import { outsideCallback } from "../request/running-callback.ts";
+import { timedOut } from "../request/time-budget.ts";
+
+/** The settings that a handle can state. A linearizable handle states at most a group. */
+export interface StatedSettings extends Pick<BucketSettings, "conflicts" | "r" | "w" | "quorums"> {
+  readonly kind: BucketKind;
+  readonly group?: string;
+}
+
+/** Resolves once the catalogue has the stated settings. */
+export type Confirm = (bucket: string, stated: StatedSettings) => Promise<void>;
+
+export interface Declarer {
+  /** Adds settings to the catalogue. It must not change the kind of a bucket that has keys. */
+  declare(bucket: string, settings: BucketSettings): Promise<unknown>;
+}
+
+const RETRY_MS = 200;
+
+/** The declarations of one store. Concurrent calls share one, even through different handles. */
+export class Declarations {
+  readonly backend: RequestBackend;
+  readonly #confirm: Confirm;
+  readonly #running: Map<string, Promise<void>> = new Map();
+  readonly #waitingCalls: Set<Promise<void>> = new Set();
+
+  constructor(backend: RequestBackend, confirm: Confirm) {
+    this.backend = backend;
+    this.#confirm = confirm;
+  }
+
+  confirm(bucket: string, stated: StatedSettings): Promise<void> {
+    const id = JSON.stringify([bucket, stated]);
+    let running = this.#running.get(id);
+    if (running !== undefined) return running;
+    running = outsideCallback(() => this.#confirm(bucket, stated));
+    const forget = (): void => void this.#running.delete(id);
+    running.then(forget, forget);
+    this.#running.set(id, running);
+    return running;
+  }
+
+  /** Records a call that waits for a declaration. `started` must not reject. */
+  hold(started: Promise<void>): void {
+    this.#waitingCalls.add(started);
+    void started.then(() => this.#waitingCalls.delete(started));
+  }
+
+  /** Resolves once the waiting calls have started, or returns undefined if there are none. */
+  whenStarted(): Promise<unknown> | undefined {
+    return this.#waitingCalls.size === 0 ? undefined : Promise.all(this.#waitingCalls);
+  }
+}
+
+/** What one handle states about its bucket. */
+export class Declaration {
+  readonly store: Declarations;
+  readonly #bucket: string;
+  readonly stated: StatedSettings;
+  #isConfirmed = false;
+  /** The catalogue of the last check, so that a call usually costs one comparison. */
+  #checked: Catalogue | undefined = undefined;
+
+  constructor(store: Declarations, bucket: string, stated: StatedSettings) {
+    this.store = store;
+    this.#bucket = bucket;
+    this.stated = stated;
+  }
+
+  get kind(): BucketKind {
+    return this.stated.kind;
+  }
+
+  get hasSettings(): boolean {
+    return Object.keys(settingsToDeclare(this.#bucket, this.stated)).length > 0;
+  }
+
+  /** Whether a call can start at once. */
+  get holds(): boolean {
+    const catalogue = this.store.backend.layout?.()?.catalogue;
+    if (catalogue === this.#checked || catalogue === undefined) return this.#isConfirmed;
+    const holds = this.#isConfirmed
+      ? !wasRemoved(catalogue, this.#bucket, this.stated)
+      : agrees(catalogue, this.#bucket, this.stated);
+    if (holds) this.#accept();
+    return holds;
+  }
+
+  /** Returns undefined if a call can start at once, and otherwise what it must wait for. */
+  ready({ signal, timeoutMs }: CallOptions): Promise<void> | undefined {
+    if (this.holds) return undefined;
+    if (signal?.aborted === true) return Promise.reject(aborted(signal));
+    const clock = this.store.backend.clock ?? SYSTEM_CLOCK;
+    return new Promise((resolve, reject) => {
+      const onAbort = (): void => reject(aborted(signal!));
+      const cancelTimeout =
+        timeoutMs === undefined ? undefined : clock.after(timeoutMs, () => reject(timedOut()));
+      signal?.addEventListener("abort", onAbort, { once: true });
+      void this.#confirm()
+        .then(resolve, reject)
+        .finally(() => {
+          cancelTimeout?.();
+          signal?.removeEventListener("abort", onAbort);
+        });
+    });
+  }
+
+  async #confirm(): Promise<void> {
+    try {
+      await this.store.confirm(this.#bucket, this.stated);
+    } catch (error) {
+      // A bucket that has kept its keys was not dropped. An operator has changed it.
+      if (!this.#isConfirmed || !GrammeError.is(error) || error.retryable) throw error;
+    }
+    this.#accept();
+  }
+
+  #accept(): void {
+    this.#isConfirmed = true;
+    this.#checked = this.store.backend.layout?.()?.catalogue;
+  }
+}
+
+/** Implements {@link Confirm} for a backend that has a layout. */
+export async function confirmInCatalogue(
+  backend: RequestBackend,
+  declarer: Declarer,
+  bucket: string,
+  stated: StatedSettings,
+): Promise<void> {
+  const clock = backend.clock ?? SYSTEM_CLOCK;
+  const endsAt = clock.now() + DEADLINE_MS_DEFAULT;
+  for (let isDeclared = false; ;) {
+    await backend.refreshLayout?.();
+    const { catalogue } = backend.layout!()!;
+    if (isDeclared || agrees(catalogue, bucket, stated)) return;
+    const kind = catalogue.kindOf(bucket);
+    if (kind !== stated.kind && catalogue.get(bucket)?.kind !== undefined) {
+      throw otherKind(bucket, stated);
+    }
+    try {
+      await declarer.declare(bucket, settingsToDeclare(bucket, stated));
+      isDeclared = true;
+    } catch (error) {
+      if (!GrammeError.is(error)) throw error;
+      if (!error.retryable || clock.now() >= endsAt) throw refused(bucket, stated, kind, error);
+      await pause(clock, RETRY_MS * (0.5 + clock.random()));
+    }
+  }
+}
+
+function pause(clock: ClientClock, ms: number): Promise<void> {
+  return new Promise((resolve) => void clock.after(ms, resolve));
+}
+
+/** A bucket needs no entry in the catalogue for the kind that follows from its name. */
+export function settingsToDeclare(
+  bucket: string,
+  { kind, ...others }: StatedSettings,
+): BucketSettings {
+  return kind === "dynamo" && bucket !== DEFAULT_BUCKET ? { kind, ...others } : others;
+}
+
+function agrees(catalogue: Catalogue, bucket: string, stated: StatedSettings): boolean {
+  const current: BucketSettings = {
+    conflicts: "newest",
+    quorums: "sloppy",
+    ...catalogue.get(bucket),
+    kind: catalogue.kindOf(bucket),
+  };
+  return Object.entries(stated).every(([name, value]) => {
+    return current[name as keyof StatedSettings] === value;
+  });
+}
+
+function wasRemoved(catalogue: Catalogue, bucket: string, stated: StatedSettings): boolean {
+  const [current, wanted] = [catalogue.get(bucket), settingsToDeclare(bucket, stated)];
+  if (current === undefined) return !agrees(catalogue, bucket, stated);
+  return wanted.kind !== undefined && current.kind === undefined;
+}
+
+export function otherKind(bucket: string, stated: StatedSettings): GrammeError {
+  const command = commandFor(bucket, stated);
+  if (stated.kind === "dynamo") {
+    const problem = `bucket ${bucket} is linearizable, but was opened as a Dynamo bucket`;
+    const hint = `Open it without options, or run ${command}`;
+    return new GrammeError("KIND_MISMATCH", problem, { hint });
+  }
+  const problem = `bucket ${bucket} is a Dynamo bucket, but was opened as a linearizable one`;
+  const hint = `Open it with the option conflicts or merge, or run ${command}`;
+  return new GrammeError("KIND_MISMATCH", problem, { hint });
+}
+
+function refused(
+  bucket: string,
+  stated: StatedSettings,
+  kind: BucketKind,
+  cause: GrammeError,
+): GrammeError {
+  const { code, message, hint, retryable } = cause;
+  const reason = message.slice(`${code}: `.length, hint === "" ? -1 : -`. ${hint}.`.length);
+  const problem = `bucket ${bucket} could not be declared: ${reason}`;
+  const details = { retryable, cause, hint: `Run ${commandFor(bucket, stated)}` };
+  // The call itself was never sent, so its outcome is known.
+  if (retryable) return new GrammeError("UNAVAILABLE", problem, details);
+  const isMismatch = kind !== stated.kind && code !== "FORBIDDEN";
+  return new GrammeError(isMismatch ? "KIND_MISMATCH" : code, problem, details);
+}
+
+function commandFor(bucket: string, stated: StatedSettings): string {
+  const flags = Object.entries(stated).map(([name, value]) => {
+    return `${name.length === 1 ? "-" : "--"}${name} ${String(value)}`;
+  });
+  return `gramme bucket set ${bucket} ${flags.join(" ")}`;
+}
