@@ -182,7 +182,7 @@ export class Node extends Subsystems {
     this.#endInput(now);
   }
 
-  /** See `CoordinatorFastPath.readLocal`. */
+  /** See `Coordinator.readLocal`. */
   readLocal(now: Instant, row: RowAddress): LocalValue {
     this.now = now;
     if (this.loader.isActive || !this.gate.isOpen) return undefined;

@@ -13,6 +13,11 @@ export interface CallId {
   readonly isResent: boolean;
   /** How long its senders have held the ID, by their monotonic clocks. */
   readonly ageMs: number;
+  /**
+   * Set by the host of a cluster's only member, for a caller in its own process. Such a caller
+   * cannot lose a response. No message carries this field.
+   */
+  readonly isLocal?: true;
 }
 
 /** The encoded outcome that every other request of the call gets, once its write is chosen. */
@@ -37,6 +42,10 @@ export function newCallId(wallMs: number, fraction: number): CallId {
 export function agedBy(call: CallId, heldMs: number): CallId {
   if (heldMs < 1) return call;
   return { ...call, ageMs: Math.min(call.ageMs + Math.floor(heldMs), AGE_MS_MAX) };
+}
+
+export function asLocal({ timeMs, nonce, isResent, ageMs }: CallId): CallId {
+  return { timeMs, nonce, isResent, ageMs, isLocal: true };
 }
 
 export function isSameCall(one: CallId, other: CallId | undefined): boolean {

@@ -19,6 +19,7 @@ import { IdTable } from "../../core/base/id-table.ts";
 import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/admin.ts";
 import { statsWithoutSystemRows } from "../../core/cluster/rebalance/system-rows.ts";
 import type { Key } from "../../core/model/ring/key.ts";
+import { asLocal } from "../../core/protocol/call-id.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
@@ -947,12 +948,19 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #start(id: number, request: ClientRequest, timeoutMs: number): void {
+    const call = this.#isLocalCall(this.#open.get(id)!) ? asLocal(request.call!) : undefined;
     const count = this.#batch.push(
-      withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false }),
+      withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false, call }),
     );
     // The memory budget and the gate must see a large row before they admit the next request.
     const isLarge = payloadBytes(request) > BATCHED_BYTES_MAX;
     if (count === BATCH_REQUESTS_MAX || isLarge) this.#startBatch();
+  }
+
+  /** See `CallId.isLocal`. */
+  #isLocalCall({ request, requester }: OpenRequest): boolean {
+    if (request.call?.isResent !== false || requester !== undefined) return false;
+    return this.#node.layout.nodes.length === 1;
   }
 
   #addForwarded(request: Forwarded): void {
@@ -1134,7 +1142,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       // Remote clients retry an unanswered read on another node.
       if (isRead && open.requester !== undefined) continue;
       const outcome = isRead ? stoppedOutcome(reason) : failed("OUTCOME_UNKNOWN", reason);
-      this.#deliver(id, open, outcome);
+      // The next node on this directory would not recognize a resend of a direct commit.
+      this.#deliver(id, open, this.#isLocalCall(open) ? { ...outcome, isSettled: true } : outcome);
     }
     this.#tick.schedule();
   }

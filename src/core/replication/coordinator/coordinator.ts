@@ -8,6 +8,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { BackgroundScheduler } from "../../base/background-scheduler.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -32,7 +33,7 @@ import {
   type Forwarded,
   type ForwardResponse,
 } from "../../protocol/messages.ts";
-import { type Failed, type LocalValue, failed } from "../../protocol/outcomes.ts";
+import { type Failed, type LocalValue, failed, type Outcome } from "../../protocol/outcomes.ts";
 import { NO_WAITS } from "../../protocol/request-timing.ts";
 import {
   type ClientRequest,
@@ -77,6 +78,7 @@ import { type AdmittedRequest, type CoordinatorOperation, failureFor } from "./o
 import { closedBucket, needsCoordinator, resolveReplicaSet } from "./routing/replica-set.ts";
 import { bucketOf, isKeyspace, type Key, kindOf } from "../../model/ring/key.ts";
 import { checkRangePrefix } from "../../protocol/range.ts";
+import { getLocally } from "./reads/local-get.ts";
 import { RangeOperation } from "./reads/range.ts";
 import { RequestTimer } from "./request-timer.ts";
 import { GetOperation } from "./dynamo/get.ts";
@@ -292,8 +294,51 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.#fastPath.start(now, requests, start, forwarders);
   }
 
+  /**
+   * Runs a get without options that needs only the local row. Returns its value, null if there is
+   * no row, or undefined if the get must be submitted as a request.
+   */
   readLocal(now: Instant, rowId: RowId): LocalValue {
-    return this.#fastPath.readLocal(now, rowId);
+    const isLocal = this.layout().catalogue.rulesOf(rowId.key).isLinearizable
+      ? this.#isFinal(rowId)
+      : this.#fastPath.isReadQuorum(rowId);
+    const found = isLocal ? getLocally(now, this, rowId) : undefined;
+    return found && found.value;
+  }
+
+  /** A get must not overtake an open write of its key. */
+  #isFinal({ partition, key }: RowId): boolean {
+    return this.logs.isFinal(partition, key) && !this.openKeys.has(key) && !this.groups.has(key);
+  }
+
+  /** Like `readLocal`, for a submitted get of a linearizable bucket. Returns whether it responds. */
+  #respondLocally(now: Instant, request: ClientRequest): boolean {
+    const { operation, ignoresContext, timeoutMs, traceparent, key } = request;
+    if (operation !== "get" || !ignoresContext || timeoutMs !== 0 || traceparent !== "")
+      return false;
+    const layout = this.layout();
+    if (layout.ownersEach > 1) return false;
+    const rules = rulesOf(layout, request);
+    if (!rules.isLinearizable || checkKind(request, rules) !== undefined) return false;
+    const rowId = { partition: layout.partitioner.of(key), key };
+    const value = this.#isFinal(rowId) ? getLocally(now, this, rowId) : undefined;
+    if (value === undefined) return false;
+    const receipt = {
+      coordinator: this.self,
+      epoch: layout.epochOf(rowId.partition),
+      needed: 1,
+      answered: 1,
+      stored: 1,
+      hinted: 0,
+      siblings: value === null ? 0 : 1,
+      sequence: this.logs.termOf(rowId.partition)!.token,
+    };
+    const outcome: Outcome =
+      value === null
+        ? { kind: "not-found", context: EMPTY_BYTES, receipt }
+        : { kind: "found", siblings: [value], context: EMPTY_BYTES, receipt };
+    this.effects.reply(request.id, outcome, NO_WAITS);
+    return true;
   }
 
   request(
@@ -302,6 +347,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     forwarder: NodeId | undefined,
     digest?: ForwarderDigest,
   ): void {
+    if (forwarder === undefined && this.#respondLocally(now, request)) return;
     const admitted = this.#admit(now, request, forwarder, digest);
     if ("kind" in admitted) return this.#reject(request, forwarder, admitted);
     const operation = this.#operationFor(now, admitted, true);

@@ -117,6 +117,8 @@ export interface BucketLimit {
 }
 
 export interface LocalJournals {
+  /** Whether any journal records the writes of the key. */
+  covers(key: Key): boolean;
   /** Whether the journal of the key's bucket is on. */
   hasFeed(key: Key): boolean;
   /** Returns the stamp for the messages of a write. See `JournalEntry.stamp`. */
@@ -154,11 +156,10 @@ export interface EncodedRecord {
   readonly bytes: Uint8Array;
 }
 
-interface StoreWaiter {
-  readonly to: NodeId;
-  readonly id: number;
-  readonly stamp?: number;
-}
+/** The node and the request that get the result of a write, or the write of a direct commit. */
+export type StoreWaiter =
+  | { readonly to: NodeId; readonly id: number; readonly stamp?: number }
+  | { onDurable(now: Instant): void };
 
 /** This node's replica role, as implemented by `Replica`. */
 export interface LocalReplica {

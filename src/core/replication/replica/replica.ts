@@ -155,7 +155,15 @@ interface BlockWrite {
   readonly done: OnBlockStored;
 }
 
-interface Waiter {
+type Waiter = RequestWaiter | DirectWaiter;
+
+/** A direct commit of a linearizable bucket. It learns of a full disk at once, and not later. */
+interface DirectWaiter {
+  readonly stamp?: undefined;
+  onDurable(now: Instant): void;
+}
+
+interface RequestWaiter {
   readonly to: NodeId;
   readonly id: number;
   /** The stamp of a write from a peer. See `JournalEntry.stamp`. */
@@ -362,7 +370,7 @@ export class Replica {
   receive(
     rowId: RowId,
     delta: Uint8Array,
-    waiter: Waiter | undefined,
+    waiter: RequestWaiter | undefined,
   ): RejectReason | "malformed" | undefined {
     if (this.#replacesRow(rowId, delta)) {
       const entry = this.#entryOf(rowId, delta, waiter?.stamp ?? NO_STAMP);
@@ -430,7 +438,8 @@ export class Replica {
       if (base !== undefined) return { key, delta: encodeRecord(base.join(delta)) };
       return { key, delta: isReplaced ? recordBytesOf(row) : encodeRecord(delta) };
     });
-    this.#persistRows(partition, merged, waiter, deltas, waiter.stamp ?? OWN_STAMP);
+    const entry = this.#entryOfRows(merged, deltas, waiter.stamp ?? OWN_STAMP);
+    this.#persistRows(partition, merged, waiter, entry);
     if (this.wasRejected) return deltas;
     for (const { key, before, row } of merged) this.#onOwnWrite?.(key, before, row);
     return deltas;
@@ -450,7 +459,8 @@ export class Replica {
     }
     const merged = this.#mergeRows(partition, changes);
     if (typeof merged === "string") return merged;
-    this.#persistRows(partition, merged, waiter, rows, waiter.stamp ?? NO_STAMP);
+    const entry = this.#entryOfRows(merged, rows, waiter.stamp ?? NO_STAMP);
+    this.#persistRows(partition, merged, waiter, entry);
     return undefined;
   }
 
@@ -464,6 +474,33 @@ export class Replica {
     stamp: number,
     canUseReserve: boolean,
   ): boolean {
+    const entry = this.#entryOfCommit(commit, group, stamp);
+    return entry === undefined || this.#journals.append(entry, canUseReserve);
+  }
+
+  /** Stores a commit that has no log entry, and its journal entry, with one atomic write. */
+  storeDirect(
+    commit: CommitId,
+    changes: readonly RowChange[],
+    rows: readonly LogRow[],
+    stamp: number,
+    waiter: DirectWaiter,
+  ): "stored" | "refused" | "full" {
+    const merged = this.#mergeRows(commit.partition, changes);
+    if (typeof merged === "string") return "refused";
+    // The replacement of an unreadable row ends the term, which must know the commit's fate by then.
+    if (merged.some(({ before }) => before === DAMAGED)) return "refused";
+    this.#persistRows(commit.partition, merged, waiter, this.#entryOfCommit(commit, rows, stamp));
+    if (this.wasRejected) return "full";
+    for (const { key, before, row } of merged) this.#onOwnWrite?.(key, before, row);
+    return "stored";
+  }
+
+  #entryOfCommit(
+    commit: CommitId,
+    group: readonly LogRow[],
+    stamp: number,
+  ): JournaledWrite | undefined {
     const { partition } = commit;
     const rows: JournalRow[] = [];
     let origin: JournaledWrite["origin"] = "rows";
@@ -482,9 +519,7 @@ export class Replica {
       if (before === DAMAGED) origin = "deltas";
       rows.push(...(isOverwrite ? writtenRows : rowsAfter)(key, before, delta));
     }
-    return (
-      rows.length === 0 || this.#journals.append({ rows, stamp, origin, commit }, canUseReserve)
-    );
+    return rows.length === 0 ? undefined : { rows, stamp, origin, commit };
   }
 
   /**
@@ -720,7 +755,9 @@ export class Replica {
       for (const row of more) if (row.dot) this.#unpersisted.onDurable(row.key, row.dot);
     }
     if (waiter === undefined) return;
-    this.#acknowledger.onStored(now, waiter.to, waiter.id, result, waiter.hasConflict);
+    if ("to" in waiter) {
+      this.#acknowledger.onStored(now, waiter.to, waiter.id, result, waiter.hasConflict);
+    } else if (result === "durable") waiter.onDurable(now);
   };
 
   #mergeRows(
@@ -781,12 +818,23 @@ export class Replica {
     return row !== DAMAGED && row.record.dots.some((dot) => !contains(delta.context, dot, dot.n));
   }
 
+  #entryOfRows(
+    merged: readonly MergedRow[],
+    deltas: readonly RowDelta[],
+    stamp: number,
+  ): JournaledWrite | undefined {
+    if (!merged.some(({ key }) => this.#journals.covers(key))) return undefined;
+    const rows = merged.flatMap(({ key, before, row }, at) => {
+      return writtenRows(key, before, recordBytesOf(row), deltas[at]!.delta);
+    });
+    return { rows, stamp, origin: "rows" };
+  }
+
   #persistRows(
     partition: number,
     rows: readonly MergedRow[],
     waiter: Waiter,
-    deltas: readonly RowDelta[],
-    stamp: number,
+    entry: JournaledWrite | undefined,
   ): void {
     for (const { key, before, row, delta } of rows) {
       this.#onRow({ partition, key }, before, row, delta);
@@ -801,13 +849,6 @@ export class Replica {
       const canUseReserve = kindOf(key) === "chunk" && isDeadRow(row, 0);
       return canUseReserve ? { partition, key, row, canUseReserve } : { partition, key, row };
     });
-    let entry: JournaledWrite | undefined;
-    if (rows.some(({ key }) => this.#journals.covers(key))) {
-      const journaled = rows.flatMap(({ key, before, row }, at) => {
-        return writtenRows(key, before, recordBytesOf(row), deltas[at]!.delta);
-      });
-      entry = { rows: journaled, stamp, origin: "rows" };
-    }
     const isStored = this.#store(writes, token, entry);
     this.wasRejected = !isStored;
     for (const { key, before, row, dot } of rows) {

@@ -21,9 +21,8 @@ import {
   type RecordDigest,
 } from "../../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../../model/causality/record.ts";
-import { nextTime, type Sibling } from "../../../model/causality/register.ts";
+import { type Sibling } from "../../../model/causality/register.ts";
 import { onlyValueOf } from "../../../model/causality/simple-overwrite.ts";
-import { hasMarker } from "../../../model/crdt/data-type.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
 import { isLocalLevel } from "../../../model/ring/level.ts";
@@ -35,7 +34,7 @@ import {
   NO_ROWS,
   forwardResponse,
 } from "../../../protocol/messages.ts";
-import type { CoreReceipt, LocalValue, Outcome } from "../../../protocol/outcomes.ts";
+import type { CoreReceipt, Outcome } from "../../../protocol/outcomes.ts";
 import { NO_WAITS, type RequestTiming } from "../../../protocol/request-timing.ts";
 import { type ClientRequest, clientRequest } from "../../../protocol/requests.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
@@ -49,8 +48,8 @@ import { valueOutcome } from "../reads/read-outcomes.ts";
 import { relayWrite } from "./relay.ts";
 import { type ReplicaSet, resolveReplicaSet, needsCoordinator } from "../routing/replica-set.ts";
 import { RequestTimer } from "../request-timer.ts";
-import { recordBytesOf } from "../../../storage/row.ts";
-import { valueDelta, ValuePlan } from "../plans/value-plan.ts";
+import { storePlainPut } from "../plans/plain-put.ts";
+import { ValuePlan } from "../plans/value-plan.ts";
 import { WriteOperation } from "./put.ts";
 import { versionOfDots } from "../../../model/crdt/key-version.ts";
 import { type BucketRules, DYNAMO } from "../../../model/ring/catalogue.ts";
@@ -227,40 +226,12 @@ export class CoordinatorFastPath {
     env.deadlines.set(batch.deadline, now + delayMs);
   }
 
-  /**
-   * Runs a get without options whose quorum is this node alone. Returns its value, null if there is
-   * no row, or undefined if the get must be submitted as a request.
-   */
-  readLocal(now: Instant, { partition, key }: RowId): LocalValue {
+  /** Whether this node alone is the read quorum of a get without options. */
+  isReadQuorum({ partition, key }: RowId): boolean {
     const env = this.#env;
     const layout = env.layout();
-    const route = this.#routeOf(layout, partition, DEFAULT_PUT);
-    if (
-      route === null ||
-      layout.catalogue.rulesOf(key).isLinearizable ||
-      env.liveness.isDegraded(env.self)
-    ) {
-      return undefined;
-    }
-    if (layout.catalogue.of(key)?.r !== undefined) return undefined;
-    if (route.readNeeded > 1 || env.mayBeBehind()) return undefined;
-    if (env.isRefilling(partition)) return undefined;
-    const bytes = env.localReplica.recordBytes(partition, key);
-    const value = typeof bytes === "object" ? onlyValueOf(bytes)?.value : undefined;
-    if (bytes !== undefined && value === undefined) return undefined;
-    env.sizeLimits.onUse(now, key);
-    env.effects.emit({
-      kind: "request-finished",
-      operation: "get",
-      key,
-      outcome: value === undefined ? "not-found" : "found",
-      elapsedMs: 0,
-      needed: 1,
-      replicaCount: route.replicas.length,
-      isForwarded: false,
-      traceparent: "",
-    });
-    return value ?? null;
+    if (this.#routeOf(layout, partition, DEFAULT_PUT)?.readNeeded !== 1) return false;
+    return layout.catalogue.of(key)?.r === undefined && !env.liveness.isDegraded(env.self);
   }
 
   /** Counts a replica that has stored the put, or whose record has the digest of the get. */
@@ -381,7 +352,10 @@ export class CoordinatorFastPath {
     const { id, route, batch, request } = fast;
     const { key } = request;
     const { startedAt: now } = batch;
-    if (!this.#mayPut(fast) || !this.#storePut(fast, rowId)) return false;
+    if (!this.#mayPut(fast)) return false;
+    const encoded = storePlainPut(env, request, rowId, { to: env.self, id });
+    if (encoded === undefined) return false;
+    fast.encoded = encoded;
     fast.awaited = (1 << route.replicas.length) - 1;
     this.#add(fast);
     const [leftMs, stamp] = [Math.ceil(fast.timeoutMs), env.journals.stampOf(now, now)];
@@ -403,24 +377,6 @@ export class CoordinatorFastPath {
     return true;
   }
 
-  /** Stores the put in the local row. The row is not decoded if it has a single value. */
-  #storePut(fast: FastRequest, rowId: RowId): boolean {
-    const { localReplica, self } = this.#env;
-    const waiter = { to: self, id: fast.id };
-    const overwrite = localReplica.planOverwrite(rowId, fast.request);
-    if (overwrite !== undefined) {
-      fast.encoded = recordBytesOf(overwrite.bytes);
-      return localReplica.storeOverwrite(rowId, overwrite, waiter);
-    }
-    const delta = (fast.decoded = this.#planDecoded(fast.request, rowId));
-    if (delta === undefined) return false;
-    const changes = [{ key: rowId.key, delta, isMinted: true }];
-    const rows = localReplica.storeRows(rowId.partition, changes, waiter);
-    if (typeof rows === "string") return false;
-    fast.encoded = rows[0]!.delta;
-    return true;
-  }
-
   #mayPut({ route, batch, request, rules }: FastRequest): boolean {
     const env = this.#env;
     const { key, value } = request;
@@ -432,23 +388,6 @@ export class CoordinatorFastPath {
       if (this.#costOf(batch, route.replicas[replica]!) === Infinity) return false;
     }
     return true;
-  }
-
-  /** Returns the delta of a put whose row is new or has several values. */
-  #planDecoded(request: ClientRequest, rowId: RowId): CausalRecord | undefined {
-    const { localReplica, identity } = this.#env;
-    const { key, wallMs } = request;
-    const row = localReplica.load(rowId.partition, key);
-    if (row === DAMAGED || hasMarker(row.record)) return undefined;
-    if (this.#env.collections.hasUnmarkedChunks(rowId.partition, key)) return undefined;
-    const next = localReplica.nextDot(key, row, undefined);
-    if (next === undefined) return undefined;
-    const { high, low } = identity;
-    const { epoch, n } = next;
-    const { record } = row;
-    const dot = { high, low, epoch, n };
-    const time = nextTime(record, wallMs);
-    return valueDelta(request, wallMs, record, record.context, dot, time);
   }
 
   #add(fast: FastRequest): void {

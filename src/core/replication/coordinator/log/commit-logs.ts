@@ -29,6 +29,7 @@ import type { RowReader } from "../../../storage/engine.ts";
 import type { PendingRows } from "./pending-rows.ts";
 import { type ChosenRows, LogAcceptor, type Respond } from "./acceptor.ts";
 import { CurrentKeys } from "./current-keys.ts";
+import { DIRECT_TOKENS, DirectCommits, type DirectDeps } from "./direct-commits.ts";
 import type { LogEnv } from "./env.ts";
 import type { LogReset } from "./events.ts";
 import { Leader } from "./leader.ts";
@@ -61,6 +62,7 @@ export interface CommitLogsDeps {
   readonly replyStore: ReplyStore;
   readonly rows: RowReader;
   readonly replica: ChosenRows;
+  readonly storeDirect: DirectDeps["store"];
   readonly effects: Pick<Effects<LogEnvelope, LogReset>, "send" | "persist" | "emit">;
   readonly pending: PendingRows;
   readonly deadlines: DeadlineWheel;
@@ -89,6 +91,7 @@ interface OpenEnvelope {
 
 export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
   readonly recovery: LogRecovery;
+  readonly direct: DirectCommits;
   readonly #deps: CommitLogsDeps;
   readonly #env: LogEnv;
   readonly #leaders: Map<number, Leader> = new Map();
@@ -106,12 +109,19 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     const respondToSelf: Respond = (now, response) => this.#handle(now, self, response);
     const replies = new StoredReplies({ ...deps, send: (to, message) => this.#send(to, message) });
     this.#deps = deps;
+    this.direct = new DirectCommits({
+      layout,
+      mayBeBehind: () => deps.refill.mayBeBehind(),
+      isFull: (now) => now < this.#fullUntil,
+      store: deps.storeDirect,
+    });
     this.#env = {
       self,
       proposer: random.integer(PROPOSER_ID_LIMIT),
       isVolatile: deps.isVolatile === true,
       store,
       replies,
+      direct: this.direct,
       acceptor: new LogAcceptor(store, deps.replica, replies, (now, partition, rows) => {
         this.#onLogged(now, partition, rows);
       }),
@@ -152,7 +162,8 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     let latestMs = 0;
     for (let partition = 0; this.hasLogs && partition < layout().partitionCount; partition++) {
       const entry = store.log(partition).tail?.entry ?? NO_ENTRY;
-      const tokenMs = Math.ceil((entry.token + entry.groupSizes.length + 1) / 1_000);
+      // Rule L39: The bucket of a move continues above the tokens of direct commits too.
+      const tokenMs = Math.ceil((entry.token + entry.groupSizes.length + DIRECT_TOKENS) / 1_000);
       latestMs = Math.max(latestMs, entry.fenceMs, tokenMs);
     }
     return latestMs;
@@ -168,6 +179,12 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
 
   termOf(partition: number): LogTerm | undefined {
     return this.#leaders.get(partition)?.term;
+  }
+
+  isFinal(partition: number, key: Key): boolean {
+    // Rule L38: Any other voter may have elected another leader, and a crash could undo the row.
+    if (this.termOf(partition)?.isSoleVoter !== true || !this.direct.isDurable(key)) return false;
+    return !this.#env.layout().catalogue.isClosed(key);
   }
 
   awaitTerm(

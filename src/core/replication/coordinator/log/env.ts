@@ -8,6 +8,7 @@ import type { RowDelta } from "../../../protocol/messages.ts";
 import type { PartitionRoot } from "./partition-root.ts";
 import type { PendingRows } from "./pending-rows.ts";
 import type { LogAcceptor } from "./acceptor.ts";
+import type { DirectCommits } from "./direct-commits.ts";
 import type { LogStore } from "./log-store.ts";
 import type { AcceptorRequest, LogMessage, LogRejection } from "./messages.ts";
 import type { StoredReplies } from "./stored-replies.ts";
@@ -21,6 +22,7 @@ export interface LogEnv {
   readonly store: LogStore;
   readonly acceptor: LogAcceptor;
   readonly replies: StoredReplies;
+  readonly direct: DirectCommits;
   readonly pending: PendingRows;
   readonly deadlines: DeadlineWheel;
   readonly random: Random;

@@ -15,6 +15,7 @@ import { ReplyStore } from "./reply-store.ts";
 import type { RowWrite } from "../../../storage/engine.ts";
 import { type ChosenRows, LogAcceptor } from "./acceptor.ts";
 import { CurrentKeys } from "./current-keys.ts";
+import { DirectCommits } from "./direct-commits.ts";
 import type { LogEnv } from "./env.ts";
 import { Leader } from "./leader.ts";
 import { LogStore } from "./log-store.ts";
@@ -90,6 +91,12 @@ export class ScriptedLeader {
       store,
       replies,
       acceptor,
+      direct: new DirectCommits({
+        layout,
+        mayBeBehind: () => false,
+        isFull: () => false,
+        store: () => "refused",
+      }),
       proposer: 1,
       isVolatile: false,
       pending: new PendingRows((key, added) => void (added ?? this.events.push(`undone ${key}`))),

@@ -19,7 +19,7 @@
 import { assert } from "../../../base/assert.ts";
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
-import { encodeRecord } from "../../../model/causality/record-codec.ts";
+import { decodeRecord, encodeRecord } from "../../../model/causality/record-codec.ts";
 import { isDead, keyExpiryOf } from "../../../model/causality/register.ts";
 import { HEADER_ROW } from "../../../model/crdt/collection.ts";
 import { routeChanges } from "../../../model/crdt/row-router.ts";
@@ -45,6 +45,9 @@ import type { CoordinatorEnv } from "../env.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "../operation.ts";
 import { checkExpiryConfirmed, type Commit, type Plan, type PlannedWrite } from "../plans/plan.ts";
 import { NO_READS, PreparedKeys, type Reads } from "../plans/prepare.ts";
+import { storePlainPut } from "../plans/plain-put.ts";
+import { storedOutcome } from "../plans/value-plan.ts";
+import { DirectWrite } from "./direct-commits.ts";
 import { bitCount } from "../../../base/bit-count.ts";
 import { QuorumWrite } from "../dynamo/quorum-write.ts";
 import type { CausalRecord } from "../../../model/causality/record.ts";
@@ -67,6 +70,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   /** Whether a commit of the plan itself is in flight, or has been chosen. */
   #mayHaveWritten = false;
   #hasCommitted = false;
+  /** Whether the commit of the plan is direct, so that no entry has its reply. */
+  #isDirect = false;
   /** Frees the room that this commit has reserved under the bucket's size limit. */
   #freeRoom: (() => void) | undefined = undefined;
   /** Ends the claim of this commit on its entries in unique indexes. */
@@ -83,6 +88,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   start(now: Instant): void {
+    if (this.#tryDirectPut(now)) return;
     const { env, admitted } = this;
     const { deadlineAt, rowId, writeNeeded: needed } = admitted;
     const got = QuorumWrite.reachable(env, admitted);
@@ -101,6 +107,54 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       this.#begin(at, term);
     };
     lead(now);
+  }
+
+  /** Stores a plain put at once and without its plan, if it can be the next direct commit. */
+  #tryDirectPut(now: Instant): boolean {
+    const { env, admitted } = this;
+    const { request, rowId } = admitted;
+    const term = request.operation === "put" ? env.logs.termOf(rowId.partition) : undefined;
+    if (term?.acceptsDirect(now) !== true || !this.#mayBeDirect) return false;
+    if (!isPlainPut(env, admitted)) return false;
+    const write = new DirectWrite(env.logs.direct, (at) => {
+      if (this.hasResponded) return;
+      const receipt = this.#receiptOf(token, 1, 1);
+      this.#finish(
+        at,
+        request.ignoresContext
+          ? { kind: "stored", context: EMPTY_BYTES, receipt }
+          : storedOutcome(env, request, decodeRecord(delta!)!, receipt),
+      );
+    });
+    const delta = storePlainPut(env, request, rowId, write);
+    // After a rejection by a full disk, the plan finds out why the put must fail.
+    if (delta === undefined || env.localReplica.wasRejected) return false;
+    const token = term.takeDirectToken();
+    env.logs.direct.onStored(write, rowId.key);
+    admitted.timer.begin(now, "replicas");
+    this.#phase = "sent";
+    this.#mayHaveWritten = true;
+    this.#onDirect();
+    return true;
+  }
+
+  get #mayBeDirect(): boolean {
+    const { request, followers } = this.admitted;
+    // Rule L40: Any other caller may resend its call, and so may a follower that has timed out.
+    if (request.call === undefined) return true;
+    return request.call.isLocal === true && !request.call.isResent && followers?.hasRun !== true;
+  }
+
+  /**
+   * A resend would normally outlast a slow disk. A direct commit has none, so it waits for the disk
+   * unless its caller has set a timeout.
+   */
+  #onDirect(): void {
+    const { env, admitted, deadline } = this;
+    const { call, timeoutMs } = admitted.request;
+    this.#isDirect = true;
+    if (call !== undefined && timeoutMs === 0) env.deadlines.cancel(deadline);
+    else env.deadlines.set(deadline, admitted.deadlineAt);
   }
 
   /**
@@ -217,6 +271,11 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   expire(now: Instant): void {
     const { writeNeeded: needed } = this.admitted;
+    if (this.#isDirect) {
+      const unknown = failed("OUTCOME_UNKNOWN", "the disk did not store the write in time");
+      // Rule L40: A resend would find no reply, and would act again.
+      return this.#finish(now, { ...unknown, isSettled: true });
+    }
     // Rule L21: A later leader may choose an entry that only this node's log has.
     if (this.#mayHaveWritten) {
       const detail = "the write was sent, but no majority of the replicas confirmed it in time";
@@ -426,6 +485,14 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
         this.#mayHaveWritten ||= commit !== undefined;
         return true;
       },
+      // Each commit of a large removal must leave its reply, in case a later one is resent.
+      onDirect:
+        this.#mayBeDirect && commit?.isPartial !== true
+          ? () => {
+              this.#releaseReservations();
+              if (commit !== undefined) this.#onDirect();
+            }
+          : undefined,
       done: (at, fate, token, accepted) => {
         assert(fate === "dropped" || this.#phase === "sent", "an unsent commit is {}", fate);
         assert(fate !== "chosen" || token > tokenBefore, "a commit has the old token {}", token);
@@ -475,10 +542,11 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   /** Passes through the log behind all earlier proposals, without changes. */
   #followProposals(reply: CallReply | undefined, done: LogProposal["done"]): void {
+    const onDirect = reply ? undefined : () => {};
     const replies = reply ? [reply] : NO_REPLIES;
     const empty = { changes: [], rows: [], replies, onlyDeletes: true, isDependent: true };
     const { deadlineAt } = this.admitted;
-    this.#term!.propose({ ...empty, deadlineAt, onSend: () => true, done });
+    this.#term!.propose({ ...empty, deadlineAt, onSend: () => true, onDirect, done });
   }
 
   /** An outcome without a commit holds only if no other node has led the log in the meantime. */
@@ -507,9 +575,17 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       this.#followProposals(reply, done);
     } else {
       const { token, responders } = term;
-      term.confirm(deadlineAt, (at) =>
-        done(at, term.isOver ? "dropped" : "chosen", token, responders),
-      );
+      const onConfirmed = (at: Instant): void => {
+        done(at, term.isOver ? "dropped" : "chosen", token, responders);
+      };
+      const isOneKey = request.operation === "get" || request.operation === "query";
+      if (!term.isSoleVoter) term.confirm(deadlineAt, onConfirmed);
+      // Rule L38: No other node can lead, but a crash could undo a direct commit that the plan saw.
+      else if (
+        !this.env.logs.direct.awaitDurable(isOneKey ? request.key : undefined, onConfirmed)
+      ) {
+        return onConfirmed(now);
+      }
     }
     this.plan.end?.(now, outcome);
   }
@@ -540,6 +616,14 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     this.close(now);
     this.plan.end?.(now, result);
   }
+}
+
+/** Whether the plan of a put would check nothing, and has no open write of its key to follow. */
+function isPlainPut(env: CoordinatorEnv, { rowId, bytes }: AdmittedRequest): boolean {
+  const { partition, key } = rowId;
+  if (env.openKeys.has(key) || env.isRefilling(partition)) return false;
+  if (2 * bytes > entryBytesMax(env) || env.sizeLimits.of(key) !== undefined) return false;
+  return !env.journals.covers(key) && env.layout().catalogue.uniqueIndexesOf(key) === undefined;
 }
 
 function withReadQuorum(admitted: AdmittedRequest, mask: number, needed: number): AdmittedRequest {

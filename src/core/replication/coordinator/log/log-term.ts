@@ -4,6 +4,7 @@ import type { Key } from "../../../model/ring/key.ts";
 import type { CallId, CallReply } from "../../../protocol/call-id.ts";
 import type { LogRow } from "../../journal/written-row.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
+import type { DirectCommits } from "./direct-commits.ts";
 
 /** A dropped commit has had no effect and never will. */
 export type ProposalFate = "chosen" | "dropped" | "unknown";
@@ -32,6 +33,8 @@ export interface LogProposal {
   readonly deadlineAt: Instant;
   /** Called just before the commit is sent. If it returns false, the commit is dropped. */
   onSend(): boolean;
+  /** Set if the commit may be direct. It is called once the rows of such a commit are stored. */
+  readonly onDirect?: (() => void) | undefined;
   /** `accepted` is a bitmask of the holders that have stored the entry. */
   done(now: Instant, fate: ProposalFate, token: number, accepted: number): void;
 }
@@ -42,7 +45,9 @@ export interface LogProposal {
  */
 export interface LogTerm {
   readonly isOver: boolean;
-  /** The fencing token of the last chosen commit. */
+  /** Whether this node is the only voter, so that no other node can take the ballot. */
+  readonly isSoleVoter: boolean;
+  /** No chosen commit has a higher fencing token, and every later one does. */
   readonly token: number;
   /** No chosen call has a later time in its ID. */
   readonly fenceMs: number;
@@ -67,6 +72,10 @@ export interface LogTerm {
   lookUp(now: Instant, call: CallId, resume: (now: Instant) => void): ReplyLookup | undefined;
   /** The changes are pending (`pending-rows.ts`) until their fate is known. */
   propose(proposal: LogProposal): void;
+  /** Whether a direct commit would be the next commit of the log now. */
+  acceptsDirect(now: Instant): boolean;
+  /** Returns the token of a direct commit that has just been stored without a proposal. */
+  takeDirectToken(): number;
   /**
    * Calls `done` once a quorum has confirmed that no other node led at the time of this call. After
    * `until`, it may forget the call.
@@ -75,6 +84,9 @@ export interface LogTerm {
 }
 
 export interface LocalLogs {
+  readonly direct: DirectCommits;
+  /** Whether the local row of a key can answer a get, with no confirmation and no wait. */
+  isFinal(partition: number, key: Key): boolean;
   /** Returns the term if this node leads the partition's log. */
   termOf(partition: number): LogTerm | undefined;
   /** Takes the ballot, and calls `resume` when this node leads, unless that is after `until`. */

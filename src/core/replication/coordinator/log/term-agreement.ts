@@ -27,6 +27,7 @@ export class TermAgreement {
   }
 
   isReached(): boolean {
+    if (this.#voters.nodes.length === 1) return true;
     // Rule L14: Any fewer voters may have missed the same entries as the leader.
     return this.#layoutEpoch === this.#env.layout().epoch && this.#voters.isQuorum(this.#matched);
   }

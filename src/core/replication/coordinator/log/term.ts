@@ -23,6 +23,7 @@ import type { LogRow } from "../../journal/written-row.ts";
 import type { LogProposal, LogTerm, ProposalFate, ReplyLookup } from "./log-term.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
 import type { CurrentKeys } from "./current-keys.ts";
+import { DIRECT_TOKENS, type DirectResult, DirectWrite } from "./direct-commits.ts";
 import type { LogEnv } from "./env.ts";
 import {
   type AcceptorResponse,
@@ -83,6 +84,7 @@ export class Term implements LogTerm, DeadlineTarget {
   readonly ballot: Ballot;
   readonly voters: Voters;
   readonly agreement: TermAgreement;
+  readonly isSoleVoter: boolean;
   sequence = 0;
   token = 0;
   fenceMs = 0;
@@ -114,6 +116,8 @@ export class Term implements LogTerm, DeadlineTarget {
   #isDeferred = false;
   /** The time of the latest resent call that has been proposed. */
   #resentMs = 0;
+  /** The highest token that the last entry of this term has reserved for direct commits. */
+  #directTokenMax = 0;
 
   constructor(env: LogEnv, owner: TermOwner, ballot: Ballot, voters: Voters, roundMs: number) {
     this.#roundMs = roundMs;
@@ -121,6 +125,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#owner = owner;
     this.ballot = ballot;
     this.voters = voters;
+    this.isSoleVoter = voters.nodes.length === 1;
     this.agreement = new TermAgreement(env, owner.partition, voters);
     this.#self = voters.bitOf(env.self);
     assert(this.#self !== 0, "the leader of log {} does not hold it", owner.partition);
@@ -177,6 +182,16 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#env.pending.add(proposal.changes);
     this.#queue.push(proposal);
     if (this.#round === undefined) this.#defer();
+  }
+
+  acceptsDirect(now: Instant): boolean {
+    return this.#queue.length + this.#waiters.length === 0 && this.#mayStoreDirectly(now);
+  }
+
+  takeDirectToken(): number {
+    assert(this.isSoleVoter && this.#round === undefined, "a direct commit overtakes the log");
+    assert(this.token < this.#directTokenMax, "a direct commit has no reserved token");
+    return ++this.token;
   }
 
   confirm(until: Instant, done: Callback): void {
@@ -277,6 +292,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#env.defer((now) => {
       this.#isDeferred = false;
       if (this.isOver) return;
+      this.#storeQueued(now);
       // Rule L10: The next entry tells the acceptors to merge the one before it into their rows.
       if (this.#round === undefined && this.#queue.length > 0) this.#startQueued(now);
       if (this.isOver || (this.#reads.at(-1)?.round ?? 0) <= this.#sentRound) return;
@@ -287,6 +303,52 @@ export class Term implements LogTerm, DeadlineTarget {
       if (this.#round === undefined && this.#reads.length === 1) this.#setResend(now);
       this.#finishReads(now);
     });
+  }
+
+  #mayStoreDirectly(now: Instant): boolean {
+    // Rule L39: After a crash, only the last entry shows which tokens may have been used.
+    if (this.#round !== undefined || this.token >= this.#directTokenMax) return false;
+    return this.isSoleVoter && this.#env.direct.isAllowed(now);
+  }
+
+  /** Stores the commits at the head of the queue directly, up to the first that needs an entry. */
+  #storeQueued(now: Instant): void {
+    let count = 0;
+    let result: DirectResult = "stored";
+    for (const proposal of this.#queue) {
+      if (proposal.onDirect === undefined || proposal.deadlineAt <= now) break;
+      if (!this.#mayStoreDirectly(now) || !proposal.onSend()) break;
+      if ((result = this.#store(now, proposal)) !== "stored") break;
+      proposal.onDirect();
+      count++;
+    }
+    this.#queue.splice(0, count);
+    if (result === "full") {
+      this.#env.onFull(now);
+      this.end(now);
+    } else if (count > 0) this.#env.defer((at) => this.#resumeWaiters(at));
+  }
+
+  #store(now: Instant, proposal: LogProposal): DirectResult {
+    const { direct, pending, stamp, defer } = this.#env;
+    const { changes, rows } = proposal;
+    const token = this.token + Math.min(changes.length, 1);
+    const done: Callback = (at) => proposal.done(at, "chosen", token, this.#self);
+    if (changes.length === 0) {
+      // Rule L38: The outcome shows the changes of an earlier commit.
+      if (!direct.awaitDurable(undefined, done)) defer(done);
+      return "stored";
+    }
+    const write = new DirectWrite(direct, done);
+    const commit = { partition: this.#owner.partition, sequence: token };
+    pending.isMerging = true;
+    const result = direct.store(commit, changes, rows, stamp(now), write);
+    pending.isMerging = false;
+    if (result !== "stored") return result;
+    this.takeDirectToken();
+    for (const { key } of changes) direct.onStored(write, key);
+    pending.remove(changes);
+    return result;
   }
 
   /**
@@ -464,7 +526,10 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#roundMs = now - this.#sentAt;
     // The tokens of a key must not decrease when its bucket moves to this log.
     const floor = positionAt(this.#env.layout().catalogue.logFenceMs);
-    this.token = Math.max(entry.token + entry.groupSizes.length - 1, floor);
+    const last = entry.token + entry.groupSizes.length - 1;
+    this.#directTokenMax = last + DIRECT_TOKENS;
+    // Rule L39: The term that has proposed an inherited entry may have used its reserved tokens.
+    this.token = Math.max(this.isLeading ? last : this.#directTokenMax, floor);
     this.fenceMs = entry.fenceMs;
     env.replies.add(now, this.#owner.partition, sequence, entry);
     const changes = changesOf(proposals);

@@ -150,7 +150,7 @@ export class ValuePlan implements Plan {
   }
 }
 
-function storedOutcome(
+export function storedOutcome(
   env: CoordinatorEnv,
   request: ClientRequest,
   delta: CausalRecord,
