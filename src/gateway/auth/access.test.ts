@@ -80,13 +80,9 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
     await assert.rejects(carts.atomicBatch([own, { ...own, key: "other{7}" }]), isForbidden);
     assert.equal(await carts.transaction((tx) => tx.memberSet("other").size()), 0);
     const logs = db.bucket("logs");
-    const other = new Buckets(backend, () => []);
-    const [first, second] = ["logs", "locks"].map((name) => {
-      return other.bucket(name, undefined, { mode: "linearizable" });
-    });
-    const both = first!.transaction((tx) => {
+    const both = logs.transaction((tx) => {
       tx.put("both", 1);
-      tx.in(second!).put("both", 1);
+      tx.in(db.bucket("locks")).put("both", 1);
     });
     await assert.rejects(both, isForbidden);
     await logs.put("k", "secret");

@@ -25,7 +25,7 @@ interface LocatedRequest {
 /** Returns the bucket and key that a request addresses. */
 function resolveLocation(
   backend: GatewayBackend,
-  { location, options }: LocatedRequest,
+  { location }: LocatedRequest,
   scope: GrpcCallContext,
 ): { readonly bucket: AnyBucket; readonly key: UserKey } {
   if (location === undefined) {

@@ -1,4 +1,5 @@
 /** Tests the gRPC gateway with a standalone node, using a real client for each protocol. */
+import { fromBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
 import {
   createConnectTransport,
@@ -18,7 +19,8 @@ import {
   startStandaloneNode,
   type StandaloneNode,
 } from "../../server/lifecycle/standalone-node.ts";
-import { FailureSchema, Level, Mode } from "./generated/gramme/v1/call_pb.ts";
+import { FailureSchema, Level, RequestOptionsSchema } from "./generated/gramme/v1/call_pb.ts";
+import { BucketKind, Catalogue, ConflictRule } from "./generated/gramme/v1/catalogue_pb.ts";
 import { Admin } from "./generated/gramme/v1/admin_pb.ts";
 import {
   Collections,
@@ -112,15 +114,77 @@ test("grpc: binary keys and values round-trip over every protocol", async () => 
   }
 });
 
-test("grpc: a get returns all siblings, and a put with its context replaces them", async () => {
+test("grpc: the bucket default has quorums, batches, and siblings with contexts", async () => {
   const kv = createClient(KV, grpc);
-  const at = { key: text("cart"), options: { mode: Mode.SIBLINGS } };
-  await kv.put({ ...at, value: text("pen") });
-  await kv.put({ ...at, value: text("book") });
-  const { values, context, receipt } = await kv.get(at);
-  assert.deepEqual([values, receipt?.siblings], [[text("book"), text("pen")], 2]);
-  await kv.put({ ...at, value: text("both"), context });
-  assert.deepEqual((await kv.get(at)).values, [text("both")]);
+  const [key, one] = [text("cart"), { kind: { case: "count", value: 1 } } as const];
+  await kv.put({ key, value: text("tea"), options: { w: one } });
+  const first = await kv.get({ key, options: { r: one } });
+  for (const value of ["pen", "book"]) {
+    await kv.put({ key, value: text(value), context: first.context });
+  }
+  const newest = await kv.get({ key });
+  assert.deepEqual([newest.values, newest.receipt?.siblings], [[text("book")], 2]);
+  const { values, context } = await kv.get({ key, allSiblings: true });
+  assert.deepEqual(values, [text("book"), text("pen")]);
+  await kv.put({ key, value: text("both"), context });
+  assert.deepEqual((await kv.get({ key, allSiblings: true })).values, [text("both")]);
+  const items = [{ key, operation: { case: "put", value: text("ink") } as const }];
+  await kv.batch({ items, options: { w: one } });
+  assert.deepEqual((await kv.get({ key, allSiblings: true })).values, [text("ink")]);
+  assert.equal((await kv.delete({ key, options: { r: one, w: one } })).existed, true);
+});
+
+test("grpc: under the rule siblings, a get returns all of them", async () => {
+  const [kv, catalogue] = [createClient(KV, grpc), createClient(Catalogue, grpc)];
+  const [bucket, key] = ["carts", text("ada")];
+  const before = await catalogue.getBucketSettings({ bucket });
+  assert.equal(before.settings?.kind, BucketKind.LINEARIZABLE);
+  const declared = { kind: BucketKind.DYNAMO, conflicts: ConflictRule.SIBLINGS, group: "main" };
+  await catalogue.setBucketSettings({ bucket, settings: declared });
+  const { settings } = await catalogue.setBucketSettings({ bucket, settings: { maxKeys: 9n } });
+  const { kind, conflicts, group } = settings!;
+  assert.deepEqual({ kind, conflicts, group }, declared);
+  for (const value of ["pen", "book"]) await kv.put({ bucket, key, value: text(value) });
+  assert.deepEqual((await kv.get({ bucket, key })).values, [text("book"), text("pen")]);
+});
+
+test("grpc: a call that needs the other kind of bucket gets the remedy", async () => {
+  const kv = createClient(KV, grpc);
+  const [bucket, key, options] = ["named", text("k"), { consistency: Level.ONE }];
+  const { context, version: ifVersion } = await kv.get({ key });
+  const checks = [{ key, condition: { case: "ifAbsent", value: true } as const }];
+  const settings = { indexes: { byN: { paths: ["n"], unique: true } } };
+  const refused = (remedy: RegExp) => (call: Promise<unknown>) =>
+    assert.rejects(call, { code: Code.FailedPrecondition, message: remedy });
+  await Promise.all([
+    ...[
+      kv.put({ key, ifAbsent: true }),
+      kv.delete({ key, ifVersion }),
+      kv.atomicBatch({ checks }),
+      createClient(Catalogue, grpc).setBucketSettings({ settings }),
+    ].map(refused(/KIND_MISMATCH.*bucket with another name/)),
+    ...[
+      kv.get({ bucket, key, options }),
+      kv.put({ bucket, key, options }),
+      kv.put({ bucket, key, context }),
+      kv.delete({ bucket, key, context }),
+    ].map(refused(/KIND_MISMATCH.*gramme bucket set named --kind dynamo/)),
+  ]);
+});
+
+test("grpc: an unknown field is refused in both encodings", async () => {
+  const kv = createClient(KV, grpc);
+  const options = fromBinary(RequestOptionsSchema, Uint8Array.of(1 << 3, 2));
+  const refusal = { code: Code.InvalidArgument, message: /has no field with the number 1/ };
+  await assert.rejects(kv.put({ key: text("k"), options }), refusal);
+  await assert.rejects(kv.scan({ options })[Symbol.asyncIterator]().next(), refusal);
+  const response = await fetch(`http://${gateway.address}/gramme.v1.KV/Put`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ key: "aw==", options: { mode: "MODE_SIBLINGS" } }),
+  });
+  assert.equal(response.status, 400);
+  assert.match(await response.text(), /mode.* is unknown/);
 });
 
 test("grpc: a failure has the right status and a detail with needed and got", async () => {
@@ -142,11 +206,10 @@ test("grpc: a failure has the right status and a detail with needed and got", as
     "CONTEXT_INVALID",
   ]);
 
-  const options = { mode: Mode.LINEARIZABLE };
-  const { version: ifVersion } = await kv.put({ bucket: "seats", key, ifAbsent: true, options });
-  const taken = kv.put({ bucket: "seats", key, ifAbsent: true, options });
+  const { version: ifVersion } = await kv.put({ bucket: "seats", key, ifAbsent: true });
+  const taken = kv.put({ bucket: "seats", key, ifAbsent: true });
   assert.deepEqual((await toFailure(taken)).slice(0, 2), [Code.Aborted, "CONFLICT"]);
-  await kv.put({ bucket: "seats", key, value: text("Ada"), ifVersion, options });
+  await kv.put({ bucket: "seats", key, value: text("Ada"), ifVersion });
 
   await createClient(Sets, grpc).add({ location: { key: text("set") }, members: ["a"] });
   const wrong = createClient(Counters, grpc).add({ location: { key: text("set") } });
@@ -293,7 +356,6 @@ test("grpc: frames that follow the close of a connection do not abort the proces
 test("grpc: a batch returns a result for each item", async () => {
   const kv = createClient(KV, grpc);
   const { results } = await kv.batch({
-    bucket: "batch",
     items: [
       { key: text("a"), operation: { case: "put", value: text("1") } },
       { key: text("b"), operation: { case: "delete", value: {} } },
@@ -310,7 +372,7 @@ test("grpc: a batch returns a result for each item", async () => {
 
 test("grpc: an atomic batch succeeds or fails as a whole", async () => {
   const kv = createClient(KV, grpc);
-  const [bucket, first] = ["atomic", { kind: { case: "text", value: "ada" } } as const];
+  const [bucket, first] = ["default", { kind: { case: "text", value: "ada" } } as const];
   const put = { tuple: [first], operation: { case: "put", value: text("tea") } as const };
   const other = { tuple: [first, first], operation: { case: "delete", value: {} } as const };
   const forged = kv.atomicBatch({ bucket, items: [put, { ...other, context: text("forged") }] });

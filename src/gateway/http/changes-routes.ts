@@ -12,7 +12,6 @@
  * Its events have no `id`, because it resumes from the committed cursor.
  */
 import * as v from "valibot";
-import type { Bucket } from "../../client/api/bucket.ts";
 import type { Changes } from "../../client/api/changes.ts";
 import type { WatchOptions } from "../../client/api/feed-contract.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -31,7 +30,7 @@ import {
 } from "./request-options.ts";
 import { type HttpResponse, JSON_TYPE, jsonResponse } from "./response.ts";
 import { BOOLEAN, jsonBody, object, component } from "./response-schemas.ts";
-import type { Route, RouteContext, RouteParameter, RouteRequest } from "./route.ts";
+import type { Route, RouteParameter, RouteRequest } from "./route.ts";
 
 const EVENTS = "text/event-stream";
 /** The events of a batch are written together, up to about this many characters at a time. */

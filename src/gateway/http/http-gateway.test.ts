@@ -69,22 +69,86 @@ test("http: binary keys and values round-trip", async () => {
   assert.deepEqual(await codeOf(await request(path)), [404, "NOT_FOUND"]);
 });
 
-test("http: a get returns all siblings, and a put with its context replaces them", async () => {
+function sendJson(method: string, path: string, document: unknown): Promise<Response> {
+  const headers = { "content-type": "application/json" };
+  return request(path, { method, headers, body: JSON.stringify(document) });
+}
+
+test("http: the bucket default has quorums, batches, and siblings with contexts", async () => {
+  const path = "/v1/kv/default/cart";
+  const put = async (body: string, read?: Response): Promise<void> => {
+    const headers = read ? { "gramme-context": read.headers.get("gramme-context")! } : {};
+    assert.equal((await request(`${path}?w=1`, { method: "PUT", body, headers })).status, 204);
+  };
+  await put("tea");
+  const first = await request(`${path}?r=all`);
+  assert.equal(await first.text(), "tea");
+  for (const body of ["milk", "eggs"]) await put(body, first);
+  const newest = await request(path);
+  assert.deepEqual([newest.status, await newest.text()], [200, "eggs"]);
+  const all = await request(`${path}?siblings=all`);
+  assert.deepEqual([all.status, await all.json()], [300, [{ text: "eggs" }, { text: "milk" }]]);
+  await put("milk, eggs", all);
+  assert.equal(await (await request(`${path}?siblings=all`)).text(), "milk, eggs");
+  assert.deepEqual(await codeOf(await request(`${path}?r=2`)), [400, "INVALID_REQUEST"]);
+  await sendJson("POST", "/v1/batch?w=all", { items: [{ type: "put", key: "cart", text: "jam" }] });
+  assert.equal(await (await request(`${path}?siblings=all`)).text(), "jam");
+  assert.equal((await request(`${path}?r=1&w=1`, { method: "DELETE" })).status, 204);
+  assert.equal((await request(path)).status, 404);
+});
+
+test("http: under the rule siblings, a get returns all of them", async () => {
+  const settingsPath = "/v1/buckets/carts/settings";
+  assert.deepEqual(await (await request(settingsPath)).json(), { kind: "linearizable" });
+  const settings = { kind: "dynamo", conflicts: "siblings" };
+  assert.deepEqual(await (await sendJson("PATCH", settingsPath, settings)).json(), settings);
   const path = "/v1/kv/carts/alice";
-  for (const body of ["milk", "eggs"]) {
-    await request(`${path}?mode=siblings`, { method: "PUT", body });
-  }
+  for (const body of ["milk", "eggs"]) await request(path, { method: "PUT", body });
   const several = await request(path);
   assert.equal(several.status, 300);
   assert.deepEqual(await several.json(), [{ text: "eggs" }, { text: "milk" }]);
   assert.equal(await (await request(`${path}?siblings=newest`)).text(), "eggs");
-  const headers = { "gramme-context": several.headers.get("gramme-context")! };
-  await request(`${path}?mode=siblings`, { method: "PUT", body: "milk, eggs", headers });
-  assert.equal(await (await request(path)).text(), "milk, eggs");
+});
+
+test("http: a request that needs the other kind of bucket gets the remedy", async () => {
+  const { headers: read } = await request("/v1/kv/named/k", { method: "PUT", body: "v" });
+  const context = (await request("/v1/kv/default/k")).headers.get("gramme-context")!;
+  const write = (method: string, path: string, headers = {}): Promise<Response> =>
+    request(`/v1/kv/${path}`, { method, headers });
+  const indexes = { byN: { paths: ["n"], unique: true } };
+  const needsLinearizable = [
+    write("PUT", "default/k", { "if-none-match": "*" }),
+    write("PUT", "default/k", { "if-match": read.get("etag") }),
+    write("DELETE", "default/k", { "if-match": read.get("etag") }),
+    sendJson("POST", "/v1/atomic-batch", { checks: [{ key: "k", ifAbsent: true }] }),
+    sendJson("PATCH", "/v1/buckets/default/settings", { indexes }),
+  ];
+  const items = [{ type: "delete", key: "k", context }];
+  const needsDynamo = [
+    write("PUT", "named/k?w=1"),
+    write("PUT", "named/k", { "gramme-context": context }),
+    write("DELETE", "named/k", { "gramme-context": context }),
+    sendJson("POST", "/v1/atomic-batch", { bucket: "named", items }),
+    ...["kv/named/k", "kv/named", "inspect/named/k", "buckets/named/count"].map((path) => {
+      return request(`/v1/${path}?r=1`);
+    }),
+    request("/v1/kv/named?values=false&r=1"),
+    request('/v1/range/named?prefix=["a"]&r=1'),
+  ];
+  for (const [responses, remedy] of [
+    [needsLinearizable, /"KIND_MISMATCH".*bucket with another name/],
+    [needsDynamo, /"KIND_MISMATCH".*gramme bucket set named --kind dynamo/],
+  ] as const) {
+    for (const response of await Promise.all(responses)) {
+      const text = await response.text();
+      assert.match(text, remedy, `${response.url} ${text}`);
+    }
+  }
+  assert.equal(await (await request("/v1/kv/named/k")).text(), "v");
 });
 
 test("http: a linearizable bucket exposes versions as entity tags", async () => {
-  const path = "/v1/kv/stock/shoes?mode=linearizable";
+  const path = "/v1/kv/stock/shoes";
   const first = await request(path, {
     method: "PUT",
     body: "7",
@@ -123,7 +187,7 @@ test("http: a batch returns a result for each item, and a malformed batch is rej
     { type: "delete", key: "none" },
     { type: "put", key: "bad", value: "", context: "AAAA" },
   ];
-  const { results } = (await (await post({ bucket: "batch", items })).json()) as {
+  const { results } = (await (await post({ items })).json()) as {
     results: { ok: boolean; existed?: boolean; error?: { code: string } }[];
   };
   assert.deepEqual(
@@ -135,7 +199,7 @@ test("http: a batch returns a result for each item, and a malformed batch is rej
       [false, undefined, "CONTEXT_INVALID"],
     ],
   );
-  const bytes = await (await request("/v1/kv/batch/%00%ff")).arrayBuffer();
+  const bytes = await (await request("/v1/kv/default/%00%ff")).arrayBuffer();
   assert.deepEqual(new Uint8Array(bytes), new Uint8Array([0, 1, 2]));
   for (const document of [
     null,
@@ -199,9 +263,9 @@ test("http: an atomic batch succeeds or fails as a whole", async () => {
     request("/v1/atomic-batch", {
       method: "POST",
       headers: { "content-type": "application/json" },
-      body: JSON.stringify({ bucket: "atomic", items }),
+      body: JSON.stringify({ items }),
     });
-  const read = (): Promise<Response> => request('/v1/kv/atomic/["ada",1]?tuple=true');
+  const read = (): Promise<Response> => request('/v1/kv/default/["ada",1]?tuple=true');
   const put = { type: "put", tuple: ["ada", 1], text: "tea" };
   const other = { type: "delete", tuple: ["ada", { base64: "AP8=" }] };
   assert.equal(
@@ -364,7 +428,7 @@ test("http: invalid requests get a specific status and error code", async () => 
     ["/v1/kv/a/b?r=two", {}, 400, "INVALID_ARGUMENT"],
     ["/v1/kv/a/b?r=3", {}, 400, "INVALID_REQUEST"],
     ["/v1/kv/a/b?session=yes", {}, 400, "MALFORMED"],
-    ["/v1/kv/a/b?mode=merge", {}, 400, "MALFORMED"],
+    ["/v1/kv/a/b?mode=siblings", {}, 400, "MALFORMED"],
     ["/v1/kv/a/b", { ...put, headers: { "gramme-context": "?" } }, 400, "INVALID_ARGUMENT"],
     ["/v1/kv/a/b", { ...put, headers: { "gramme-context": "AAAA" } }, 400, "CONTEXT_INVALID"],
     ["/v1/kv/a/b", { ...put, headers: { "if-match": '"AAAA"' } }, 400, "INVALID_ARGUMENT"],

@@ -187,7 +187,7 @@ function testKilled(engine: EngineName, fixture: EngineFixture): void {
   });
 
   void test(`engine ${engine}: siblings survive a restart, replaced values do not`, async () => {
-    const siblings = fixture.store.bucket("siblings", text, { mode: "siblings" });
+    const siblings = fixture.store.bucket("siblings", text, { conflicts: "siblings" });
     // Right after a restart the nodes may not all be connected, and the put then writes nothing.
     const put = (key: string, value: string, context?: Context): Promise<unknown> =>
       withRetries(() => siblings.put(key, value, { w: "all", context }));

@@ -66,6 +66,8 @@ test("flags: request flags take effect with one of three replicas left", async (
       return `${code} ${stdout}`;
     };
     await run("put key value -w all");
+    await run("bucket set two --kind dynamo");
+    await run("bucket set kept --kind dynamo --conflicts siblings");
     await run("put key other --bucket two -w all");
     await Promise.all([dev.killNode("n1"), dev.killNode("n2")]);
     const { stderr } = dev.running;
@@ -103,13 +105,13 @@ test("flags: request flags take effect with one of three replicas left", async (
 
     // Two puts without a context create siblings. A delete with the context of the first leaves the
     // second.
-    await run("put side one --mode siblings -w 1");
-    const seen = JSON.parse((await run("get side -r 1 --json")).slice(2)) as { context: string };
-    await run("import - --mode siblings -w 1", '{"key":"side","text":"two"}');
-    assert.match(await run("get side -r 1 --mode siblings"), /^0 two\none/);
-    assert.match(await run("get side -r 1 --mode lww"), /^0 two\n$/);
-    assert.match(await run(`delete side -w 1 --context ${seen.context}`), /^0/);
-    assert.match(await run("get side -r 1"), /^0 two\n$/);
+    await run("put side one -b kept -w 1");
+    const seen = JSON.parse((await run("get side -b kept -r 1 --json")).slice(2)) as { context: string };
+    await run("import - -b kept -w 1", '{"key":"side","text":"two"}');
+    assert.match(await run("get side -b kept -r 1"), /^0 two\none/);
+    assert.match(await run("get side -b kept -r 1 --raw"), /^0 two$/);
+    assert.match(await run(`delete side -b kept -w 1 --context ${seen.context}`), /^0/);
+    assert.match(await run("get side -b kept -r 1"), /^0 two\n$/);
   } finally {
     await dev.stop();
   }
@@ -119,7 +121,7 @@ test("flags: bench flags select the operation, quorums and target", async () => 
   const dev = await Dev.start(["--memory"]);
   const short = ["--duration", "1s", "--warm-up", "0s", "--keys", "10"];
   const failures = async (args: string): Promise<number> => {
-    const flags = [...short, "--value-bytes", "5000", ...args.split(" ")];
+    const flags = [...short, "--bucket", "default", "--value-bytes", "5000", ...args.split(" ")];
     const { stdout } = await dev.run(["bench", "--json", ...flags]);
     const result = JSON.parse(stdout) as { readonly failures: object };
     return Object.keys(result.failures).length;
@@ -196,7 +198,7 @@ test("flags: every command presents its client certificate and its token", async
 
 test("settings: recordBytesMax limits the total size of a key's siblings", async () => {
   await using store = await open({ memory: true, request: { recordBytesMax: 2_000 } });
-  const bucket = store.bucket("siblings", text, { mode: "siblings" });
+  const bucket = store.bucket("siblings", text, { conflicts: "siblings" });
   for (let i = 0; i < 2; i++) await bucket.put("key", "x".repeat(900));
   await assert.rejects(bucket.put("key", "x".repeat(900)), (error) =>
     GrammeError.is(error, "TOO_MANY_SIBLINGS"),
@@ -217,7 +219,7 @@ test("settings: fallbackDelayMs sets the wait for an unresponsive replica", () =
     });
     sim.runFor(200);
     for (const node of sim.nodes) sim.node(node).slowDisk(5_000);
-    sim.client("c").put("key", "value", { mode: "siblings" });
+    sim.client("c").put("key", "value");
     sim.runFor(500);
     assert.equal(sim.eventCount("fallback-requested") > 0, asked, `${fallbackDelayMs}`);
   }
@@ -227,7 +229,7 @@ test("settings: a large write waits longer than fallbackDelayMs before it uses f
   const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3, config: { fallbackDelayMs: 100 } });
   sim.runFor(200);
   for (const node of sim.nodes) sim.node(node).slowDisk(5_000);
-  sim.client("c").put("key", "x".repeat(4 * MIB), { mode: "siblings" });
+  sim.client("c").put("key", "x".repeat(4 * MIB));
   sim.runFor(300);
   assert.equal(sim.eventCount("fallback-requested"), 0);
   sim.runFor(200);

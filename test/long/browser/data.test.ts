@@ -85,9 +85,11 @@ async function save(page: Page, value: string): Promise<void> {
 }
 
 browserTest("data: an edit keeps the TTL and a concurrent write", async (page) => {
+  await configure("carts", { kind: "dynamo" });
   await page.goto(`${base}/#/data`);
   await page.getByRole("searchbox").fill("carts");
   await page.keyboard.press("Enter");
+  await page.getByText("Dynamo", { exact: true }).waitFor();
   await click(page, "New key");
   await page.getByRole("textbox", { name: "Key", exact: true }).fill("ada");
   await page.getByLabel("TTL in seconds").fill("3600");
@@ -114,7 +116,8 @@ browserTest("data: an edit keeps the TTL and a concurrent write", async (page) =
   const { ttlMs } = await inspect("carts/ada");
   assert.ok(ttlMs! > 3_000_000 && ttlMs! < 3_600_000, `${ttlMs}`);
 
-  await put("carts/ada?mode=siblings&w=all", "tea");
+  await configure("carts", { conflicts: "siblings" });
+  await put("carts/ada?w=all", "tea");
   await click(page, "Refresh");
   await click(page.getByRole("listitem").filter({ hasText: "Newest" }), "Keep this value");
   await click(page, "Resolve siblings");
@@ -214,14 +217,14 @@ browserTest("data: keys are paged and filtered, and collections are edited", asy
 browserTest(
   "data: an edit of a linearizable key fails if the key has changed",
   async (page) => {
-    await configure("stock", { mode: "linearizable" });
     await page.goto(`${base}/#/data?bucket=stock`);
+    await page.getByText("linearizable", { exact: true }).waitFor();
     await createKey(page, "tea", "7");
     await panel(page, "tea").getByRole("textbox").waitFor();
-    await put("stock/tea?mode=linearizable", "6");
+    await put("stock/tea", "6");
     await save(page, "70");
     await page.getByRole("alert").getByText("expected version").waitFor();
-    assert.deepEqual(await valuesOf("stock/tea?mode=linearizable"), ["6"]);
+    assert.deepEqual(await valuesOf("stock/tea"), ["6"]);
     await click(page, "Close");
     await createKey(page, "tea", "8");
     await page.getByRole("alert").getByText("exists already").waitFor();
@@ -230,13 +233,22 @@ browserTest(
 );
 
 // A move needs every member, and the next test kills one.
-browserTest("data: a bucket move needs a confirmation", async (page) => {
+browserTest("data: a move and a change of kind need a confirmation", async (page) => {
   await page.goto(`${base}/#/data?bucket=moved`);
   await click(page, "Settings");
   await page.getByLabel("Group").fill("main");
   await click(page, "Save settings");
   await click(page, "Move keys");
   await page.getByText("The settings are saved.").waitFor();
+  await page.getByLabel("Kind").selectOption("dynamo");
+  await page.getByLabel("Conflict rule").selectOption("siblings");
+  await click(page, "Save settings");
+  await click(page, "Change the kind");
+  await page.getByText("keeps siblings").waitFor();
+  await page.getByLabel("Kind").selectOption("linearizable");
+  await click(page, "Save settings");
+  await click(page, "Change the kind");
+  await page.getByText("keeps siblings").waitFor({ state: "detached" });
 });
 
 browserTest(
@@ -358,7 +370,6 @@ browserTest(
 browserTest("data: bucket settings are shown and changed", async (page) => {
   await page.goto(`${base}/#/data?bucket=declared`);
   await click(page, "Settings");
-  await page.getByLabel("Conflict mode").selectOption("lww");
   await page.getByLabel("Default TTL").fill("90");
   await page.getByLabel("Key limit").fill("100");
   await page.getByLabel("At the limit").selectOption("lru");
@@ -370,7 +381,7 @@ browserTest("data: bucket settings are shown and changed", async (page) => {
   await panel(page, "Settings").getByText("0 of 100 keys used").waitFor();
   const saved: unknown = await (await fetch(`${base}/v1/buckets/declared/settings`)).json();
   const journal = { retentionMs: 7_200_000 };
-  assert.deepEqual(saved, { mode: "lww", ttlMs: 90_000, maxKeys: 100, policy: "lru", journal });
+  assert.deepEqual(saved, { kind: "linearizable", ttlMs: 90_000, maxKeys: 100, policy: "lru", journal });
 });
 
 browserTest("overview: shows the journals and the age of the backup", async (page) => {

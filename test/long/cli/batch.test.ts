@@ -8,7 +8,8 @@ import { at, freePorts } from "../../support/ports.ts";
 test("batch: stores each pair, and names the keys that fail", async () => {
   const listen = at((await freePorts(1))[0]!);
   await using db = await open({ node: { id: "n0", listen, request: { recordBytesMax: 2_000 } } });
-  const users = db.bucket("users", text);
+  const users = db.bucket("users", text, { conflicts: "siblings" });
+  await users.put("k0", "v0");
   const batch = (args: string): ReturnType<typeof gramme> =>
     gramme(["batch", "--node", listen, "--bucket", "users", ...args.split(" ")]);
 
@@ -18,7 +19,7 @@ test("batch: stores each pair, and names the keys that fail", async () => {
   assert.deepEqual([await users.get("k1"), await users.get("k2")], ["v1", large]);
   assert.ok((await users.ttl("k1"))! <= 3_600_000);
 
-  const partial = await batch(`k2 ${large}y k1 v2 --mode siblings --json`);
+  const partial = await batch(`k2 ${large}y k1 v2 --json`);
   const { stored, failed } = JSON.parse(partial.stdout) as {
     stored: number;
     failed: { key: string; error: { code: string } }[];

@@ -133,27 +133,46 @@ test("cli: a value from stdin may be any bytes", async () => {
   assert.equal((await dev.run(["get", "letter", "--raw"])).stdout, "two\nlines");
 });
 
-test("cli: two puts with the same context create siblings, and a later put resolves them", async () => {
-  await dev.json(["put", "cart", "book"]);
-  const { context } = await dev.json(["get", "cart"]);
-  await dev.json(["put", "cart", "book,pen", "--context", context as string]);
+test("cli: the bucket default has quorums, batches, and siblings with contexts", async () => {
+  await dev.json(["batch", "cart", "book", "-w", "all"]);
+  const { context } = await dev.json(["get", "cart", "-r", "1"]);
+  await dev.json(["put", "cart", "book,pen", "--context", context as string, "-w", "3"]);
   await dev.json(["put", "cart", "book,ink", "--context", context as string]);
+  assert.deepEqual(await dev.run(["get", "cart"]), { code: 0, stdout: "book,ink\n", stderr: "" });
+  const shown = await dev.run(["get", "cart", "--siblings"]);
+  assert.equal(shown.stdout, "book,ink\nbook,pen\n");
+  assert.match(shown.stderr, /2 siblings.*--context/s);
   const both = await dev.json(["get", "cart"]);
   assert.deepEqual(both["values"], ["book,ink", "book,pen"], "the newest first");
   assert.equal(both["siblings"], 2);
-  const shown = await dev.run(["get", "cart"]);
-  assert.equal(shown.stdout, "book,ink\nbook,pen\n");
-  assert.match(shown.stderr, /2 siblings.*--context/s);
   await dev.json(["put", "cart", "book,pen,ink", "--context", both["context"] as string]);
   assert.deepEqual((await dev.json(["get", "cart"]))["values"], ["book,pen,ink"]);
+  assert.equal((await dev.json(["delete", "cart", "-r", "2", "-w", "2"]))["existed"], true);
 });
 
-test("cli: puts without a context create siblings in siblings mode", async () => {
-  for (const value of ["a", "b"]) {
-    await dev.json(["put", "note", value, "--bucket", "kept", "--mode", "siblings"]);
-  }
-  assert.deepEqual((await dev.json(["get", "note", "--bucket", "kept"]))["values"], ["b", "a"]);
+test("cli: under the rule siblings, a get prints the values of all blind puts", async () => {
+  await dev.json(["bucket", "set", "kept", "--kind", "dynamo", "--conflicts", "siblings"]);
+  for (const value of ["a", "b"]) await dev.json(["put", "note", value, "--bucket", "kept"]);
+  assert.equal((await dev.run(["get", "note", "--bucket", "kept"])).stdout, "b\na\n");
   assert.equal((await dev.run(["get", "note"])).code, 1, "buckets have separate key spaces");
+});
+
+test("cli: a command that needs the other kind of bucket gets the remedy", async () => {
+  const { context } = await dev.json(["put", "taken", "v"]);
+  const needsLinearizable = /KIND_MISMATCH.*bucket with another name/s;
+  const needsDynamo = /KIND_MISMATCH.*gramme bucket set named --kind dynamo/s;
+  for (const [line, remedy] of [
+    ["put taken v --if-absent", needsLinearizable],
+    ["compare-and-set taken v", needsLinearizable],
+    ["index add byN n --unique", needsLinearizable],
+    ["get -b named k -r 1", needsDynamo],
+    [`delete -b named k --context ${context as string}`, needsDynamo],
+    ["bench -w 1", /KIND_MISMATCH.*--bucket default/s],
+  ] as const) {
+    const { code, stderr } = await dev.run(line.split(" "));
+    assert.match(stderr, remedy, line);
+    assert.equal(code, 2, line);
+  }
 });
 
 test("cli: after 200 blind puts there is one value", async () => {

@@ -20,7 +20,6 @@ const root = fs.mkdtempSync(join(tmpdir(), "gramme-convert-"));
 after(() => fs.rmSync(root, { recursive: true, force: true }));
 
 const KEYS = Array.from({ length: 100 }, (_, i) => (i % 2 === 0 ? `k${i}` : ["user", i]));
-const LINEARIZABLE = { mode: "linearizable" } as const;
 const MARKED_VALUE = "a value that the test corrupts";
 
 async function convert(dir: string, engine: string, ...flags: string[]): Promise<Conversion[]> {
@@ -62,7 +61,7 @@ for (const other of ["lmdb", "rocksdb"] as const) {
       await using store = await connect([cluster.addresses[0]!], { requestTimeoutMs: 10_000 });
       await Promise.all(KEYS.map((key) => store.bucket("b").put(key, key)));
       await store.bucket("b").put("session", 1, { ttlMs: 3_600_000 });
-      await store.bucket("locks", text, LINEARIZABLE).put("lock", "ada");
+      await store.bucket("locks", text).put("lock", "ada");
     }
     const locked = await gramme(["convert", dataDir, "--engine", other]);
     assert.equal(locked.code, 5);
@@ -92,7 +91,7 @@ for (const other of ["lmdb", "rocksdb"] as const) {
       await until("n2 is connected", () => node.host.condition().disconnected.length === 1);
       await using store = await connect([node.address], { requestTimeoutMs: 10_000 });
       for (const key of KEYS) assert.deepEqual(await store.bucket("b").get(key, { r: 1 }), key);
-      assert.equal(await store.bucket("locks", text, LINEARIZABLE).get("lock"), "ada");
+      assert.equal(await store.bucket("locks", text).get("lock"), "ada");
     }
   });
 }

@@ -98,7 +98,7 @@ test("cli: start takes an embedded directory with its engine, and gives it back"
   t.after(() => node.kill("SIGKILL"));
   await using client = await open({ cluster: [listen] });
   assert.equal(await client.get("k"), "one");
-  await client.bucket("seats").configure({ mode: "linearizable" });
+  await client.bucket("seats").configure({ kind: "dynamo" });
   assert.equal(await node.stop(), 0);
   assert.match(await run(dataDir, "scan"), /one/);
 });

@@ -88,7 +88,7 @@ test("dev server: a cut separates the nodes, outlasts a restart, and heals", asy
   const links = ["n0", "n2"].map((id) => [id, "n1"] as const);
   await dev.perform({ kind: "cut", links });
   assert.ok((await put("nodes/n1/")) >= 503);
-  assert.equal(await put("nodes/n1/", "?w=1&mode=siblings"), 204);
+  assert.equal(await put("nodes/n1/", "?w=1"), 204);
   assert.equal(await put(""), 204);
   await dev.perform({ kind: "restart", node: "n0" });
   await eventually("n0 reaches n2", async () => assert.equal(await put("nodes/n0/"), 204));

@@ -33,7 +33,7 @@ test("log-recovery: force requires --yes and keeps the surviving values", async 
     return (JSON.parse(stdout) as { nodes: readonly RecoveryDocument[] }).nodes;
   };
   try {
-    const locks = store.bucket("locks", text, { mode: "linearizable" });
+    const locks = store.bucket("locks", text);
     for (const key of KEYS) await locks.put(key, "taken");
     const calm = await gramme(["log-recovery", "force", ...at]);
     assert.equal(calm.code, 0, calm.stderr);

@@ -105,7 +105,7 @@ test("bench: loads every gateway at a fixed rate, and top shows the load", async
   for (const [gateway, place] of Object.entries(GATEWAYS)) {
     const args = ["bench", "--protocol", gateway, "--node", at(place), ...load];
     // Each key has one replica, so writes with w=2 are rejected.
-    const result = await grammeJson([...args, "-r", "all", "-w", "2"]);
+    const result = await grammeJson([...args, "-b", "default", "-r", "all", "-w", "2"]);
     const { latency, failures } = result as { latency: { count: number }; failures: object };
     assert.ok(latency.count >= 25 && latency.count <= 50, `${gateway}: ${latency.count}`);
     assert.match(Object.keys(failures).join(), /^(?:HTTP 400|gRPC 3|ERR)$/);

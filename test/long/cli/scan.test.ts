@@ -16,16 +16,17 @@ test("scan: flags select the bucket, prefix, limit and output format", async () 
     };
     assert.deepEqual(await scan("--keys"), ["a1", "a2", "b1"]);
     assert.deepEqual(await scan("--prefix", "a"), ["a1\tv", "a2\tv"]);
-    assert.equal((await scan("--limit", "1", "--r", "all")).length, 1);
+    await dev.run(["batch", "d1", "v", "d2", "v"]);
+    assert.match((await dev.run(["scan", "--limit", "1", "--r", "all"])).stdout, /^d\d\tv\n$/);
     const [line = ""] = await scan("--prefix", "b", "--json");
     assert.deepEqual(JSON.parse(line), {
       key: "b1",
       text: "v",
     });
     for (const key of ["c1", "c2"]) {
-      await dev.run(["put", "-b", "carts", "-m", "linearizable", key, "v"]);
+      await dev.run(["put", "-b", "carts", key, "v"]);
     }
-    assert.deepEqual(await scan("--keys", "--mode", "linearizable", "--timeout", "2000"), [
+    assert.deepEqual(await scan("--keys", "--timeout", "2000"), [
       "a1",
       "a2",
       "b1",
@@ -36,7 +37,7 @@ test("scan: flags select the bucket, prefix, limit and output format", async () 
     assert.equal((await scan("--limit", "4")).length, 4);
     const input = (await scan("--json")).join("\n");
     assert.equal((await dev.run(["import", "-b", "copy", "-"], { input })).code, 0);
-    assert.equal((await dev.run(["get", "-b", "copy", "-m", "linearizable", "c1"])).stdout, "v\n");
+    assert.equal((await dev.run(["get", "-b", "copy", "c1"])).stdout, "v\n");
     assert.equal((await dev.run(["get", "-b", "copy", "a1"])).stdout, "v\n");
     const located = await dev.run(["locate", "--bucket", "carts", "b1", "--timeout", "2000"]);
     assert.match(located.stdout, /^carts\/b1: slot /);

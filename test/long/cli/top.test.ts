@@ -154,11 +154,11 @@ test("top: SLOWLOG lists and resets the slow requests of all nodes", async () =>
 });
 
 test("top: a slow request names the replica or the script that has delayed it", async () => {
-  const linearizable = db.bucket("locks", undefined, { mode: "linearizable" });
+  const linearizable = db.bucket("locks");
   await eventually("the paused node is named", async () => {
     nodes[2]!.kill("SIGSTOP");
     await Promise.all([
-      request("kv/default/paused?r=all&mode=siblings"),
+      request("kv/default/paused?r=all"),
       sleep(400).then(() => nodes[2]!.kill("SIGCONT")),
     ]);
     const [{ node, spent } = assert.fail()] = await slowRequestsOf("paused");
@@ -177,9 +177,9 @@ test("top: a slow request names the replica or the script that has delayed it", 
 });
 
 test("top: batches, scripts and linearizable requests count for each of their keys", async () => {
-  const linearizable = db.bucket("locks", undefined, { mode: "linearizable" });
+  const linearizable = db.bucket("locks");
   await eventually("the keys are hot", async () => {
-    await db.transaction(async (tx) => {
+    await linearizable.transaction(async (tx) => {
       await tx.get("{t}read");
       tx.put("{t}written", "v");
     });

@@ -14,9 +14,9 @@ import {
 } from "#src/core/model/causality/record.ts";
 import { DATA_TYPES, type DataType, partPath } from "#src/core/model/crdt/data-type.ts";
 import type { PartRange } from "#src/core/model/crdt/part-range.ts";
-import { BUCKET_KINDS, LIMIT_POLICIES } from "#src/core/model/ring/catalogue.ts";
+import { BUCKET_KINDS, CONFLICT_RULES, LIMIT_POLICIES } from "#src/core/model/ring/catalogue.ts";
 import { rowKeyOf } from "#src/core/model/ring/collection-row.ts";
-import { chunkKeyOf, type Key, keyOf } from "#src/core/model/ring/key.ts";
+import { bucketOf, chunkKeyOf, type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { NAMED_LEVELS } from "#src/core/model/ring/level.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { STRATEGIES } from "#src/core/model/ring/placement/strategies.ts";
@@ -65,7 +65,6 @@ const ODD_KEYS = [
   rowKeyOf(keyOf("default", "set2"), 1),
   chunkKeyOf(keyOf("default", "set2"), "\xff".repeat(16)),
 ];
-const MODES = ["overwrite", "siblings", "lww", "merge", "linearizable"] as const;
 const TRACEPARENT = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`;
 const ONE = bytesOf("1");
 
@@ -75,6 +74,10 @@ const contexts = new WeakMap<FuzzedNode, Map<Key, Uint8Array>>();
 function keyFor(values: FieldValues): Key {
   if (values.isWrong() && values.flag()) return values.pick(ODD_KEYS);
   return `default/${values.keyName()}` as Key;
+}
+
+function inBucketOf(other: Key, key: Key): Key {
+  return (bucketOf(other) + key.slice(bucketOf(key).length)) as Key;
 }
 
 function valueFor(values: FieldValues): Uint8Array {
@@ -227,7 +230,7 @@ const PAYLOADS: Record<OperationKind, (values: FieldValues, key: Key) => Uint8Ar
   batch: (values, key) => {
     const keyAt = (index: number): Key => {
       if (index === 0 && !values.isWrong()) return key;
-      return values.pick(values.oneIn(4) ? ODD_KEYS : TUPLE_KEYS);
+      return values.oneIn(4) ? values.pick(ODD_KEYS) : inBucketOf(key, values.pick(TUPLE_KEYS));
     };
     const items = values.list((index): AtomicItem => {
       const operation = values.pick(["put", "delete", "mutate"] as const);
@@ -277,15 +280,14 @@ export const NATIVE_PORT: FuzzedPort<ClientRequest> = {
     const isPlain = operation === "get" || operation === "put" || operation === "delete";
     let key = needsTuple && !values.isWrong() ? values.pick(TUPLE_KEYS) : keyFor(values);
     if (isPlain && !values.oneIn(16)) key = values.flag() ? LOCK_KEY : values.pick(TUPLE_KEYS);
+    if (values.oneIn(4)) key = inBucketOf(LOCK_KEY, key);
     const value = PAYLOADS[operation](values, key);
-    const isLinearizable = key === LOCK_KEY || values.oneIn(4);
     return clientRequest({
       id: values.unsigned(),
       operation,
       key,
       value: values.isWrong() ? values.corrupt(value) : value,
       context: contextFor(values, contexts.get(target)?.get(key)),
-      mode: values.isWrong() ? values.pick(MODES) : isLinearizable ? "linearizable" : "overwrite",
       r: levelFor(values),
       w: levelFor(values),
       pr: levelFor(values),
@@ -504,6 +506,7 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
     "bucket.change": (values) => {
       const settings = Object.entries({
         kind: values.pick(BUCKET_KINDS),
+        conflicts: values.pick(CONFLICT_RULES),
         group: values.flag() && "main",
         policy: values.pick(LIMIT_POLICIES),
         r: values.unsigned(),

@@ -161,7 +161,9 @@ export const REDIS_PORT: FuzzedPort<readonly Command[]> = {
 
 /** Replaces whatever the key holds with its initial data. */
 export async function restore(target: FuzzedNode, key: string, stored: StoredKey): Promise<void> {
-  await exchange(target, [["DEL", key], ...commandsThatStore(key, stored)]);
+  const commands = [["DEL", key], ...commandsThatStore(key, stored)];
+  // The requests use a bucket of each kind.
+  await exchange(target, [...commands, ["GRAMME.BUCKET", "locks"], ...commands]);
 }
 
 function commandsThatStore(key: string, { name, dataType, size }: StoredKey): readonly Command[] {

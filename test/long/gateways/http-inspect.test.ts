@@ -160,16 +160,18 @@ test("http: inspecting data", async (t) => {
   });
 
   await t.test("base64url addresses the key .., and buckets are listed", async () => {
+    await db.bucket("carts").configure({ kind: "dynamo", conflicts: "siblings" });
     await put("Y2FydHM/Li4?path=base64url", "42");
-    assert.equal(await db.bucket("carts").get(".."), 42);
+    const carts = db.bucket("carts", undefined, { conflicts: "siblings" });
+    assert.equal(await carts.get(".."), 42);
     assert.equal((await send("kv/Y2FydHM/a.b?path=base64url")).status, 400);
-    await put("stock/tea?mode=linearizable", "7");
+    await put("stock/tea", "7");
     await put("empty/key", "");
-    await db.bucket("empty").delete("key", { w: "all" });
-    await put('stock/["ada",1]?tuple=true&mode=linearizable', "7");
+    await db.bucket("empty").delete("key");
+    await put('stock/["ada",1]?tuple=true', "7");
     const buckets = await Promise.all(
-      ["carts", "default", "stock"].map(async (name) => {
-        return { name, keys: await db.bucket(name).count(), isExact: true };
+      [carts, db, db.bucket("stock")].map(async (bucket) => {
+        return { name: bucket.name, keys: await bucket.count(), isExact: true };
       }),
     );
     await eventually("the counts are exact", async () => {
@@ -179,19 +181,19 @@ test("http: inspecting data", async (t) => {
 
   await t.test("replicas report their own copies", async () => {
     for (const value of ["book", `a${"é".repeat(600)}`]) {
-      await put("carts/bob?mode=siblings&w=all", value);
+      await put("carts/bob?w=all", value);
     }
     const { siblings } = (await replicas("carts/bob"))[1]!.contents!;
     const previews = new Set(siblings.map(textOf));
     assert.deepEqual(previews, new Set([`a${"é".repeat(511)}`, "book"]));
     assert.equal(new Set(siblings.map(({ version }) => version)).size, 2);
-    assert.equal(await states("empty/key"), "tombstone tombstone tombstone");
     assert.equal(await states("carts/nobody"), "absent absent absent");
     await eventually("all replicas have the value", async () => {
-      assert.equal(await states("stock/tea?mode=linearizable"), "live live live");
+      assert.equal(await states("stock/tea"), "live live live");
+      assert.equal(await states("empty/key"), "tombstone tombstone tombstone");
     });
     assert.equal(
-      textOf((await replicas("stock/tea?mode=linearizable"))[2]!.contents!.siblings[0]),
+      textOf((await replicas("stock/tea"))[2]!.contents!.siblings[0]),
       "7",
     );
     await dev.killNode("n2");

@@ -128,7 +128,8 @@ function jsonTextsOf(type: string, text: string): readonly string[] {
 }
 
 async function callValueRoutes(api: CheckedClient): Promise<void> {
-  const settings = { journal: { retentionMs: 600_000 }, w: "all", maxKeys: 1_000 };
+  const journal = { retentionMs: 600_000 };
+  const settings = { kind: "dynamo", conflicts: "siblings", journal, w: "all", maxKeys: 1_000 };
   await api.call("PATCH /v1/buckets/shop/settings", { body: settings });
   await api.call("GET /v1/buckets/shop/settings");
   const items = [
@@ -140,20 +141,20 @@ async function callValueRoutes(api: CheckedClient): Promise<void> {
   ];
   await api.call("POST /v1/batch?ttlMs=600000", { body: { bucket: "shop", items } });
   const checks = [{ key: "{a}n", ifAbsent: true }];
-  const body = { bucket: "shop", checks, items: [{ type: "add", key: "{a}n", amount: 1 }] };
+  const body = { bucket: "locks", checks, items: [{ type: "add", key: "{a}n", amount: 1 }] };
   await api.call("POST /v1/atomic-batch", { body });
   await api.call("POST /v1/atomic-batch", { body, status: 412 });
   for (const value of ["1", "two"]) {
-    await api.call("PUT /v1/kv/shop/both?mode=siblings", { body: value });
+    await api.call("PUT /v1/kv/shop/both", { body: value });
   }
   await api.call("GET /v1/kv/shop/both", { status: 300 });
   await api.call("GET /v1/kv/shop/json");
   await api.call("GET /v1/kv/shop/none", { status: 404 });
   await api.call("GET /v1/kv/shop/json?r=9", { status: 400 });
   const absent = { body: "1", headers: { "if-none-match": "*" } };
-  await api.call("PUT /v1/kv/locks/a?mode=linearizable", absent);
-  await api.call("PUT /v1/kv/locks/a?mode=linearizable", { ...absent, status: 412 });
-  await api.call("DELETE /v1/kv/locks/a?mode=linearizable");
+  await api.call("PUT /v1/kv/locks/a", absent);
+  await api.call("PUT /v1/kv/locks/a", { ...absent, status: 412 });
+  await api.call("DELETE /v1/kv/locks/a");
 }
 
 async function callListingRoutes(api: CheckedClient): Promise<void> {

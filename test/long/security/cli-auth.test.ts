@@ -83,11 +83,11 @@ test("auth: a narrow token reads, writes, scans and watches only its own keys", 
   await using all = await connect(cluster, { token: root });
   await using db = await open({ cluster, token: shop });
   const carts = db.bucket("carts");
-  const locks = db.bucket("locks", json(), { mode: "linearizable" });
+  const locks = db.bucket("locks", json());
   using watch = await carts.watch({ prefix: "a" });
   await all.bucket("carts").put("bob", 1);
   for (const key of ["ada", "bob"]) {
-    await all.bucket("locks", json(), { mode: "linearizable" }).put(key, 1);
+    await all.bucket("locks", json()).put(key, 1);
   }
   await carts.put("ada", 2);
   const { value: event } = await watch[Symbol.asyncIterator]().next();

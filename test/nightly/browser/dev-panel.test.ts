@@ -43,7 +43,7 @@ browserTest(
     await diagram(/^(n\d has book, lamp and book, pen; 0 hints\. ?){3}$/);
     await page.getByRole("link", { name: "Resolve the siblings" }).click();
     const key = new URLSearchParams(page.url().split("?")[1]).get("key")!;
-    const read = (): Promise<Response> => dev.fetch(`v1/kv/demo/${key}?r=all`);
+    const read = (): Promise<Response> => dev.fetch(`v1/kv/default/${key}?r=all&siblings=all`);
     assert.equal((await read()).status, 300);
     await page.getByText("2 siblings").first().waitFor();
     await click(page, "Merge");

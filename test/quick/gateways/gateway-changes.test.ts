@@ -229,7 +229,7 @@ test("consumer: a client commits its cursor over HTTP, and another continues ove
 });
 
 test("changes: a linearizable write has the same position over HTTP and gRPC", async (t) => {
-  const settings = { journal: { retentionMs: 600_000 }, mode: "linearizable" };
+  const settings = { journal: { retentionMs: 600_000 } };
   const json = as("root", { "content-type": "application/json" });
   assert.ok(
     (

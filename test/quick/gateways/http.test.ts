@@ -59,19 +59,21 @@ test("http: the commands in docs/reference/http.md work as documented", async ()
   let headers = new Headers();
   for (const command of COMMANDS) {
     const response = await curl(command, http, headers);
-    ({ headers } = response);
-    output.push(`${response.status} ${await response.text()}`.trim());
+    // The page takes its variables from the responses whose headers it prints.
+    if (command.startsWith("curl -i ")) ({ headers } = response);
+    const text = await response.text();
+    output.push(`${response.status} ${response.status === 404 ? "" : text}`.trim());
   }
   const batch = output.splice(-2, 1)[0]!;
   assert.deepEqual(output, [
     ...["204", "200 book, ink", "204", "204"],
-    ...["204", "204", '300 [{"text":"pen"},{"text":"book"}]', "204"],
-    ...["204", "204", '200 {"key":"bob","text":"book, pen"}\n{"next":null}'],
+    ...["404", "204", "204", '300 [{"text":"pen"},{"text":"book"}]', "204"],
+    ...["204", "204", '200 {"key":"cart","text":"book, pen"}\n{"next":null}'],
     ...["204", '200 {"tuple":["ada",17],"text":"tea"}\n{"next":null}'],
     ...['200 {"ready":true,"reasons":[]}'],
   ]);
   assert.match(batch, /^200 \{"results":\[\{"ok":true,.*\{"ok":true,"existed":false\}\]\}$/);
-  const values = ["carts/bob", "stock/shoes?mode=linearizable", "users/ada"].map(async (path) => {
+  const values = ["default/cart", "stock/shoes", "users/ada"].map(async (path) => {
     return (await fetch(`http://${http}/v1/kv/${path}`)).text();
   });
   assert.deepEqual(await Promise.all(values), ["book, pen", "6", '{ "born": 1815 }']);
