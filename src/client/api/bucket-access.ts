@@ -13,7 +13,7 @@ import { checkOptions } from "../request/call-options.ts";
 import type { Codec } from "../request/codec.ts";
 import { decodeWith, encodeWith } from "../request/codec.ts";
 import { Context } from "../request/context.ts";
-import { GrammeError } from "../request/gramme-error.ts";
+import { GrammeError, levelMismatch } from "../request/gramme-error.ts";
 import { readListedValue, type ListedRead, NEVER_SEEN } from "./listed-value.ts";
 import { fencingTokenOf, receiptOf } from "../request/receipt.ts";
 import type { Resolver } from "../request/resolver.ts";
@@ -148,6 +148,7 @@ export class BucketAccess<V> {
     const assertOpen = (): void => {
       refuseInCallback(this.name);
       if (this.scope.isClosed) throw closed();
+      if (options.r !== undefined && this.kind === "linearizable") throw levelMismatch(this.name);
     };
     const ready = (): Promise<void> | undefined => this.ready({ signal: options.signal });
     return new Scan({ pages, bucket: this.name, withTypes, read, assertOpen, ready }, options);

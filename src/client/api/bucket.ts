@@ -51,7 +51,7 @@ import { ValueList } from "./collections/value-list.ts";
 import { Stream } from "./collections/stream.ts";
 import { SortedSet } from "./collections/sorted-set.ts";
 import { Context } from "../request/context.ts";
-import { GrammeError, kindMismatch } from "../request/gramme-error.ts";
+import { GrammeError } from "../request/gramme-error.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
 import { withValue } from "./listed-entry.ts";
 import { fencingTokenOf, receiptOf } from "../request/receipt.ts";
@@ -75,7 +75,6 @@ import { WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
 import { singleOutcomeOf, versionIn, withCondition } from "../request/key-version.ts";
 import { runAudited } from "./audited-operation.ts";
 
-import type { IndexDefinition } from "../../core/model/ring/index-definition.ts";
 import { type BucketAccess, unexpectedOutcome } from "./bucket-access.ts";
 import { BucketFeeds } from "./bucket-feeds.ts";
 
@@ -285,9 +284,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     >;
   }> {
     if (!indexes) throw invalidOption("indexes", "an object", indexes);
-    const isUnique = Object.values<IndexDefinition>(indexes).some((each) => each?.unique === true);
     await this.#access.ready(options);
-    if (isUnique && !this.#access.isLinearizable) throw kindMismatch(this.name, "a unique index");
     const { hasIndexes } = await import("./indexes/configure-indexes.ts");
     const source = { ...this.#access.indexSource(), declared: indexes };
     if (!hasIndexes(source)) await this.#configure({ indexes }, options);

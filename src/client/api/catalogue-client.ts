@@ -18,7 +18,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import type { AdminMethod, AdminParams, AdminResult } from "../../net/admin-methods.ts";
-import { GrammeError } from "../request/gramme-error.ts";
+import { GrammeError, kindMismatch } from "../request/gramme-error.ts";
 
 /** Calls admin methods on the members of a cluster. */
 export interface AdminBackend {
@@ -65,6 +65,10 @@ export class CatalogueClient {
     const checked = checkAdminParams("bucket.change", { bucket, change: input });
     if ("problem" in checked) throw invalid(checked.problem.replace(/^change\./, ""));
     const { catalogue } = this.#backend.layout();
+    const { kind = catalogue.kindOf(bucket), indexes } = checked.params.change;
+    if (kind === "dynamo" && Object.values(indexes ?? {}).some((each) => each?.unique === true)) {
+      throw kindMismatch(bucket, "a unique index");
+    }
     const planned = catalogue.with(bucket, checked.params.change);
     if ("problem" in planned) throw invalid(planned.problem);
     let result = await this.#agree("bucket.change", checked.params, client);

@@ -220,6 +220,13 @@ export function kindMismatch(bucket: string, feature: string): GrammeError {
   return new GrammeError("KIND_MISMATCH", needsLinearizable(bucket, feature));
 }
 
+/** Refuses the read level of a listing in a linearizable bucket, which no coordinator checks. */
+export function levelMismatch(bucket: string): GrammeError {
+  const problem = `bucket ${bucket} is linearizable, so it always uses a majority of the replicas`;
+  const hint = `Remove r and consistency, or run gramme bucket set ${bucket} --kind dynamo`;
+  return new GrammeError("KIND_MISMATCH", problem, { hint });
+}
+
 /** Converts a backend failure to the error that the API caller receives. */
 export function toGrammeError(failure: CallFailure, request: ClientRequest): GrammeError {
   const { code, detail, needed, got, retryAfterMs, throttled: throttleReason } = failure;

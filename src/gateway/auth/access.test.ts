@@ -67,7 +67,7 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
   try {
     const access = new TokenAccess(file, token, { client: LOCAL_CLIENT });
     const backend = new AuthorizedBackend(host, access);
-    const db = new Buckets(backend, () => []);
+    const db = new Buckets(backend, () => [], { confirm: () => Promise.resolve() });
     const carts = db.bucket("carts");
     await carts.put("user:7", ["book"]);
     assert.deepEqual(await carts.get("user:7"), ["book"]);

@@ -25,7 +25,7 @@ import {
 } from "../../request/call-options.ts";
 import { aborted } from "../../request/call.ts";
 import { sleep } from "../../request/clock.ts";
-import { GrammeError } from "../../request/gramme-error.ts";
+import { GrammeError, levelMismatch } from "../../request/gramme-error.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { outsideCallback, refuseInCallback } from "../../request/running-callback.ts";
 import { toFullKey } from "../../request/user-key.ts";
@@ -193,10 +193,7 @@ export function selectionOf<V>(
   const hasPartition = paths[0] === PARTITION_KEY_PATH && isPart;
   const isLinearizable = rows.layout().catalogue.rules(bucket).isLinearizable;
   const level = r ?? consistency;
-  if (isLinearizable && level !== undefined) {
-    const problem = `bucket ${bucket} is linearizable, so it always uses a majority of the replicas`;
-    throw new GrammeError("KIND_MISMATCH", problem, { hint: "Remove r and consistency" });
-  }
+  if (isLinearizable && level !== undefined) throw levelMismatch(bucket);
   return {
     bucket,
     paths,

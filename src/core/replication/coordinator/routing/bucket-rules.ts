@@ -26,13 +26,19 @@ export function checkKind(request: ClientRequest, rules: BucketRules): Failed | 
 }
 
 function checkLinearizable(request: ClientRequest): Failed | undefined {
-  const { operation, key, r, w, pr, pw, session, context } = request;
+  const { operation, key, body, r, w, pr, pw, session } = request;
   if (r !== "default" || w !== "default" || pr !== "default" || pw !== "default" || session) {
     const problem = "always uses a majority of the replicas";
     return needsDynamo(key, problem, "Remove consistency, r, w, pr, pw and session");
   }
-  if (operation !== "put" || context.length === 0) return undefined;
-  return needsDynamo(key, "has no siblings", "Put with a version in place of the context");
+  if (!hasContext(request) && !(operation === "batch" && body.items.some(hasContext))) {
+    return undefined;
+  }
+  return needsDynamo(key, "has no siblings", "Write with a version in place of the context");
+}
+
+function hasContext({ context }: Pick<ClientRequest, "context">): boolean {
+  return context.length > 0;
 }
 
 function needsDynamo(key: Key, problem: string, remedy: string): Failed {
