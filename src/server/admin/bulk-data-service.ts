@@ -318,7 +318,7 @@ export class BulkDataService {
       if (record !== undefined) records.push({ key, record: recordMetadataAt(record, wallMs) });
     }
     const next = binaryToBytes(listed.next);
-    const isStrict = !node.layout.catalogue.rules(bucketOf(request.prefix)).isSloppy;
+    const isStrict = !this.#host.layout().catalogue.rules(bucketOf(request.prefix)).isSloppy;
     requester.respond({ kind: "rows-response", id, isStrict, next, damaged, records });
   }
 
