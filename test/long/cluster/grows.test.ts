@@ -34,7 +34,7 @@ test(
     };
     const cluster = await GrowingCluster.start(3, 5, ["--partitions", `${PARTITIONS}`]);
     const store = await connect(cluster.addresses.slice(0, 3));
-    const bucket = store.bucket("steady", text);
+    const bucket = store.bucket("steady", text, { quorums: "strict" });
     const load = new VerifiedLoad(bucket);
     load.repeat(LISTED_EVERY_MS, () => assertListed(bucket, [...load.last.keys()]));
     try {
@@ -69,7 +69,7 @@ async function assertReplicated(
   values: ReadonlyMap<string, string>,
 ): Promise<void> {
   const store = await connect([address]);
-  const bucket = store.bucket("steady", text);
+  const bucket = store.bucket("steady", text, { quorums: "strict" });
   for (const [key, value] of values) assert.equal(await bucket.get(key, { r: "all" }), value);
   await store.close();
   const client = await RemoteClient.connect([address]);

@@ -13,7 +13,7 @@ test("replacement: a standby takes over, and the node returns without its delete
   t.after(() => cluster.end());
   const store = await connect(cluster.addresses.slice(1, 3));
   t.after(() => store.close());
-  const bucket = store.bucket("items", text);
+  const bucket = store.bucket("items", text, { quorums: "strict" });
   for (let i = 0; i < KEYS; i++) await bucket.put(`k${i}`, `v${i}`, { w: "all" });
   assert.equal((await cluster.layoutJson(["maintenance", "on"]))["maintenance"], true);
   assert.match((await cluster.layout(["show"])).stderr, /no dead node is replaced/);

@@ -106,7 +106,10 @@ test("published address: the library scans, watches, updates and queries every n
     IDS,
   );
   const watch = await db.watch();
-  for (const key of KEYS) await db.update(key, () => key);
+  for (const key of KEYS) {
+    await db.put(key, key);
+    await db.bucket("updated").update(key, () => key);
+  }
   const changed = new Set<unknown>();
   for await (const event of watch) {
     assert.ok(event.type !== "gap");

@@ -4,7 +4,7 @@ import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { connect, type Store, text } from "#src/client/index.ts";
+import { type Bucket, connect, type Store } from "#src/client/index.ts";
 import type { ClusterView } from "#src/core/node/reports/cluster-view.ts";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { FORMAT_MAX } from "#src/core/wire/format-version.ts";
@@ -141,12 +141,17 @@ class UniqueWrites {
   }
 
   async #writeAndRead(key: string): Promise<void> {
-    const bucket = this.#store.bucket("upgrade", text);
-    await bucket.put(key, key, PATIENT);
+    const buckets = bucketsOf(this.#store);
+    await Promise.all(buckets.map((bucket) => bucket.put(key, key, PATIENT)));
     const earlier = this.acknowledged[Math.floor(this.acknowledged.length / 2)] ?? key;
     this.acknowledged.push(key);
-    assert.equal(await bucket.get(earlier, PATIENT), earlier);
+    for (const bucket of buckets) assert.equal(await bucket.get(earlier, PATIENT), earlier);
   }
+}
+
+/** Returns a Dynamo bucket and a linearizable one. */
+function bucketsOf(store: Store): readonly Bucket[] {
+  return [store, store.bucket("upgrade")];
 }
 
 /** n0 and n1 run the next release, and n2 runs the current one. */
@@ -256,8 +261,9 @@ test("upgrade: a cluster under load is upgraded, rolled back, upgraded again and
   const repair = await cluster.run(CLI, "repair");
   assert.equal(repair.code, 0, repair.stderr);
   await checkFinalizedCluster(cluster, next);
-  const bucket = store.bucket("upgrade", text);
-  assert.deepEqual(await bucket.getMany(load.acknowledged, PATIENT), load.acknowledged);
+  for (const bucket of bucketsOf(store)) {
+    assert.deepEqual(await bucket.getMany(load.acknowledged, PATIENT), load.acknowledged);
+  }
   assert.match(cluster.logs, /has shut down/);
   assert.doesNotMatch(cluster.logs, /malformed/);
 });

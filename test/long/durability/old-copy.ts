@@ -29,13 +29,13 @@ export async function waitUntil(
 }
 
 export async function write(store: Store): Promise<void> {
-  const texts = store.bucket("texts", text);
+  const texts = store.bucket("texts", text, { quorums: "strict" });
   for (let n = 0; n < KEYS; n++) await texts.put(`gone${n}`, "v", { ...LONG_TIMEOUT, w: "all" });
   for (let n = 0; n < KEYS; n++) await texts.put(`stays${n}`, "v", { ...LONG_TIMEOUT, w: "all" });
 }
 
 export async function deleteAndCollect(cluster: DurableCluster, store: Store): Promise<void> {
-  const texts = store.bucket("texts", text);
+  const texts = store.bucket("texts", text, { quorums: "strict" });
   // GC starts during the deletes, and it aborts a request that lasts for two of its short epochs.
   for (let n = 0; n < KEYS; n++) {
     await eventually("a delete", () => texts.delete(`gone${n}`, { ...LONG_TIMEOUT, w: "all" }));
@@ -51,7 +51,7 @@ export async function deleteAndCollect(cluster: DurableCluster, store: Store): P
 }
 
 export async function verify(store: Store, gone: string | undefined): Promise<void> {
-  const texts = store.bucket("texts", text);
+  const texts = store.bucket("texts", text, { quorums: "strict" });
   for (let n = 0; n < KEYS; n++) {
     assert.equal(await texts.get(`gone${n}`, { ...LONG_TIMEOUT, r: "all" }), gone, `gone${n}`);
     assert.equal(await texts.get(`stays${n}`, { ...LONG_TIMEOUT, r: "all" }), "v", `stays${n}`);

@@ -5,7 +5,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { open } from "gramme";
-import { text } from "gramme/client";
 import { copyDirectory } from "../../support/copy-directory.ts";
 import { RunningProcess } from "../../support/clusters/cli.ts";
 import type { DurableCluster } from "../../support/clusters/durable-cluster.ts";
@@ -83,9 +82,9 @@ test("restored disk: an embedded member waits until it is aborted or its data is
     const alone = { ...member, dataDir: dir, storage: { ...storage, trustRestoredData: true } };
     const first = await open({ node: alone, connectTimeoutMs: 0 });
     const name = Array.from({ length: 64 }, (_, n) => `k${n}`).find(
-      (key) => first.bucket("texts", text).ownersOf(key)[0] === "n1",
+      (key) => first.ownersOf(key)[0] === "n1",
     )!;
-    await first.bucket("texts", text).put(name, "v");
+    await first.put(name, "v");
     await first.close();
     copyDirectory(dir, `${dir}-copy`);
     const copied = { ...member, dataDir: `${dir}-copy`, storage };
@@ -112,14 +111,14 @@ test("restored disk: an embedded member waits until it is aborted or its data is
       node: { ...copied, storage: { ...storage, trustRestoredData: true } },
       connectTimeoutMs: 0,
     });
-    assert.equal(await kept.bucket("texts", text).get(name), "v");
+    assert.equal(await kept.get(name), "v");
     const both = { ...storage, trustRestoredData: true, discardRestoredData: true };
     const contradiction = open({ node: { ...copied, storage: both } });
     await assert.rejects(contradiction, /conflicts with trustRestoredData/);
     await kept.close();
     // The option is needed only once.
     const again = await open({ node: copied, connectTimeoutMs: 0 });
-    assert.equal(await again.bucket("texts", text).get(name), "v");
+    assert.equal(await again.get(name), "v");
     await again.close();
   } finally {
     rmSync(root, { recursive: true, force: true });

@@ -29,16 +29,16 @@ export async function withCluster(
 
 export function write(cluster: DurableCluster): Promise<void> {
   return forEachKey(cluster, async (store, key) => {
-    await store.bucket("plain", text).put(key, key, { ...PATIENT, w: "all" });
-    await store.bucket("locks", text, { mode: "linearizable" }).put(key, key, PATIENT);
+    await store.put(key, key, { ...PATIENT, w: "all" });
+    await store.bucket("locks", text).put(key, key, PATIENT);
   });
 }
 
 export function verify(cluster: DurableCluster): Promise<void> {
   return forEachKey(cluster, async (store, key) => {
-    assert.equal(await store.bucket("plain", text).get(key, PATIENT), key);
+    assert.equal(await store.get(key, PATIENT), key);
     assert.equal(
-      await store.bucket("locks", text, { mode: "linearizable" }).get(key, PATIENT),
+      await store.bucket("locks", text).get(key, PATIENT),
       key,
     );
   });

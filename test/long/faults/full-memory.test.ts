@@ -76,10 +76,10 @@ for (const [through, count] of [
     const nodes = await LogCluster.start(t, count);
     const entry = nodes.cluster.nodes.at(-1)!;
     await using store = await connect([entry.address], CLIENT);
-    const [plain, lock] = [nodes.keysOfFirst("plain", 2), nodes.keysOfFirst("locks", 2)];
+    const [plain, lock] = [nodes.keysOfFirst("default", 2), nodes.keysOfFirst("locks", 2)];
     const cases = [
-      [store.bucket("plain", text), plain],
-      [store.bucket("locks", text, { mode: "linearizable" }), lock],
+      [store, plain],
+      [store.bucket("locks", text), lock],
     ] as const;
     for (const [bucket, [key]] of cases) await bucket.put(key!, "1");
     // This also exceeds the higher limit, which applies to the writes of other nodes.

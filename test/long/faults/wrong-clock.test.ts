@@ -42,8 +42,8 @@ test("wrong clock: one node of three destroys no key and no journal, and is repo
   await restart();
 
   await using db = await cluster.connect();
-  const leases = db.bucket("leases", text, { mode: "linearizable" });
-  await leases.configure({ mode: "linearizable", journal: { retentionMs: HOUR_MS } });
+  const leases = db.bucket("leases", text);
+  await leases.configure({ journal: { retentionMs: HOUR_MS } });
   using opened = leases.changes();
   const cursor = await opened.start();
   await Promise.all(KEYS.map((key) => leases.put(key, key, { ...PATIENT, ttlMs: HOUR_MS })));

@@ -4,7 +4,7 @@ import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { open } from "gramme";
-import { connect, text } from "gramme/client";
+import { connect, GrammeError, text } from "gramme/client";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
@@ -93,14 +93,18 @@ test("replacement: nine nodes under load lose four and gain three, without a com
   t.after(() => cluster.end());
   const store = await connect(cluster.addresses.slice(0, 9));
   t.after(() => store.close());
-  const bucket = store.bucket("items", text);
+  const bucket = store.bucket("items", text, { quorums: "strict" });
   const values = new Map<string, string>();
   const stopped = new AbortController();
   const load = async (first: number): Promise<void> => {
     for (let turn = first; !stopped.signal.aborted; turn += 4) {
       const key = `k${turn % KEYS}`;
       assert.equal(await bucket.get(key), values.get(key));
-      await bucket.put(key, `v${turn}`);
+      // A put that is in flight on the killed node has an unknown outcome.
+      await bucket.put(key, `v${turn}`).catch((error: unknown) => {
+        if (!GrammeError.is(error, "OUTCOME_UNKNOWN")) throw error;
+        return bucket.put(key, `v${turn}`);
+      });
       values.set(key, `v${turn}`);
       await sleep(50);
     }

@@ -61,7 +61,6 @@ test("two regions: local requests survive a cut link, and the regions catch up",
   cluster.cut();
   await sleep(CUT_MS);
   const cutLags = await lags();
-  // A node that forwards the write may resend it, and can then only report an unknown outcome.
   const rejections = await Promise.all(
     cluster.nodes.slice(0, 3).map(async ({ redisPort }) => {
       using strict = new RawRedisClient(redisPort);
@@ -85,8 +84,7 @@ test("two regions: local requests survive a cut link, and the regions catch up",
   isWriting = false;
   await Promise.all(writers);
   assert.deepEqual(failures, []);
-  for (const each of rejections) assert.match(each, /^-(OUTCOME_UNKNOWN|.*too few nodes)/);
-  assert.match(rejections.join(), /too few nodes are reachable/);
+  for (const each of rejections) assert.match(each, /^-.*too few nodes are reachable/);
   assert.ok(Math.min(...cutLags) > CUT_MS - 5_000, `lags during the cut: ${cutLags.join()}`);
 
   const counts = COUNTERS.map((_, at) => Math.ceil((members.length - at) / COUNTERS.length));

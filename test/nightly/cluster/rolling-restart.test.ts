@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { connect, GrammeError, text } from "#src/client/index.ts";
+import { type Bucket, connect, GrammeError } from "#src/client/index.ts";
 import { RunningProcess } from "../../support/clusters/cli.ts";
 import { at, freePorts } from "../../support/ports.ts";
 
@@ -12,7 +12,7 @@ const EVERY_MS = 5;
 /** A request that a stopping node drops still fails, but one that waits for a busy CPU does not. */
 const TIMEOUT_MS = 30_000;
 
-test("cluster: no operation fails during a rolling restart", async (t) => {
+test("cluster: no operation fails in either kind of bucket during a rolling restart", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "gramme-rolling-"));
   const ports = await freePorts(3);
   const peers = ports.map((port, index) => `n${index}=${at(port)}`).join(",");
@@ -33,12 +33,13 @@ test("cluster: no operation fails during a rolling restart", async (t) => {
     rmSync(directory, { recursive: true, force: true });
   });
   const store = await connect(ports.map(at), { requestTimeoutMs: TIMEOUT_MS });
-  const bucket = store.bucket("rolling", text);
+  const buckets: readonly Bucket[] = [store, store.bucket("rolling")];
   const failures: string[] = [];
   const open = new Set<Promise<void>>();
   let count = 0;
   const one = async (number: number): Promise<void> => {
     const key = `k${number % 100}`;
+    const bucket = buckets[Math.floor(number / 2) % 2]!;
     try {
       if (number % 2 === 0) await bucket.put(key, `${number}`);
       else await bucket.get(key);

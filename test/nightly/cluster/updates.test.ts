@@ -43,6 +43,6 @@ test("updates: no update revives a deleted key", async () => {
       return current && { uses: current.uses + 1 };
     });
     await deleting;
-    assert.equal(await updater.has(key, { r: "all" }), false, key);
+    assert.equal(await updater.has(key), false, key);
   }
 });

@@ -14,7 +14,7 @@ const VALUES = Array.from({ length: 200 }, (_, index) => noise(`${index}`, 1_000
 async function fill(cluster: DurableCluster): Promise<void> {
   await using store = await cluster.connect();
   for (const [index, value] of VALUES.entries()) {
-    await store.bucket("b", text).put(["p", index], value, { w: "all" });
+    await store.bucket("b", text, { quorums: "strict" }).put(["p", index], value, { w: "all" });
   }
 }
 
@@ -44,7 +44,7 @@ test(
     t.after(() => cluster.end());
     {
       await using store = await cluster.connect();
-      await store.bucket("b", text).put("hidden", "value");
+      await store.bucket("b", text, { quorums: "strict" }).put("hidden", "value");
     }
     assert.equal(await cluster.stop(0), 0);
     // This is the end of the row's key in the database. Its leaf entry has other bytes there.
@@ -54,7 +54,7 @@ test(
       assert.deepEqual((await cluster.status(0)).damagedKeys, ["b/hidden"]);
     });
     await using store = await cluster.connect();
-    await assert.rejects(store.bucket("b", text).get("hidden"), { code: "DAMAGED" });
+    await assert.rejects(store.bucket("b", text, { quorums: "strict" }).get("hidden"), { code: "DAMAGED" });
   },
 );
 
@@ -80,7 +80,7 @@ for (const engine of ["lmdb", "rocksdb"]) {
       await cluster.kill(1, 2);
       await using store = await cluster.connect([0]);
       for (const [index, value] of VALUES.entries()) {
-        assert.equal(await store.bucket("b", text).get(["p", index], { r: 1, pr: 1 }), value);
+        assert.equal(await store.bucket("b", text, { quorums: "strict" }).get(["p", index], { r: 1, pr: 1 }), value);
       }
     },
   );

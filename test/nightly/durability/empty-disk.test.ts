@@ -34,7 +34,7 @@ test("durable: an empty node serves with the cluster's settings, or not at all",
   const { cluster, ports, connect: connectRedis } = await startDurableRedis(t);
   const store = await cluster.connect([0]);
   await retry(() =>
-    store.bucket("db0", text).configure({ mode: "linearizable", ttlMs: 3_600_000 }),
+    store.bucket("db0", text).configure({ ttlMs: 3_600_000 }),
   );
   await store.close();
   const redis = connectRedis(0);
@@ -72,7 +72,7 @@ test("durable: an empty node serves with the cluster's settings, or not at all",
   assert.match(replies.join("\n"), /^\+PONG\n-LOADING n2 does not know the cluster's .*$/);
   const lone = await cluster.connect([2]);
   t.after(() => lone.close());
-  await assert.rejects(lone.bucket("db0", text).put("alone", "v", { w: 1, retries: 0 }), {
+  await assert.rejects(lone.put("alone", "v", { w: 1, retries: 0 }), {
     code: "QUORUM_NOT_MET",
   });
 });

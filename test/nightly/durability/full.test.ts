@@ -77,7 +77,7 @@ for (const [engine, { args, diskBytes, fitsBytes }] of Object.entries(ENGINES)) 
         const cluster = await DurableCluster.start({ count: 1, args, dirOf: () => dir });
         try {
           await using store = await cluster.connect();
-          const bucket = store.bucket("full", text);
+          const bucket = store.bucket("full", text, { quorums: "strict" });
           const rows: Rows = new Map();
           await Promise.allSettled(
             Array.from({ length: (2 * diskBytes) / VALUE.length }, async (_, index) => {
@@ -160,7 +160,7 @@ type Rows = Map<string, string | undefined>;
 /** Writes until the disk is full and has rejected ten puts and the command. */
 async function fill(cluster: DurableCluster, fitsBytes: number, t: TestContext): Promise<Rows> {
   await using store = await cluster.connect();
-  const bucket = store.bucket("full", text);
+  const bucket = store.bucket("full", text, { quorums: "strict" });
   const rows: Rows = new Map();
   const rejections: GrammeError[] = [];
   let command = { code: 0 as number | null, stderr: "" };
@@ -193,7 +193,7 @@ async function fill(cluster: DurableCluster, fitsBytes: number, t: TestContext):
 
 async function verifyRows(cluster: DurableCluster, rows: Rows): Promise<void> {
   await using store = await cluster.connect();
-  const bucket = store.bucket("full", text);
+  const bucket = store.bucket("full", text, { quorums: "strict" });
   const keys = [...rows.keys()];
   const values = await withRetries(() => bucket.getMany(keys, { timeoutMs: 20_000 }));
   const wrong = keys.filter((key, index) => values[index] !== rows.get(key));
@@ -205,7 +205,7 @@ async function verifyRows(cluster: DurableCluster, rows: Rows): Promise<void> {
 
 async function deleteMost(cluster: DurableCluster, rows: Rows): Promise<void> {
   await using store = await cluster.connect();
-  const bucket = store.bucket("full", text);
+  const bucket = store.bucket("full", text, { quorums: "strict" });
   for (const [index, key] of [...rows.keys()].entries()) {
     if (index % 10 >= DELETED_OF_TEN) continue;
     assert.equal(await bucket.delete(key), true, key);
@@ -216,7 +216,7 @@ async function deleteMost(cluster: DurableCluster, rows: Rows): Promise<void> {
 /** Writes half of the keys again. Returns how long writes kept failing, in milliseconds. */
 async function writeAgain(cluster: DurableCluster, rows: Rows): Promise<number> {
   await using store = await cluster.connect();
-  const bucket = store.bucket("full", text);
+  const bucket = store.bucket("full", text, { quorums: "strict" });
   const startedAt = performance.now();
   let waitedMs = 0;
   for (const key of [...rows.keys()].slice(0, rows.size / 2)) {

@@ -7,7 +7,7 @@ import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Bucket, text } from "gramme/client";
+import { type DynamoBucket, text } from "gramme/client";
 import { Random } from "#src/core/base/random.ts";
 import { copyDirectory } from "../../support/copy-directory.ts";
 import { grammeJson } from "../../support/clusters/cli.ts";
@@ -174,7 +174,7 @@ const THROUGH_WITHIN_MS = 30_000;
 /** Writes each value with n0 as the coordinator, and checks that a read returns it. */
 async function writeThrough(cluster: DurableCluster, values: readonly string[]): Promise<void> {
   await using store = await cluster.connect();
-  const bucket = store.bucket("durable", text);
+  const bucket = store.bucket("durable", text, { quorums: "strict" });
   for (const key of await keysServedBy("n0", bucket)) {
     for (const value of values) {
       await putThrough("n0", bucket, key, value);
@@ -186,7 +186,7 @@ async function writeThrough(cluster: DurableCluster, values: readonly string[]):
 /** Repeats the put until the given node coordinates it. */
 async function putThrough(
   id: string,
-  bucket: Bucket<string>,
+  bucket: DynamoBucket<string>,
   key: string,
   value: string,
 ): Promise<void> {
@@ -203,7 +203,7 @@ async function putThrough(
  * Returns keys that `id` coordinates. The client uses the preferred coordinator only once it is
  * connected to it.
  */
-async function keysServedBy(id: string, bucket: Bucket<string>): Promise<readonly string[]> {
+async function keysServedBy(id: string, bucket: DynamoBucket<string>): Promise<readonly string[]> {
   const names = Array.from({ length: 100 }, (_, index) => `key ${index}`);
   // A read repairs its key, so the first key is used only as a probe.
   const [probe = "", ...keys] = names.filter((name) => bucket.ownersOf(name)[0] === id).slice(0, 6);
@@ -220,7 +220,7 @@ async function keysServedBy(id: string, bucket: Bucket<string>): Promise<readonl
  */
 async function verifyWrites(cluster: DurableCluster): Promise<void> {
   await using store = await cluster.connect();
-  const bucket = store.bucket("durable", text);
+  const bucket = store.bucket("durable", text, { quorums: "strict" });
   const [read = ""] = await keysServedBy("n0", bucket);
   assert.equal(await bucket.get(read, LONG_TIMEOUT), LAST, `${read} at quorum after the rollback`);
   await writeThrough(

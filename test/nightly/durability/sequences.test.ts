@@ -59,7 +59,7 @@ const SEQUENCES: Readonly<Record<string, Sequence>> = {
 
 test("sequences: a node that has just restarted acts on the writes that it missed", async (t) => {
   const { cluster, connect } = await startDurableRedis(t);
-  await makeAvailable(cluster.addresses[0]!);
+  await declareDynamo(cluster.addresses[0]!);
   const first = connect(0);
   const keys = Array.from({ length: KEYS }, (_, at) => {
     return Object.entries(SEQUENCES).map(([name, each]) => ({ ...each, key: `${name}:${at}` }));
@@ -126,7 +126,7 @@ test("sequences: nothing that was removed comes back after a node was paused", a
     "--set",
     `request.timeoutMs=${TIMEOUT_MS}`,
   ]);
-  await makeAvailable(cluster.addresses[0]!);
+  await declareDynamo(cluster.addresses[0]!);
   const removed: (readonly [exists: string, name: string])[] = [];
   let names = 0;
   const load = { isRunning: true };
@@ -170,8 +170,8 @@ test("sequences: nothing that was removed comes back after a node was paused", a
   assert.deepEqual(back, []);
 });
 
-async function makeAvailable(address: string): Promise<void> {
-  await grammeJson(["bucket", "set", "db0", "--mode", "overwrite", "--node", address]);
+async function declareDynamo(address: string): Promise<void> {
+  await grammeJson(["bucket", "set", "db0", "--kind", "dynamo", "--node", address]);
 }
 
 function send(client: Redis, line: string, key: string): Promise<unknown> {

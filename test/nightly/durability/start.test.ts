@@ -54,7 +54,7 @@ async function timed(run: () => Promise<void>): Promise<number> {
 }
 
 async function fill(store: Store, keyCount: number): Promise<void> {
-  const bucket = store.bucket("many", text);
+  const bucket = store.bucket("many", text, { quorums: "strict" });
   for (let from = 0; from < keyCount; from += CHUNK) {
     const count = Math.min(CHUNK, keyCount - from);
     const keys = Array.from({ length: count }, (_, index) => `key ${from + index}`);

@@ -1,7 +1,7 @@
 /** Tests hint delivery between three processes whose connections pass through proxies. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, text } from "gramme/client";
+import { connect } from "gramme/client";
 import { RunningProcess, SMALL_RING } from "../../support/clusters/cli.ts";
 import { eventually } from "../../support/eventually.ts";
 import { at, freePorts } from "../../support/ports.ts";
@@ -26,9 +26,8 @@ test("hints: delivery keeps its rate on a link that is slower than it has ever b
   };
   await Promise.all([0, 1, 2].map(start));
   await using store = await connect(ports.slice(0, 2).map(at));
-  const bucket = store.bucket("load", text);
   // An outcome can be unknown if one node dies just after another has started.
-  const put = (key: string) => eventually("a put succeeds", () => bucket.put(key, "v"));
+  const put = (key: string) => eventually("a put succeeds", () => store.put(key, "v"));
   const hintCount = async (): Promise<number> =>
     (await store.status()).reduce((sum, { hints }) => sum + hints, 0);
 

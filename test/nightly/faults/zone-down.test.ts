@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { text } from "gramme/client";
+import { json, text } from "gramme/client";
 import { Redis } from "ioredis";
 import { gramme } from "../../support/clusters/cli.ts";
 import { DurableCluster, SMALL_RESERVE } from "../../support/clusters/durable-cluster.ts";
@@ -27,9 +27,11 @@ test("zone down: feeds, expiry, scans and backups go on, unless quorums are slop
   });
   await using db = await cluster.connect();
   const run = (...args: readonly string[]) => gramme([...args, "--node", cluster.addresses[1]!]);
-  const [orders, locks] = [db.bucket("orders"), db.bucket("locks")];
-  await orders.configure({ journal });
-  await locks.configure({ journal, mode: "linearizable" });
+  // A backup of all buckets would wait for the zone while any of them has sloppy quorums.
+  await db.configure({ quorums: "strict" });
+  const [orders, locks] = [db.bucket("orders", json(), { quorums: "strict" }), db.bucket("locks")];
+  await orders.configure({ journal, kind: "dynamo", quorums: "strict" });
+  await locks.configure({ journal });
   await redis.config("SET", "notify-keyspace-events", "Ex");
   const notified: string[] = [];
   subscriber.on("pmessage", (_pattern, _channel, key) => notified.push(key));
@@ -68,9 +70,9 @@ test("zone down: feeds, expiry, scans and backups go on, unless quorums are slop
   assert.deepEqual((await orders.keys().toArray()).map(String).sort(), KEYS);
   assert.doesNotMatch((await run("status")).stdout, /wait for/);
 
-  const carts = db.bucket("carts", text, { mode: "siblings" });
+  const carts = db.bucket("carts", text, { conflicts: "siblings" });
+  await carts.configure({ journal, kind: "dynamo", conflicts: "siblings" });
   await assert.rejects(carts.keys().toArray(), { code: "QUORUM_NOT_MET" });
-  await carts.configure({ journal, mode: "siblings" });
   await assert.rejects(carts.changes({ signal }).start(), { code: "UNAVAILABLE" });
   await eventually("status names the wait", async () => {
     const { stdout } = await run("status");
