@@ -1,6 +1,7 @@
 /** Compares the replies of three processes with those of Redis, also during restarts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { grammeJson } from "../../support/clusters/cli.ts";
 import { startDurableRedis } from "../../support/clusters/durable-redis.ts";
 import { RawRedisClient } from "../../support/redis/raw-redis-client.ts";
 import { RedisCluster } from "../../support/redis/redis-cluster.ts";
@@ -10,14 +11,17 @@ import { fuzz, SEEDS } from "../../long/redis/differential-fuzzer.ts";
 /** Under rolling restarts, a node stops or returns after this many steps. */
 const RESTART_STEPS = 30;
 
-test("redis: three nodes reply to random commands as Redis does", { skip }, async (t) => {
+for (const kind of ["linearizable", "dynamo"]) {
+test(`redis, ${kind}: three nodes reply to random commands as Redis does`, { skip }, async (t) => {
   await using cluster = await RedisCluster.start();
+  await cluster.setBucket(`db0 --kind ${kind}`);
   await fuzz(t, cluster.ports[0]!, { protocol: 2, rounds: SEEDS / 50 });
 });
 
-test("redis: nodes reply as Redis does during rolling restarts", { skip }, async (t) => {
+test(`redis, ${kind}: nodes reply as Redis does during rolling restarts`, { skip }, async (t) => {
   // With late hints, a node that returns coordinates commands while its rows are stale.
   const { cluster, ports } = await startDurableRedis(t, ["--set", "hints.deliveryDelayMs=5000"]);
+  await grammeJson(["bucket", "set", "db0", "--kind", kind, "--node", cluster.addresses[0]!]);
   let steps = 0;
   let stopped: Promise<number | null> | undefined;
   await fuzz(t, ports[0]!, { protocol: 2, rounds: SEEDS / 100 }, async (comparison) => {
@@ -41,3 +45,4 @@ test("redis: nodes reply as Redis does during rolling restarts", { skip }, async
   });
   await stopped;
 });
+}

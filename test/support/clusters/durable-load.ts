@@ -38,7 +38,7 @@ export class LedgerLoad {
   readonly #done: Promise<unknown>;
 
   constructor(store: Store, random: Random, options: LoadOptions) {
-    this.#bucket = store.bucket("durable", text);
+    this.#bucket = store.bucket("durable", text, { quorums: "strict" });
     this.#random = random;
     this.#options = options;
     const writers = Array.from({ length: options.writers }, (_, writer) => this.#write(writer));
@@ -62,7 +62,7 @@ export class LedgerLoad {
 
   /** Reads every written key through `store` and checks it against the ledger. */
   async readAll(store: Store, consistency: "one" | "quorum" | "all"): Promise<void> {
-    const bucket = store.bucket("durable", text);
+    const bucket = store.bucket("durable", text, { quorums: "strict" });
     const { keys } = this.ledger;
     const values = await withRetries(() =>
       bucket.getMany(keys, { consistency, timeoutMs: 20_000 }),

@@ -83,7 +83,7 @@ export class TwoRegions implements Disposable {
     await Promise.all(starts);
     // Only an available database has local levels.
     await using store = await connect(this.nodes.map(({ address }) => address));
-    await store.bucket("db0").configure({ mode: "overwrite" });
+    await store.bucket("db0").configure({ kind: "dynamo" });
   }
 
   #accept(near: Socket, region: string, port: number): void {
