@@ -1,7 +1,7 @@
 /** A cluster with few partitions, for tests that kill nodes or remove their files. */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect, GrammeError, type NodeStatus, type Store, text } from "gramme/client";
+import { connect, GrammeError, type NodeStatus, type Store } from "gramme/client";
 import { freePorts } from "../ports.ts";
 import { grammeJson, SMALL_RING } from "./cli.ts";
 import { type ClusterOptions, ProcessCluster } from "./process-cluster.ts";
@@ -41,7 +41,7 @@ export class DurableCluster extends ProcessCluster {
   async #reachesAll(index: number): Promise<boolean> {
     const store = await this.connect([index]);
     try {
-      await store.bucket("connected", text).get("key", { r: "all", pr: "all", retries: 0 });
+      await store.get("connected", { r: "all", pr: "all", retries: 0 });
       return true;
     } catch (error) {
       if (GrammeError.is(error)) return false;
