@@ -8,7 +8,8 @@ import { lineOf, type SourceText } from "./source-text.ts";
 
 /**
  * The layers inside each folder, from top to bottom. A layer may import the rows below its own.
- * Layers in the same row do not import each other. `*` stands for the folder's own files.
+ * Layers in the same row do not import each other. `*` stands for the folder's own files, except
+ * those that have a row of their own.
  */
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
   src: [
@@ -52,6 +53,14 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "coordinator replica handoff anti-entropy tombstone-gc size-limit collections " +
       "key-watch admission secondary-index",
     "journal",
+  ],
+  "src/core/replication/coordinator": [
+    "coordinator.ts",
+    "routing",
+    "dynamo log",
+    "plans",
+    "reads",
+    "*",
   ],
   "src/core/model": ["ring crdt", "causality"],
 };
@@ -130,8 +139,7 @@ function mayImportPackage(path: string, specifier: string): boolean {
 
 /** Compares the two files in the innermost folder that contains both. */
 function checkLayers(path: string, target: string): string | undefined {
-  const from = [...posix.dirname(path).split("/"), "*"];
-  const to = [...posix.dirname(target).split("/"), "*"];
+  const [from, to] = [layersOf(path), layersOf(target)];
   const depth = from.findIndex((name, index) => name !== to[index]);
   if (depth === -1) return undefined;
   const folder = from.slice(0, depth).join("/");
@@ -145,6 +153,12 @@ function checkLayers(path: string, target: string): string | undefined {
   }
   if (rowOf(from) < rowOf(to)) return undefined;
   return `${folder}/${from[depth]} may not import ${folder}/${to[depth]} (${target})`;
+}
+
+/** Returns the folders of a file, followed by its layer in the innermost one. */
+function layersOf(path: string): readonly string[] {
+  const [folder, name] = [posix.dirname(path), posix.basename(path)];
+  return [...folder.split("/"), LAYERS[folder]?.includes(name) ? name : "*"];
 }
 
 /** Returns the imported file's path from the repository root, or undefined for a package. */

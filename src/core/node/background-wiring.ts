@@ -122,7 +122,7 @@ export function createSizeLimits(
       const row = keepers.replica().load(partition, key);
       return row === DAMAGED || row.record.isTombstone ? undefined : row.record.context;
     },
-    hasCapacity: (now) => coordinator().hasCapacity(now),
+    hasCapacity: (now) => coordinator().capacity.admits(now),
     delete: (now, key, context, isWanted, done) => {
       const settings = layout().catalogue.of(key);
       const { isLinearizable } = layout().catalogue.rulesOf(key);

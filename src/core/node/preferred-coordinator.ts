@@ -1,5 +1,5 @@
 /**
- * Finds the node that would coordinate a mutation of a key (see `coordinator/forward.ts`). With
+ * Finds the node that would coordinate a mutation of a key (see `routing/forward.ts`). With
  * regions, it is the one for a local level, which also receives the writes of all other levels.
  */
 import type { Reachability } from "../cluster/membership/reachability.ts";

@@ -213,9 +213,7 @@ export class ReplicaHandler {
     if (this.#bufferIfEarly(from, partition, message)) return;
     const problem = this.#epochError(partition, epoch);
     if (problem !== undefined) return this.#reject(from, id, problem);
-    const record = handoff.recordFor(key, target);
-    if (record === undefined) return this.#reject(from, id, "not-owner");
-    effects.send(from, readResponse(id, record));
+    effects.send(from, readResponse(id, handoff.recordFor(key, target) ?? new Uint8Array(0)));
   }
 
   /**

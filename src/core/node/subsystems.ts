@@ -499,7 +499,7 @@ export abstract class Subsystems {
       layouts: this.layouts.freshness,
       clocks: this.clocks,
       isGcEpochBehind: () => this.tombstoneGc.isGcEpochBehind,
-      hasCapacity: (now, timeoutMs) => this.coordinator.hasCapacity(now, timeoutMs),
+      hasCapacity: (now, timeoutMs) => this.coordinator.capacity.admits(now, timeoutMs),
       makeRoom: (now) => this.coordinator.makeRoom(now),
       wallMs: () => this.wall.ms,
       reject: (request, from, failure) => this.coordinator.rejectHeld(request, from, failure),
@@ -513,7 +513,7 @@ export abstract class Subsystems {
       rows: deps.rows,
       deadlines: this.deadlines,
       layout: () => this.layout,
-      hasCapacity: (now, timeoutMs) => this.coordinator.hasCapacity(now, timeoutMs),
+      hasCapacity: (now, timeoutMs) => this.coordinator.capacity.admits(now, timeoutMs),
       makeRoom: (now) => this.coordinator.makeRoom(now),
       wallMs: () => this.wall.ms,
       timeoutMsOf: (request) => timeoutMsOf(request, this.coordinator.config),
@@ -604,7 +604,6 @@ export abstract class Subsystems {
       completions: this.completions,
       onAwaited: (token) => this.load.disk.onSubmitted(this.now, token),
       onRejected: (now) => {
-        this.coordinator.rowsLostAt = now;
         for (const subsystem of this.subsystems) subsystem.onWriteRejected?.(now);
       },
       journals: this.journals.appender,
@@ -625,7 +624,6 @@ export abstract class Subsystems {
         if (!this.#pending.isMerging) this.coordinator.openKeys.onRow(key);
         if (before === DAMAGED) {
           this.logs.onRowRepaired(this.now, partition);
-          this.coordinator.rowsLostAt = this.now;
           this.layouts.onRowReplaced(this.now, partition);
         }
         onCollectionRow(this.collections, this.now, rowId, before, row, delta);
@@ -685,7 +683,7 @@ export abstract class Subsystems {
   }
 
   #createLoadMonitor(deps: NodeDeps): LoadMonitor {
-    return new LoadMonitor(this.coordinator, this.background, {
+    return new LoadMonitor(this.coordinator.capacity, this.background, {
       self: deps.id,
       effects: deps.effects,
       deadlines: this.deadlines,
@@ -746,7 +744,6 @@ export abstract class Subsystems {
       layout: () => this.layout,
       wall: this.wall,
       gcEpoch: () => this.tombstoneGc.gcEpoch,
-      oldestGcEpoch: () => this.tombstoneGc.oldestGcEpoch,
       scheduler: this.background,
       onSlowPong: (now, peer, ms) => this.slowNodes.onProbed(now, peer, ms),
       checkSpace: deps.checkSpace,

@@ -355,7 +355,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       rejection: () => this.#rejection(),
     });
     this.#gate = new RequestGate({
-      isSaturated: () => this.#batch.length >= this.#node.coordinator.freeCapacity,
+      isSaturated: () => this.#batch.length >= this.#node.coordinator.capacity.free,
       start: (id, request, timeoutMs) => this.#start(id, request, timeoutMs),
       reject: (id, failure) => {
         this.#refusedAt = performance.now();
@@ -527,7 +527,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       full: this.shortage,
       isOverloaded:
         performance.now() <
-        Math.max(this.#refusedAt, this.#node.coordinator.refusedAt) + OVERLOAD_REPORT_MS,
+        Math.max(this.#refusedAt, this.#node.coordinator.capacity.refusedAt) + OVERLOAD_REPORT_MS,
       isMemoryLow: this.#stopped === undefined && this.memory.checkLow(),
       state: this.#isSuspended ? "waiting" : state,
       volatileHints: hints.reduce((sum, { keys }) => sum + keys, 0),
@@ -659,7 +659,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
    */
   get pipelineCapacity(): number {
     if (!this.#gate.isEmpty) return 0;
-    return Math.min(PIPELINED_REQUESTS_MAX, this.#node.coordinator.freeCapacity) - this.#open.size;
+    return Math.min(PIPELINED_REQUESTS_MAX, this.#node.coordinator.capacity.free) - this.#open.size;
   }
 
   submit(

@@ -118,6 +118,7 @@ test("fallbacks: a replica removed by a new layout does not count as a fallback"
   cluster.at("c").scramble(KEY);
   cluster.disconnect("a", "b");
   assert.equal(kindOrCode(cluster.put("b", "new", { w: 2 })), "stored");
+  cluster.disconnect("a", "x");
   const get = cluster.submit("a", { operation: "get", r: 2 });
   const layout = cluster.layout(2, ["a", "b", "x", "c"], 3);
   cluster.receive("x", "a", { kind: "layout-response", isProvisional: false, layout });

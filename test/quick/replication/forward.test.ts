@@ -51,7 +51,13 @@ test("forward: sends the whole request and its remaining time to the preferred c
   const { id, ...rest } = message.request;
   assert.ok(id > 0);
   const expected = { operation: "put", key: KEY, timeoutMs: 700, wallMs: 42, forwarded: true };
-  const defaults = { ignoresContext: false, isOrdered: false, declined: 0, call: undefined, body: undefined };
+  const defaults = {
+    ignoresContext: false,
+    isOrdered: false,
+    declined: 0,
+    call: undefined,
+    body: undefined,
+  };
   assert.deepEqual(rest, { ...expected, ...options, ...defaults });
   assert.equal(cluster.at("x").eventsOf("request-forwarded").length, 1);
   cluster.finish();
@@ -415,4 +421,26 @@ test("forward: the receiving node applies its limits before forwarding", () => {
   assert.equal(kindOrCode(rejected), "VALUE_TOO_LARGE");
   assert.deepEqual(cluster.at("x").eventsOf("request-forwarded"), []);
   cluster.finish();
+});
+
+test("forward: only the write that a silent coordinator has is unknown, long before its deadline", () => {
+  const cluster = new SmallCluster({ others: 1 });
+  const [put, get] = (["put", "get"] as const).map((operation) => {
+    return cluster.submit("x", { operation, timeoutMs: 5_000, isOrdered: true });
+  });
+  cluster.runFor(200, "a");
+  assert.notEqual(cluster.reply(get!).kind, "failed");
+  const later = cluster.submit("x", { operation: "put", isOrdered: true });
+  cluster.runFor(350, "a");
+  assert.equal(kindOrCode(cluster.reply(put!)), "OUTCOME_UNKNOWN");
+  assert.equal(kindOrCode(cluster.reply(later)), "stored");
+});
+
+test("forward: a write that was lost with a replaced connection is unknown before its deadline", () => {
+  const cluster = new SmallCluster({ others: 1 });
+  const id = cluster.submit("x", { operation: "put", timeoutMs: 5_000 });
+  cluster.drop();
+  cluster.connect("x", "a");
+  cluster.runFor(500);
+  assert.equal(kindOrCode(cluster.reply(id)), "OUTCOME_UNKNOWN");
 });

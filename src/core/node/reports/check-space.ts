@@ -7,8 +7,8 @@ import type { Layout } from "../../model/ring/layout.ts";
 import { formatNames, type NodeId } from "../../model/ring/node-id.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
-import { withBucketDefaults } from "../../replication/coordinator/routing/bucket-rules.ts";
-import { resolveReplicaSet } from "../../replication/coordinator/routing/replica-set.ts";
+import { withBucketDefaults } from "../../replication/coordinator/bucket-rules.ts";
+import { resolveReplicaSet } from "../../replication/coordinator/replica-set.ts";
 import type { Shortage } from "../condition.ts";
 
 export function checkSpace(

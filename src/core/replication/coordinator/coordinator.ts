@@ -1,14 +1,15 @@
 /**
  * The coordinator of client requests. It admits each request, starts an operation for it, and
- * routes replica responses to that operation.
+ * passes the responses of other nodes to that operation.
  *
- * Admission rejects a request before it can have any effect. A request that is malformed, requires
- * more replicas than exist, or would exceed the node's limits fails immediately and leaves no
- * state.
+ *     routing/   admits a request, and chooses its operation by the kind of its bucket
+ *     dynamo/    runs the requests of Dynamo buckets; begin with `put.ts` and `get.ts`
+ *     log/       runs the requests of linearizable buckets
+ *     plans/     computes the changes of a write, for both kinds
+ *     reads/     reads from a quorum, for both kinds
  */
 import { assert } from "../../base/assert.ts";
 import type { BackgroundScheduler } from "../../base/background-scheduler.ts";
-import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -17,8 +18,6 @@ import { RatioBudget } from "../../base/ratio-budget.ts";
 import type { SipKey } from "../../base/hashes/siphash.ts";
 import type { WallTime } from "../../base/wall-time.ts";
 import { type CommandCall, NAMED_PARTS_MAX } from "../../commands/command.ts";
-import type { CausalContext } from "../../model/causality/context.ts";
-import { CONTEXT_ENTRIES_MAX, openContext } from "../../model/causality/sealed-context.ts";
 import { Fallbacks } from "../../model/ring/fallbacks.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -33,28 +32,19 @@ import {
   type Forwarded,
   type ForwardResponse,
 } from "../../protocol/messages.ts";
-import { type Failed, type LocalValue, failed, type Outcome } from "../../protocol/outcomes.ts";
+import { type Failed, type LocalValue } from "../../protocol/outcomes.ts";
 import { NO_WAITS } from "../../protocol/request-timing.ts";
 import {
   type ClientRequest,
   commandRequest,
   isReadOnly,
-  type Level,
-  TTL_MS_MAX,
   withCallId,
 } from "../../protocol/requests.ts";
-import { checkBody } from "../../protocol/request-body.ts";
-import { excessValueBytes, inputSizeOf, payloadBytes } from "../../protocol/request-size.ts";
-import { checkMoveFence } from "./log/calls.ts";
-import { BatchPlan } from "./plans/batch-plan.ts";
-import { checkKind, rulesOf, withBucketDefaults } from "./routing/bucket-rules.ts";
-import { CollectionRead } from "./reads/collection-read.ts";
+import { inputSizeOf } from "../../protocol/request-size.ts";
 import type {
   RequestSpan,
-  CoordinatorEnv,
   Liveness,
   LocalCollections,
-  LocalHints,
   LocalJournals,
   LocalReplica,
   LocalSizeLimits,
@@ -62,49 +52,37 @@ import type {
   RowId,
   RequestChanges,
 } from "./env.ts";
-import { isCollectionQuery, isLarge } from "./plans/local-rows.ts";
 import { CommandGroups, Follower } from "./plans/command-group.ts";
-import { CommandPlan } from "./plans/command-plan.ts";
 import { OpenKeys } from "./plans/open-keys.ts";
 import type { Plan } from "./plans/plan.ts";
 import { RUN_AGAIN, ProgramPlan } from "./plans/program-plan.ts";
 import { PlanQueues } from "./plans/plan-queues.ts";
-import { timeoutMsOf } from "./request-timeout.ts";
-import { DeferredRequest } from "./routing/deferred-request.ts";
 import { CoordinatorFastPath, FastRequest } from "./dynamo/fast-path.ts";
-import { canConflict, firstResponsive, ForwardOperation } from "./routing/forward.ts";
-import { InFlightLimit } from "./in-flight-limit.ts";
 import { type AdmittedRequest, type CoordinatorOperation, failureFor } from "./operation.ts";
-import { closedBucket, needsCoordinator, resolveReplicaSet } from "./routing/replica-set.ts";
-import { bucketOf, isKeyspace, type Key, kindOf } from "../../model/ring/key.ts";
-import { checkRangePrefix } from "../../protocol/range.ts";
-import { getLocally } from "./reads/local-get.ts";
-import { RangeOperation } from "./reads/range.ts";
-import { RequestTimer } from "./request-timer.ts";
-import { GetOperation } from "./dynamo/get.ts";
-import { SilentPeers } from "./routing/silence.ts";
-import { StalledWrite } from "./routing/stalled-write.ts";
+import { bucketOf, type Key } from "../../model/ring/key.ts";
+import { SilentPeers, type SilenceEnv } from "./routing/silence.ts";
 import type {
   ListedKeys,
   ListQuery,
   ProgramEnd,
   ProgramReply,
 } from "../../protocol/transaction.ts";
-import { NAMED_LEVELS_TEXT } from "../../model/ring/level.ts";
 import { Turns } from "./plans/turns.ts";
 import { UniquePlan } from "./plans/unique-plan.ts";
-import { ValuePlan } from "./plans/value-plan.ts";
-import { WriteOperation } from "./dynamo/put.ts";
+import { PutOperation } from "./dynamo/put.ts";
 import type { LocalLogs } from "./log/log-term.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
-import type { PendingRows } from "./log/pending-rows.ts";
 import { LinearizableOperation } from "./log/linearizable.ts";
-import { NO_READS } from "./plans/prepare.ts";
-import { ReadPlan } from "./plans/read-plan.ts";
+import { type RouterEnv, RequestRouter } from "./routing/router.ts";
+import { Capacity } from "./routing/capacity.ts";
+import { admit, readmit, checkLimits } from "./routing/admission.ts";
+import type { PendingChanges } from "./plans/env.ts";
+import type { LocalHints } from "./dynamo/env.ts";
+import { getLocally, isFinal, respondLocally } from "./routing/local-get.ts";
 
-/** The members of `CoordinatorEnv` that the coordinator does not implement itself. */
+/** The members of the environment that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<
-  CoordinatorEnv,
+  RouterEnv & SilenceEnv,
   | "fallbacks"
   | "hedges"
   | "isBusy"
@@ -119,19 +97,18 @@ export interface CoordinatorDeps extends Omit<
   | "close"
   | "onResponded"
   | "restart"
-  | "hasStoredAllWrites"
+  | "capacity"
+  | "groups"
 > {
   /** The number of requests that the node holds back. They count toward the in-flight limit. */
   readonly heldRequests: () => number;
-  readonly checkSpace: ((request: ClientRequest) => Failed | undefined) | undefined;
   readonly random: Random;
-  readonly scheduler: BackgroundScheduler;
 }
 
 /** The burst size of the hedge budget: the hedges available when a replica starts to stall. */
 const HEDGES_MAX = 20;
 
-export class Coordinator implements Subsystem, CoordinatorEnv {
+export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   readonly self: NodeId;
   readonly identity: { readonly high: number; readonly low: number };
   readonly config: NodeConfig;
@@ -143,7 +120,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly journals: LocalJournals;
   readonly indexes: LocalUniqueIndexes;
   readonly logs: LocalLogs;
-  readonly pending: PendingRows;
+  readonly pending: PendingChanges;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
   readonly fallbacks: Fallbacks = new Fallbacks();
@@ -152,12 +129,14 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly layout: () => Layout;
   readonly wall: WallTime;
   readonly gcEpoch: () => number;
-  readonly oldestGcEpoch: () => number;
   readonly mayRepair: (now: Instant) => boolean;
-  readonly onSlowPong: CoordinatorEnv["onSlowPong"];
+  readonly onSlowPong: SilenceEnv["onSlowPong"];
   readonly mayBeBehind: () => boolean;
   readonly isRefilling: (partition: number) => boolean;
   readonly inputSource: () => NodeId | undefined;
+  readonly checkSpace: RouterEnv["checkSpace"];
+  readonly scheduler: BackgroundScheduler;
+  readonly capacity: Capacity;
   readonly openKeys: OpenKeys = new OpenKeys();
   readonly silence: SilentPeers = new SilentPeers(this);
   readonly programs: PlanQueues = new PlanQueues();
@@ -165,23 +144,12 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   readonly groups: CommandGroups = new CommandGroups(this);
   readonly #operations: IdTable<CoordinatorOperation | FastRequest>;
   readonly #fastPath: CoordinatorFastPath;
-  readonly #limit: InFlightLimit;
+  readonly #router: RequestRouter = new RequestRouter(this);
   readonly #heldRequests: () => number;
-  readonly #checkSpace: CoordinatorDeps["checkSpace"];
-  readonly #scheduler: BackgroundScheduler;
-  #inFlight = 0;
-  #inFlightBytes = 0;
   /**
    * The bytes of all open operations, including those that have responded and await late replicas.
    */
   #openBytes = 0;
-  /** The writes that are waiting in a write stall. */
-  #stalled = 0;
-  #stalledBytes = 0;
-  /** When a request was last refused because of the limits on requests in flight. */
-  refusedAt: Instant = Number.NEGATIVE_INFINITY;
-  /** When the disk last rejected a write, or a damaged row was replaced. */
-  rowsLostAt: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(deps: CoordinatorDeps) {
     this.self = deps.self;
@@ -203,16 +171,15 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     this.layout = deps.layout;
     this.wall = deps.wall;
     this.gcEpoch = deps.gcEpoch;
-    this.oldestGcEpoch = deps.oldestGcEpoch;
     this.onSlowPong = deps.onSlowPong;
     this.mayRepair = deps.mayRepair;
     this.isRefilling = deps.isRefilling;
     this.mayBeBehind = deps.mayBeBehind;
     this.inputSource = deps.inputSource;
-    this.#checkSpace = deps.checkSpace;
-    this.#scheduler = deps.scheduler;
+    this.checkSpace = deps.checkSpace;
+    this.scheduler = deps.scheduler;
     this.#heldRequests = deps.heldRequests;
-    this.#limit = new InFlightLimit(deps.config.inFlightMax);
+    this.capacity = new Capacity(deps.self, deps.config, deps.heldRequests);
     // Responses may arrive after a restart. A random 48-bit start keeps the IDs of two boots apart.
     const start = deps.random.next() * 0x1_0000 + deps.random.integer(0x1_0000);
     this.#operations = new IdTable(start);
@@ -229,11 +196,6 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     });
   }
 
-  /** The number of requests that have no response yet. */
-  get inFlight(): number {
-    return this.#inFlight;
-  }
-
   /** The number of open operations, including those that have responded and await late replicas. */
   get openCount(): number {
     return this.#operations.size;
@@ -241,36 +203,11 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
 
   /** Call this after `config` has changed. */
   onReconfigured(): void {
-    this.#limit.setMax(this.config.inFlightMax);
-  }
-
-  /** The current adaptive limit on requests in flight. */
-  inFlightLimit(now: Instant): number {
-    return this.#limit.valueAt(now);
-  }
-
-  /** Whether the limit on requests in flight admits one more with the default timeout. */
-  hasCapacity(now: Instant, timeoutMs = 0): boolean {
-    const count = this.#inFlight + this.#heldRequests();
-    return this.#limit.admits(now, count, timeoutMs || this.config.requestTimeoutMs);
-  }
-
-  /** The number of further requests that fit the limit on requests in flight. */
-  get freeCapacity(): number {
-    return this.#limit.value - this.#inFlight - this.#heldRequests();
-  }
-
-  /** The recent mean request latency. */
-  get latencyMs(): number {
-    return this.#limit.latencyMs;
-  }
-
-  get bestLatencyMs(): number {
-    return this.#limit.bestMs;
+    this.capacity.onReconfigured();
   }
 
   get isBusy(): boolean {
-    return this.#exceedsHalfOfLimit(this.#inFlight, this.#inFlightBytes);
+    return this.capacity.isBusy;
   }
 
   get hasTooManyOpen(): boolean {
@@ -300,45 +237,10 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
    */
   readLocal(now: Instant, rowId: RowId): LocalValue {
     const isLocal = this.layout().catalogue.rulesOf(rowId.key).isLinearizable
-      ? this.#isFinal(rowId)
+      ? isFinal(this, rowId)
       : this.#fastPath.isReadQuorum(rowId);
     const found = isLocal ? getLocally(now, this, rowId) : undefined;
     return found && found.value;
-  }
-
-  /** A get must not overtake an open write of its key. */
-  #isFinal({ partition, key }: RowId): boolean {
-    return this.logs.isFinal(partition, key) && !this.openKeys.has(key) && !this.groups.has(key);
-  }
-
-  /** Like `readLocal`, for a submitted get of a linearizable bucket. Returns whether it responds. */
-  #respondLocally(now: Instant, request: ClientRequest): boolean {
-    const { operation, ignoresContext, timeoutMs, traceparent, key } = request;
-    if (operation !== "get" || !ignoresContext || timeoutMs !== 0 || traceparent !== "")
-      return false;
-    const layout = this.layout();
-    if (layout.ownersEach > 1) return false;
-    const rules = rulesOf(layout, request);
-    if (!rules.isLinearizable || checkKind(request, rules) !== undefined) return false;
-    const rowId = { partition: layout.partitioner.of(key), key };
-    const value = this.#isFinal(rowId) ? getLocally(now, this, rowId) : undefined;
-    if (value === undefined) return false;
-    const receipt = {
-      coordinator: this.self,
-      epoch: layout.epochOf(rowId.partition),
-      needed: 1,
-      answered: 1,
-      stored: 1,
-      hinted: 0,
-      siblings: value === null ? 0 : 1,
-      sequence: this.logs.termOf(rowId.partition)!.token,
-    };
-    const outcome: Outcome =
-      value === null
-        ? { kind: "not-found", context: EMPTY_BYTES, receipt }
-        : { kind: "found", siblings: [value], context: EMPTY_BYTES, receipt };
-    this.effects.reply(request.id, outcome, NO_WAITS);
-    return true;
   }
 
   request(
@@ -347,15 +249,18 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     forwarder: NodeId | undefined,
     digest?: ForwarderDigest,
   ): void {
-    if (forwarder === undefined && this.#respondLocally(now, request)) return;
-    const admitted = this.#admit(now, request, forwarder, digest);
+    if (forwarder === undefined && respondLocally(now, this, request)) return;
+    const admitted = admit(this, now, request, forwarder, digest);
     if ("kind" in admitted) return this.#reject(request, forwarder, admitted);
-    const operation = this.#operationFor(now, admitted, true);
+    const operation = this.#router.operationFor(now, admitted, true);
     if ("kind" in operation) return this.#reject(request, forwarder, operation);
     this.#count(operation.admitted);
     this.#add(now, operation);
-    if (!(operation instanceof Follower)) this.groups.flushBefore(now, request);
-    if (planOf(operation) === undefined || !this.groups.begin(operation)) operation.start(now);
+    if (admitted.rules.isLinearizable && !(operation instanceof Follower)) {
+      this.groups.flushBefore(now, request);
+      if (operation instanceof LinearizableOperation && this.groups.begin(operation)) return;
+    }
+    operation.start(now);
   }
 
   /** Rejects a request that has waited in vain for its rows or for the layout. */
@@ -375,7 +280,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (plan === undefined) return RUN_AGAIN;
     const { parts, bytes } = inputSizeOf(call);
     const fits = parts <= NAMED_PARTS_MAX && bytes <= this.config.valueBytesMax;
-    const excess = fits ? undefined : this.#checkLimits(commandRequest(key, call));
+    const excess = fits ? undefined : checkLimits(this, commandRequest(key, call));
     return excess ?? plan.call(now, wallMs, key, call);
   }
 
@@ -385,10 +290,6 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
 
   endProgram(now: Instant, run: number, end: ProgramEnd | Failed): void {
     this.#programOf(run)?.endProgram(now, end);
-  }
-
-  hasStoredAllWrites(now: Instant): boolean {
-    return now >= this.rowsLostAt + this.config.requestTimeoutMsMax;
   }
 
   nextId(): number {
@@ -405,29 +306,6 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     return plan instanceof ProgramPlan ? plan : undefined;
   }
 
-  /** Returns the failure of a write, its stall, or undefined if it may run at once. */
-  #checkWrite(
-    now: Instant,
-    admitted: AdmittedRequest,
-    delayMs: number,
-  ): Failed | StalledWrite | undefined {
-    const { request, rowId, bytes } = admitted;
-    const limit = this.sizeLimits.ofWrite(request);
-    // A resent write may have filled the bucket itself. Its commit is checked in any case.
-    const excess = request.call?.isResent ? undefined : limit?.check(request, rowId.partition);
-    if (excess !== undefined) return excess;
-    const mustWait = delayMs > 0 || limit?.mustWait(request) === true;
-    if (!mustWait) return undefined;
-    // Waiting writes must leave capacity for reads.
-    const isFull = this.#exceedsHalfOfLimit(this.#stalled, this.#stalledBytes);
-    if (isFull || !StalledWrite.canWait(admitted, delayMs)) {
-      return StalledWrite.rejection(this.self, delayMs);
-    }
-    this.#stalled++;
-    this.#stalledBytes += bytes;
-    return new StalledWrite(this, { ...admitted, runsAt: now + delayMs });
-  }
-
   /**
    * Coordinates a request of this node's own, which is neither forwarded nor stalled. `context`
    * replaces the sealed context of a client. `onOutcome` may be called before this returns, and
@@ -440,9 +318,13 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       Required<Pick<AdmittedRequest, "onOutcome">>,
   ): void {
     const { onOutcome } = own;
-    const checked = this.#admit(now, { ...request, forwarded: true }, undefined);
+    const checked = admit(this, now, { ...request, forwarded: true }, undefined);
     if ("kind" in checked) return onOutcome(now, checked);
-    const operation = this.#operationFor(now, { ...checked, ...own, skipsStall: true }, false);
+    const operation = this.#router.operationFor(
+      now,
+      { ...checked, ...own, skipsStall: true },
+      false,
+    );
     if ("kind" in operation) return onOutcome(now, operation);
     this.#count(operation.admitted);
     this.#add(now, operation);
@@ -450,8 +332,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   }
 
   #count({ bytes }: RequestSpan): void {
-    this.#limit.onAdmitted(++this.#inFlight);
-    this.#inFlightBytes += bytes;
+    this.capacity.onAdmitted(bytes);
     this.#openBytes += bytes;
   }
 
@@ -461,10 +342,9 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     bytes: number,
     timeoutMs: number,
   ): number | undefined {
-    if (this.#checkLimits(request) !== undefined || this.hasTooManyOpen) return undefined;
-    if (!this.hasCapacity(now, timeoutMs) || this.groups.has(request.key)) return undefined;
-    if (this.#inFlightBytes + bytes > this.config.inFlightBytesMax) return undefined;
-    if (request.operation === "put" && this.#scheduler.isStallingWrites(now)) return undefined;
+    if (checkLimits(this, request) !== undefined || this.hasTooManyOpen) return undefined;
+    if (!this.capacity.admits(now, timeoutMs) || !this.capacity.fits(bytes)) return undefined;
+    if (request.operation === "put" && this.scheduler.isStallingWrites(now)) return undefined;
     return this.#operations.nextId();
   }
 
@@ -514,7 +394,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
 
   onConflictAck(now: Instant, from: NodeId, id: number): void {
     const operation = this.#operation(now, id);
-    if (operation instanceof WriteOperation) operation.onConflict();
+    if (operation instanceof PutOperation) operation.onConflict();
     this.onWriteAck(now, from, id);
   }
 
@@ -621,26 +501,16 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
 
   restart(now: Instant, id: number, changes?: RequestChanges): void {
     const before = this.#operation(now, id)!;
-    const { request, rules, rowId } = before.admitted;
-    const layout = this.layout();
-    const isSameBucket =
-      layout.partitioner.of(rowId.key) === rowId.partition &&
-      rulesOf(layout, request).isLinearizable === rules.isLinearizable;
-    const replicaSet = isSameBucket
-      ? resolveReplicaSet(layout, rowId.partition, request, rules, this)
-      : failed("NOT_OWNER", "the bucket has moved, or has changed its kind; repeat the request");
+    const { request } = before.admitted;
+    const hasWritten = before instanceof PutOperation && before.hasWritten;
+    const replicaSet = readmit(this, before.admitted, hasWritten);
     before.retire(now);
     before.admitted.timer.begin(now, "queue");
     if ("kind" in replicaSet) {
-      const outcome = before instanceof WriteOperation ? before.abort(now, replicaSet) : replicaSet;
+      const outcome = before instanceof PutOperation ? before.abort(now, replicaSet) : replicaSet;
       return this.#fail(now, { ...before.admitted, ...changes }, outcome);
     }
-    const routing = {
-      id: this.nextId(),
-      runsHere: false,
-      passesOn: false,
-      asksLater: false,
-    };
+    const routing = { id: this.nextId(), runsHere: false };
     const admitted = { ...before.admitted, ...replicaSet, ...routing, ...changes };
     if (changes?.isInDoubt) {
       admitted.request = withCallId(request, { ...request.call!, isResent: true });
@@ -650,7 +520,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
       admitted.followers?.dissolve(admitted.isInDoubt === true);
       admitted.followers = undefined;
     }
-    const operation = successor ?? this.#operationFor(now, admitted, false);
+    const operation = successor ?? this.#router.operationFor(now, admitted, false);
     if ("kind" in operation) return this.#fail(now, admitted, operation);
     this.#openBytes += admitted.bytes;
     this.#operations.set(admitted.id, operation);
@@ -658,34 +528,14 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
   }
 
   close(id: number): void {
-    const operation = this.#take(id);
+    const operation = this.#operations.take(id);
     assert(operation !== undefined, "operation {} was closed twice", id);
     this.#openBytes -=
       operation instanceof FastRequest ? operation.bytes : operation.admitted.bytes;
   }
 
-  onResponded(now: Instant, { runsAt, deadlineAt, bytes }: RequestSpan): void {
-    this.#inFlight--;
-    this.#inFlightBytes -= bytes;
-    // An immediate rejection is not a latency sample, and neither is the wait in a write stall.
-    if (now > runsAt) this.#limit.onCompleted(now, now - runsAt, deadlineAt - runsAt);
-    assert(
-      this.#inFlight >= 0 && this.#inFlightBytes >= 0,
-      "the coordinator has counted more responses than requests",
-    );
-  }
-
-  #exceedsHalfOfLimit(requests: number, bytes: number): boolean {
-    return requests * 2 > this.#limit.value || bytes * 2 > this.config.inFlightBytesMax;
-  }
-
-  #take(id: number): CoordinatorOperation | FastRequest | undefined {
-    const operation = this.#operations.take(id);
-    if (operation instanceof StalledWrite) {
-      this.#stalled--;
-      this.#stalledBytes -= operation.admitted.bytes;
-    }
-    return operation;
+  onResponded(now: Instant, request: RequestSpan): void {
+    this.capacity.onResponded(now, request);
   }
 
   #fail(now: Instant, admitted: AdmittedRequest, failure: Failed): void {
@@ -694,235 +544,6 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
     if (admitted.onOutcome !== undefined) return admitted.onOutcome(now, outcome);
     this.#reject(admitted.request, admitted.forwarder, outcome, admitted.timer.timing);
     admitted.followers?.end(now, outcome);
-  }
-
-  /** A new write counts toward the write stall. One that restarts waits only for eviction. */
-  #operationFor(
-    now: Instant,
-    admitted: AdmittedRequest,
-    isNew: boolean,
-  ): CoordinatorOperation | Failed {
-    const { request, replicas, epoch } = admitted;
-    if (!replicas.includes(this.self)) {
-      if (!request.forwarded) return new ForwardOperation(this, admitted);
-      return failed(
-        "NOT_OWNER",
-        `${this.self} is not a replica of this key at layout epoch ${epoch}`,
-      );
-    }
-    const { isLinearizable } = admitted.rules;
-    const passedOn = isLinearizable
-      ? this.#routeToLeader(now, admitted)
-      : this.#shouldForward(now, admitted)
-        ? admitted
-        : undefined;
-    if (passedOn !== undefined) return new ForwardOperation(this, passedOn);
-    if (!isReadOnly(request.operation) && admitted.skipsStall !== true) {
-      const stall = this.#checkWrite(now, admitted, isNew ? this.#scheduler.writeDelayMs(now) : 0);
-      if (stall !== undefined && "kind" in stall) return stall;
-      if (isNew) this.#scheduler.onClientWrite(now, admitted.bytes);
-      if (stall !== undefined) return stall;
-    }
-    const follower = isNew ? this.groups.follow(admitted) : undefined;
-    if (follower !== undefined) return follower;
-    if (isLinearizable) return new LinearizableOperation(this, admitted, this.#planFor(admitted));
-    if (isReadOnly(request.operation)) return this.#readFor(now, admitted);
-    const plan = this.#planFor(admitted);
-    return new WriteOperation(this, admitted, { plan, sent: undefined, hasCommitted: false });
-  }
-
-  /** Returns the request to forward, unless this replica should lead the partition's log. */
-  #routeToLeader(now: Instant, admitted: AdmittedRequest): AdmittedRequest | undefined {
-    if (admitted.runsHere === true || admitted.onOutcome !== undefined) return undefined;
-    if (!this.logs.shouldLead(now, admitted.rowId.partition))
-      return { ...admitted, passesOn: true };
-    if (!this.#isFirstResponsive(admitted)) return admitted;
-    return this.needsSecondView(admitted) ? { ...admitted, asksLater: true } : undefined;
-  }
-
-  #readFor(now: Instant, admitted: AdmittedRequest): CoordinatorOperation {
-    const { request, rowId, readNeeded, needsIndex } = admitted;
-    if (readNeeded === 1 && this.mayBeBehind()) return new DeferredRequest(this, admitted);
-    if (request.operation === "range") return new RangeOperation(this, admitted);
-    if (needsIndex || (isCollectionQuery(request) && isLarge(now, this, rowId))) {
-      return new CollectionRead(this, admitted);
-    }
-    return new GetOperation(this, admitted);
-  }
-
-  #planFor(admitted: AdmittedRequest): Plan {
-    const { request } = admitted;
-    if (isReadOnly(request.operation)) return new ReadPlan(admitted);
-    // A resent write may have run already, so only its plan may refuse it for lack of space.
-    const refusal = request.call?.isResent ? this.#checkSpace?.(request) : undefined;
-    if (refusal !== undefined) {
-      return { reads: () => NO_READS, writes: () => [], run: () => refusal };
-    }
-    return UniquePlan.around(this.#writePlanFor(admitted), request, this.layout().catalogue);
-  }
-
-  #writePlanFor(admitted: AdmittedRequest): Plan {
-    const { operation } = admitted.request;
-    if (operation === "transaction") return new ProgramPlan(this.programs);
-    if (operation === "batch") return new BatchPlan(this, admitted);
-    const isMutation = operation === "mutate" || (operation === "delete" && !admitted.context);
-    return isMutation ? new CommandPlan(admitted) : new ValuePlan(admitted);
-  }
-
-  /**
-   * Whether this replica should forward a request to another one, for example because its own disk
-   * is degraded. Only a put over a large collection may be forwarded a second time.
-   */
-  #shouldForward(now: Instant, admitted: AdmittedRequest): boolean {
-    const { replicas, request, forwarder } = admitted;
-    const { liveness, self } = this;
-    if (admitted.runsHere === true) return false;
-    // A node that passes a write on may have skipped the coordinator, which it cannot reach.
-    if (request.declined !== 0 && canConflict(admitted)) return !this.#isFirstResponsive(admitted);
-    // A node without the key could not know that the put needs the preferred coordinator.
-    const isUnrouted =
-      admitted.needsIndex && forwarder !== undefined && !replicas.includes(forwarder);
-    if (request.forwarded && !(isUnrouted && request.operation === "put")) return false;
-    // Only the preferred coordinator should hold the index of a large collection.
-    const needsIndex =
-      admitted.needsIndex ??
-      (replicas[0] !== self && isCollectionQuery(request) && isLarge(now, this, admitted.rowId));
-    const isOrdered = needsCoordinator(this.layout(), request, admitted.rules, admitted.readNeeded);
-    if (needsIndex || isOrdered) return !this.#isFirstResponsive(admitted);
-    if (!liveness.isDegraded(self)) return false;
-    return coordinatorsOf(admitted).some((replica) => {
-      return replica !== self && liveness.isConnected(replica) && liveness.isHealthy(replica);
-    });
-  }
-
-  /**
-   * Whether this node would take the log from an earlier replica that others may still reach. The
-   * request then goes to a later replica, which relays it to that one, or sends it back.
-   */
-  needsSecondView(admitted: AdmittedRequest): boolean {
-    const { request, forwarder, rowId } = admitted;
-    const replicas = coordinatorsOf(admitted);
-    const own = replicas.indexOf(this.self);
-    if (own <= 0 || replicas.indexOf(forwarder!) > own) return false;
-    if (this.logs.termOf(rowId.partition) !== undefined) return false;
-    return replicas.slice(0, own).some((node) => {
-      const hasDeclined = (request.declined & (1 << admitted.replicas.indexOf(node))) !== 0;
-      return !hasDeclined && !this.liveness.isDown(node) && !this.liveness.isDegraded(node);
-    });
-  }
-
-  #isFirstResponsive(admitted: AdmittedRequest): boolean {
-    return firstResponsive(this, admitted, coordinatorsOf(admitted)) === this.self;
-  }
-
-  #admit(
-    now: Instant,
-    received: ClientRequest,
-    forwarder: NodeId | undefined,
-    forwarderDigest?: ForwarderDigest,
-  ): AdmittedRequest | Failed {
-    const { key } = received;
-    const isInternal = received.forwarded && forwarder === undefined;
-    const settings = isInternal ? undefined : this.layout().catalogue.of(key);
-    const rules = rulesOf(this.layout(), received);
-    const request = settings === undefined ? received : withBucketDefaults(received, settings);
-    const partition = this.layout().partitioner.of(key);
-    const bytes = key.length + payloadBytes(request) + request.context.length;
-    const timeoutMs = timeoutMsOf(request, this.config);
-    const problem = this.#checkOverload(now, bytes, timeoutMs) ?? this.#checkLimits(request);
-    if (problem !== undefined) return problem;
-    // A node that still has the former kind of a bucket has it closed, so the caller retries.
-    const refusal = this.layout().catalogue.isClosed(key) ? closedBucket(key) : undefined;
-    const mismatch = checkKind(request, rules);
-    if (mismatch !== undefined) return refusal ?? mismatch;
-    const replicaSet =
-      checkMoveFence(this, request) ??
-      resolveReplicaSet(this.layout(), partition, request, rules, this);
-    if ("kind" in replicaSet) return replicaSet;
-    const context = this.#openContext(request);
-    if (context !== undefined && "kind" in context) return context;
-    return {
-      id: this.#operations.nextId(),
-      request,
-      received,
-      rules,
-      rowId: { partition, key },
-      // Copied field by field for speed: after a spread, each further field makes the object grow.
-      replicas: replicaSet.replicas,
-      writeReplicas: replicaSet.writeReplicas,
-      quorumSets: replicaSet.quorumSets,
-      regions: replicaSet.regions,
-      epoch: replicaSet.epoch,
-      readNeeded: replicaSet.readNeeded,
-      writeNeeded: replicaSet.writeNeeded,
-      readPrimaries: replicaSet.readPrimaries,
-      writePrimaries: replicaSet.writePrimaries,
-      gcEpoch: this.gcEpoch(),
-      context,
-      forwarder,
-      forwarderDigest,
-      followers: undefined,
-      startedAt: now,
-      runsAt: now,
-      deadlineAt: now + timeoutMs,
-      bytes,
-      timer: new RequestTimer(this, now),
-    };
-  }
-
-  #checkOverload(now: Instant, bytes: number, timeoutMs: number): Failed | undefined {
-    const { inFlightMax, inFlightBytesMax } = this.config;
-    if (!this.hasCapacity(now, timeoutMs)) {
-      const count = this.#inFlight + this.#heldRequests();
-      const value = count >= inFlightMax ? inFlightMax : this.#limit.value;
-      const limitText =
-        value === inFlightMax
-          ? `request.inFlightMax is ${value}`
-          : `its limit is temporarily reduced from ${inFlightMax} (request.inFlightMax) to ` +
-            `${value}, because more would not complete within the timeout of ${timeoutMs} ms`;
-      const detail =
-        `node ${this.self} is already coordinating ${count} requests for all of its ` +
-        `clients, and ${limitText}`;
-      return this.#overloaded(now, detail, value, count);
-    }
-    const after = this.#inFlightBytes + bytes;
-    if (after <= inFlightBytesMax || this.#inFlight === 0) return undefined;
-    const detail =
-      `the concurrent requests of all clients of node ${this.self} would total ${after} bytes, ` +
-      `but request.inFlightBytesMax is ${inFlightBytesMax}`;
-    return this.#overloaded(now, detail, inFlightBytesMax, after);
-  }
-
-  #overloaded(now: Instant, detail: string, needed: number, got: number): Failed {
-    this.refusedAt = now;
-    this.#limit.onRejected();
-    return failed("OVERLOADED", detail, { needed, got, retryAfterMs: this.#limit.retryAfterMs });
-  }
-
-  #checkLimits(request: ClientRequest): Failed | undefined {
-    const { valueBytesMax, requestTimeoutMsMax } = this.config;
-    const { timeoutMs } = request;
-    const length = excessValueBytes(request, valueBytesMax);
-    if (length !== undefined) {
-      const detail = `the value has ${length} bytes, but request.valueBytesMax is ${valueBytesMax}`;
-      return failed("VALUE_TOO_LARGE", detail, { needed: valueBytesMax, got: length });
-    }
-    // A client extends the timeout of a resent write by itself, so that one is cut to the limit.
-    if (!(timeoutMs >= 0 && (timeoutMs <= requestTimeoutMsMax || request.call?.isResent))) {
-      const detail = `timeoutMs must be from 1 to ${requestTimeoutMsMax}, got ${timeoutMs}`;
-      return failed("INVALID_REQUEST", detail, { needed: requestTimeoutMsMax, got: timeoutMs });
-    }
-    return checkOperation(this.layout(), request) ?? checkTtl(request) ?? checkLevels(request);
-  }
-
-  #openContext(request: ClientRequest): CausalContext | Failed | undefined {
-    if (request.context.length === 0) return undefined;
-    const context = openContext(this.secret, request.key, request.context, CONTEXT_ENTRIES_MAX);
-    if (context !== undefined) return context;
-    const detail =
-      "the context was not issued by this cluster for this key, or has more than " +
-      `${CONTEXT_ENTRIES_MAX} entries`;
-    return failed("CONTEXT_INVALID", detail);
   }
 
   #reject(
@@ -966,58 +587,7 @@ export class Coordinator implements Subsystem, CoordinatorEnv {
 }
 
 function planOf(operation: CoordinatorOperation | FastRequest | undefined): Plan | undefined {
-  const hasPlan = operation instanceof WriteOperation || operation instanceof LinearizableOperation;
+  const hasPlan = operation instanceof PutOperation || operation instanceof LinearizableOperation;
   const plan = hasPlan ? operation.plan : undefined;
   return plan instanceof UniquePlan ? plan.plan : plan;
-}
-
-/** Returns the replicas that may coordinate the request, in preference order. */
-function coordinatorsOf({ replicas, regions }: AdmittedRequest): readonly NodeId[] {
-  if (regions === undefined) return replicas;
-  return replicas.filter((_, replica) => (regions.coordinators & (1 << replica)) !== 0);
-}
-
-function checkTtl({ operation, ttlMs }: ClientRequest): Failed | undefined {
-  if (ttlMs === 0) return undefined;
-  if (operation !== "put" && operation !== "batch") {
-    return failed(
-      "INVALID_REQUEST",
-      `ttlMs applies only to a put, got ttlMs ${ttlMs} with a ${operation}`,
-    );
-  }
-  if (Number.isInteger(ttlMs) && ttlMs > 0 && ttlMs <= TTL_MS_MAX) return undefined;
-  const detail = `ttlMs must be an integer from 1 to ${TTL_MS_MAX}, got ${ttlMs}`;
-  return failed("INVALID_REQUEST", detail, { needed: TTL_MS_MAX, got: ttlMs });
-}
-
-/** Checks all four levels, even unused ones, because a forwarded request has to encode them. */
-function checkLevels({ r, w, pr, pw }: ClientRequest): Failed | undefined {
-  return checkLevel("r", r) ?? checkLevel("w", w) ?? checkLevel("pr", pr) ?? checkLevel("pw", pw);
-}
-
-function checkLevel(name: string, level: Level): Failed | undefined {
-  if (typeof level === "string" || (Number.isInteger(level) && level >= 1)) return undefined;
-  const detail = `${name} must be ${NAMED_LEVELS_TEXT}, or an integer from 1, got ${level}`;
-  return failed("INVALID_REQUEST", detail);
-}
-
-/** Rejects an invalid body, and an operation that this kind of key does not allow. */
-function checkOperation(layout: Layout, request: ClientRequest): Failed | undefined {
-  if (request.call !== undefined && isReadOnly(request.operation)) {
-    return failed("INVALID_REQUEST", `a ${request.operation} cannot have a call ID`);
-  }
-  const problem = problemOf(layout, request) ?? (request.body && checkBody(request));
-  return problem === undefined ? undefined : failed("INVALID_REQUEST", problem);
-}
-
-function problemOf(
-  { partitioner }: Layout,
-  { operation, key, session }: ClientRequest,
-): string | undefined {
-  const kind = kindOf(key);
-  if (kind === "chunk") return "the key is a chunk of a collection; use the collection's key";
-  const isPrefix = operation === "range" || (operation === "batch" && isKeyspace(key));
-  const problem = isPrefix ? checkRangePrefix(partitioner, key) : undefined;
-  if (problem !== undefined || operation !== "range") return problem;
-  return session ? "a range does not support session; use quorum reads and writes" : undefined;
 }

@@ -1,7 +1,8 @@
 /**
- * The environment of a coordinator's operations, and the narrow interfaces through which they use
- * other components. The coordinator imports neither the replica nor membership; `node.ts` connects
- * them.
+ * The environment that all operations of a coordinator share, and the narrow interfaces through
+ * which they use other components. Plans, each kind of bucket and routing extend it with their own
+ * members. The coordinator imports neither the replica nor membership; `node/subsystems.ts`
+ * connects them.
  */
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -25,13 +26,8 @@ import type { Failed } from "../../protocol/outcomes.ts";
 import type { IndexLookup } from "../../protocol/messages.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
-import type { OpenKeys } from "./plans/open-keys.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
-import type { LocalLogs } from "./log/log-term.ts";
-import type { PendingRows } from "./log/pending-rows.ts";
-import type { PlanQueues } from "./plans/plan-queues.ts";
 import type { Overwrite } from "../../model/causality/simple-overwrite.ts";
-import type { Turns } from "./plans/turns.ts";
 import type { TimerEnv } from "./request-timer.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
@@ -77,23 +73,6 @@ export interface Liveness {
   onRead(node: NodeId, elapsedMs: number): void;
   /** The 95th percentile of the node's read latency, or Infinity if unknown. */
   p95Ms(node: NodeId): number;
-}
-
-export interface SilenceWaiter {
-  /** Whether the request comes from a node that has skipped the peer. */
-  readonly isRelayed: boolean;
-  onSilent(now: Instant): void;
-}
-
-/** See `silence.ts`. */
-export interface SilenceWatch {
-  watch(now: Instant, node: NodeId, waiter: SilenceWaiter): void;
-  unwatch(node: NodeId, waiter: SilenceWaiter): void;
-}
-
-/** This node's store of hints for unavailable replicas. */
-export interface LocalHints {
-  storeLocalHint(now: Instant, rows: readonly RowDelta[], target: NodeId, writtenAt: Instant): void;
 }
 
 /** The size limit of a bucket, as implemented by `LimitedBucket`. */
@@ -248,13 +227,9 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly secret: SipKey;
   readonly effects: Effects<ReplicationMessage>;
   readonly liveness: Liveness;
-  readonly silence: SilenceWatch;
   readonly localReplica: LocalReplica;
-  readonly hints: LocalHints;
   readonly journals: LocalJournals;
   readonly indexes: LocalUniqueIndexes;
-  readonly logs: LocalLogs;
-  readonly pending: PendingRows;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
   readonly fallbacks: Fallbacks;
@@ -269,12 +244,7 @@ export interface CoordinatorEnv extends TimerEnv {
   /** Whether too many operations are open. If so, operations close as soon as they respond. */
   readonly hasTooManyOpen: boolean;
   readonly openCount: number;
-  readonly openKeys: OpenKeys;
-  readonly programs: PlanQueues;
-  readonly turns: Turns;
   gcEpoch(): number;
-  /** The earliest GC epoch whose work this node accepts. */
-  oldestGcEpoch(): number;
   nextId(): number;
   /**
    * Starts an operation that does part of another's work. It receives responses under its own ID,
@@ -290,12 +260,8 @@ export interface CoordinatorEnv extends TimerEnv {
   close(id: number): void;
   /** Records that the operation has responded and no longer counts as in flight. */
   onResponded(now: Instant, request: RequestSpan): void;
-  /** Whether no write has been rejected by the disk, and no damaged row replaced, of late. */
-  hasStoredAllWrites(now: Instant): boolean;
   /** Whether the load allows a read repair now. */
   mayRepair(now: Instant): boolean;
-  /** Starts the comparison of a peer with the others (`admission/slow-nodes.ts`). */
-  onSlowPong(now: Instant, peer: NodeId, roundTripMs: number): void;
   /** Whether other nodes may have a newer layout than this node. */
   mayBeBehind(): boolean;
   /** Whether this node may lack acknowledged writes of the partition, after losing its disk. */

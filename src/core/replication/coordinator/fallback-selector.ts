@@ -137,3 +137,56 @@ export class FallbackSelector {
     });
   }
 }
+
+/**
+ * Returns how many nodes could store the write now, so that the caller can reject it before
+ * anything is stored. Of several replica sets, the one with the largest shortfall counts.
+ */
+export function reachableNodes(env: CoordinatorEnv, admitted: AdmittedRequest): number {
+  const { writeReplicas, quorumSets, writeNeeded, writePrimaries } = admitted;
+  const connected = connectedReplicas(env, admitted);
+  const whole = {
+    mask: (1 << writeReplicas.length) - 1,
+    needed: writeNeeded,
+    primaries: writePrimaries,
+  };
+  let least = Number.POSITIVE_INFINITY;
+  for (const { mask, needed, primaries } of quorumSets ?? [whole]) {
+    let count = bitCount(connected & mask);
+    if (count < needed && count >= primaries && mayUseFallbacks(env, admitted)) {
+      count += FallbackSelector.available(env, admitted, mask & ~connected);
+    }
+    least = Math.min(least, writeNeeded + count - needed);
+  }
+  return least;
+}
+
+/** Returns a bitmask of the write replicas that this node reaches, including itself. */
+export function connectedReplicas(env: CoordinatorEnv, { writeReplicas }: AdmittedRequest): number {
+  let connected = 0;
+  for (let replica = 0; replica < writeReplicas.length; replica++) {
+    const node = writeReplicas[replica]!;
+    if (node === env.self || env.liveness.isConnected(node)) connected |= 1 << replica;
+  }
+  return connected;
+}
+
+/**
+ * An expired hint leaves its write on all replicas but one. If hints expire, a write that needs
+ * all replicas therefore cannot count a fallback.
+ */
+export function mayUseFallbacks({ config }: CoordinatorEnv, admitted: AdmittedRequest): boolean {
+  if (!config.hintedHandoff) return false;
+  if (config.hintExpiryMs === 0) return true;
+  const { quorumSets, writeNeeded, writeReplicas } = admitted;
+  if (quorumSets === undefined) return writeNeeded < writeReplicas.length;
+  return quorumSets.every(({ mask, needed }) => needed < bitCount(mask));
+}
+
+/** Without hinted handoff, no write counts a fallback, so a read must not either. */
+export function readsCountFallbacks(
+  { config }: CoordinatorEnv,
+  admitted: AdmittedRequest,
+): boolean {
+  return config.hintedHandoff && admitted.readPrimaries < admitted.readNeeded;
+}

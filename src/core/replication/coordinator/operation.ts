@@ -13,7 +13,6 @@ import type { Instant } from "../../base/instant.ts";
 import type { CausalContext } from "../../model/causality/context.ts";
 import { sealContext } from "../../model/causality/sealed-context.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { CallReply } from "../../protocol/call-id.ts";
 import {
   type ForwarderDigest,
   type RejectReason,
@@ -49,8 +48,8 @@ export interface Followers {
   select(now: Instant, mayRun: (follower: AdmittedRequest) => boolean): readonly AdmittedRequest[];
   /** Takes the outcomes of the selected followers. */
   onRun(outcomes: readonly Outcome[], hasChanges: boolean): void;
-  /** The commit must store these atomically with its rows. */
-  replies(): readonly CallReply[];
+  /** The outcomes of those that have run. The commit must store them atomically with its rows. */
+  results(): readonly { readonly request: ClientRequest; readonly outcome: Outcome }[];
   /** Takes the outcome of the request. */
   end(now: Instant, outcome: Outcome): void;
   /** Lets each go on alone. Set `isInDoubt` if the commit may still take effect. */
@@ -100,10 +99,6 @@ export interface AdmittedRequest {
   readonly needsIndex?: true;
   /** Set if this node coordinates the request although it would prefer to forward it. */
   readonly runsHere?: boolean;
-  /** Set if this replica should not coordinate now, so that the later replicas are tried too. */
-  readonly passesOn?: boolean;
-  /** Set if the request goes to a later replica, which may reach the leader. */
-  readonly asksLater?: boolean;
   /** Set once this node has resent the request, because it may have taken effect. */
   readonly isInDoubt?: true;
   /** Set for a write that must not wait in a write stall, for example because it has done so. */
@@ -167,6 +162,14 @@ export function fullReceipt(
 ): CoreReceipt {
   const stored = (1 << replicas.length) - 1;
   return { coordinator: self, epoch, needed, answered: stored, stored, hinted: 0, siblings: 1 };
+}
+
+/** The number of siblings in the plan's receipt is that of a read. */
+export function withReceipt(outcome: Outcome, receipt: CoreReceipt): Outcome {
+  if (outcome.kind === "failed") return outcome;
+  const { siblings } = outcome.receipt;
+  const exact = siblings === receipt.siblings ? receipt : { ...receipt, siblings };
+  return { ...outcome, receipt: exact };
 }
 
 /** Returns R for a read and W for a write. */

@@ -149,6 +149,10 @@ export class QuorumTracker {
     return (this.awaitingFallback & ~this.acked & (1 << replica)) !== 0;
   }
 
+  isHinted(replica: number): boolean {
+    return (this.hinted & (1 << replica)) !== 0;
+  }
+
   isPending(replica: number): boolean {
     return ((this.acked | this.failed) & (1 << replica)) === 0;
   }

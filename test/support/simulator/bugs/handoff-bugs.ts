@@ -1,5 +1,5 @@
 /** Injected bugs in hinted handoff: hints that are counted or removed too early. */
-import { QuorumWrite } from "#src/core/replication/coordinator/dynamo/quorum-write.ts";
+import { WriteSender } from "#src/core/replication/coordinator/dynamo/write-sender.ts";
 import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
 import { HintStore } from "#src/core/replication/handoff/hint-store.ts";
 import type { RunOptions } from "../runner/swarm.ts";
@@ -33,8 +33,8 @@ function strictQuorumCountsFallbacks(): Undo {
 
 /** A fallback counts toward a write when the hint is sent, and not when it is stored. */
 function unstoredHintCounted(): Undo {
-  return patchMethod(QuorumWrite.prototype, "start", (original) => {
-    return function (this: QuorumWrite, ...args) {
+  return patchMethod(WriteSender.prototype, "sendHint", (original) => {
+    return function (this: WriteSender, ...args) {
       original.call(this, ...args);
       this.tracker.hinted |= this.tracker.awaitingFallback;
     };

@@ -9,9 +9,9 @@ import {
   CoordinatorOperation,
   type AdmittedRequest,
 } from "#src/core/replication/coordinator/operation.ts";
-import { WriteOperation } from "#src/core/replication/coordinator/dynamo/put.ts";
+import { DynamoWrite } from "#src/core/replication/coordinator/dynamo/write.ts";
 import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
-import { SessionRead, WriteBack } from "#src/core/replication/coordinator/reads/session-read.ts";
+import { SessionRead, WriteBack } from "#src/core/replication/coordinator/dynamo/session-read.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { type Undo, patchGetter, patchMethod, undoAll } from "./patch.ts";
@@ -49,10 +49,10 @@ function duplicateAcksCounted(): Undo {
 /** The coordinator's own copy counts when it is written, before it is durable. */
 function ackBeforeDurable(): Undo {
   return patchMethod(
-    WriteOperation.prototype,
+    DynamoWrite.prototype,
     "start",
     (original) =>
-      function (this: WriteOperation, now) {
+      function (this: DynamoWrite, now) {
         original.call(this, now);
         const { admitted, env } = this as unknown as OperationInternals;
         if (!this.isClosed) this.onWriteAck(now, admitted.replicas.indexOf(env.self));

@@ -1,6 +1,6 @@
 /** Injected bugs in ranges. */
 import { RangePage } from "#src/core/protocol/range-page.ts";
-import { RangeOperation } from "#src/core/replication/coordinator/reads/range.ts";
+import { RangeOperation } from "#src/core/replication/coordinator/dynamo/range.ts";
 import { Replica } from "#src/core/replication/replica/replica.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import { withOrderedKeys } from "../runner/ordered-run.ts";

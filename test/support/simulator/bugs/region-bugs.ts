@@ -2,7 +2,7 @@
 import { Node } from "#src/core/node/node.ts";
 import type { Level } from "#src/core/protocol/requests.ts";
 import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
-import { QuorumWrite } from "#src/core/replication/coordinator/dynamo/quorum-write.ts";
+import { WriteSender } from "#src/core/replication/coordinator/dynamo/write-sender.ts";
 import { withRegions } from "../runner/region-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";
@@ -22,7 +22,7 @@ export const REGION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inj
     {
       description: "no hint is stored for a write that a cut link has dropped",
       checker: "region-isolation",
-      apply: () => patchMethod(QuorumWrite.prototype, "hintUnacknowledged", () => () => {}),
+      apply: () => patchMethod(WriteSender.prototype, "hintUnacknowledged", () => () => {}),
       provoke: withRegions,
     },
   ],

@@ -3,7 +3,7 @@ import type { CausalRecord } from "#src/core/model/causality/record.ts";
 import { valueVersionOf } from "#src/core/model/crdt/key-version.ts";
 import { KeyView } from "#src/core/model/crdt/key-view.ts";
 import { BatchPlan } from "#src/core/replication/coordinator/plans/batch-plan.ts";
-import { WriteOperation } from "#src/core/replication/coordinator/dynamo/put.ts";
+import { DynamoWrite } from "#src/core/replication/coordinator/dynamo/write.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo, undoAll, patchGetter } from "./patch.ts";
@@ -23,8 +23,8 @@ export const UPDATE_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inj
 function checkAgainstEarlierRow(): Undo {
   const earlier = new WeakMap<BatchPlan, CausalRecord>();
   return undoAll([
-    patchMethod(WriteOperation.prototype, "start", (original) => {
-      return function (this: WriteOperation, now) {
+    patchMethod(DynamoWrite.prototype, "start", (original) => {
+      return function (this: DynamoWrite, now) {
         const row = this.keys.row(this.admitted.rowId.key);
         if (row !== DAMAGED && this.plan instanceof BatchPlan) {
           earlier.set(this.plan, row.record);

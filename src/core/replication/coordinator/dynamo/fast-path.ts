@@ -3,7 +3,7 @@
  * is a fast request, which can only count acknowledgments.
  *
  *     fast request ──enough acknowledgments──▶ responded ──the last one──▶ closed
- *           └── anything else ──▶ promoted: a `GetOperation` or `WriteOperation` goes on
+ *           └── anything else ──▶ promoted: a `GetOperation` or `PutOperation` goes on
  *
  * The requests of a batch share one deadline and one view of the peers. A request is promoted if a
  * replica rejects it, has other versions of the key or is slow, or if a peer or the layout changes.
@@ -38,21 +38,22 @@ import type { CoreReceipt, Outcome } from "../../../protocol/outcomes.ts";
 import { NO_WAITS, type RequestTiming } from "../../../protocol/request-timing.ts";
 import { type ClientRequest, clientRequest } from "../../../protocol/requests.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
-import { withBucketDefaults } from "../routing/bucket-rules.ts";
-import type { CoordinatorEnv, RequestSpan, RowId } from "../env.ts";
+import { withBucketDefaults } from "../bucket-rules.ts";
+import type { RequestSpan, RowId } from "../env.ts";
 import { GetOperation } from "./get.ts";
 import { type AdmittedRequest, contextFor, type CoordinatorOperation } from "../operation.ts";
 import { bitCount } from "../../../base/bit-count.ts";
 import { hedgeDelayMs } from "../reads/read-operation.ts";
 import { valueOutcome } from "../reads/read-outcomes.ts";
 import { relayWrite } from "./relay.ts";
-import { type ReplicaSet, resolveReplicaSet, needsCoordinator } from "../routing/replica-set.ts";
+import { type ReplicaSet, resolveReplicaSet, needsCoordinator } from "../replica-set.ts";
 import { RequestTimer } from "../request-timer.ts";
-import { storePlainPut } from "../plans/plain-put.ts";
 import { ValuePlan } from "../plans/value-plan.ts";
-import { WriteOperation } from "./put.ts";
+import { PutOperation } from "./put.ts";
 import { versionOfDots } from "../../../model/crdt/key-version.ts";
 import { type BucketRules, DYNAMO } from "../../../model/ring/catalogue.ts";
+import type { DynamoEnv } from "./env.ts";
+import { storePlainPut } from "../plans/plain-put.ts";
 
 /** The coordinator's table of open requests, which holds fast requests and operations alike. */
 export interface OpenRequests {
@@ -165,7 +166,7 @@ class Batch implements DeadlineTarget {
   readonly timer: RequestTimer;
   readonly path: CoordinatorFastPath;
 
-  constructor(path: CoordinatorFastPath, env: CoordinatorEnv, startedAt: Instant) {
+  constructor(path: CoordinatorFastPath, env: DynamoEnv, startedAt: Instant) {
     this.path = path;
     this.startedAt = startedAt;
     this.timedAt = startedAt;
@@ -181,7 +182,7 @@ class Batch implements DeadlineTarget {
 const DEFAULT_PUT = clientRequest({ operation: "put", key: "" as Key });
 
 export class CoordinatorFastPath {
-  readonly #env: CoordinatorEnv;
+  readonly #env: DynamoEnv;
   readonly #open: OpenRequests;
   #layout: Layout | undefined = undefined;
   /** The routes for the default levels, and for each pair of R and W with a local level. */
@@ -191,7 +192,7 @@ export class CoordinatorFastPath {
   #sampledPeer: NodeId | undefined = undefined;
   #sampledAt: Instant = 0;
 
-  constructor(env: CoordinatorEnv, open: OpenRequests) {
+  constructor(env: DynamoEnv, open: OpenRequests) {
     this.#env = env;
     this.#open = open;
   }
@@ -256,12 +257,12 @@ export class CoordinatorFastPath {
     return get;
   }
 
-  #promotePut(now: Instant, fast: FastRequest, admitted: AdmittedRequest): WriteOperation {
+  #promotePut(now: Instant, fast: FastRequest, admitted: AdmittedRequest): PutOperation {
     const env = this.#env;
     const plan = new ValuePlan(admitted);
     const commit = plan.commitOf(env, admitted, fast.record);
     const sent = { commit, rows: [{ key: fast.request.key, delta: fast.encoded }] };
-    const put = new WriteOperation(env, admitted, { plan, sent, hasCommitted: false });
+    const put = new PutOperation(env, admitted, { plan, sent, hasCommitted: false });
     this.#open.replace(put);
     put.resume(now, fast);
     return put;
@@ -541,7 +542,7 @@ export class CoordinatorFastPath {
   }
 }
 
-function outcomeOf(env: CoordinatorEnv, fast: FastRequest, receipt: CoreReceipt): Outcome {
+function outcomeOf(env: DynamoEnv, fast: FastRequest, receipt: CoreReceipt): Outcome {
   const { request, value } = fast;
   if (value !== undefined) {
     return { kind: "found", siblings: [value], context: EMPTY_BYTES, receipt };
@@ -561,7 +562,7 @@ function isPlain(request: ClientRequest): boolean {
   return context.length === 0 && value.length <= BATCHED_BYTES_MAX;
 }
 
-function admittedOf(env: CoordinatorEnv, fast: FastRequest): AdmittedRequest {
+function admittedOf(env: DynamoEnv, fast: FastRequest): AdmittedRequest {
   const { id, request, rules, route, batch, forwarder, deadlineAt, bytes } = fast;
   const set = resolveReplicaSet(route.layout, route.partition, request, rules, env);
   assert(!("kind" in set), "fast request {} has a route, but no replica set", id);

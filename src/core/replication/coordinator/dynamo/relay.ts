@@ -6,7 +6,7 @@
  *          └──────── write-ack ────────┴──────────────────┘
  *
  * The relay is one of the replicas, and keeps no state. Each replica acknowledges to the
- * coordinator, which resends the write or stores a hint if the relay fails (see `quorum-write.ts`).
+ * coordinator, which resends the write or stores a hint if the relay fails (see `write-sender.ts`).
  */
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import { type WriteMessage, writeRelay } from "../../../protocol/messages.ts";

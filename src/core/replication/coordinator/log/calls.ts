@@ -3,7 +3,7 @@ import { ByteReader, ByteWriter, copyTransient } from "../../../base/bytes.ts";
 import { bucketOf } from "../../../model/ring/key.ts";
 import type { CallReply } from "../../../protocol/call-id.ts";
 import { readOutcome, writeOutcome } from "../../../protocol/outcome-codec.ts";
-import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
+import { type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../../protocol/requests.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import type { AdmittedRequest } from "../operation.ts";
@@ -77,12 +77,4 @@ export function decodeReply(bytes: Uint8Array): Outcome {
   const outcome = readOutcome(reader);
   if (outcome === undefined || !reader.finished) return unknownCall();
   return outcome.kind === "failed" ? { ...outcome, isSettled: true } : outcome;
-}
-
-/** The number of siblings in the plan's receipt is that of a read. */
-export function withReceipt(outcome: Outcome, receipt: CoreReceipt): Outcome {
-  if (outcome.kind === "failed") return outcome;
-  const { siblings } = outcome.receipt;
-  const exact = siblings === receipt.siblings ? receipt : { ...receipt, siblings };
-  return { ...outcome, receipt: exact };
 }

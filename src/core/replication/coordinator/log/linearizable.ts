@@ -1,7 +1,7 @@
 /**
- * Coordinates every request to a linearizable bucket. It runs the same plans as `write.ts`, on the
- * leader of the partition's commit log. See docs/internals/commit-log.md. The comments that start
- * with a rule refer to docs/internals/safety-rules.md.
+ * Coordinates every request to a linearizable bucket. It runs the same plans as a Dynamo bucket, on
+ * the leader of the partition's commit log. See docs/internals/commit-log.md. The comments that
+ * start with a rule refer to docs/internals/safety-rules.md.
  *
  *     lead ──▶ prepare ──▶ plan ──changes──▶ propose ──chosen──▶ respond
  *       ▲                   └─ no changes ─▶ confirm the term ─▶ respond
@@ -31,10 +31,9 @@ import {
   staleCall,
   STORED_IN_PART,
   unknownCall,
-  withReceipt,
 } from "./calls.ts";
 import { type CallReply, NO_REPLIES } from "../../../protocol/call-id.ts";
-import type { LogProposal, LogTerm, ProposalFate } from "./log-term.ts";
+import type { LogProposal, LogTerm, ProposalFate, LocalLogs } from "./log-term.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
@@ -42,15 +41,16 @@ import { encodeResult, type LogRow } from "../../journal/written-row.ts";
 import { Draft, type DraftKey, entryBytesMax, entryRowsOf } from "../plans/draft.ts";
 import { loadRow } from "../plans/local-rows.ts";
 import type { CoordinatorEnv } from "../env.ts";
-import { type AdmittedRequest, CoordinatorOperation } from "../operation.ts";
+import { type AdmittedRequest, CoordinatorOperation, withReceipt } from "../operation.ts";
 import { checkExpiryConfirmed, type Commit, type Plan, type PlannedWrite } from "../plans/plan.ts";
 import { NO_READS, PreparedKeys, type Reads } from "../plans/prepare.ts";
 import { storePlainPut } from "../plans/plain-put.ts";
 import { storedOutcome } from "../plans/value-plan.ts";
 import { DirectWrite } from "./direct-commits.ts";
 import { bitCount } from "../../../base/bit-count.ts";
-import { QuorumWrite } from "../dynamo/quorum-write.ts";
 import type { CausalRecord } from "../../../model/causality/record.ts";
+import type { PlanEnv } from "../plans/env.ts";
+import { reachableNodes } from "../fallback-selector.ts";
 
 /** How long a request waits for an election across regions before it is routed again. */
 const REROUTE_MS = 500;
@@ -59,7 +59,12 @@ const VOTERS_MS = 50;
 /** An expiry that has passed by every clock. */
 const LONG_AGO_MS = 1;
 
+export interface LinearizableEnv extends PlanEnv {
+  readonly logs: LocalLogs;
+}
+
 export class LinearizableOperation extends CoordinatorOperation implements PlannedWrite {
+  declare readonly env: LinearizableEnv;
   readonly plan: Plan;
   /** These two are set once this node leads. */
   keys!: PreparedKeys;
@@ -82,7 +87,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     this.proceed(now);
   };
 
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, plan: Plan) {
+  constructor(env: LinearizableEnv, admitted: AdmittedRequest, plan: Plan) {
     super(env, admitted);
     this.plan = plan;
   }
@@ -91,7 +96,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (this.#tryDirectPut(now)) return;
     const { env, admitted } = this;
     const { deadlineAt, rowId, writeNeeded: needed } = admitted;
-    const got = QuorumWrite.reachable(env, admitted);
+    const got = reachableNodes(env, admitted);
     if (got < needed) {
       const detail = "fewer than a majority of the replicas are reachable; nothing was written";
       return this.#finish(now, failed("QUORUM_NOT_MET", detail, { needed, got }));
@@ -468,7 +473,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const bytesLeft = entryBytesMax(env) - bytes;
     const reply = outcome && encodeReply(request, outcome, bytesLeft);
     const replies = reply ? [reply] : [];
-    if (admitted.followers?.hasRun) replies.push(...admitted.followers.replies());
+    for (const each of admitted.followers?.results() ?? []) {
+      replies.push(encodeReply(each.request, each.outcome, Infinity)!);
+    }
     const tokenBefore = term.token;
     const proposal: LogProposal = {
       changes,
@@ -619,7 +626,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 }
 
 /** Whether the plan of a put would check nothing, and has no open write of its key to follow. */
-function isPlainPut(env: CoordinatorEnv, { rowId, bytes }: AdmittedRequest): boolean {
+function isPlainPut(env: PlanEnv, { rowId, bytes }: AdmittedRequest): boolean {
   const { partition, key } = rowId;
   if (env.openKeys.has(key) || env.isRefilling(partition)) return false;
   if (2 * bytes > entryBytesMax(env) || env.sizeLimits.of(key) !== undefined) return false;

@@ -61,6 +61,7 @@ import {
   putDeltaOf,
   tombstoneOf,
 } from "./value-plan.ts";
+import type { PlanEnv } from "./env.ts";
 
 const EMPTY_BATCH: OpenedBatch = { checks: [], items: [] };
 
@@ -75,7 +76,7 @@ export class BatchPlan implements Plan {
   readonly #writes: readonly Key[];
   readonly #turn: TurnWait | undefined;
 
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
+  constructor(env: PlanEnv, admitted: AdmittedRequest) {
     const batch = openBatch(env, admitted);
     this.#invalid = "kind" in batch ? batch : undefined;
     const { checks, items, preview } = (this.#batch = "kind" in batch ? EMPTY_BATCH : batch);

@@ -13,7 +13,7 @@ import { checkRangePrefix, RANGE_BOUND_BYTES_MAX } from "../../../protocol/range
 import type { CoordinatorEnv } from "../env.ts";
 import { callOfWrite } from "./command-plan.ts";
 import type { AdmittedRequest } from "../operation.ts";
-import { closedBucket } from "../routing/replica-set.ts";
+import { closedBucket } from "../replica-set.ts";
 import type { ValueItem } from "./value-plan.ts";
 
 const DIFFERENT_KEYS =

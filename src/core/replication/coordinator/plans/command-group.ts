@@ -1,6 +1,6 @@
 /**
  * Lets the commands that change one linearizable key in one tick share a write. See
- * docs/internals/replication.md#command-groups.
+ * docs/internals/exactly-once.md#command-groups.
  *
  * The first command has an ordinary operation, which starts at the end of the tick. The others are
  * its followers. They can join until its prepare begins, and its plan runs them on its own view.
@@ -11,12 +11,15 @@
  */
 import type { Instant } from "../../../base/instant.ts";
 import type { Key } from "../../../model/ring/key.ts";
-import type { CallReply } from "../../../protocol/call-id.ts";
 import { type CoreReceipt, failed, type Outcome } from "../../../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../../protocol/requests.ts";
-import { encodeReply, withReceipt } from "../log/calls.ts";
 import type { CoordinatorEnv } from "../env.ts";
-import { type AdmittedRequest, CoordinatorOperation, type Followers } from "../operation.ts";
+import {
+  type AdmittedRequest,
+  CoordinatorOperation,
+  type Followers,
+  withReceipt,
+} from "../operation.ts";
 
 /** These two limit the work that is lost if a group is dissolved. */
 const COMMANDS_MAX = 64;
@@ -118,10 +121,12 @@ class CommandGroup implements Followers {
     });
   }
 
-  replies(): CallReply[] {
-    return this.followers.map(({ admitted, outcome }) => {
-      return encodeReply(admitted.request, outcome!, Infinity)!;
-    });
+  results(): { request: ClientRequest; outcome: Outcome }[] {
+    if (!this.hasRun) return [];
+    return this.followers.map(({ admitted: { request }, outcome }) => ({
+      request,
+      outcome: outcome!,
+    }));
   }
 
   end(now: Instant, outcome: Outcome): void {

@@ -46,10 +46,10 @@ import {
   contextFor,
   type Followers,
   fullReceipt,
+  withReceipt,
 } from "../operation.ts";
 import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
-import { withReceipt } from "../log/calls.ts";
 import { bitCount } from "../../../base/bit-count.ts";
 import { commandRunOf, replyOutcome, runOnView } from "../reads/read-outcomes.ts";
 import { versionOfDots } from "../../../model/crdt/key-version.ts";
@@ -297,7 +297,7 @@ function outcomeOf(
 }
 
 /** Whether these replicas are R, or a majority, of each replica set that can serve reads. */
-function isReadable(admitted: AdmittedRequest, stored: number): boolean {
+export function isReadable(admitted: AdmittedRequest, stored: number): boolean {
   const { quorumSets, regions, replicas, readNeeded } = admitted;
   const sets = quorumSets ?? [{ mask: (1 << replicas.length) - 1 }];
   return [...sets, ...(regions?.readSets ?? [])].every(({ mask }) => {

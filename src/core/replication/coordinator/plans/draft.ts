@@ -18,9 +18,10 @@ import { type Failed, failed } from "../../../protocol/outcomes.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
 import type { LocalCollection, CoordinatorEnv } from "../env.ts";
-import { damagedRow, cannotStore, loadRow, nextDotOf } from "./local-rows.ts";
+import { damagedRow, loadRow, nextDotOf } from "./local-rows.ts";
 import { checkExpiryConfirmed, type PlannedWrite } from "./plan.ts";
 import type { PreparedRow } from "./prepare.ts";
+import { cannotStore } from "../reads/collection-read.ts";
 
 /** Every replica merges the rows of a commit in one step. */
 export const COMMIT_ROWS_MAX = 40_960;

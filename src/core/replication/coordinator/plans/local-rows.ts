@@ -10,6 +10,7 @@ import type { CausalRecord } from "../../../model/causality/record.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
 import type { LocalRow, RowId, CoordinatorEnv } from "../env.ts";
 import { commandOf } from "../../../commands/table.ts";
+import type { PlanEnv } from "./env.ts";
 
 export type NewDot = Actor & { readonly n: number };
 
@@ -27,7 +28,7 @@ export function isLarge(now: Instant, env: CoordinatorEnv, { partition, key }: R
 
 /** Like `LocalReplica.load`, with the pending changes. */
 export function loadRow(
-  { localReplica, pending }: CoordinatorEnv,
+  { localReplica, pending }: PlanEnv,
   partition: number,
   key: Key,
   known?: CausalRecord,
@@ -40,7 +41,7 @@ export function loadRow(
 
 /** Returns the dot of a new write. `seen` is the context that the write is based on. */
 export function nextDotOf(
-  env: CoordinatorEnv,
+  env: PlanEnv,
   key: Key,
   row: LocalRow,
   seen: CausalContext,
@@ -55,7 +56,7 @@ export function nextDotOf(
  * The context of a delete may be older than a collected tombstone. Its dots of this node then do
  * not show which dot is next, which the replica notices only when it stores the delete.
  */
-function withoutPendingDeletes(env: CoordinatorEnv, key: Key, row: LocalRow): LocalRow {
+function withoutPendingDeletes(env: PlanEnv, key: Key, row: LocalRow): LocalRow {
   const changes = env.pending.changesOf(key);
   if (changes.at(-1)?.isMinted !== false) return row;
   const stored = env.localReplica.load(env.layout().partitioner.of(key), key);
@@ -74,12 +75,4 @@ export function noVersion({ self }: CoordinatorEnv, isDiskFull: boolean): Failed
 
 export function damagedRow({ self }: CoordinatorEnv): Failed {
   return failed("DAMAGED", `the copy of this key on the disk of node ${self} is corrupt`);
-}
-
-/** The failure of a coordinator that lacks rows of a large collection, and cannot store them. */
-export function cannotStore({ self }: CoordinatorEnv): Failed {
-  const detail =
-    `node ${self} cannot store the latest rows of this large collection; check whether its disk ` +
-    "or memory is full, or its disk is damaged";
-  return failed("OVERLOADED", detail, { retryAfterMs: 50 });
 }

@@ -1,11 +1,16 @@
 /**
- * The part of a write that depends on its request. `write.ts` runs every plan in the same way.
+ * The part of a write that depends on its request. Both kinds of bucket run the same plans.
  *
  *     value-plan.ts      puts, and deletes with a context: they replace versions
  *     command-plan.ts    mutations, and other deletes: commands on the view of one key
  *     batch-plan.ts      atomic batches: checks of keys and ranges, and writes of several keys
  *     program-plan.ts    transactions: a program on the views of the keys that it uses
- *     unique-plan.ts     any of those, with the check of a bucket's unique indexes
+ *
+ * Only linearizable buckets use the checks of a batch (`index-checks.ts`, `turns.ts`), and these:
+ *
+ *     unique-plan.ts     any plan, with the check of a bucket's unique indexes
+ *     read-plan.ts       gets, queries and ranges
+ *     command-group.ts   several mutations of one key in one commit
  */
 import type { Instant } from "../../../base/instant.ts";
 import type { Key } from "../../../model/ring/key.ts";
@@ -14,9 +19,9 @@ import type { RowChange } from "../../../protocol/row-change.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import type { AdmittedRequest } from "../operation.ts";
 import type { PreparedKeys, Reads } from "./prepare.ts";
-import { bitCount } from "../../../base/bit-count.ts";
 import { isDead, isExpired } from "../../../model/causality/register.ts";
 import type { CausalRecord } from "../../../model/causality/record.ts";
+import type { PlanEnv } from "./env.ts";
 
 /** A plan declares what it reads and writes before it runs, and uses no other rows. */
 export interface Plan {
@@ -42,7 +47,7 @@ export interface Plan {
 
 /** The operation, as its plan sees it. */
 export interface PlannedWrite {
-  readonly env: CoordinatorEnv;
+  readonly env: PlanEnv;
   readonly admitted: AdmittedRequest;
   readonly keys: PreparedKeys;
   /** Prepares the keys that the plan needs now, and then runs it. */
@@ -55,8 +60,6 @@ export interface PlannedWrite {
 export interface Commit {
   readonly kind: "commit";
   readonly changes: readonly RowChange[];
-  /** Set if the response must wait until the next plan of this node is sure to see the commit. */
-  readonly isIsolated?: boolean;
   /** Set if `onQuorum` has the plan run again, for a further part of the write. */
   readonly isPartial?: boolean;
   /** The keys that the request writes, if it can write others than its own. */
@@ -106,16 +109,4 @@ export function checkExpiryConfirmed(
     `the key has expired by the clock of node ${self}, which the other nodes have not confirmed; ` +
       "retry, or see gramme status",
   );
-}
-
-/** Whether the next transaction of this node must see the rows that these replicas have stored. */
-export function isVisible(
-  { self }: CoordinatorEnv,
-  admitted: AdmittedRequest,
-  stored: number,
-): boolean {
-  const { writeReplicas, replicas, readNeeded, regions } = admitted;
-  if (writeReplicas.some((node, at) => node === self && (stored & (1 << at)) !== 0)) return true;
-  const sets = regions?.readSets ?? [{ mask: (1 << replicas.length) - 1, needed: readNeeded }];
-  return sets.some(({ mask, needed }) => bitCount(mask & ~stored) < needed);
 }

@@ -38,19 +38,20 @@ import type { LocalRow, LocalCollection, CoordinatorEnv } from "../env.ts";
 import { isLarge, loadRow } from "./local-rows.ts";
 import { HoldersRead } from "../reads/holders-read.ts";
 import { entryId, type OpenEntry, type OpenKey, OpenRange } from "./open-keys.ts";
-import { type AdmittedRequest, writeTracker } from "../operation.ts";
+import { type AdmittedRequest, writeTracker, CoordinatorOperation } from "../operation.ts";
 import {
   type DeclaredRange,
   PreparedRange,
   RangePageRead,
   type RangeTotals,
 } from "./prepared-range.ts";
-import { mayUseFallbacks } from "../dynamo/quorum-write.ts";
 import { ReadOperation } from "../reads/read-operation.ts";
 import { RecordRead } from "../reads/record-read.ts";
-import type { LogTerm } from "../log/log-term.ts";
 import { RangePage } from "../../../protocol/range-page.ts";
 import type { RangeQuery } from "../../../protocol/range.ts";
+import type { PlanEnv } from "./env.ts";
+import { mayUseFallbacks } from "../fallback-selector.ts";
+import { isDead } from "../../../model/causality/register.ts";
 
 /** The commit needs the rest of the timeout. A failure before it has no effect. */
 const PREPARE_TIMEOUT_RATIO = 3 / 4;
@@ -60,6 +61,7 @@ const DISTANT_ROUND_TRIPS = 2.5;
 const READ_ROUND_TRIPS = 1.5;
 /** The number of keys that one write reads at the same time. On a busy node, it is one. */
 const READS_MAX = 16;
+const UNCONFIRMED_EXPIRY = "too few replicas are reachable to confirm that the key has expired";
 
 /** The keys and ranges that must be brought up to date before a plan runs. */
 export interface Reads {
@@ -116,13 +118,21 @@ class PreparedEntry {
   }
 }
 
+/** What the leader of a commit log knows of its rows, as implemented by `LogTerm`. */
+interface ReadTerm {
+  readonly agreement: { isReached(): boolean };
+  isCurrent(key: Key): boolean;
+  markCurrent(key: Key): void;
+}
+
 export class PreparedKeys {
   /** The time by which the plan must have run. */
   readonly deadlineAt: Instant;
-  readonly #env: CoordinatorEnv;
+  readonly #env: PlanEnv;
   readonly #admitted: AdmittedRequest;
   readonly #onReady: (now: Instant, failure: Failed | undefined) => void;
-  readonly #term: LogTerm | undefined;
+  readonly #term: ReadTerm | undefined;
+  readonly #KeyRead: typeof RecordRead;
   readonly #keys: Map<Key, PreparedKey> = new Map();
   #ranges: Map<DeclaredRange, PreparedRange> | undefined = undefined;
   #rangeTotals: RangeTotals | undefined = undefined;
@@ -140,15 +150,17 @@ export class PreparedKeys {
    * request, every read needs its quorum, and a key is read at most once in the term.
    */
   constructor(
-    env: CoordinatorEnv,
+    env: PlanEnv,
     admitted: AdmittedRequest,
     onReady: (now: Instant, failure: Failed | undefined) => void,
-    term?: LogTerm,
+    term?: ReadTerm,
+    KeyRead: typeof RecordRead = RecordRead,
   ) {
     this.#env = env;
     this.#admitted = admitted;
     this.#onReady = onReady;
     this.#term = term;
+    this.#KeyRead = KeyRead;
     this.deadlineAt = Math.max(admitted.startedAt, admitted.runsAt) + prepareMsOf(env, admitted);
   }
 
@@ -164,7 +176,7 @@ export class PreparedKeys {
       this.#needsQuorum = needsQuorum || this.#term !== undefined;
       const isAgreed = this.#isAgreed();
       this.#unread = keys.filter((key) => {
-        return !this.#isRead(now, key, isAgreed || this.#isCreatedSince(now, key, listed));
+        return !this.#isRead(now, key, isAgreed || this.#isCreatedSince(key, listed));
       });
       if (listed) for (const range of listed) this.#addUnread(now, this.#range(range));
       for (const range of ranges ? new Set(ranges) : []) this.#addUnread(now, this.#range(range));
@@ -427,9 +439,9 @@ export class PreparedKeys {
    * Whether the key was created after the quorum read of its range, which then stands for a read of
    * the key. A program that uses the keys that it lists would otherwise never catch up.
    */
-  #isCreatedSince(now: Instant, key: Key, listed: Reads["listed"]): boolean {
+  #isCreatedSince(key: Key, listed: Reads["listed"]): boolean {
     const range = listed?.find((each) => this.#range(each).wasAbsent(key));
-    if (range === undefined || !this.#env.hasStoredAllWrites(now)) return false;
+    if (range === undefined) return false;
     const row = this.row(key);
     if (row === DAMAGED || row.record.isTombstone) return false;
     return row.record.absorbs(this.#range(range).open.known.get(key) ?? EMPTY_RECORD);
@@ -452,7 +464,7 @@ export class PreparedKeys {
   }
 
   /** Returns the `readAt` of an earlier read in this term, if that still holds. */
-  #currentAt(now: Instant, key: Key, term: LogTerm): number | undefined {
+  #currentAt(now: Instant, key: Key, term: ReadTerm): number | undefined {
     // Finding the damage takes the row out of a collection's index, so it must come first.
     if (this.row(key) === DAMAGED) return undefined;
     const collection = this.collection(now, key);
@@ -521,7 +533,14 @@ export class PreparedKeys {
     const part = this.#partOf(now, key, isDamaged);
     const read: RowRead | ChunksRead = collection
       ? new ChunksRead(env, part, onRead, () => this.#hasAgreedChunks(key, collection))
-      : new RowRead(env, part, prepared.open, !this.#needsQuorum, onRead);
+      : new RowRead(
+          env,
+          part,
+          new this.#KeyRead(env, part),
+          prepared.open,
+          !this.#needsQuorum,
+          onRead,
+        );
     this.#reads.add(read);
     env.startPart(now, read);
   }
@@ -592,8 +611,6 @@ export class PreparedKeys {
     const { replicas, regions } = write;
     const majority = regions === undefined ? (replicas.length >> 1) + 1 : replicas.length;
     const repairNeeded = isDamaged ? Math.max(1, Math.min(majority, replicas.length - 1)) : 0;
-    // The digest of a forwarder is older than the writes that this node has failed to store since.
-    const hasDigest = key === write.rowId.key && this.#env.hasStoredAllWrites(now);
     // Copied field by field, because V8 gives each result of a spread its own hidden class.
     return {
       id: this.#env.nextId(),
@@ -612,7 +629,7 @@ export class PreparedKeys {
       gcEpoch: write.gcEpoch,
       context: undefined,
       forwarder: write.forwarder,
-      forwarderDigest: hasDigest ? write.forwarderDigest : undefined,
+      forwarderDigest: key === write.rowId.key ? write.forwarderDigest : undefined,
       startedAt: now,
       runsAt: now,
       deadlineAt: Math.max(now, this.deadlineAt),
@@ -653,6 +670,16 @@ function generationOf(collection: LocalCollection | undefined): number | undefin
   return collection && collection.rollbacks + collection.clearings;
 }
 
+/**
+ * Whether the write would discard data because its TTL has passed. A read that counts fallbacks
+ * cannot confirm that, because the unreachable replicas may have extended the TTL.
+ */
+function discardsExpired({ env, admitted }: CoordinatorOperation, record: CausalRecord): boolean {
+  return (
+    admitted.request.operation !== "delete" && isDead(record, env.wall.ms) && !isDead(record, 0)
+  );
+}
+
 type OnRead = (now: Instant, failure: Failed | undefined, hadMismatch?: boolean) => void;
 
 /** Merges the rows of R replicas into the local row. */
@@ -664,11 +691,12 @@ class RowRead extends ReadOperation<CausalRecord> {
   constructor(
     env: CoordinatorEnv,
     admitted: AdmittedRequest,
+    read: RecordRead,
     open: OpenKey,
     isOptional: boolean,
     onRead: OnRead,
   ) {
-    super(env, admitted, new RecordRead(env, admitted));
+    super(env, admitted, read);
     this.#open = open;
     this.#isOptional = isOptional;
     this.#onRead = onRead;
@@ -704,6 +732,8 @@ class RowRead extends ReadOperation<CausalRecord> {
   }
 
   protected succeed(now: Instant, record: CausalRecord, stored: number): void {
+    const isSloppy = this.quorumRead.tracker.hinted !== 0;
+    if (isSloppy && discardsExpired(this, record)) return this.fail(now, UNCONFIRMED_EXPIRY);
     const self = 1 << this.admitted.replicas.indexOf(this.env.self);
     this.retire(now);
     this.#open.hasChunks ||= this.hasChunks;
@@ -760,7 +790,14 @@ class ChunksRead extends CollectionRead {
     this.retire(now);
   }
 
-  protected override onSynced(now: Instant): void {
+  protected override onSynced(now: Instant, { header }: Collection): void {
+    if (this.hasCountedFallback && discardsExpired(this, header)) {
+      const counts = { needed: this.admitted.readNeeded };
+      return this.respond(
+        now,
+        failed("QUORUM_NOT_MET", `${UNCONFIRMED_EXPIRY}; nothing was written`, counts),
+      );
+    }
     this.retire(now);
     this.#onRead(now, undefined);
   }

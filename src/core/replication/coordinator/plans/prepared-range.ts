@@ -16,6 +16,7 @@ import type { AdmittedRequest } from "../operation.ts";
 import { PageRead } from "../reads/range.ts";
 import { ReadOperation } from "../reads/read-operation.ts";
 import { damagedRow } from "./local-rows.ts";
+import type { PlanEnv } from "./env.ts";
 
 /** The most rows in all ranges of one write, including tombstones. Its plan reads them at once. */
 export const RANGES_ROWS_MAX = 10_000;
@@ -41,7 +42,7 @@ export class PreparedRange {
   rest: RangeQuery | undefined;
   /** The keys that a replica could not read, so that each needs a quorum read of its own. */
   readonly damagedKeys: Key[] = [];
-  readonly #env: CoordinatorEnv;
+  readonly #env: PlanEnv;
   readonly #whole: RangeQuery;
   readonly #isOnePage: boolean;
   readonly #needsLocalRows: boolean;
@@ -51,7 +52,7 @@ export class PreparedRange {
   cachedPage: LocalPage | undefined = undefined;
 
   /** The leader of a commit log `needsLocalRows`, because only they may have the last entry. */
-  constructor(env: CoordinatorEnv, range: DeclaredRange, needsLocalRows: boolean) {
+  constructor(env: PlanEnv, range: DeclaredRange, needsLocalRows: boolean) {
     const { key, bounds, firstPage } = range;
     const { from, to } = bounds;
     this.#isOnePage = firstPage !== undefined;

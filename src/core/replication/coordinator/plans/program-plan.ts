@@ -283,7 +283,7 @@ export class ProgramPlan implements Plan {
     if ("kind" in changes) return changes;
     if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
     const keys = mutated.filter(isWritten).map(({ key }) => key);
-    return { kind: "commit", changes, keys, isIsolated: true, onQuorum: resultOf };
+    return { kind: "commit", changes, keys, onQuorum: resultOf };
   }
 }
 

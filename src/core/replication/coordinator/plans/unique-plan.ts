@@ -48,7 +48,6 @@ const TOO_MANY: Failed = failed(
 
 export class UniquePlan implements Plan {
   readonly plan: Plan;
-  readonly isIsolated = true;
   readonly #catalogue: Catalogue;
   /** The entries of the values in the request, by ID. Undefined if there are too many. */
   readonly #entries: ReadonlyMap<string, NamedEntry> | undefined;

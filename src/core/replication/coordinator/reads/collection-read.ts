@@ -5,15 +5,20 @@
  *
  *     queued ──index loaded──▶ reading ──R replicas──▶ queued ──▶ respond
  *
- * Only primary replicas count, because a fallback has hints for single rows. A session read
- * synchronizes once more after it has computed its result, so that a majority stores that result.
+ * A connected fallback counts in place of an unreachable replica, as for a get. It is not queried,
+ * because it has hints only for single rows. A session read synchronizes
+ * once more after it has computed its result, so that a majority stores that result.
  */
 import type { Instant } from "../../../base/instant.ts";
 import type { Collection } from "../../../model/crdt/collection.ts";
 import { KeyView } from "../../../model/crdt/key-view.ts";
-import { COLLECTION_BUSY_DETAIL, type Outcome, failed } from "../../../protocol/outcomes.ts";
+import {
+  COLLECTION_BUSY_DETAIL,
+  type Outcome,
+  failed,
+  type Failed,
+} from "../../../protocol/outcomes.ts";
 import type { CoordinatorEnv, LocalCollection } from "../env.ts";
-import { cannotStore } from "../plans/local-rows.ts";
 import {
   type AdmittedRequest,
   CoordinatorOperation,
@@ -24,6 +29,7 @@ import {
 import { bitCount } from "../../../base/bit-count.ts";
 import { type QuorumTracker } from "../quorum.ts";
 import { queryOutcome } from "./read-outcomes.ts";
+import { FallbackSelector, readsCountFallbacks, connectedReplicas } from "../fallback-selector.ts";
 
 /** A queued request fails this early, so that its sender learns the reason. */
 const QUEUED_TIMEOUT_RATIO = 0.9;
@@ -46,7 +52,7 @@ export class CollectionRead extends CoordinatorOperation {
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
     super(env, admitted);
-    this.#tracker = readTracker(admitted, admitted.readNeeded);
+    this.#tracker = readTracker(admitted, admitted.readPrimaries);
   }
 
   start(now: Instant): void {
@@ -137,6 +143,27 @@ export class CollectionRead extends CoordinatorOperation {
     if (!env.isRefilling(rowId.partition)) this.#tracker.accept(self);
   }
 
+  /**
+   * As in a get, fallbacks count only for the responses that the reachable replicas cannot give.
+   */
+  #countFallbacks(): void {
+    const { env, admitted } = this;
+    const tracker = this.#tracker;
+    if (this.#wasDamaged || !readsCountFallbacks(env, admitted)) return;
+    const reachable = connectedReplicas(env, admitted) & ~(-1 << tracker.replicaCount);
+    for (let replica = 0; replica < tracker.replicaCount; replica++) {
+      const bit = (1 << replica) & ~reachable & tracker.lacking(reachable & ~tracker.acked);
+      const wanted = tracker.hinted | bit;
+      if (bit === 0 || FallbackSelector.available(env, admitted, wanted) < bitCount(wanted))
+        continue;
+      tracker.acceptFallback(replica);
+    }
+  }
+
+  protected get hasCountedFallback(): boolean {
+    return this.#tracker.hinted !== 0;
+  }
+
   #scheduleRetry(now: Instant): void {
     const { startedAt, deadlineAt } = this.admitted;
     const { speculativeReadDelayMs } = this.env.config;
@@ -148,6 +175,7 @@ export class CollectionRead extends CoordinatorOperation {
   #proceed(now: Instant, isSpeculative = false): void {
     const tracker = this.#tracker;
     this.#countSelf(now);
+    this.#countFallbacks();
     if (tracker.isMet) {
       if (this.#result !== undefined) return this.#finish(now, this.#result);
       return this.#enqueue(now, (at, index) => this.#runAfterSync(at, index));
@@ -202,7 +230,7 @@ export class CollectionRead extends CoordinatorOperation {
     const { rollbacks, clearings } = this.#collection(now);
     if (rollbacks !== this.#rollbacks) return this.#finish(now, cannotStore(this.env));
     if (clearings === this.#clearings) return this.onSynced(now, index);
-    this.#resetTracker(readTracker(this.admitted, this.admitted.readNeeded));
+    this.#resetTracker(readTracker(this.admitted, this.admitted.readPrimaries));
     this.#startSyncs(now, index);
   }
 
@@ -233,4 +261,12 @@ export class CollectionRead extends CoordinatorOperation {
     this.respond(now, outcome);
     this.close(now);
   }
+}
+
+/** The failure of a coordinator that lacks rows of a large collection, and cannot store them. */
+export function cannotStore({ self }: CoordinatorEnv): Failed {
+  const detail =
+    `node ${self} cannot store the latest rows of this large collection; check whether its disk ` +
+    "or memory is full, or its disk is damaged";
+  return failed("OVERLOADED", detail, { retryAfterMs: 50 });
 }

@@ -63,7 +63,6 @@ export class HoldersRead extends ReadOperation<Holders> {
 }
 
 class EntryRead extends QuorumRead<Holders> {
-  protected override fallbackReadsLeft = 0;
   readonly #entry: IndexLookup;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest, entry: IndexLookup) {

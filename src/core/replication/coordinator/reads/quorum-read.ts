@@ -14,9 +14,7 @@
  * A replica that is refilling does not count either, but it has not failed: the read queries the
  * other replicas, and retries this one whenever it speculates.
  *
- * If too few replicas are reachable, the read queries the fallbacks that may hold hints for them. A
- * fallback with a hint counts in place of its replica. One without a hint does not count, because
- * that is no evidence about the key. A strict quorum queries no fallbacks.
+ * Only the read of a key in a Dynamo bucket queries fallbacks (`dynamo/get.ts`).
  *
  * With a local level, only the replicas of this region are queried, unless a damaged row needs the
  * others for its repair. The response does not wait for them.
@@ -25,23 +23,13 @@
  */
 import type { Instant } from "../../../base/instant.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
-import {
-  type ReplicationMessage,
-  type RejectReason,
-  hintRead,
-} from "../../../protocol/messages.ts";
+import { type ReplicationMessage, type RejectReason } from "../../../protocol/messages.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
 import type { CoordinatorEnv } from "../env.ts";
-import { type AdmittedRequest, readTracker, remainingMs } from "../operation.ts";
+import { type AdmittedRequest, readTracker } from "../operation.ts";
 import { bitCount } from "../../../base/bit-count.ts";
 import { type QuorumTracker } from "../quorum.ts";
-import { FallbackSelector } from "../fallback-selector.ts";
-
-/**
- * The maximum number of fallbacks that one read queries. A few suffice, because the first fallbacks
- * in order hold the hints, unless availability has changed.
- */
-const FALLBACK_READS_MAX = 4;
+import { readsCountFallbacks } from "../fallback-selector.ts";
 
 /** What a replica returns for a read. */
 export interface Mergeable<T> {
@@ -55,11 +43,6 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
   protected readonly env: CoordinatorEnv;
   protected readonly admitted: AdmittedRequest;
   readonly #self: number;
-  /** Created when the first fallback is needed. */
-  #fallbackSelector: FallbackSelector | undefined = undefined;
-  protected fallbackReadsLeft: number = FALLBACK_READS_MAX;
-  /** The merged records that fallbacks returned. */
-  #hinted: T | undefined = undefined;
   /** A bitmask of the replicas that were queried. */
   #queried = 0;
   /**
@@ -103,15 +86,14 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     const { replicas } = this.admitted;
     const local = this.readLocal();
     if (local !== DAMAGED) this.#local = local;
-    if (local === DAMAGED) this.#markDamaged(this.#self);
-    else if (this.#isSelfRefilling()) this.#refilling = 1 << this.#self;
-    else this.tracker.accept(this.#self);
+    // A node that has just lost its replica to a layout change can still complete a write.
+    if (this.#self >= 0) this.#countLocal(local === DAMAGED);
     for (let replica = 0; replica < replicas.length; replica++) {
       if (replica !== this.#self && !this.env.liveness.isConnected(replicas[replica]!)) {
         this.tracker.reject(replica);
       }
     }
-    this.#queryMissing(now);
+    this.ask(now);
     this.#queryForRepair(now);
   }
 
@@ -159,7 +141,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     this.#query(now, replica);
   }
 
-  /** Queries all remaining replicas, and the next fallback for each one that has not responded. */
+  /** Queries all remaining replicas. */
   speculate(now: Instant): void {
     this.#retryLocal();
     const { replicas, rowId } = this.admitted;
@@ -171,9 +153,6 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
         peer: replicas[replica]!,
       });
       this.#query(now, replica);
-    }
-    for (let replica = 0; replica < replicas.length; replica++) {
-      if (this.tracker.isAwaitingFallback(replica)) this.#queryFallback(now, replica);
     }
   }
 
@@ -214,27 +193,14 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     // Nodes that only receive writes during a partition move are not part of the read.
     if (replica >= this.tracker.replicaCount) return;
     this.tracker.reject(replica);
-    if (!this.tracker.isMet) this.#queryMissing(now);
+    if (!this.tracker.isMet) this.ask(now);
   }
 
-  hasFallback(node: NodeId): boolean {
-    return this.#fallbackSelector?.isAwaited(node) === true;
+  hasFallback(_node: NodeId): boolean {
+    return false;
   }
-
-  onHintReadResponse(now: Instant, node: NodeId, bytes: Uint8Array): void {
-    const record = bytes.length === 0 ? undefined : this.decode(bytes);
-    if (record === undefined) return this.onFallbackLost(now, node);
-    this.#hinted = this.#hinted === undefined ? record : this.#hinted.join(record);
-    this.tracker.acceptFallback(this.#fallbackSelector!.onAck(node));
-  }
-
-  onFallbackLost(now: Instant, node: NodeId): void {
-    const replica = this.#fallbackSelector!.onLost(node);
-    if ((this.tracker.hinted & (1 << replica)) !== 0) return;
-    this.tracker.cancelFallback(replica);
-    if (!this.tracker.isMet) this.#queryFallbacks(now);
-    if (this.#fallbackSelector!.isAnyAwaited(replica)) this.tracker.expectFallback(replica);
-  }
+  onFallbackResponse(_now: Instant, _node: NodeId, _bytes: Uint8Array): void {}
+  onFallbackLost(_now: Instant, _node: NodeId): void {}
 
   abandonPending(now: Instant): void {
     const pending = this.#waiting;
@@ -267,11 +233,13 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
 
   /** Returns the merge of all records received. The result is cached. */
   merged(): T {
-    if (this.#merged !== undefined) return this.#merged;
+    return (this.#merged ??= this.merge());
+  }
+
+  protected merge(): T {
     let merged = this.#local;
     for (const other of this.#others ?? []) if (other !== undefined) merged = merged.join(other);
-    if (this.#hinted !== undefined) merged = merged.join(this.#hinted);
-    return (this.#merged = merged);
+    return merged;
   }
 
   /** Returns the local copy, and the responses that differ from it. */
@@ -300,7 +268,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     this.#isRepairing = true;
     this.#emitHedgeWon();
     // All replicas agreed, so there is nothing to repair.
-    if (this.#others === undefined && this.#hinted === undefined && this.#damaged === 0) return;
+    if (this.#others === undefined && this.tracker.hinted === 0 && this.#damaged === 0) return;
     const merged = this.merged();
     const local = this.#local;
     for (let replica = 0; replica < this.admitted.replicas.length; replica++) {
@@ -369,6 +337,12 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     this.repair(this.admitted.replicas[replica]!, this.merged(), theirs, late);
   }
 
+  #countLocal(isDamaged: boolean): void {
+    if (isDamaged) this.#markDamaged(this.#self);
+    else if (this.#isSelfRefilling()) this.#refilling = 1 << this.#self;
+    else this.tracker.accept(this.#self);
+  }
+
   #isSelfRefilling(): boolean {
     return this.env.isRefilling(this.admitted.rowId.partition);
   }
@@ -378,7 +352,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     this.#onReply(now, replica);
     this.#queried &= ~(1 << replica);
     this.#refilling |= 1 << replica;
-    if (!this.tracker.isMet) this.#queryMissing(now);
+    if (!this.tracker.isMet) this.ask(now);
   }
 
   /**
@@ -387,7 +361,7 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
    */
   #retryLocal(): void {
     const self = this.#self;
-    if (!this.tracker.isPending(self) || this.#isSelfRefilling()) return;
+    if (self < 0 || !this.tracker.isPending(self) || this.#isSelfRefilling()) return;
     const { rowId, replicas, epoch } = this.admitted;
     // The refill also ends if the partition moves away, and the row is then still incomplete.
     if (this.env.layout().epochOf(rowId.partition) !== epoch) return;
@@ -403,14 +377,39 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     this.tracker.reject(replica);
   }
 
-  #queryMissing(now: Instant): void {
+  /** Queries as many further nodes as the quorum lacks. */
+  protected ask(now: Instant): void {
+    this.askReplicas(now);
+  }
+
+  /** Returns false if too few replicas are left to query. */
+  protected askReplicas(now: Instant): boolean {
     for (;;) {
       const lacking = this.tracker.lacking(this.#waiting);
-      if (lacking === 0) return;
+      if (lacking === 0) return true;
       const replica = this.#cheapest(lacking);
-      if (replica < 0) return this.#queryFallbacks(now);
+      if (replica < 0) return false;
       this.#query(now, replica);
     }
+  }
+
+  protected get mayCountFallbacks(): boolean {
+    return readsCountFallbacks(this.env, this.admitted);
+  }
+
+  /** Whether the quorum needs a response for this replica, and no node has been asked for one. */
+  protected isLacking(replica: number): boolean {
+    const { tracker } = this;
+    const unasked = tracker.failed & ~(tracker.hinted | tracker.awaitingFallback);
+    return (
+      (unasked & tracker.lacking(this.#waiting, tracker.awaitingFallback) & (1 << replica)) !== 0
+    );
+  }
+
+  protected isUnreachable(replica: number): boolean {
+    return (
+      replica !== this.#self && !this.env.liveness.isConnected(this.admitted.replicas[replica]!)
+    );
   }
 
   /** With several regions, the repair of a damaged row needs all other replicas. */
@@ -424,29 +423,6 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
   /** A bitmask of the replicas that were queried and have not responded. */
   get #waiting(): number {
     return this.#queried & ~(this.tracker.acked | this.tracker.failed);
-  }
-
-  /** Queries fallbacks for the unavailable replicas, once no other replica is left to query. */
-  #queryFallbacks(now: Instant): void {
-    const { tracker } = this;
-    for (let replica = 0; replica < this.admitted.replicas.length; replica++) {
-      const bit = (1 << replica) & tracker.lacking(this.#waiting, tracker.awaitingFallback);
-      const isDown =
-        (tracker.failed & ~(tracker.hinted | tracker.awaitingFallback | this.#damaged) & bit) !== 0;
-      if (isDown) this.#queryFallback(now, replica);
-    }
-  }
-
-  #queryFallback(now: Instant, replica: number): void {
-    if (this.fallbackReadsLeft === 0 || this.tracker.primaries === this.tracker.needed) return;
-    this.fallbackReadsLeft--;
-    this.#fallbackSelector ??= new FallbackSelector(this.env, this.admitted);
-    const node = this.#fallbackSelector.nextInOrder(replica);
-    if (node === undefined) return;
-    const { id, epoch, rowId, replicas } = this.admitted;
-    this.tracker.expectFallback(replica);
-    const left = remainingMs(this.admitted, now);
-    this.env.effects.send(node, hintRead(id, epoch, left, replicas[replica]!, rowId.key));
   }
 
   #cheapest(candidates: number): number {

@@ -1,7 +1,4 @@
-/**
- * Coordinates one page of a range. It is a quorum read like a get, with a page of rows in place of
- * one record (`protocol/range-page.ts`). Fallbacks are not queried, because hints are not ordered.
- */
+/** The quorum read of one page of a range, and its result. */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { ABSENT_DIGEST, encodeRecord } from "../../../model/causality/record-codec.ts";
@@ -9,8 +6,7 @@ import { siblingsOf } from "../../../model/causality/register.ts";
 import { valueVersionOf } from "../../../model/crdt/key-version.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
-import { ATOMIC_ITEMS_MAX } from "../../../protocol/atomic-batch.ts";
-import { type ReplicationMessage, type RowDelta, readRepair } from "../../../protocol/messages.ts";
+import { type ReplicationMessage, readRepair } from "../../../protocol/messages.ts";
 import { type LocalPage, type PageRow, RangePage } from "../../../protocol/range-page.ts";
 import {
   encodeRangeResult,
@@ -23,62 +19,8 @@ import { DAMAGED } from "../../../storage/engine.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { type AdmittedRequest, remainingMs } from "../operation.ts";
 import { QuorumRead } from "./quorum-read.ts";
-import { SessionRead, type UnstoredResult } from "./session-read.ts";
 import type { CoreReceipt, Outcome } from "../../../protocol/outcomes.ts";
 import type { BucketRules } from "../../../model/ring/catalogue.ts";
-
-export class RangeOperation extends SessionRead<RangePage> {
-  readonly #limit: number;
-
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
-    const query = admitted.request.body as RangeQuery;
-    super(env, admitted, new PageRead(env, admitted, query));
-    this.#limit = query.limit;
-  }
-
-  /** The page ends early if its write-back would not fit into one write. */
-  protected unstored(page: RangePage): UnstoredResult<RangePage> {
-    const missing = new Set(this.quorumRead.responses().flatMap((each) => each.missingFrom(page)));
-    const rows: RowDelta[] = [];
-    let bytesLeft = Math.min(RANGE_BYTES_MAX, this.env.config.recordBytesMax / 2);
-    for (const [at, row] of page.rows.entries()) {
-      if (row.isDamaged || !missing.has(row)) continue;
-      const [key, delta] = [
-        (this.admitted.rowId.key + row.suffix) as Key,
-        encodeRecord(row.record),
-      ];
-      bytesLeft -= key.length + delta.length;
-      if (rows.length === ATOMIC_ITEMS_MAX || (bytesLeft < 0 && rows.length > 0)) {
-        return { result: new RangePage(page.reverse, page.rows.slice(0, at), true), rows };
-      }
-      rows.push({ key, delta });
-    }
-    return { result: page, rows };
-  }
-
-  protected succeed(now: Instant, page: RangePage, stored: number): void {
-    const all = this.receipt(this.quorumRead.tracker, stored, 0);
-    const receipt = { ...all, answered: all.answered & this.sources };
-    const { env, admitted } = this;
-    this.respond(now, rangeOutcome(now, env, admitted.rowId.key, this.resultOf(page), receipt));
-    this.quorumRead.startReadRepair(now, 0);
-  }
-
-  /** A replica rejects a whole page if it has lost rows with unknown keys. */
-  protected override fail(now: Instant, detail: string): void {
-    const remedies = this.quorumRead.damagedReplicas.map((node) => {
-      return (
-        `node ${node} has lost records, and serves this range once anti-entropy has repaired it ` +
-        "from all other replicas (for the only copy, see gramme inspect --accept-losses)"
-      );
-    });
-    super.fail(now, [detail, ...remedies].join("; "));
-  }
-
-  resultOf(page: RangePage): RangeResult {
-    return rangeResultOf(this.admitted.rules, page, this.#limit, this.env.wall.ms);
-  }
-}
 
 /** A merged page can exceed the limits, because each replica may have contributed other rows. */
 export function rangeResultOf(
@@ -127,7 +69,6 @@ export function rangeOutcome(
 }
 
 export class PageRead extends QuorumRead<RangePage> {
-  protected override fallbackReadsLeft = 0;
   readonly #query: RangeQuery;
   /** All replicas count live rows at this time, so that equal rows give equal pages. */
   readonly #wallMs: number;

@@ -69,7 +69,7 @@ export abstract class ReadOperation<T extends Mergeable<T>> extends CoordinatorO
   }
 
   override onHintReadResponse(now: Instant, node: NodeId, record: Uint8Array): void {
-    this.quorumRead.onHintReadResponse(now, node, record);
+    this.quorumRead.onFallbackResponse(now, node, record);
     this.proceed(now);
   }
 

@@ -12,8 +12,8 @@
  * local level is forwarded only within its region.
  *
  * If the connection to the replica is lost, or the replica goes silent (`silence.ts`), a read or a
- * write with a call ID moves on to the next replica. Any other write has an unknown outcome, so it
- * is sent only to a replica that is known to be alive.
+ * write with a call ID moves on to the next replica. A write to a Dynamo bucket has none, so its
+ * outcome is then unknown. It is therefore sent only to a replica that is known to be alive.
  */
 import type { Instant } from "../../../base/instant.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
@@ -27,10 +27,11 @@ import {
 import { type Failed, type FailureCode, type Outcome, failed } from "../../../protocol/outcomes.ts";
 import { canResend, isReadOnly, withEnvelope } from "../../../protocol/requests.ts";
 import { isCollectionQuery, isLarge } from "../plans/local-rows.ts";
-import type { CoordinatorEnv, RequestSpan, SilenceWaiter } from "../env.ts";
+import type { CoordinatorEnv, RequestSpan } from "../env.ts";
 import { type AdmittedRequest, requiredReplicas, CoordinatorOperation } from "../operation.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
-import { needsCoordinator } from "./replica-set.ts";
+import { needsCoordinator } from "../replica-set.ts";
+import { type SilenceWaiter, SilentPeers } from "./silence.ts";
 
 /** A replica that was confirmed alive within this time is not pinged first. */
 const RECENTLY_SEEN_MS = 1_000;
@@ -51,14 +52,28 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
   "UNAVAILABLE",
 ]);
 
+export interface ForwardEnv extends CoordinatorEnv {
+  readonly silence: SilentPeers;
+}
+
+/**
+ * Why a replica of a linearizable bucket also forwards to the replicas after itself. It declines if
+ * it cannot lead now. It asks for a second view before it replaces a leader that it cannot reach.
+ */
+export type Detour = "declines" | "second-view";
+
 export class ForwardOperation extends CoordinatorOperation implements SilenceWaiter {
+  declare readonly env: ForwardEnv;
+  readonly #detour: Detour | undefined;
   /** A bitmask of the replicas tried so far. `#pinged` holds those whose pong is still pending. */
   #tried = 0;
   #pinged = 0;
   /** The replicas whose pong was overdue or lost, and those of them that were pinged again. */
   #passedOver = 0;
   #pingedAgain = 0;
-  /** A request moves to a later replica only if this mask grows, so it cannot circle. */
+  /**
+   * A linearizable request moves to a later replica only if this mask grows, so it cannot circle.
+   */
   #declined = 0;
   #current = -1;
   #sentAt: Instant = 0;
@@ -69,6 +84,11 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
   #rejection: Outcome | undefined = undefined;
   #isAbandoned = false;
   #queuedMs = 0;
+
+  constructor(env: ForwardEnv, admitted: AdmittedRequest, detour?: Detour) {
+    super(env, admitted);
+    this.#detour = detour;
+  }
 
   /** The wait in a queue of the coordinator, such as a write stall, is no sign of overload here. */
   protected override get span(): RequestSpan {
@@ -90,9 +110,10 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
   }
 
   start(now: Instant): void {
-    const { regions, replicas, request, timer, passesOn } = this.admitted;
+    const { regions, replicas, request, timer } = this.admitted;
     timer.begin(now, "forward");
-    this.#declined = request.declined | (passesOn ? 1 << replicas.indexOf(this.env.self) : 0);
+    this.#declined =
+      request.declined | (this.#detour === "declines" ? 1 << replicas.indexOf(this.env.self) : 0);
     this.#tried = ~(regions?.coordinators ?? -1) | this.#declined;
     this.#tryNext(now);
   }
@@ -127,7 +148,7 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
       if (this.#hasMoved && this.#isAwaited(now)) return this.env.restart(now, this.admitted.id);
       if (this.#mustWaitForCoordinator(outcome)) return this.#finish(now, outcome);
       this.#rejection = outcome;
-      if (this.#isOrdered) this.#declined |= 1 << replica;
+      if (this.admitted.rules.isLinearizable) this.#declined |= 1 << replica;
       return this.#tryNext(now);
     }
     this.#finish(now, outcome);
@@ -144,8 +165,12 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
   onSilent(now: Instant): void {
     if (!this.#isAwaited(now)) return;
     if (canResend(this.admitted.request)) return this.#resend(now);
-    if (now - this.#sentAt < SILENT_WRITE_MS) return;
-    this.#unknown(now, this.#current, "it has stopped responding");
+    const { replicas, deadlineAt } = this.admitted;
+    const giveUpAt = this.#sentAt + SILENT_WRITE_MS;
+    if (now >= giveUpAt) return this.#unknown(now, this.#current, "it has stopped responding");
+    // A silent replica is reported at every tick, but one with a new connection only once.
+    if (this.env.liveness.isSilent(replicas[this.#current]!)) return;
+    this.env.deadlines.set(this.deadline, Math.min(giveUpAt, deadlineAt));
   }
 
   #unknown(now: Instant, replica: number, cause: string): void {
@@ -186,6 +211,7 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
 
   onDeadline(now: Instant): void {
     if (now >= this.admitted.deadlineAt) return this.expire(now);
+    if (this.#current >= 0) return this.onSilent(now);
     this.#markUnresponsive();
     this.#readmitRecovered();
     // Stop waiting for pongs: one replica has rejected the request, and the grace period for the
@@ -319,7 +345,8 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
 
   /** Whether the request is a write that could conflict with those of another coordinator. */
   get #canConflict(): boolean {
-    return canConflict(this.admitted) && this.#isOrdered;
+    const { request, rules } = this.admitted;
+    return !rules.isLinearizable && !isReadOnly(request.operation) && this.#isOrdered;
   }
 
   get #hasMoved(): boolean {
@@ -452,10 +479,10 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
     const { env, admitted } = this;
     const { liveness, self } = env;
     const { replicas } = admitted;
-    const after = admitted.asksLater ? replicas.indexOf(self) + 1 : 0;
+    const after = this.#detour === "second-view" ? replicas.indexOf(self) + 1 : 0;
     const order = after === 0 ? replicas : [...replicas.slice(after), self];
     const untried = order.filter((node) => {
-      if (node === self) return admitted.passesOn !== true;
+      if (node === self) return this.#detour !== "declines";
       return (this.#tried & (1 << replicas.indexOf(node))) === 0 && liveness.isConnected(node);
     });
     // The cost of an unresponsive replica is the order of its failure, so they take turns.
@@ -494,9 +521,4 @@ export function firstResponsive(
     degraded ??= node;
   }
   return degraded;
-}
-
-/** Whether the request could conflict with one that another node coordinates at the same time. */
-export function canConflict({ request, rules }: AdmittedRequest): boolean {
-  return !rules.isLinearizable && !isReadOnly(request.operation);
 }

@@ -2,8 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Deadline } from "../../../base/deadlines.ts";
 import { nodeId } from "../../../model/ring/node-id.ts";
-import type { CoordinatorEnv } from "../env.ts";
-import { SilentPeers } from "./silence.ts";
+import { SilentPeers, type SilenceEnv } from "./silence.ts";
 
 test("silence: a peer stays silent while it answers the pings that have waited for it", () => {
   const peer = nodeId("b");
@@ -22,7 +21,7 @@ test("silence: a peer stays silent while it answers the pings that have waited f
       onLateResponse() {},
     },
   };
-  const peers = new SilentPeers(env as unknown as CoordinatorEnv);
+  const peers = new SilentPeers(env as unknown as SilenceEnv);
   peers.watch(now, peer, { isRelayed: false, onSilent() {} });
   for (let ticks = 0; ticks < 20; ticks++) tick.target.onDeadline(now);
   for (let id = 1, last = lastPing; id <= last; id++) peers.onPong(now, peer, id);

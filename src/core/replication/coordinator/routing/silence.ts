@@ -14,7 +14,7 @@ import { Deadline } from "../../../base/deadlines.ts";
 import type { Instant } from "../../../base/instant.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import { ping } from "../../../protocol/messages.ts";
-import type { CoordinatorEnv, SilenceWaiter, SilenceWatch } from "../env.ts";
+import type { CoordinatorEnv } from "../env.ts";
 
 const TICK_MS = { waiting: 20, silent: 100 };
 /** The limit beyond two round trips, which is lower if another node has left the peer already. */
@@ -23,6 +23,17 @@ const LIMIT_MS = { first: 80, confirming: 40 };
 const ROUND_TRIP_MS_MAX = 400;
 const BACKOFF = { factorMax: 8, resetMs: 1_500 };
 const OPEN_PINGS_MAX = 64;
+
+export interface SilenceWaiter {
+  /** Whether the request comes from a node that has skipped the peer. */
+  readonly isRelayed: boolean;
+  onSilent(now: Instant): void;
+}
+
+export interface SilenceEnv extends CoordinatorEnv {
+  /** Starts the comparison of a peer with the others (`admission/slow-nodes.ts`). */
+  onSlowPong(now: Instant, peer: NodeId, roundTripMs: number): void;
+}
 
 interface WatchedPeer {
   readonly deadline: Deadline;
@@ -36,13 +47,13 @@ interface WatchedPeer {
   isBack: boolean;
 }
 
-export class SilentPeers implements SilenceWatch {
-  readonly #env: CoordinatorEnv;
+export class SilentPeers {
+  readonly #env: SilenceEnv;
   readonly #peers: Map<NodeId, WatchedPeer> = new Map();
   #factor = 1;
   #verdictAt: Instant = -Infinity;
 
-  constructor(env: CoordinatorEnv) {
+  constructor(env: SilenceEnv) {
     this.#env = env;
   }
 

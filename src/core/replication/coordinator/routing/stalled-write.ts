@@ -6,13 +6,28 @@
 import type { Instant } from "../../../base/instant.ts";
 import { type Failed, failed } from "../../../protocol/outcomes.ts";
 import { type AdmittedRequest, CoordinatorOperation } from "../operation.ts";
+import type { CoordinatorEnv } from "../env.ts";
 
 /** A write may wait for this fraction of its timeout. It needs the rest for replication. */
 const WAIT_TIMEOUT_RATIO = 3 / 4;
 const RUN = { runsHere: true, skipsStall: true };
 
+/** The number and size of the writes that wait on one coordinator. */
+export interface StallTotals {
+  count: number;
+  bytes: number;
+}
+
 export class StalledWrite extends CoordinatorOperation {
+  readonly #totals: StallTotals;
   #cancelWait: (() => void) | undefined = undefined;
+
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, totals: StallTotals) {
+    super(env, admitted);
+    this.#totals = totals;
+    totals.count++;
+    totals.bytes += admitted.bytes;
+  }
 
   /** Whether a write can wait this long and still meet its deadline. */
   static canWait({ startedAt, deadlineAt }: AdmittedRequest, delayMs: number): boolean {
@@ -58,6 +73,8 @@ export class StalledWrite extends CoordinatorOperation {
   onLost(): void {}
 
   protected abandonPending(): void {
+    this.#totals.count--;
+    this.#totals.bytes -= this.admitted.bytes;
     this.#cancelWait?.();
   }
 }

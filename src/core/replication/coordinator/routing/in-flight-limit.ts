@@ -21,7 +21,7 @@
  * The limit starts at its maximum, because a burst on a healthy cluster is not an overload. See
  * `docs/internals/overload.md#admission-control`.
  */
-import type { Instant } from "../../base/instant.ts";
+import type { Instant } from "../../../base/instant.ts";
 
 const WINDOW_MS = 100;
 const BEST_PERIOD_MS = 10_000;

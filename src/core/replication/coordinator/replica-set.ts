@@ -12,21 +12,21 @@
  * A strict quorum counts only those replicas: PR = R and PW = W. A sloppy quorum needs one of them,
  * and fallbacks may replace the others. A request's own PR or PW overrides both.
  */
-import { bitCount } from "../../../base/bit-count.ts";
-import { copysetsOf } from "../../../model/ring/copysets.ts";
-import { bucketOf, type Key } from "../../../model/ring/key.ts";
-import type { NodeConfig } from "../../../protocol/config.ts";
-import type { Failed } from "../../../protocol/outcomes.ts";
-import { BUCKET_CLOSED_DETAIL, failed } from "../../../protocol/outcomes.ts";
-import type { ClientRequest, Level } from "../../../protocol/requests.ts";
-import { dependsOnState, isReadOnly } from "../../../protocol/requests.ts";
-import type { Layout } from "../../../model/ring/layout.ts";
-import { isLocalLevel, type NamedLevel, levelCount } from "../../../model/ring/level.ts";
-import type { NodeId } from "../../../model/ring/node-id.ts";
-import type { CoordinatorEnv } from "../env.ts";
-import type { AdmittedRequest, RegionRoute } from "../operation.ts";
-import { type QuorumSet } from "../quorum.ts";
-import type { BucketRules } from "../../../model/ring/catalogue.ts";
+import { bitCount } from "../../base/bit-count.ts";
+import { copysetsOf } from "../../model/ring/copysets.ts";
+import { bucketOf, type Key } from "../../model/ring/key.ts";
+import type { NodeConfig } from "../../protocol/config.ts";
+import type { Failed } from "../../protocol/outcomes.ts";
+import { BUCKET_CLOSED_DETAIL, failed } from "../../protocol/outcomes.ts";
+import type { ClientRequest, Level } from "../../protocol/requests.ts";
+import { dependsOnState, isReadOnly } from "../../protocol/requests.ts";
+import type { Layout } from "../../model/ring/layout.ts";
+import { isLocalLevel, type NamedLevel, levelCount } from "../../model/ring/level.ts";
+import type { NodeId } from "../../model/ring/node-id.ts";
+import type { CoordinatorEnv } from "./env.ts";
+import type { AdmittedRequest, RegionRoute } from "./operation.ts";
+import { type QuorumSet } from "./quorum.ts";
+import type { BucketRules } from "../../model/ring/catalogue.ts";
 
 export type ReplicaSet = Pick<
   AdmittedRequest,
@@ -55,7 +55,7 @@ type Resolver = Pick<CoordinatorEnv, "config" | "self" | "liveness">;
 const ONE: QuorumSize = { all: 1, primaries: 1 };
 const MAJORITY: Defaults = { r: "quorum", w: "quorum", isSloppy: false };
 
-/** Fails if the request requires more replicas than the key has, or writes to a closed bucket. */
+/** Fails if the request requires more replicas than the key has. */
 export function resolveReplicaSet(
   layout: Layout,
   partition: number,
@@ -65,7 +65,6 @@ export function resolveReplicaSet(
 ): ReplicaSet | Failed {
   const { config, self } = resolver;
   const { owners: replicas, coOwners, all: writeReplicas } = layout.holders(partition);
-  if (waitsForMove(layout, request, rules)) return closedBucket(request.key);
   // A linearizable bucket ignores the levels of the node.
   const defaults = rules.isLinearizable
     ? MAJORITY
@@ -146,18 +145,6 @@ export function meetsBucketLevel(
     const replicas = writeReplicas.filter((id) => members.includes(id));
     return !isSloppy && bitCount(counted & maskOf(writeReplicas, replicas)) >= copies;
   });
-}
-
-/**
- * A resent write is accepted until the fence, so that it can find its reply. So is a linearizable
- * read, which can remove an expired key, and whose fencing token the switch must know.
- */
-function waitsForMove({ catalogue }: Layout, request: ClientRequest, rules: BucketRules): boolean {
-  const { key, operation, call } = request;
-  if (!catalogue.isClosed(key)) return false;
-  const isFenced = catalogue.moveOf(key)!.stage === "fenced";
-  if (isReadOnly(operation)) return isFenced && rules.isLinearizable;
-  return isFenced || call?.isResent !== true;
 }
 
 export function closedBucket(key: Key): Failed {

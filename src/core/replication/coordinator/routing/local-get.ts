@@ -1,0 +1,74 @@
+/** Answers a get without options from the local row, with no admission and no operation. */
+import type { Instant } from "../../../base/instant.ts";
+import type { Sibling } from "../../../model/causality/register.ts";
+import { onlyValueOf } from "../../../model/causality/simple-overwrite.ts";
+import type { CoordinatorEnv, RowId } from "../env.ts";
+import type { RouterEnv } from "./router.ts";
+import type { ClientRequest } from "../../../protocol/requests.ts";
+import { rulesOf } from "../bucket-rules.ts";
+import { checkKind } from "./admission.ts";
+import type { Outcome } from "../../../protocol/outcomes.ts";
+import { EMPTY_BYTES } from "../../../base/bytes.ts";
+import { NO_WAITS } from "../../../protocol/request-timing.ts";
+
+/**
+ * Returns the value, null if there is no row, or undefined if the get needs an operation. The
+ * caller must know that no other node has to be asked.
+ */
+export function getLocally(
+  now: Instant,
+  env: CoordinatorEnv,
+  { partition, key }: RowId,
+): Sibling | null | undefined {
+  if (env.mayBeBehind() || env.isRefilling(partition)) return undefined;
+  const bytes = env.localReplica.recordBytes(partition, key);
+  const value = typeof bytes === "object" ? onlyValueOf(bytes) : undefined;
+  if (bytes !== undefined && value === undefined) return undefined;
+  env.sizeLimits.onUse(now, key);
+  env.effects.emit({
+    kind: "request-finished",
+    operation: "get",
+    key,
+    outcome: value === undefined ? "not-found" : "found",
+    elapsedMs: 0,
+    needed: 1,
+    replicaCount: env.layout().owners(partition).length,
+    isForwarded: false,
+    traceparent: "",
+  });
+  return value ?? null;
+}
+
+/** A get must not overtake an open write of its key. */
+export function isFinal(env: RouterEnv, { partition, key }: RowId): boolean {
+  return env.logs.isFinal(partition, key) && !env.openKeys.has(key) && !env.groups.has(key);
+}
+
+/** Like `getLocally`, for a submitted get of a linearizable bucket. Returns whether it responds. */
+export function respondLocally(now: Instant, env: RouterEnv, request: ClientRequest): boolean {
+  const { operation, ignoresContext, timeoutMs, traceparent, key } = request;
+  if (operation !== "get" || !ignoresContext || timeoutMs !== 0 || traceparent !== "") return false;
+  const layout = env.layout();
+  if (layout.ownersEach > 1) return false;
+  const rules = rulesOf(layout, request);
+  if (!rules.isLinearizable || checkKind(request, rules) !== undefined) return false;
+  const rowId = { partition: layout.partitioner.of(key), key };
+  const value = isFinal(env, rowId) ? getLocally(now, env, rowId) : undefined;
+  if (value === undefined) return false;
+  const receipt = {
+    coordinator: env.self,
+    epoch: layout.epochOf(rowId.partition),
+    needed: 1,
+    answered: 1,
+    stored: 1,
+    hinted: 0,
+    siblings: value === null ? 0 : 1,
+    sequence: env.logs.termOf(rowId.partition)!.token,
+  };
+  const outcome: Outcome =
+    value === null
+      ? { kind: "not-found", context: EMPTY_BYTES, receipt }
+      : { kind: "found", siblings: [value], context: EMPTY_BYTES, receipt };
+  env.effects.reply(request.id, outcome, NO_WAITS);
+  return true;
+}
