@@ -204,6 +204,8 @@ interface AdminApi {
     {
       readonly bucket: string;
       readonly change: BucketSettingsChange;
+      /** Makes the change a declaration. See `withBucketSettings`. */
+      readonly ifEmpty?: boolean | undefined;
     },
     LayoutCommandResult | { readonly kind: "unchanged" | "moving"; readonly epoch: Count }
   >;

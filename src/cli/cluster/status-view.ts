@@ -74,7 +74,8 @@ function formatCopies({ nodes, bucketMoves }: ClusterView): readonly string[] {
   });
   const moves = bucketMoves.map((move) => {
     const place = move.isSharded ? "all partitions" : "one partition";
-    return `bucket ${move.bucket}: moving to ${place}: ${formatCopied({ ...move, etaMs: null })}`;
+    const goal = move.newKind === null ? `moving to ${place}` : `changing to ${move.newKind}`;
+    return `bucket ${move.bucket}: ${goal}: ${formatCopied({ ...move, etaMs: null })}`;
   });
   return [...refills, ...moves];
 }

@@ -5,17 +5,17 @@ import { type BucketCount, listBuckets } from "../../client/api/key-counts.ts";
 import {
   type BucketSettings,
   type BucketSettingsChange,
-  Catalogue,
-  changedSettings,
   DATABASES,
   BUCKET_KINDS,
   CONFLICT_RULES,
   JOURNAL_BYTES_DEFAULT,
   type JournalSettings,
+  KIND_SETTINGS,
   LIMIT_POLICIES,
   QUORUM_KINDS,
   removalOf,
   SETTING_NAMES,
+  withDefaults,
 } from "../../core/model/ring/catalogue.ts";
 import { DURATION, formatQuantity, parseQuantity, SIZE } from "../../server/config/quantity.ts";
 import { withCluster } from "../shared/cluster.ts";
@@ -192,7 +192,10 @@ function defineSet(command: Command): void {
       const hint = "pass a setting, such as --kind or --ttl; see gramme bucket set --help";
       throw new CommandError(EXIT.usage, "there is nothing to set", hint);
     }
-    await changeSettings(bucket, () => change, flags);
+    // The command has no other way to remove the settings of a Dynamo bucket in the same change.
+    const removed = kind === "linearizable" ? KIND_SETTINGS.filter((name) => !change[name]) : [];
+    const removals = Object.fromEntries(removed.map((name) => [name, null]));
+    await changeSettings(bucket, () => ({ ...change, ...removals }), flags);
   });
 }
 
@@ -248,23 +251,14 @@ async function describeBuckets(client: RemoteClient): Promise<{
   return {
     buckets: buckets.map((bucket) => {
       const { name } = bucket;
-      return { ...bucket, settings: effective(name, catalogue.get(name)), usage: usage.get(name) };
+      return { ...bucket, settings: withDefaults(name, catalogue.get(name) ?? {}), usage: usage.get(name) };
     }),
     isComplete,
   };
 }
 
-/** Adds the kind and the group that a bucket has by default. */
-function effective(bucket: string, declared: BucketSettings = {}): BucketSettings {
-  const kind = declared.kind ?? Catalogue.EMPTY.kindOf(bucket);
-  return changedSettings(declared, {
-    kind,
-    group: declared.group ?? Catalogue.EMPTY.groupOf(bucket),
-  });
-}
-
 function printSettings(name: string, declared: BucketSettings, { json }: ClusterFlags): void {
-  const settings = effective(name, declared);
+  const settings = withDefaults(name, declared);
   if (json) return printJson({ name, settings });
   const shown = SETTING_NAMES.filter((setting) => settings[setting] !== undefined);
   const rows = shown.map((setting) => [FLAG_NAMES[setting], formatSetting(settings, setting)]);

@@ -2,7 +2,7 @@
  * Changes the settings of buckets, for the client API, the gateways and the CLI.
  *
  *     bucket.change ─▶ layout.await
- *        ▲    └─ the keys must move ─▶ bucket.await ─┐
+ *        ▲    └─ it needs a move ────▶ bucket.await ─┐
  *        └───────────────────────────────────────────┘
  *
  * `layout.await` makes a change visible through every reachable node before the call returns.
@@ -34,6 +34,8 @@ export interface AdminBackend {
   ): Promise<AdminResult<Method> | CallFailure>;
 }
 
+type MoveEnd = Extract<AdminResult<"bucket.await">, { kind: "moved" | "canceled" }>;
+
 /** Longer than the node's own attempts to get the change agreed. */
 const CHANGE_TIMEOUT_MS = 10_000;
 const ADOPTION_TIMEOUT_MS = 1_000;
@@ -45,6 +47,7 @@ const MOVE_PROBLEMS: Record<MoveFailure["reason"], [GrammeError["code"], string,
   full: ["OVERLOADED", "has no space for a copy of its keys", "Give that member more space"],
   damaged: ["DAMAGED", "has damaged rows", "Follow the advice of gramme status"],
   slow: ["OVERLOADED", "could not keep up", "Check gramme status, or write less to the bucket"],
+  "has-keys": ["CONFLICT", "has keys of it during a layout change", "Wait for that to end"],
 };
 
 export class CatalogueClient {
@@ -55,34 +58,57 @@ export class CatalogueClient {
   }
 
   /** Returns the bucket's new settings. Repeating a change is safe. */
-  async change(
+  change(
     bucket: string,
-    input: BucketSettingsChange,
+    change: BucketSettingsChange,
+    client?: RequestClient,
+    onProgress?: (share: number) => void,
+  ): Promise<BucketSettings> {
+    return this.#change({ bucket, change }, client, onProgress);
+  }
+
+  /**
+   * Gives a bucket the settings that a handle states. It fails with `KIND_MISMATCH` if the bucket
+   * states another kind, conflict rule or group, or if it has live keys and would need a move. If
+   * the bucket has the settings already, this does nothing and needs no grant.
+   */
+  async declare(bucket: string, settings: BucketSettings): Promise<BucketSettings> {
+    const { catalogue } = this.#backend.layout();
+    const problem = catalogue.checkDeclaration(bucket, settings);
+    if (problem !== undefined) throw refusedDeclaration(problem);
+    return this.#change({ bucket, change: settings, ifEmpty: true });
+  }
+
+  async #change(
+    input: AdminParams<"bucket.change">,
     client?: RequestClient,
     onProgress?: (share: number) => void,
   ): Promise<BucketSettings> {
     const { checkAdminParams } = await import("../../net/admin-methods.ts");
-    const checked = checkAdminParams("bucket.change", { bucket, change: input });
+    const checked = checkAdminParams("bucket.change", input);
     if ("problem" in checked) throw invalid(checked.problem.replace(/^change\./, ""));
+    const { params } = checked;
+    const { bucket, change } = params;
     const { catalogue } = this.#backend.layout();
-    const { kind = catalogue.kindOf(bucket), indexes } = checked.params.change;
+    const { kind = catalogue.kindOf(bucket), indexes } = change;
     if (kind === "dynamo" && Object.values(indexes ?? {}).some((each) => each?.unique === true)) {
       throw kindMismatch(bucket, "a unique index");
     }
-    const planned = catalogue.with(bucket, checked.params.change);
+    const planned = catalogue.with(bucket, change);
     if ("problem" in planned) throw invalid(planned.problem);
-    let result = await this.#agree("bucket.change", checked.params, client);
+    let result = await this.#agree("bucket.change", params, client);
     while (result.kind === "moving") {
-      await this.#awaitAdoption(await this.#awaitMove(bucket, result.epoch, onProgress));
+      const end = await this.#awaitMove(bucket, result.epoch, onProgress);
+      if (end.kind === "canceled") {
+        const hasKeys = params.ifEmpty === true && end.failure?.reason === "has-keys";
+        throw hasKeys ? refusedDeclaration(`bucket ${bucket} has keys`) : canceled(bucket, end.failure);
+      }
+      await this.#awaitAdoption(end.epoch);
       onProgress?.(1);
-      result = await this.#agree("bucket.change", checked.params, client);
+      result = await this.#agree("bucket.change", params, client);
     }
     const layout = this.#backend.layout();
     return { ...(layout.epoch >= result.epoch ? layout.catalogue : planned).get(bucket) };
-  }
-
-  declare(bucket: string, settings: BucketSettings): Promise<BucketSettings> {
-    return this.change(bucket, settings);
   }
 
   /** Sets `Catalogue.keyspaceEvents`. */
@@ -90,24 +116,24 @@ export class CatalogueClient {
     await this.#agree("keyspace-events.change", { flags }, client);
   }
 
-  /** Returns the epoch of the switch. The cluster finishes or cancels the move by itself. */
+  /** Waits until any member has seen the cluster finish or cancel the move. */
   async #awaitMove(
     bucket: string,
     epoch: number,
     onProgress: ((share: number) => void) | undefined,
-  ): Promise<number> {
+  ): Promise<MoveEnd> {
     const backend = this.#backend;
     for (let failures = 0; failures < FAILED_POLLS_MAX;) {
-      const members = backend.layout().nodes.map(({ id }) => id);
-      const states = await Promise.all(
-        members.map((id) => backend.admin(id, "bucket.await", { bucket, epoch }, POLL_TIMEOUT_MS)),
-      );
       const shares: number[] = [];
-      for (const state of states) {
-        if (state.kind === "moved") return state.epoch;
-        if (state.kind === "canceled") throw canceled(bucket, state.failure);
-        if (state.kind === "moving") shares.push(state.share);
-      }
+      const end = await new Promise<MoveEnd | undefined>((resolve, reject) => {
+        const polls = backend.layout().nodes.map(async ({ id }) => {
+          const state = await backend.admin(id, "bucket.await", { bucket, epoch }, POLL_TIMEOUT_MS);
+          if (state.kind === "moved" || state.kind === "canceled") resolve(state);
+          if (state.kind === "moving") shares.push(state.share);
+        });
+        Promise.all(polls).then(() => resolve(undefined), reject);
+      });
+      if (end !== undefined) return end;
       failures = shares.length === 0 ? failures + 1 : 0;
       if (failures === 0) onProgress?.(Math.min(...shares));
     }
@@ -174,6 +200,11 @@ function toError(
     case "failed":
       return new GrammeError("OUTCOME_UNKNOWN", result.detail, retry);
   }
+}
+
+function refusedDeclaration(problem: string): GrammeError {
+  const hint = "Change its settings explicitly, with gramme bucket set";
+  return new GrammeError("KIND_MISMATCH", problem, { hint });
 }
 
 function invalid(problem: string): GrammeError {

@@ -319,7 +319,8 @@ export abstract class Subsystems {
     if (unsafe.length > 0 || (recovery.usesLogs && recovery.lost().length > 0)) return false;
     const sets = copysetsOf(layout, bucket, this.deps.config.w);
     // Only the absent members may know of a sloppy write to a bucket that seems empty.
-    return neededMembers(sets, absent, true, replacedMembers(layout)).length === 0;
+    const mayBeSloppy = !layout.catalogue.rules(bucket).isLinearizable;
+    return neededMembers(sets, absent, mayBeSloppy, replacedMembers(layout)).length === 0;
   }
 
   #storeBlock(rows: readonly AddressedRecord[], isTransfer: boolean, done: OnBlockStored): void {
@@ -420,6 +421,7 @@ export abstract class Subsystems {
       moveLog: (now, partition, done) => this.logs.recovery.move(now, partition, done),
       handoffCount: () => this.handoff.hintCount + this.journals.handover.pendingCount,
       pushes: this.#pushes,
+      wallMs: () => this.wall.ms,
       writes: {
         hasHints: (bucket) => this.handoff.hasHintsOf(bucket),
         hasOpenWrites: (bucket) =>
@@ -432,6 +434,7 @@ export abstract class Subsystems {
             (each) => this.layout.isOwner(this.id, each) && this.#lostKeys.affects(each),
           ).length > 0,
         canMoveWithout: (bucket, absent) => this.#canMoveWithout(bucket, absent),
+        merge: (...row) => this.#rowAccess.mergeCopy(...row, false) !== "rejected",
         completeLog: this.#rowAccess.completeLog,
         callFences: () => ({
           logFenceMs: this.logs.latestMs,

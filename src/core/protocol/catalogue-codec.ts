@@ -13,7 +13,8 @@
  *     placement   name · the partition plus 1 (u16) · movedAt, endedAt, partialAt,
  *                 logFenceMs (varint) · move · failure
  *     move        stage u8, and unless that is 0: the partition plus 1 (u16) · the group or an
- *                 empty text · startedAt, stageAt (varint)
+ *                 empty text · 1 (u8) and the five settings of a new kind, or 0 · ifEmpty (u8)
+ *                 · startedAt, stageAt (varint)
  *     failure     reason u8, and unless that is 0, the node
  *
  * 0 means that a setting is absent. A choice is its index in the list of values plus 1. A
@@ -31,6 +32,7 @@ import {
   type DeclaredLevel,
   type JournalSettings,
   KEYSPACE_EVENT_FLAGS,
+  type KindSettings,
   LIMIT_POLICIES,
   MOVE_FAILURES,
   MOVE_STAGES,
@@ -53,13 +55,9 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
   const { entries, keyspaceEvents, placements } = catalogue;
   writer.u16(entries.length);
   for (const [bucket, settings] of entries) {
-    const { group, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
+    const { group, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
     writer.binary(bucket);
-    writer.u8(codeOf(BUCKET_KINDS, settings.kind));
-    writer.u8(codeOf(CONFLICT_RULES, settings.conflicts));
-    writer.u8(levelCodeOf(r));
-    writer.u8(levelCodeOf(w));
-    writer.u8(codeOf(QUORUM_KINDS, quorums));
+    writeKindSettings(writer, settings);
     writer.varint(ttlMs ?? 0);
     writer.varint(maxBytes ?? 0);
     writer.varint(maxKeys ?? 0);
@@ -85,11 +83,7 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
   for (let left = reader.u16(); left > 0 && !reader.failed; left--) {
     const bucket = readName(reader);
     const fields = {
-      kind: readChoice(reader, BUCKET_KINDS),
-      conflicts: readChoice(reader, CONFLICT_RULES),
-      r: readLevel(reader),
-      w: readLevel(reader),
-      quorums: readChoice(reader, QUORUM_KINDS),
+      ...readKindSettings(reader),
       ttlMs: reader.varint() || undefined,
       maxBytes: reader.varint() || undefined,
       maxKeys: reader.varint() || undefined,
@@ -113,6 +107,29 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
   return isValid ? new Catalogue(entries, flags, placements) : undefined;
 }
 
+function writeKindSettings(writer: ByteWriter, settings: KindSettings): void {
+  writer.u8(codeOf(BUCKET_KINDS, settings.kind));
+  writer.u8(codeOf(CONFLICT_RULES, settings.conflicts));
+  writer.u8(levelCodeOf(settings.r));
+  writer.u8(levelCodeOf(settings.w));
+  writer.u8(codeOf(QUORUM_KINDS, settings.quorums));
+}
+
+function readKindSettings(reader: ByteReader): KindSettings {
+  const fields = {
+    kind: readChoice(reader, BUCKET_KINDS),
+    conflicts: readChoice(reader, CONFLICT_RULES),
+    r: readLevel(reader),
+    w: readLevel(reader),
+    quorums: readChoice(reader, QUORUM_KINDS),
+  };
+  return changedSettings({}, fields);
+}
+
+function readFlag(reader: ByteReader): boolean {
+  return readChoice(reader, [true]) ?? false;
+}
+
 function writePlacement(writer: ByteWriter, placement: BucketPlacement): void {
   const { partition = -1, movedAt, endedAt, partialAt, logFenceMs, move, failure } = placement;
   writer.u16(partition + 1);
@@ -121,6 +138,9 @@ function writePlacement(writer: ByteWriter, placement: BucketPlacement): void {
   if (move !== undefined) {
     writer.u16((move.partition ?? -1) + 1);
     writer.binary(move.group ?? "");
+    writer.u8(Number(move.newKind !== undefined));
+    if (move.newKind !== undefined) writeKindSettings(writer, move.newKind);
+    writer.u8(Number(move.ifEmpty));
     writer.varint(move.startedAt);
     writer.varint(move.stageAt);
   }
@@ -136,6 +156,8 @@ function readPlacement(reader: ByteReader): BucketPlacement {
   const move = stage && {
     partition: readPartition(reader),
     group: readNameOrNone(reader) || undefined,
+    newKind: readFlag(reader) ? readKindSettings(reader) : undefined,
+    ifEmpty: readFlag(reader),
     stage,
     startedAt: reader.varint(),
     stageAt: reader.varint(),

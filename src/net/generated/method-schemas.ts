@@ -193,7 +193,7 @@ const LayoutCommandResult = v.union([v.object({
 
 const MoveFailure = v.object({
   node: rules.NODE_ID,
-  reason: v.picklist(["down", "full", "damaged", "slow"]),
+  reason: v.picklist(["down", "full", "damaged", "slow", "has-keys"]),
 });
 
 const MoveStatus = v.union([v.object({
@@ -432,6 +432,7 @@ export const METHOD_SCHEMAS = {
     params: v.strictObject({
       bucket: v.string(),
       change: rules.BUCKET_SETTINGS_CHANGE,
+      ifEmpty: v.optional(v.boolean()),
     }),
     result: v.union([LayoutCommandResult, v.object({
       kind: v.picklist(["unchanged", "moving"]),

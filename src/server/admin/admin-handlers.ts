@@ -32,7 +32,7 @@ import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
 import type { HintReport } from "../../core/replication/handoff/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
-import type { AdminHandlers, AdminResult } from "../../net/admin-methods.ts";
+import type { AdminHandlers, AdminParams, AdminResult } from "../../net/admin-methods.ts";
 import { EVENTS_MAX, PROBLEM_LENGTH_MAX, RESULT_ITEMS_MAX } from "../../net/admin-rules.ts";
 import { clientFields } from "../../net/auth/access-events.ts";
 import type { Host } from "../runtime/host.ts";
@@ -117,16 +117,7 @@ function createHandlers(host: Host): AdminHandlers {
       return {};
     },
     "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
-    "bucket.change": async ({ bucket, change }) => {
-      let isMoving = false;
-      const result = await queueChange((layout) => {
-        const next = withBucketSettings(layout, bucket, change);
-        if ("problem" in next) return next;
-        isMoving = next.catalogue.moves.has(bucket) && !next.catalogue.satisfies(bucket, change);
-        return next;
-      });
-      return result.kind === "agreed" && isMoving ? { ...result, kind: "moving" } : result;
-    },
+    "bucket.change": (params) => changeBucket(queueChange, params),
     "bucket.await": ({ bucket, epoch }) => awaitMove(host, bucket, epoch),
     "keyspace-events.change": ({ flags }) =>
       queueChange((layout) => withKeyspaceEvents(layout, flags)),
@@ -333,6 +324,23 @@ function controlChange(
   });
 }
 
+async function changeBucket(
+  queueChange: ChangeQueue,
+  { bucket, change, ifEmpty = false }: AdminParams<"bucket.change">,
+): Promise<AdminResult<"bucket.change">> {
+  let kind: "agreed" | "moving" | "unchanged" = "agreed";
+  const result = await queueChange((layout) => {
+    const next = withBucketSettings(layout, bucket, change, ifEmpty);
+    if ("problem" in next) return next;
+    // Many clients declare a bucket at once, and their ballots would delay the steps of its move.
+    const needsVote = !ifEmpty || next !== layout;
+    const isMoving = next.catalogue.moves.has(bucket) && !next.catalogue.satisfies(bucket, change);
+    kind = isMoving ? "moving" : needsVote ? "agreed" : "unchanged";
+    return needsVote ? next : undefined;
+  });
+  return result.kind === "agreed" ? { ...result, kind } : result;
+}
+
 /** Waits a bounded time for the end of the move that was in progress at this epoch. */
 async function awaitMove(
   host: Host,
@@ -348,13 +356,15 @@ async function awaitMove(
   return movedAt > epoch ? { kind: "moved", epoch: movedAt } : { kind: "canceled", failure };
 }
 
-type CataloguePlan = (layout: Layout) => Layout | { readonly problem: string };
+/** Returns undefined if nothing changes, and the voters need not confirm that. */
+type CataloguePlan = (layout: Layout) => Layout | { readonly problem: string } | undefined;
+type ChangeQueue = (plan: CataloguePlan) => Promise<LayoutCommandResult>;
 
 /**
  * Runs the catalogue changes of one node in turn, because only one proposal can win each epoch. If
  * the voters are unavailable, the changes that have waited long enough all fail with the first one.
  */
-function createChangeQueue(host: Host): (plan: CataloguePlan) => Promise<LayoutCommandResult> {
+function createChangeQueue(host: Host): ChangeQueue {
   let last: Promise<LayoutCommandResult | undefined> = Promise.resolve(undefined);
   return (plan) => {
     const waitsForVotersUntil = performance.now() + VOTERS_WAIT_MS;
@@ -377,6 +387,7 @@ async function changeCatalogue(
   for (let retries = 0; ; retries++) {
     const layout = host.layout();
     const next = plan(layout);
+    if (next === undefined) return { kind: "agreed", epoch: layout.epoch };
     if ("problem" in next) return rejection(next.problem);
     const isOwnVotePending = layout.nodes.length === 1 && !host.node.layouts.report().hasVote;
     // The voters also confirm a change without effect, because this node's layout may be outdated.
@@ -393,18 +404,9 @@ async function changeCatalogue(
   }
 }
 
-/**
- * Returns the node's epoch once it has reached `epoch`, or after a bounded wait. It also waits for
- * the last entries of the commit logs to reach the rows, because a bucket that is no longer
- * linearizable is read from the rows alone.
- */
+/** Returns the node's epoch once it has reached `epoch`, or after a bounded wait. */
 async function awaitEpoch(host: Host, epoch: number): Promise<number> {
-  const until = adoptionWait(host);
-  await until(() => host.layout().epoch >= epoch);
-  const unmerged = (partition: number): number =>
-    host.node.logs.unmergedSequence(performance.now(), partition);
-  const entries = Array.from({ length: host.layout().partitionCount }, (_, at) => unmerged(at));
-  await until(() => entries.every((sequence, at) => sequence === 0 || unmerged(at) !== sequence));
+  await adoptionWait(host)(() => host.layout().epoch >= epoch);
   return host.layout().epoch;
 }
 

@@ -8,7 +8,7 @@ import { DEFAULT_LAYOUT_CONFIG } from "../../core/cluster/rebalance/layout-confi
 import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
 import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import type { BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
-import { withBucketSettings } from "../../core/model/ring/changes/change-steps.ts";
+import { withBucketPlaced } from "../../core/model/ring/changes/bucket-move.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
@@ -75,7 +75,7 @@ function hostOf(
 ): { readonly host: Host; readonly transport: RecordingTransport; readonly events: NodeEvent[] } {
   const peers = [{ id: "n2", address: "127.0.0.1:2" }].slice(0, members - 1);
   const settings = resolveSettings({ id: "n1", listen: "127.0.0.1:1", peers });
-  const layout = withBucketSettings(initialLayout(settings), "test", bucket);
+  const layout = withBucketPlaced(initialLayout(settings), "test", bucket);
   assert.ok(!("problem" in layout));
   const host = new Host({
     log: new NodeLog("n0"),

@@ -94,9 +94,9 @@ export function reportSizes(
     const { keys, bytes } = sizeOf(host, [partition]);
     return keys === 0 ? [] : [[partition, keys, bytes] as const];
   });
-  const bucketMoves = [...layout.catalogue.moves].map(([bucket, move]) => {
+  const bucketMoves = [...layout.catalogue.moves.keys()].map((bucket) => {
     const from = allGrouped(layout).find((each) => each.bucket === bucket)?.partition;
-    const old = held.filter((each) => each === (from ?? each) && each !== move.partition);
+    const old = held.filter((each) => each === (from ?? each));
     return { bucket, ...sizeOf(host, old, bucket), share: host.node.layouts.mover.shareOf(bucket) };
   });
   const incomingBytesPerSecond = host.node.streams.storedBytes.perSecond(performance.now());

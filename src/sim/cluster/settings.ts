@@ -10,7 +10,6 @@ import {
 import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
 import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
 import { withBucketPlaced } from "../../core/model/ring/changes/bucket-move.ts";
-import { withBucketSettings } from "../../core/model/ring/changes/change-steps.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement/placement.ts";
@@ -210,9 +209,7 @@ export function clusterLayout(
     }
   }
   const { catalogue } = Object.entries(buckets).reduce((before, [bucket, change]) => {
-    const group = (change.group ?? before.catalogue.groupOf(bucket)) || undefined;
-    const placed = withBucketPlaced(before, bucket, group);
-    const next = "problem" in placed ? placed : withBucketSettings(placed, bucket, change);
+    const next = withBucketPlaced(before, bucket, change);
     assert(!("problem" in next), "problem" in next ? next.problem : "");
     return next;
   }, layout);

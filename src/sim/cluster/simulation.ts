@@ -267,6 +267,15 @@ export class Simulation implements RunView {
     this.#host(at as NodeId).change(planBucket(bucket, change), done);
   }
 
+  /** Makes node `at` propose a declaration, which does nothing if the node refuses it. */
+  declareBucket(bucket: string, settings: BucketSettingsChange, at: string): void {
+    const plan: LayoutPlan = (layout) => {
+      const next = withBucketSettings(layout, bucket, settings, true);
+      return "problem" in next || next === layout ? undefined : next;
+    };
+    this.#host(at as NodeId).change(plan, () => {});
+  }
+
   /** Like `changeBucket` for the setting `group`, but does nothing if the node refuses it. */
   moveBucket(bucket: string, sharded: boolean, at: string): void {
     const plan: LayoutPlan = (layout) => {

@@ -94,6 +94,7 @@ export interface ClusterLayoutDeps {
   /** The number of hints and journals that this node must hand over before it can leave. */
   readonly handoffCount: () => number;
   readonly writes: BucketWrites;
+  readonly wallMs: () => number;
   readonly pushes: Pushes;
   /** See `MisplacedRowsDeps`. */
   readonly onErased: (now: Instant) => void;
@@ -368,6 +369,7 @@ export class ClusterLayout implements Subsystem {
   /** Called when a full disk rejected a write, so that transferred rows may be missing. */
   onWriteRejected(now: Instant): void {
     this.#receiver.onWriteRejected(now);
+    this.mover.onWriteRejected();
     this.#timer.update(now);
   }
 
@@ -435,6 +437,7 @@ export class ClusterLayout implements Subsystem {
       layout: () => this.current,
       onRowsSent: (now) => this.#timer.update(now),
       send: (to, message) => this.#send(to, message),
+      wasLeftOut: (bucket) => this.misplaced.wasLeftOut(bucket),
       hasStaleRows: (bucket) => {
         const { isScanned, partitions } = this.#cleanup;
         const names = partitions.flatMap((each) => [...this.#deps.rows.keyspaces(each).keys()]);

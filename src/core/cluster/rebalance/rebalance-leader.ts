@@ -188,6 +188,10 @@ export class RebalanceLeader {
     const isLongDown = (node: NodeId): boolean => downtime.isLongDown(now, node);
     const first = this.#moves.next(now, current) ?? this.#nextVoters(current, isLongDown);
     if (first !== undefined) return first;
+    // The reports of a closed bucket show that it is empty only if no partition changes its owners.
+    if ([...current.catalogue.moves.values()].some(({ stage }) => stage !== "copying")) {
+      return undefined;
+    }
     this.#step = nextStep(current, {
       progress: (node) => this.#progress.get(node),
       isUp,

@@ -44,7 +44,10 @@ export type DeclaredLevel = number | NamedLevel;
 
 /** The settings of a declared bucket. Every setting is optional. */
 export interface BucketSettings {
-  /** The bucket `default` is a Dynamo bucket. Any other is linearizable unless this is set. */
+  /**
+   * The bucket `default` is a Dynamo bucket. Any other is linearizable unless this is set. A change
+   * keeps the keys, and is safe while clients write.
+   */
   readonly kind?: BucketKind;
   /** The conflict rule of a Dynamo bucket. The default is `newest`. */
   readonly conflicts?: ConflictRule;
@@ -148,13 +151,20 @@ const LINEARIZABLE: BucketRules = { isLinearizable: true, keepsSiblings: false, 
 export const DYNAMO: BucketRules = { isLinearizable: false, keepsSiblings: false, isSloppy: true };
 
 export const MOVE_STAGES = ["copying", "closed", "fenced"] as const;
-export const MOVE_FAILURES = ["down", "full", "damaged", "slow"] as const;
+export const MOVE_FAILURES = ["down", "full", "damaged", "slow", "has-keys"] as const;
+/** The kind, and the settings that depend on it. A change of kind replaces all of them at once. */
+export const KIND_SETTINGS = ["kind", "conflicts", "r", "w", "quorums"] as const;
+export type KindSettings = Pick<BucketSettings, (typeof KIND_SETTINGS)[number]>;
 
 /** A bucket move in progress (see `bucket-move.ts`). Its times are layout epochs. */
 export interface BucketMove {
   /** The future partition, or undefined if the bucket becomes sharded. */
   readonly partition: number | undefined;
   readonly group: string | undefined;
+  /** The future settings, or undefined if the bucket keeps its kind. */
+  readonly newKind: KindSettings | undefined;
+  /** Whether a live key cancels the move. */
+  readonly ifEmpty: boolean;
   readonly stage: (typeof MOVE_STAGES)[number];
   readonly startedAt: number;
   readonly stageAt: number;
@@ -335,21 +345,38 @@ export class Catalogue {
       : { problem };
   }
 
-  /** Whether the change names another place than the one to which the bucket is moving. */
-  contradictsMove(bucket: string, { group }: BucketSettingsChange): boolean {
+  /** Whether the change names another group or kind than the one to which the bucket is moving. */
+  contradictsMove(bucket: string, { group, kind }: BucketSettingsChange): boolean {
     const move = this.moves.get(bucket);
-    return move !== undefined && group !== undefined && groupFor(bucket, group) !== move.group;
+    if (move === undefined) return false;
+    const changesGroup = move.group !== this.groupOf(bucket);
+    if (changesGroup && group !== undefined && groupFor(bucket, group) !== move.group) return true;
+    if (move.newKind === undefined || kind === undefined) return false;
+    return (kind ?? "linearizable") === this.kindOf(bucket);
   }
 
   /** Whether the change names settings, and the bucket has all of them already. */
   satisfies(bucket: string, change: BucketSettingsChange): boolean {
-    const current = { ...this.get(bucket), kind: this.kindOf(bucket) };
+    const current = this.get(bucket) ?? {};
     return (
       Object.keys(change).length > 0 &&
       !this.contradictsMove(bucket, change) &&
-      JSON.stringify(changedSettings(current, change)) ===
-        JSON.stringify(changedSettings(current, {}))
+      JSON.stringify(withDefaults(bucket, changedSettings(current, change))) ===
+        JSON.stringify(withDefaults(bucket, current))
     );
+  }
+
+  /**
+   * Returns an error message if a declaration would replace the bucket's kind, conflict rule or
+   * group. Other clients rely on those, so only an explicit change may do that.
+   */
+  checkDeclaration(bucket: string, change: BucketSettingsChange): string | undefined {
+    for (const name of ["kind", "conflicts", "group"] as const) {
+      const current = this.get(bucket)?.[name];
+      if (current === undefined || change[name] === undefined || change[name] === current) continue;
+      return `bucket ${bucket} already has the setting ${name}: ${current}`;
+    }
+    return undefined;
   }
 
   /** Returns an error message if a bucket's default quorum needs more replicas than these. */
@@ -386,6 +413,14 @@ export function databaseBucket(database: number): string {
 /** Returns the number of the Redis database whose default bucket this is. */
 export function databaseOf(bucket: string): number | undefined {
   return DATABASE_OF_BUCKET.get(bucket);
+}
+
+/** Adds the kind and the group that the bucket has if its settings name none. */
+export function withDefaults(bucket: string, settings: BucketSettings): BucketSettings {
+  return changedSettings(settings, {
+    kind: rulesFor(bucket, settings).isLinearizable ? "linearizable" : "dynamo",
+    group: groupFor(bucket, settings.group) ?? null,
+  });
 }
 
 /** Returns the group that a bucket has with this value of the setting `group`. */
@@ -530,7 +565,7 @@ function checkDatabase(
 
 /** Refuses the settings that only the other kind of bucket has. */
 function checkKind(bucket: string, settings: BucketSettings): string | undefined {
-  const { kind, conflicts, r, w, quorums, indexes = {} } = settings;
+  const { kind, indexes = {} } = settings;
   if (bucket === DEFAULT_BUCKET && kind === "linearizable") {
     return `bucket ${bucket} is always a Dynamo bucket: use a bucket with another name`;
   }
@@ -538,17 +573,18 @@ function checkKind(bucket: string, settings: BucketSettings): string | undefined
     return `the internal bucket ${bucket} is always linearizable`;
   }
   if (rulesFor(bucket, settings).isLinearizable) {
-    if ((conflicts ?? r ?? w ?? quorums) === undefined) return undefined;
+    const names = KIND_SETTINGS.filter((name) => name !== "kind" && settings[name] !== undefined);
+    if (names.length === 0) return undefined;
     return (
-      `bucket ${bucket} is linearizable, so it cannot have conflicts, r, w or quorums: ` +
-      "remove them, or set kind to dynamo"
+      `only a Dynamo bucket can have ${names.join(", ")}, but bucket ${bucket} would be ` +
+      "linearizable: set kind to dynamo, or remove those settings in the same change"
     );
   }
   const [unique] = Object.entries(indexes).find(([, each]) => each.unique === true) ?? [];
   if (unique === undefined) return undefined;
   return (
-    `a Dynamo bucket cannot have the unique index ${unique}: use a plain index in bucket ` +
-    `${bucket}, or a linearizable bucket`
+    `a Dynamo bucket cannot have the unique index ${unique}: remove it from bucket ` +
+    `${bucket} or make it a plain index, or use a linearizable bucket`
   );
 }
 

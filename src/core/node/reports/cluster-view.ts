@@ -171,6 +171,8 @@ export interface BucketMoveProgress extends Omit<CopyProgress, "etaMs"> {
   readonly bucket: string;
   /** Whether the bucket is sharded after the move. */
   readonly isSharded: boolean;
+  /** The kind that the bucket gets, or null if it keeps its kind. */
+  readonly newKind: "dynamo" | "linearizable" | null;
 }
 
 export interface ChangeProgress extends PendingWork, CopyProgress {

@@ -342,13 +342,14 @@ function explainChange(poll: ClusterPoll, etaMs: number | null): PendingWork {
 
 function describeBucketMoves({ layout, work }: ClusterPoll): readonly BucketMoveProgress[] {
   const all = [...work.values()].flatMap(({ bucketMoves }) => bucketMoves);
-  return [...layout.catalogue.moves].map(([bucket, { partition }]) => {
+  return [...layout.catalogue.moves].map(([bucket, move]) => {
     const parts = all.filter((part) => part.bucket === bucket);
     const total = { keys: sum(parts, ({ keys }) => keys), bytes: sum(parts, ({ bytes }) => bytes) };
     const copied = {
       keys: sum(parts, ({ keys, share }) => Math.floor(keys * share)),
       bytes: sum(parts, ({ bytes, share }) => Math.floor(bytes * share)),
     };
-    return { bucket, isSharded: partition === undefined, copied, total };
+    const newKind = move.newKind === undefined ? null : (move.newKind.kind ?? "linearizable");
+    return { bucket, isSharded: move.partition === undefined, newKind, copied, total };
   });
 }

@@ -236,7 +236,9 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
    * no row, or undefined if the get must be submitted as a request.
    */
   readLocal(now: Instant, rowId: RowId): LocalValue {
-    const isLocal = this.layout().catalogue.rulesOf(rowId.key).isLinearizable
+    const { catalogue } = this.layout();
+    if (catalogue.isClosed(rowId.key)) return undefined;
+    const isLocal = catalogue.rulesOf(rowId.key).isLinearizable
       ? isFinal(this, rowId)
       : this.#fastPath.isReadQuorum(rowId);
     const found = isLocal ? getLocally(now, this, rowId) : undefined;

@@ -386,6 +386,7 @@ const BucketMoveProgress = v.object({
   total: DataSize,
   bucket: v.string(),
   isSharded: v.boolean(),
+  newKind: v.union([v.literal("dynamo"), v.literal("linearizable"), v.null()]),
 });
 
 const ClusterView = v.object({

@@ -4,17 +4,19 @@
  *     a walk of the bucket ──┐
  *     each later write ──────┴─▶ one push per owner ──all rows are durable──▶ done
  *
- * Every member does this, so each future owner gets every version that any member has. Nothing is
- * persisted: after a restart, the member sends its rows again.
+ * Every member does this, so each future owner gets every version that any member has. That also
+ * holds for a row that keeps its partition, which is how a change of kind makes the replicas equal.
+ * Nothing is persisted: after a restart, the member sends its rows again.
  */
 import { SLICE_ROWS } from "../../../base/background-scheduler.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { targetOf } from "../../../model/ring/changes/bucket-move.ts";
-import type { Key } from "../../../model/ring/key.ts";
+import type { BucketMove } from "../../../model/ring/catalogue.ts";
+import { type Key, kindOf } from "../../../model/ring/key.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import { DAMAGED, type RowAddress } from "../../../storage/engine.ts";
-import { recordBytesOf } from "../../../storage/row.ts";
+import { isDeadRow, recordBytesOf } from "../../../storage/row.ts";
 import type { BlockRow } from "../../../stream/block.ts";
 import type { Push, PushJob } from "../../../stream/push.ts";
 import type { Pushes } from "../../../stream/pushes.ts";
@@ -23,6 +25,7 @@ import type { RebalanceDeps } from "../rebalance-deps.ts";
 
 export interface BucketCopyDeps extends Pick<RebalanceDeps, "self" | "rows"> {
   readonly layout: () => Layout;
+  readonly wallMs: () => number;
   readonly pushes: Pushes;
   readonly job: PushJob;
   /** Called when `dueAt` may have become earlier. */
@@ -39,11 +42,13 @@ export class BucketCopy {
   /** When the walk last advanced. */
   progressAt: Instant;
   readonly #deps: BucketCopyDeps;
-  readonly #startedAt: number;
+  readonly #move: BucketMove;
   readonly #walk: BucketWalk;
   readonly #pushes: Map<NodeId, Push<Key>> = new Map();
   /** The repair of such a row is a write, which makes it unsent again. */
   readonly #damaged: Set<Key> = new Set();
+  /** In a move that needs an empty bucket, the keys that were live when they were last sent. */
+  readonly #live: Set<Key> = new Set();
   #walkAt: Instant = 0;
   #hasOverflowed = false;
 
@@ -51,7 +56,7 @@ export class BucketCopy {
     const layout = deps.layout();
     this.progressAt = now;
     this.#deps = deps;
-    this.#startedAt = layout.catalogue.placementOf(bucket).move!.startedAt;
+    this.#move = layout.catalogue.placementOf(bucket).move!;
     this.#walk = new BucketWalk(deps.rows, bucket, layout.partitionCount, (partition) =>
       layout.isHolder(deps.self, partition),
     );
@@ -65,9 +70,15 @@ export class BucketCopy {
     return this.#damaged.size > 0;
   }
 
+  /** This is false unless the move needs an empty bucket. */
+  get hasLiveKeys(): boolean {
+    return this.#live.size > 0;
+  }
+
   get isNearlyDone(): boolean {
-    if (this.#hasOverflowed || this.hasDamagedRows) return false;
-    return this.#walk.isDone && this.#largest("size") <= REMAINING_AT_CLOSE_MAX;
+    if (this.#hasOverflowed || this.hasDamagedRows || this.hasLiveKeys) return false;
+    const remainingMax = this.#move.ifEmpty ? 0 : REMAINING_AT_CLOSE_MAX;
+    return this.#walk.isDone && this.#largest("size") <= remainingMax;
   }
 
   get isDone(): boolean {
@@ -83,9 +94,7 @@ export class BucketCopy {
   add(now: Instant, { partition, key }: RowAddress): void {
     const layout = this.#deps.layout();
     const target = targetOf(layout, key);
-    if (layout.partitioner.of(key) !== partition || target === undefined || target === partition) {
-      return;
-    }
+    if (layout.partitioner.of(key) !== partition || target === undefined) return;
     this.#damaged.delete(key);
     for (const owner of layout.owners(target)) {
       const push = this.#pushTo(now, owner);
@@ -122,7 +131,7 @@ export class BucketCopy {
     const { pushes, job, onRowsSent } = this.#deps;
     let push = this.#pushes.get(to);
     if (push === undefined) {
-      const address = { to, subjectKind: "bucket", tag: this.#startedAt } as const;
+      const address = { to, subjectKind: "bucket", tag: this.#move.startedAt } as const;
       push = pushes.open<Key>(now, address, {
         job,
         read: (at, key) => {
@@ -136,9 +145,13 @@ export class BucketCopy {
   }
 
   #read(key: Key): BlockRow | undefined {
-    const { rows, layout } = this.#deps;
+    const { rows, layout, wallMs } = this.#deps;
     const row = rows.get(layout().partitioner.of(key), key);
     if (row === DAMAGED) this.#damaged.add(key);
+    if (this.#move.ifEmpty && kindOf(key) !== "chunk") {
+      if (typeof row === "object" && !isDeadRow(row, wallMs())) this.#live.add(key);
+      else this.#live.delete(key);
+    }
     return typeof row === "object" ? { key, record: recordBytesOf(row) } : undefined;
   }
 }

@@ -6,6 +6,7 @@
 import type { Instant } from "../../../base/instant.ts";
 import {
   type CallFences,
+  survivesChange,
   withMoveCanceled,
   withMoveStage,
   withMoveSwitched,
@@ -53,7 +54,9 @@ export class BucketMoveLeader {
     const moves = [...layout.catalogue.moves];
     const closed = moves.filter(([, { stage }]) => stage !== "copying");
     for (const [bucket, move] of new Set([...closed, ...moves])) {
-      if (layout.change !== undefined) return withMoveCanceled(layout, bucket);
+      if (layout.change !== undefined && !survivesChange(layout.catalogue, bucket, move.ifEmpty)) {
+        return withMoveCanceled(layout, bucket);
+      }
       const next = this.#step(now, layout, bucket, move);
       if (next !== undefined) return next;
     }
@@ -62,7 +65,7 @@ export class BucketMoveLeader {
 
   #step(now: Instant, layout: Layout, bucket: string, move: BucketMove): Layout | undefined {
     const ready: MoveReport[] = [];
-    const absent = this.#absentOf(now, layout, move);
+    const absent = this.#absentOf(now, layout, bucket, move);
     for (const { id: node } of layout.nodes) {
       if (absent.includes(node)) continue;
       const report = this.#reports.get(move.stageAt)?.get(node);
@@ -86,15 +89,20 @@ export class BucketMoveLeader {
     );
   }
 
-  /** Returns the members that have been down for long, and that no report so far needs. */
-  #absentOf(now: Instant, { nodes }: Layout, { stageAt }: BucketMove): readonly NodeId[] {
+  /**
+   * Returns the members that are down, and that no report so far needs. In a Dynamo bucket, such a
+   * member may have writes with a low level, so the move first gives it time to return.
+   */
+  #absentOf(now: Instant, layout: Layout, bucket: string, { stageAt }: BucketMove): NodeId[] {
     const { isUp, downtime } = this.#deps;
-    const ids = nodes.map(({ id }) => id);
+    const { isLinearizable } = layout.catalogue.rules(bucket);
+    const ids = layout.nodes.map(({ id }) => id);
     const reports = ids.flatMap((id) =>
       isUp(id) ? (this.#reports.get(stageAt)?.get(id) ?? []) : [],
     );
     return ids.filter((id) => {
-      return downtime.isLongDown(now, id) && reports.every(({ absent }) => absent.includes(id));
+      const isDown = downtime.isLongDown(now, id) || (isLinearizable && !isUp(id));
+      return isDown && reports.every(({ absent }) => absent.includes(id));
     });
   }
 

@@ -8,7 +8,7 @@
  */
 import type { Instant } from "../../../base/instant.ts";
 import { allVoters } from "../../../consensus/paxos/joint-quorum.ts";
-import { type CallFences, targetOf } from "../../../model/ring/changes/bucket-move.ts";
+import { becomesLinearizable, type CallFences, targetOf } from "../../../model/ring/changes/bucket-move.ts";
 import type { BucketMove } from "../../../model/ring/catalogue.ts";
 import { bucketOf, type Key } from "../../../model/ring/key.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
@@ -30,6 +30,8 @@ export interface BucketWrites {
   callFences(): CallFences;
   /** Whether the other members have every write that has met the level of the bucket. */
   canMoveWithout(bucket: string, absent: readonly NodeId[]): boolean;
+  /** Merges a row that keeps its partition, as a repair does. Returns false if it cannot yet. */
+  merge(partition: number, key: Key, record: Uint8Array): boolean;
   /** See `CommitLogs.complete`. */
   completeLog(now: Instant, partition: number): boolean;
 }
@@ -39,6 +41,8 @@ export interface BucketMoverDeps
   readonly systemRows: SystemRows;
   readonly writes: BucketWrites;
   readonly hasStaleRows: (bucket: string) => boolean;
+  /** See `MisplacedRows.wasLeftOut`. */
+  readonly wasLeftOut: (bucket: string) => boolean;
 }
 
 interface LocalMove {
@@ -48,6 +52,8 @@ interface LocalMove {
   wasDrained: boolean;
   isFull: boolean;
   restarts: number;
+  /** Since when this member has had live keys, in a move that needs an empty bucket. */
+  liveSince: Instant;
   /** The partitions whose commit logs this member has completed in this stage. */
   readonly completedLogs: Set<number>;
   reported: string | undefined;
@@ -60,11 +66,14 @@ const CHECK_MS = 20;
 /** A member gives up after this long without progress. */
 export const STALL_MS = 60_000;
 const RESTARTS_PER_MEMBER = 4;
+/** A key that seems live may have been deleted. Its tombstone arrives within this time. */
+const TOMBSTONE_WAIT_MS = 500;
 
 export class BucketMover {
   readonly #deps: BucketMoverDeps;
   #moves: ReadonlyMap<string, LocalMove> = new Map();
   #checkAt: Instant = Infinity;
+  #wasLayoutChanging = false;
 
   constructor(deps: BucketMoverDeps) {
     this.#deps = deps;
@@ -91,12 +100,15 @@ export class BucketMover {
 
   onLayout(now: Instant): void {
     const moves = new Map<string, LocalMove>();
-    for (const [bucket, move] of this.#deps.layout().catalogue.moves) {
-      const known = this.#moves.get(bucket);
-      const { copy, isFull, restarts } =
-        known?.move.startedAt === move.startedAt
-          ? known
-          : { copy: this.#startCopy(now, bucket), isFull: false, restarts: 0 };
+    const { catalogue, change } = this.#deps.layout();
+    // A step of a layout change may have given this member rows that its walk has not seen.
+    const mayHaveNewRows = this.#wasLayoutChanging || change !== undefined;
+    this.#wasLayoutChanging = change !== undefined;
+    for (const [bucket, move] of catalogue.moves) {
+      const last = this.#moves.get(bucket);
+      const known = last?.move.startedAt === move.startedAt ? last : undefined;
+      const { isFull = false, restarts = 0, liveSince = Infinity } = known ?? {};
+      const copy = known && !mayHaveNewRows ? known.copy : this.#startCopy(now, bucket);
       const wasDrained =
         known?.move.stageAt === move.stageAt ? known.wasDrained : this.isDrained(bucket);
       const report = { reported: undefined, reportAt: now, readyAt: now };
@@ -106,6 +118,7 @@ export class BucketMover {
         wasDrained,
         isFull,
         restarts,
+        liveSince,
         completedLogs: new Set(),
         ...report,
       });
@@ -128,6 +141,11 @@ export class BucketMover {
 
   onWritten(now: Instant, row: RowAddress): void {
     if (this.#moves.size > 0) this.#moves.get(bucketOf(row.key))?.copy.add(now, row);
+  }
+
+  /** The rejected write may have been a version that the replicas of a linearizable bucket need. */
+  onWriteRejected(): void {
+    for (const local of this.#moves.values()) local.isFull ||= becomesLinearizable(local.move);
   }
 
   advance(now: Instant): void {
@@ -169,7 +187,7 @@ export class BucketMover {
   }
 
   #sinkFor(startedAt: number): PushSink | undefined {
-    const { layout, systemRows } = this.#deps;
+    const { layout, systemRows, writes } = this.#deps;
     const [bucket] = [...this.#moves].find(([, { move }]) => move.startedAt === startedAt) ?? [];
     if (bucket === undefined) return undefined;
     return {
@@ -177,10 +195,14 @@ export class BucketMover {
       store: (now, rows, done) => {
         for (const { key, record } of rows) {
           if (layout().catalogue.moveOf(key)?.startedAt !== startedAt) return done(now, false);
-          if (!this.store(targetOf(layout(), key)!, key, record)) return done(now, false);
+          const target = targetOf(layout(), key)!;
+          const isStored = layout().partitioner.isMisplaced(target, key)
+            ? this.store(target, key, record)
+            : writes.merge(target, key, record);
+          if (!isStored) return done(now, false);
         }
         systemRows.putVital("taken", new Uint8Array(1), (at, result) => {
-          done(at, result === "durable");
+          done(at, result === "durable" && this.#moves.get(bucket)?.isFull !== true);
         });
       },
     };
@@ -189,8 +211,10 @@ export class BucketMover {
   #report(now: Instant, bucket: string, local: LocalMove): void {
     const { self, config, layout, writes, send, isUp } = this.#deps;
     const down = layout().nodes.flatMap(({ id }) => (id === self || isUp(id) ? [] : id));
+    // A row that only an absent member has would reach a linearizable bucket without its log.
+    const mayLeaveOut = down.length > 0 && !becomesLinearizable(local.move);
     const absent =
-      down.length > 0 && this.#isEmpty(bucket) && writes.canMoveWithout(bucket, down) ? down : [];
+      mayLeaveOut && this.#isEmpty(bucket) && writes.canMoveWithout(bucket, down) ? down : [];
     const own = this.#stateOf(now, bucket, local);
     const state = own === "ready" && !this.#completeLogs(now, local, absent) ? "working" : own;
     const summary = [state, ...absent].join();
@@ -220,7 +244,7 @@ export class BucketMover {
     const { self, writes } = this.#deps;
     const layout = this.#deps.layout();
     const open = [...layout.epochs.keys()].filter((each) => {
-      const isShared = layout.isOwner(self, each) && absent.some((id) => layout.isOwner(id, each));
+      const isShared = layout.isOwner(self, each) && absent.some((id) => layout.isHolder(id, each));
       return isShared && !completedLogs.has(each);
     });
     for (const each of open) if (writes.completeLog(now, each)) completedLogs.add(each);
@@ -228,10 +252,17 @@ export class BucketMover {
   }
 
   #stateOf(now: Instant, bucket: string, local: LocalMove): MoveState {
-    const { writes, hasStaleRows } = this.#deps;
+    const { writes, hasStaleRows, wasLeftOut } = this.#deps;
     const { move, copy, isFull, wasDrained } = local;
     if (isFull) return "full";
     if (local.restarts > RESTARTS_PER_MEMBER * this.#deps.layout().nodes.length) return "slow";
+    // The member must first hand over the rows that an earlier move has missed.
+    if (becomesLinearizable(move) && wasLeftOut(bucket)) return "slow";
+    if (copy.isDone) local.liveSince = Infinity;
+    if (copy.hasLiveKeys) {
+      local.liveSince = Math.min(local.liveSince, now);
+      if (now >= local.liveSince + TOMBSTONE_WAIT_MS) return "has-keys";
+    }
     const isDamaged = copy.hasDamagedRows || writes.hasLostKeys();
     const isReady =
       move.stage === "copying"

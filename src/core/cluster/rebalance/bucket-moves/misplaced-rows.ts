@@ -52,7 +52,7 @@ export class MisplacedRows {
   /** Whether some misplaced rows may have writes that no other member has. */
   get mayHaveMissedRows(): boolean {
     const { placements } = this.#deps.layout().catalogue;
-    return [...placements.keys()].some((bucket) => this.#wasLeftOut(bucket));
+    return [...placements.keys()].some((bucket) => this.wasLeftOut(bucket));
   }
 
   onLayout(now: Instant): void {
@@ -74,7 +74,7 @@ export class MisplacedRows {
     const listed = cleanup.walk.next();
     job.charge(now, 1 + listed.length);
     const misplaced = listed.filter(({ partition, key }) => partitioner.of(key) !== partition);
-    if (!this.#wasLeftOut(bucket)) return this.#erase(now, bucket, misplaced);
+    if (!this.wasLeftOut(bucket)) return this.#erase(now, bucket, misplaced);
     this.#sending = { bucket, missed: new MissedRows(now, this.#deps, misplaced) };
   }
 
@@ -91,8 +91,11 @@ export class MisplacedRows {
     return row === undefined ? 0 : new ByteReader(row).varint();
   }
 
-  /** The members that took part had no rows, so it does no harm that this includes them. */
-  #wasLeftOut(bucket: string): boolean {
+  /**
+   * Whether this member may have rows that a switch without it has missed. The members that took
+   * part had no rows, so it does no harm that this includes them.
+   */
+  wasLeftOut(bucket: string): boolean {
     const { partialAt } = this.#deps.layout().catalogue.placementOf(bucket);
     return partialAt > 0 && this.mayHave(bucket) && partialAt > this.#erasedAt(bucket);
   }

@@ -1,6 +1,6 @@
 /**
- * The steps of a bucket move, which gives the keys of a bucket other partitions when its setting
- * `group` changes. Each function derives the next layout from the current one:
+ * The steps of a bucket move, which changes the group or the kind of a bucket. A new group gives
+ * its keys other partitions. Each function derives the next layout from the current one:
  *
  *     copying ──▶ closed ──▶ fenced ──▶ switched
  *        └───────────┴──────────┴─────▶ canceled
@@ -11,9 +11,13 @@
 import {
   type BucketMove,
   type BucketPlacement,
+  type BucketSettingsChange,
   Catalogue,
+  changedSettings,
   databaseOf,
   DECLARED_BUCKETS_MAX,
+  KIND_SETTINGS,
+  type KindSettings,
   type MoveFailure,
 } from "../catalogue.ts";
 import type { Key } from "../key.ts";
@@ -22,24 +26,49 @@ import { movesKeys, partitionFor } from "../groups.ts";
 
 export type CallFences = Pick<BucketPlacement, "logFenceMs">;
 
-/** The new move replaces one that is in progress. */
+/** Whether the bucket needs a move to get the settings that it has in `wanted`. */
+export function needsMove(catalogue: Catalogue, bucket: string, wanted: Catalogue): boolean {
+  if (wanted.kindOf(bucket) !== catalogue.kindOf(bucket)) return true;
+  return movesKeys(catalogue, bucket, wanted.groupOf(bucket));
+}
+
+/**
+ * Whether a move can run during a layout change. It must have no rows to copy, because their owners
+ * change. The bucket must be linearizable, so that most owners of a partition show any key in it.
+ */
+export function survivesChange(catalogue: Catalogue, bucket: string, ifEmpty: boolean): boolean {
+  return ifEmpty && catalogue.rules(bucket).isLinearizable;
+}
+
+/** Moves the bucket to its group and kind in `wanted`. This replaces a move that is in progress. */
 export function withMoveStarted(
   layout: Layout,
   bucket: string,
-  group: string | undefined,
+  wanted: Catalogue,
+  ifEmpty: boolean,
 ): Layout | { readonly problem: string } {
-  if (layout.change !== undefined) {
+  const { catalogue } = layout;
+  if (layout.change !== undefined && !survivesChange(catalogue, bucket, ifEmpty)) {
     return { problem: `bucket ${bucket} cannot move during a layout change: wait for its end` };
   }
-  if (layout.catalogue.moves.size >= DECLARED_BUCKETS_MAX) {
+  if (catalogue.moves.size >= DECLARED_BUCKETS_MAX) {
     return { problem: "too many buckets are moving: wait for their moves to end" };
   }
   const at = layout.epoch + 1;
-  const partition = partitionFor(layout, bucket, group);
-  const move: BucketMove = { partition, group, stage: "copying", startedAt: at, stageAt: at };
-  const settings = settingsAfter(layout.catalogue, bucket, move);
+  const group = wanted.groupOf(bucket);
+  const keepsKind = wanted.kindOf(bucket) === catalogue.kindOf(bucket);
+  const move: BucketMove = {
+    partition: partitionFor(layout, bucket, group),
+    group,
+    newKind: keepsKind ? undefined : changedSettings({}, kindChangeTo(wanted.get(bucket) ?? {})),
+    ifEmpty,
+    stage: "copying",
+    startedAt: at,
+    stageAt: at,
+  };
+  const settings = settingsAfter(catalogue, bucket, move);
   if ("problem" in settings) return settings;
-  return nextLayout(layout, layout.catalogue.withPlacement(bucket, { move, failure: undefined }));
+  return nextLayout(layout, catalogue.withPlacement(bucket, { move, failure: undefined }));
 }
 
 export function withMoveStage(layout: Layout, bucket: string, stage: "closed" | "fenced"): Layout {
@@ -69,17 +98,23 @@ export function withMoveCanceled(layout: Layout, bucket: string, failure?: MoveF
   return nextLayout(layout, layout.catalogue.withPlacement(bucket, ended));
 }
 
-/** Places a bucket at once. This is only for the first layout of a cluster, which has no rows. */
+/** Changes settings without a move. This is only for the first layout, which has no rows. */
 export function withBucketPlaced(
   layout: Layout,
   bucket: string,
-  group: string | undefined,
+  change: BucketSettingsChange,
 ): Layout | { readonly problem: string } {
-  if (!movesKeys(layout.catalogue, bucket, group)) return layout;
-  const settings = layout.catalogue.with(bucket, { group: group ?? false });
+  const settings = layout.catalogue.with(bucket, change);
   if ("problem" in settings) return settings;
+  const group = settings.groupOf(bucket);
+  if (!movesKeys(layout.catalogue, bucket, group)) return nextLayout(layout, settings);
   const partition = partitionFor(layout, bucket, group);
   return nextLayout(layout, settings.withPlacement(bucket, { partition }));
+}
+
+/** Whether the bucket is a Dynamo bucket whose move makes it linearizable. */
+export function becomesLinearizable({ newKind }: BucketMove): boolean {
+  return newKind !== undefined && newKind.kind !== "dynamo";
 }
 
 /** Returns the partition that a key will have after the move of its bucket, if one is running. */
@@ -91,10 +126,15 @@ export function targetOf({ catalogue, partitioner }: Layout, key: Key): number |
 function settingsAfter(
   catalogue: Catalogue,
   bucket: string,
-  { group }: BucketMove,
+  { group, newKind }: BucketMove,
 ): Catalogue | { readonly problem: string } {
   const isDefault = group === Catalogue.EMPTY.groupOf(bucket);
-  return catalogue.with(bucket, { group: isDefault ? null : (group ?? false) });
+  const kindChange = newKind && kindChangeTo(newKind);
+  return catalogue.with(bucket, { ...kindChange, group: isDefault ? null : (group ?? false) });
+}
+
+function kindChangeTo(settings: KindSettings): BucketSettingsChange {
+  return Object.fromEntries(KIND_SETTINGS.map((name) => [name, settings[name] ?? null]));
 }
 
 function nextLayout(layout: Layout, catalogue: Catalogue, hasNewEpochs = false): Layout {

@@ -10,14 +10,13 @@
  * leader decides when a step is safe, based on the progress that nodes report.
  */
 import { assert } from "../../../base/assert.ts";
-import { withMoveCanceled, withMoveStarted } from "./bucket-move.ts";
+import { needsMove, withMoveCanceled, withMoveStarted } from "./bucket-move.ts";
 import { type BucketSettingsChange, Catalogue } from "../catalogue.ts";
 import type { LayoutChange, MoveStage, PartitionMove } from "./layout-change.ts";
 import { DRAINING, holdersOf, MOVED, survivorsOf, TRANSFERRING, WAITING } from "./layout-change.ts";
 import type { LayoutNode } from "../layout.ts";
 import { Layout, LAYOUT_NODES_MAX, layoutFrom } from "../layout.ts";
 import type { NodeId } from "../node-id.ts";
-import { movesKeys } from "../groups.ts";
 import type { LayoutVoters } from "../voters.ts";
 
 /** The members and owners that a change leads to. */
@@ -159,27 +158,39 @@ export function withLost(
 
 /**
  * Changes the settings of a bucket, or returns `layout` itself if they stay the same. No partition
- * gets a new epoch, so requests and transfers in flight continue. If the keys must move, this only
- * starts that move, and the caller repeats the change after it.
+ * gets a new epoch, so requests and transfers in flight continue. If the bucket needs a move, this
+ * only starts that move, and the caller repeats the change after it.
+ *
+ * With `ifEmpty`, the change is a declaration. It moves only a bucket without live keys, and it
+ * neither replaces a stated kind, conflict rule or group nor cancels a move.
  */
 export function withBucketSettings(
   layout: Layout,
   bucket: string,
   change: BucketSettingsChange,
+  ifEmpty = false,
 ): Layout | { readonly problem: string } {
-  const catalogue = layout.catalogue.with(bucket, change);
+  const { catalogue: before } = layout;
+  const move = before.moves.get(bucket);
+  if (ifEmpty && (move !== undefined || before.satisfies(bucket, change))) return layout;
+  const refusal = ifEmpty ? before.checkDeclaration(bucket, change) : undefined;
+  const catalogue = refusal === undefined ? before.with(bucket, change) : { problem: refusal };
   if ("problem" in catalogue) return catalogue;
-  const cancelsMove = catalogue.contradictsMove(bucket, change);
-  if (catalogue.equals(layout.catalogue) && !cancelsMove) return layout;
+  const cancelsMove = before.contradictsMove(bucket, change);
+  if (catalogue.equals(before) && !cancelsMove) return layout;
   const replicas = Math.min(layout.ownersEach, layout.nextOwners(0).length);
   const problem = catalogue.checkQuorums(replicas, bucket);
   if (problem !== undefined) return { problem };
-  const wanted = catalogue.groupOf(bucket);
-  if (movesKeys(layout.catalogue, bucket, wanted)) {
-    const isRunning = catalogue.moves.has(bucket) && !cancelsMove;
-    return isRunning ? layout : withMoveStarted(layout, bucket, wanted);
-  }
-  if (cancelsMove) return withMoveCanceled(new Layout({ ...layout.data, catalogue }), bucket);
+  const mustMove = needsMove(before, bucket, catalogue);
+  const mustBeEmpty = ifEmpty || layout.change !== undefined;
+  // The switch of a move sets the group, so even a group that needs no move must wait for it.
+  const mustWait = mustMove || catalogue.groupOf(bucket) !== before.groupOf(bucket);
+  // The move of a declaration would fail at the first key, so an explicit change replaces it.
+  const isUsable = move !== undefined && !cancelsMove && (mustBeEmpty || !move.ifEmpty);
+  if (mustWait && isUsable) return layout;
+  if (mustMove) return withMoveStarted(layout, bucket, catalogue, mustBeEmpty);
+  const endsMove = cancelsMove || (mustWait && move !== undefined);
+  if (endsMove) return withMoveCanceled(new Layout({ ...layout.data, catalogue }), bucket);
   return new Layout({ ...layout.data, epoch: layout.epoch + 1, catalogue });
 }
 

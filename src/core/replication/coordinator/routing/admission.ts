@@ -180,7 +180,9 @@ function checkDynamo({ operation, key, body, call }: ClientRequest): Failed | un
 
 /**
  * A resent write is accepted until the fence, so that it can find its reply. So is a linearizable
- * read, which can remove an expired key, and whose fencing token the switch must know.
+ * read, which can remove an expired key, and whose fencing token the switch must know. In a change
+ * of kind, the fence stops all reads, because a node that misses the switch could otherwise go on
+ * answering from its own rows.
  */
 function checkClosed(
   { catalogue }: Layout,
@@ -189,9 +191,10 @@ function checkClosed(
 ): Failed | undefined {
   const { key, operation, call } = request;
   if (!catalogue.isClosed(key)) return undefined;
-  const isFenced = catalogue.moveOf(key)!.stage === "fenced";
+  const { stage, newKind } = catalogue.moveOf(key)!;
+  const isFenced = stage === "fenced";
   const mustWait = isReadOnly(operation)
-    ? isFenced && rules.isLinearizable
+    ? isFenced && (rules.isLinearizable || newKind !== undefined)
     : isFenced || call?.isResent !== true;
   return mustWait ? closedBucket(key) : undefined;
 }
