@@ -251,7 +251,11 @@ async function describeBuckets(client: RemoteClient): Promise<{
   return {
     buckets: buckets.map((bucket) => {
       const { name } = bucket;
-      return { ...bucket, settings: withDefaults(name, catalogue.get(name) ?? {}), usage: usage.get(name) };
+      return {
+        ...bucket,
+        settings: withDefaults(name, catalogue.get(name) ?? {}),
+        usage: usage.get(name),
+      };
     }),
     isComplete,
   };

@@ -101,7 +101,9 @@ export class CatalogueClient {
       const end = await this.#awaitMove(bucket, result.epoch, onProgress);
       if (end.kind === "canceled") {
         const hasKeys = params.ifEmpty === true && end.failure?.reason === "has-keys";
-        throw hasKeys ? refusedDeclaration(`bucket ${bucket} has keys`) : canceled(bucket, end.failure);
+        throw hasKeys
+          ? refusedDeclaration(`bucket ${bucket} has keys`)
+          : canceled(bucket, end.failure);
       }
       await this.#awaitAdoption(end.epoch);
       onProgress?.(1);

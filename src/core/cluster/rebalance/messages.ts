@@ -111,7 +111,15 @@ export interface RefillResponse {
 }
 
 /** With `needs-fence`, the member may have passed a write on since the last fence. */
-export const MOVE_STATES = ["working", "ready", "needs-fence", "full", "damaged", "slow", "has-keys"] as const;
+export const MOVE_STATES = [
+  "working",
+  "ready",
+  "needs-fence",
+  "full",
+  "damaged",
+  "slow",
+  "has-keys",
+] as const;
 export type MoveState = (typeof MOVE_STATES)[number];
 
 export interface MoveReport extends CallFences {

@@ -8,7 +8,11 @@
  */
 import type { Instant } from "../../../base/instant.ts";
 import { allVoters } from "../../../consensus/paxos/joint-quorum.ts";
-import { becomesLinearizable, type CallFences, targetOf } from "../../../model/ring/changes/bucket-move.ts";
+import {
+  becomesLinearizable,
+  type CallFences,
+  targetOf,
+} from "../../../model/ring/changes/bucket-move.ts";
 import type { BucketMove } from "../../../model/ring/catalogue.ts";
 import { bucketOf, type Key } from "../../../model/ring/key.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
