@@ -9,6 +9,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RemoteClient } from "../../client/remote/remote-client.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
+import { DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
@@ -33,8 +34,11 @@ const STALL_MS_MAX = 60_000;
 const REPORT_INTERVAL_MS = 10_000;
 const PROBE_TIMEOUT_MS = 1_000;
 const RETRY_DELAY_MS = 50;
-/** The key of the readiness check. It is only read, and does not need to exist. */
-const PROBE = keyOf("gramme.dev", "ready");
+/**
+ * The key of the readiness check. It is only read, and does not need to exist. The read waits for
+ * all replicas, which only a Dynamo bucket can do.
+ */
+const PROBE = keyOf(DEFAULT_BUCKET, "gramme.dev:ready");
 
 export class LocalCluster {
   readonly #nodes: DevNode[];
