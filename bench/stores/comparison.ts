@@ -70,7 +70,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     title: "In memory",
     contenders: [
       { name: "Gramme, Redis port", start: () => startGrammeRedis() },
-      { name: "Gramme, native client", start: () => startGrammeNative("overwrite", false) },
+      { name: "Gramme, native client", start: () => startGrammeNative("dynamo", false) },
       ...redisAndValkey(false),
       { name: "NATS KV", program: "nats-server", start: startNats },
     ],
@@ -85,7 +85,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     title: "Durable",
     contenders: [
       { name: "Gramme, Redis port", start: () => startGrammeRedis({ isDurable: true }) },
-      { name: "Gramme, native client", start: () => startGrammeNative("overwrite", true) },
+      { name: "Gramme, native client", start: () => startGrammeNative("dynamo", true) },
       ...redisAndValkey(true),
       {
         name: "Kvrocks, synced, WAIT 1",
@@ -100,10 +100,10 @@ export const CASES: Readonly<Record<string, Case>> = {
     title: "Linearizable",
     contenders: [
       {
-        name: "Gramme, grouped bucket",
-        start: () => startGrammeNative("linearizable", true, false),
+        name: "Gramme, bucket in a group",
+        start: () => startGrammeNative("group", true),
       },
-      { name: "Gramme, sharded bucket", start: () => startGrammeNative("linearizable", true) },
+      { name: "Gramme, sharded bucket", start: () => startGrammeNative("sharded", true) },
       { name: "etcd", program: "etcd", start: startEtcd },
     ],
     loads: { put, get },

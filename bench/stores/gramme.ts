@@ -51,14 +51,15 @@ export async function startGrammeRedis(options: GrammeOptions = {}): Promise<Gra
 }
 
 export async function startGrammeNative(
-  mode: "overwrite" | "linearizable",
+  kind: "dynamo" | "sharded" | "group",
   isDurable: boolean,
-  sharded = true,
 ): Promise<Store> {
   const nodes = await startCluster({ isDurable });
   const db = await connect(nodes.addresses);
-  const bucket = db.bucket("bench", bytes, { mode });
-  if (!sharded) await bucket.configure({ group: bucket.name });
+  const bucket =
+    kind === "dynamo"
+      ? db.bucket("bench", bytes, { conflicts: "newest" })
+      : (kind === "group" ? db.group("bench") : db).bucket("bench", bytes);
   const value = Buffer.from(VALUE);
   const client: Client = {
     put: (key) => bucket.put(key, value),

@@ -528,22 +528,6 @@ tests:
 
   - interval: 1m
     input_series:
-      - series: gramme_problems{job="gramme", instance="db0", code="quorums-differ"}
-        values: 1x30
-      - series: gramme_problems{job="gramme-other", instance="db1", code="quorums-differ"}
-        values: 0x30
-    alert_rule_test:
-      - { alertname: GrammeQuorumsDiffer, eval_time: 14m, exp_alerts: [] }
-      - alertname: GrammeQuorumsDiffer
-        eval_time: 15m
-        exp_alerts:
-          - exp_labels: { severity: warning, job: gramme }
-            exp_annotations:
-              summary: Only some nodes use sloppy quorums by default.
-              runbook: docs/reference/alerts.md#grammequorumsdiffer
-
-  - interval: 1m
-    input_series:
       - series: gramme_problems{job="gramme", instance="db0", code="memory-full"}
         values: 1x30
       - series: gramme_problems{job="gramme-other", instance="db1", code="memory-full"}

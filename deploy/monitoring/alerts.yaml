@@ -77,14 +77,6 @@ groups:
           summary: "A node would start a second cluster if it lost its data."
           runbook: docs/reference/alerts.md#grammejoinmissing
 
-      - alert: GrammeQuorumsDiffer
-        expr: max by (namespace, job) (gramme_problems{code="quorums-differ"}) > 0
-        for: 15m
-        labels: { severity: warning }
-        annotations:
-          summary: "Only some nodes use sloppy quorums by default."
-          runbook: docs/reference/alerts.md#grammequorumsdiffer
-
       - alert: GrammeRefillBlocked
         expr: gramme_refill_blocking_members > 0
         for: 10m

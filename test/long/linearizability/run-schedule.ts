@@ -84,7 +84,7 @@ async function record(
   // The number of a Redis client is that of its node.
   const clients = redisPorts.map(redisClient);
   try {
-    for (const node of schedule.isPlanned ? members : []) {
+    for (const node of members) {
       clients.push(await typeScriptClient(cluster.addresses[node]!));
     }
     step("start the clients");

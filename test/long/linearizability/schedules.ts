@@ -18,7 +18,7 @@ export interface ScheduleEnv {
 }
 
 export interface ClusterSchedule {
-  /** A planned operation also has TypeScript clients, and must not make any call fail. */
+  /** A planned operation must not make any call fail. */
   readonly isPlanned: boolean;
   readonly rounds: number;
   /** The number of nodes that join the initial members. */

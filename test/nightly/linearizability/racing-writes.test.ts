@@ -1,15 +1,12 @@
 /** Writes of different kinds to one key, through two real nodes and without a fault. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { grammeJson } from "../../support/clusters/cli.ts";
 import { startDurableRedis } from "../../support/clusters/durable-redis.ts";
 
 const RACES = 400;
 
-test("linearizability: SET races INCR in a sharded, available bucket", async (t) => {
+test("linearizability: SET races INCR in a sharded, linearizable bucket", async (t) => {
   const { cluster, connect } = await startDurableRedis(t);
-  const node = ["--node", cluster.addresses[0]!];
-  await grammeJson(["bucket", "set", "races", "--mode", "overwrite", ...node]);
   const clients = cluster.indices.map(connect);
   for (const client of clients) await client.call("GRAMME.BUCKET", "races");
   const wrong: string[] = [];

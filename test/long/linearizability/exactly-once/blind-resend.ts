@@ -1,10 +1,7 @@
 /** The CLI of the control. Its nodes run a resent write again, without a search for its reply. */
 import assert from "node:assert/strict";
-import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
 import { LinearizableOperation } from "#src/core/replication/coordinator/log/linearizable.ts";
 
 assert.ok("isFirstOfCall" in LinearizableOperation.prototype);
 LinearizableOperation.prototype.isFirstOfCall = () => true;
-assert.ok("mustSettle" in Coordinator.prototype);
-Coordinator.prototype.mustSettle = () => false;
 await import("#src/cli/main.ts");

@@ -1,5 +1,6 @@
 /** Runs callers that know the right reply to each of their calls, and records what goes wrong. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { GrammeError } from "gramme";
 import { inspect, isDeepStrictEqual } from "node:util";
 
 /** A few calls that one caller repeats. Its own keys start with `key`. Rounds count from 1. */
@@ -12,6 +13,8 @@ export interface Period {
   calls: number;
   longestMs: number;
   longestCall: string;
+  /** The writes to the Dynamo bucket that were in flight on the faulty node. */
+  unknown: number;
   readonly failed: string[];
   readonly wrong: string[];
 }
@@ -21,6 +24,8 @@ const CHECKS_AT_ONCE = 32;
 
 export class CallLog {
   readonly periods: Period[] = [];
+  /** The node of an unplanned fault, until the cluster has recovered from that. */
+  faultyNode: string | undefined = undefined;
   readonly #finalChecks: Map<string, () => Promise<void>> = new Map();
   readonly #totals: Map<string, { sent: number; readonly replies: Set<number> }> = new Map();
   readonly #waiting: (() => void)[] = [];
@@ -48,6 +53,7 @@ export class CallLog {
       calls: 0,
       longestMs: 0,
       longestCall: "",
+      unknown: 0,
       failed: [],
       wrong: [],
     });
@@ -79,6 +85,29 @@ export class CallLog {
     } catch (cause) {
       throw new Error(`${name}: ${(cause as Error).message}`, { cause });
     }
+  }
+
+  /**
+   * Returns whether a write to the Dynamo bucket was acknowledged. Its outcome may be unknown only
+   * if the faulty node is one of the key's replicas, which coordinate. Its duration does not count.
+   */
+  async dynamoWrite(
+    name: string,
+    replicas: readonly string[],
+    reply: Promise<unknown>,
+  ): Promise<boolean> {
+    const faultyBefore = this.faultyNode;
+    const isAcknowledged = reply.then(
+      () => true,
+      (error: unknown) => {
+        if (!GrammeError.is(error, "OUTCOME_UNKNOWN")) throw error;
+        if (!replicas.some((node) => node === faultyBefore || node === this.faultyNode))
+          throw error;
+        this.period.unknown++;
+        return false;
+      },
+    );
+    return this.blockingCall(name, isAcknowledged);
   }
 
   async expect(name: string, reply: Promise<unknown>, expected: unknown): Promise<void> {

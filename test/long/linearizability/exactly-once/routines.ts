@@ -2,7 +2,7 @@
  * Calls of every kind. A write that is lost, acts twice or arrives late changes a reply in its own
  * round, in a later one, or in the final checks.
  */
-import type { Bucket } from "gramme/client";
+import type { LinearizableBucket, Store } from "gramme/client";
 import type { ChainableCommander, Redis } from "ioredis";
 import type { Routine } from "./callers.ts";
 
@@ -10,7 +10,7 @@ const STREAM_ENTRIES = 4;
 const BLOCK_SECONDS = 50;
 const SCRIPT = "redis.call('HINCRBY', KEYS[2], 'n', 1) return redis.call('INCR', KEYS[1])";
 
-export function typeScriptRoutines(bucket: Bucket<number>): Record<string, Routine> {
+export function typeScriptRoutines(bucket: LinearizableBucket<number>): Record<string, Routine> {
   return {
     async values(log, prefix, round) {
       const key = `${prefix}:${round}`;
@@ -70,6 +70,47 @@ export function typeScriptRoutines(bucket: Bucket<number>): Record<string, Routi
       }));
       await log.call("atomicBatch", bucket.atomicBatch(items));
       await log.expect("counter.value", bucket.counter(items[round % 2]!.key).value(), round);
+    },
+  };
+}
+
+/**
+ * The calls to the bucket `default`. Its quorums are sloppy, so a read during a fault may miss a
+ * write, but it must not fail. In the end, the bucket must have every acknowledged write.
+ */
+export function dynamoRoutines(store: Store): Record<string, Routine> {
+  const counts = new Map<string, { acknowledged: number; sent: number }>();
+  return {
+    async values(log, prefix, round) {
+      const key = `${prefix}:${round}`;
+      const isStored = await log.dynamoWrite("put", store.ownersOf(key), store.put(key, round));
+      await log.call("get", store.get(key));
+      if (isStored) log.expectAtEnd(key, () => store.get(key), round);
+    },
+    async deletes(log, prefix, round) {
+      const key = `${prefix}:${round}`;
+      const put = store.put(key, round);
+      if (!(await log.dynamoWrite("put", store.ownersOf(key), put))) return;
+      const { context } = await put;
+      const isDeleted = await log.dynamoWrite(
+        "delete",
+        store.ownersOf(key),
+        store.delete(key, { context }),
+      );
+      if (isDeleted) log.expectAtEnd(key, () => store.get(key), undefined);
+    },
+    async counters(log, prefix, round) {
+      const key = `${prefix}:${round % 8}`;
+      const count = counts.get(key) ?? { acknowledged: 0, sent: 0 };
+      counts.set(key, count);
+      count.sent++;
+      if (await log.dynamoWrite("counter.add", store.ownersOf(key), store.counter(key).add()))
+        count.acknowledged++;
+      const isPossible = async (): Promise<boolean> => {
+        const total = await store.counter(key).value();
+        return total >= count.acknowledged && total <= count.sent;
+      };
+      log.expectAtEnd(key, isPossible, true);
     },
   };
 }

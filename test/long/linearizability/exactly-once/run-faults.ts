@@ -9,7 +9,7 @@ import { fileURLToPath } from "node:url";
 import { inspect } from "node:util";
 import { connect, json, type Store } from "gramme/client";
 import type { Redis } from "ioredis";
-import type { RunningProcess } from "../../../support/clusters/cli.ts";
+import { gramme, type RunningProcess } from "../../../support/clusters/cli.ts";
 import { eventually } from "../../../support/eventually.ts";
 import type { GrowingCluster } from "../../../support/clusters/growing-cluster.ts";
 import { redisConnection } from "../clients.ts";
@@ -21,7 +21,7 @@ import {
   STEP_WITHIN_MS,
 } from "../nodes.ts";
 import { CallLog, type Period, RoutineCaller } from "./callers.ts";
-import { REDIS_ROUTINES, typeScriptRoutines } from "./routines.ts";
+import { dynamoRoutines, REDIS_ROUTINES, typeScriptRoutines } from "./routines.ts";
 
 export interface FaultRunPlan {
   readonly nodes: number;
@@ -43,8 +43,8 @@ export interface FaultRunReport {
 
 type NodeFault = (cluster: GrowingCluster, node: number, ms: number) => Promise<void>;
 
-/** The first two are the TypeScript client, in a bucket with that mode. */
-export const CLIENT_KINDS: readonly string[] = ["default", "linearizable", "redis"];
+/** The first two are the TypeScript client, in a bucket of that kind. */
+export const CLIENT_KINDS: readonly string[] = ["dynamo", "linearizable", "redis"];
 
 export const NODE_FAULTS: Readonly<Record<string, NodeFault>> = {
   async kill(cluster, node, ms) {
@@ -60,11 +60,18 @@ export const NODE_FAULTS: Readonly<Record<string, NodeFault>> = {
   partition: cut((node, from, to) => from === node || to === node),
   "cut-inbound": cut((node, _, to) => to === node),
   "cut-outbound": cut((node, from) => from === node),
+  /** This is a planned operation, so it excuses no unknown outcome. */
+  async restart(cluster, node) {
+    await cluster.running(node).stop();
+    await cluster.start(node);
+  },
 };
 
 const BLIND_RESEND = fileURLToPath(new URL("./blind-resend.js", import.meta.url));
 /** One fault in this many hits a random node, and the others the leader of the Redis database. */
 const RANDOM_NODE_EVERY = 6;
+/** One fault in this many comes right after a layout change. */
+const LAYOUT_CHANGE_EVERY = 7;
 const RECOVERED_CALLS = 500;
 const EXAMPLES = 5;
 
@@ -89,7 +96,7 @@ export async function runFaults(plan: FaultRunPlan): Promise<FaultRunReport> {
   try {
     for (const node of cluster.addresses.keys()) recordBoot(node);
     store = await connect(cluster.addresses);
-    const native = await typeScriptCallers(log, store, plan.clients);
+    const native = typeScriptCallers(log, store, plan.clients);
     callers.push(...native);
     await recovered(nodes);
     for (const caller of native) caller.start();
@@ -97,14 +104,17 @@ export async function runFaults(plan: FaultRunPlan): Promise<FaultRunReport> {
     await progress(log.period, plan.callsPerFault);
     for (const [index, { kind, ms }] of plan.faults.entries()) {
       if (log.period.wrong.length > 0) break;
+      if ((index + 1) % LAYOUT_CHANGE_EVERY === 0) await changeLayout(cluster, index);
       const leader = Number(store.bucket("db0", json()).ownersOf("counter")[0]!.slice(1));
       const node = (index + 1) % RANDOM_NODE_EVERY === 0 ? randomInt(plan.nodes) : leader;
       await redis[node]?.stop();
       plan.print(describePeriod(log.period));
       faults.push(log.begin(`${new Date().toISOString()} ${kind} n${node} for ${ms} ms`));
+      log.faultyNode = kind === "restart" ? undefined : `n${node}`;
       await NODE_FAULTS[kind]!(cluster, node, ms);
       recordBoot(node);
       await recovered(nodes);
+      log.faultyNode = undefined;
       await redis[node]?.start();
       await progress(log.period, plan.callsPerFault);
     }
@@ -156,22 +166,38 @@ class RedisCallers {
   }
 }
 
-async function typeScriptCallers(
+function typeScriptCallers(
   log: CallLog,
   store: Store,
   clients: readonly string[],
-): Promise<RoutineCaller[]> {
+): RoutineCaller[] {
   const callers: RoutineCaller[] = [];
-  for (const mode of clients.filter((kind) => kind !== "redis")) {
-    const bucket = store.bucket(mode, json<number>());
-    if (mode === "linearizable") await bucket.configure({ mode });
-    for (const [name, routine] of Object.entries(typeScriptRoutines(bucket))) {
-      callers.push(new RoutineCaller(log, `${mode}-${name}`, routine));
+  for (const kind of clients.filter((each) => each !== "redis")) {
+    const routines =
+      kind === "dynamo"
+        ? dynamoRoutines(store)
+        : typeScriptRoutines(store.bucket("calls", json<number>()));
+    for (const [name, routine] of Object.entries(routines)) {
+      callers.push(new RoutineCaller(log, `${kind}-${name}`, routine));
       // Two callers make the transactions conflict.
-      if (name === "transactions") callers.push(new RoutineCaller(log, `${mode}-rival`, routine));
+      if (name === "transactions") callers.push(new RoutineCaller(log, `${kind}-rival`, routine));
     }
   }
   return callers;
+}
+
+/** Gives the first node another weight, which moves partitions to it or away from it. */
+async function changeLayout({ addresses }: GrowingCluster, index: number): Promise<void> {
+  const args = [
+    "layout",
+    "apply",
+    "--weight",
+    `n0=${1 + ((index + 1) % 2)}`,
+    "--node",
+    addresses[0]!,
+  ];
+  const { code, stderr } = await gramme(args, { withinMs: STEP_WITHIN_MS });
+  assert.equal(code, 0, stderr);
 }
 
 /** The TypeScript client still reaches a node whose links are cut. */
@@ -196,9 +222,11 @@ async function stopAll(callers: readonly RoutineCaller[]): Promise<void> {
   await Promise.all(callers.map((caller) => caller.stop()));
 }
 
-function describePeriod({ name, calls, failed, wrong, longestMs, longestCall }: Period): string {
+function describePeriod(period: Period): string {
+  const { name, calls, unknown, failed, wrong, longestMs, longestCall } = period;
   const summary =
-    `${name}: ${calls} calls, ${failed.length} failed, ${wrong.length} wrong; ` +
+    `${name}: ${calls} calls, ${failed.length} failed, ${wrong.length} wrong, ` +
+    `${unknown} Dynamo writes unknown; ` +
     `the longest took ${Math.round(longestMs)} ms (${longestCall})`;
   return [summary, ...failed.slice(0, EXAMPLES), ...wrong.slice(0, EXAMPLES)].join("\n  ");
 }

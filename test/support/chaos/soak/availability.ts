@@ -4,6 +4,18 @@ import type { Fault, FaultKind } from "../fault-plan.ts";
 const OF_SEVERAL_NODES: readonly FaultKind[] = ["split", "bridge", "ring", "power-cut-most"];
 /** The workers of these features race on purpose. */
 const CONDITIONAL = ["linearizable", "list"];
+/** The features in Dynamo buckets, whose writes are not resent. */
+const DYNAMO = [
+  "newest",
+  "cold",
+  "siblings",
+  "ttl",
+  "range",
+  "counter",
+  "set",
+  "map",
+  "sorted-set",
+];
 
 export interface FailedCall {
   readonly feature: string;
@@ -20,7 +32,6 @@ export function expectedCause(
   if (CONDITIONAL.includes(feature) && code === "CONFLICT") return "condition not met";
   if (faults.some(({ kind }) => OF_SEVERAL_NODES.includes(kind))) return "several nodes at fault";
   if (faults.some(({ nodes }) => nodes[0] === host)) return "Redis connection to the faulty node";
-  // This mode is not the default, and its writes are not resent.
-  const isSibling = feature === "siblings" && code === "OUTCOME_UNKNOWN";
-  return isSibling && faults.length > 0 ? "unknown outcome in the siblings bucket" : undefined;
+  const isUnknown = DYNAMO.includes(feature) && code === "OUTCOME_UNKNOWN";
+  return isUnknown && faults.length > 0 ? "unknown outcome in a Dynamo bucket" : undefined;
 }

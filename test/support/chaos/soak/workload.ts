@@ -5,7 +5,14 @@
  * Every value and every member is made from an ID that is unique within the run. The amount of live
  * data is constant after a few minutes, so any later growth is the store's own.
  */
-import { type BatchItem, type Bucket, json, type Store, text } from "gramme/client";
+import {
+  type BatchItem,
+  type DynamoBucket,
+  type LinearizableBucket,
+  json,
+  type Store,
+  text,
+} from "gramme/client";
 import type { Random } from "#src/core/base/random.ts";
 import { CLOCK_JUMP_MS_MAX } from "../fault-plan.ts";
 import { FeedCopy } from "./feed-copy.ts";
@@ -62,25 +69,26 @@ export class Workload {
   readonly feed: FeedCopy;
   readonly #operations: Operations;
   readonly #random: Random;
-  readonly #plain: Bucket<string>;
-  readonly #siblings: Bucket<string>;
-  readonly #linearizable: Bucket<string>;
-  readonly #journaled: Bucket<string>;
-  readonly #indexed: Bucket<Indexed>;
+  readonly #plain: DynamoBucket<string>;
+  readonly #siblings: DynamoBucket<string>;
+  readonly #linearizable: LinearizableBucket<string>;
+  readonly #journaled: LinearizableBucket<string>;
+  readonly #indexed: LinearizableBucket<Indexed>;
   #lastId = 0;
 
   constructor(store: Store, redis: RedisPorts, operations: Operations, random: Random) {
     this.#operations = operations;
     this.#random = random;
     this.feed = new FeedCopy(operations);
-    this.#plain = store.bucket("plain", text);
-    this.#siblings = store.bucket("siblings", text);
+    // The model expects a read to see every acknowledged write.
+    this.#plain = store.bucket("plain", text, { quorums: "strict" });
+    this.#siblings = store.bucket("siblings", text, { conflicts: "siblings" });
     this.#linearizable = store.bucket("linearizable", text);
     this.#journaled = store.bucket("journaled", text);
     this.#indexed = store.bucket("indexed", json<Indexed>());
-    const { set, map, sortedSet, list } = collectionsOf(this.#plain);
+    const { set, map, sortedSet, list } = collectionsOf(this.#plain, this.#linearizable);
     const features: readonly (readonly [string, number, number, Visit])[] = [
-      ["overwrite", 60, 3_000, this.#values(this.#plain)],
+      ["newest", 60, 3_000, this.#values(this.#plain)],
       ["cold", 15, 1_000, this.#coldValues()],
       ["siblings", 15, 500, this.#siblingValues()],
       ["linearizable", 6, 200, this.#linearizableValues()],
@@ -106,8 +114,8 @@ export class Workload {
 
   /** Declares the buckets, and starts the change feed. */
   async prepare(): Promise<void> {
-    await this.#siblings.configure({ mode: "siblings" });
-    await this.#linearizable.configure({ mode: "linearizable" });
+    await this.#siblings.configure({ kind: "dynamo", conflicts: "siblings" });
+    await this.#plain.configure({ kind: "dynamo", quorums: "strict" });
     await this.#journaled.configure({ journal: { retentionMs: JOURNAL_RETENTION_MS } });
     await this.#indexed.configureIndexes({ byShelf: { paths: ["shelf", "parity"] } });
     await this.feed.follow(this.#journaled);
@@ -271,7 +279,7 @@ export class Workload {
     });
   }
 
-  /** Three keys of a range change in an atomic batch, a plain batch or a transaction. */
+  /** Three keys of a range change in an atomic batch or a plain batch. */
   #ranges(): Visit {
     return async (key) => {
       await this.#readRange(key);
@@ -284,28 +292,16 @@ export class Workload {
           if (value === undefined) return { type: "delete", key: [key, name] };
           return { type: "put", key: [key, name], value: valueOf(value) };
         });
-        return this.#operations.write(changes, () => this.#writeItems(key, items));
+        return this.#operations.write(changes, () => this.#writeItems(items));
       };
     };
   }
 
-  async #writeItems(key: string, items: readonly BatchItem<string>[]): Promise<void> {
-    const drawn = this.#random.fraction();
-    if (drawn < 0.6) {
-      await this.#plain.atomicBatch(items);
-    } else if (drawn < 0.8) {
-      for (const result of await this.#plain.batchSettled(items)) {
-        // The other items may have been stored.
-        if (!result.ok) throw new OperationFailed("OUTCOME_UNKNOWN", result.error.message);
-      }
-    } else {
-      await this.#plain.transaction(async (tx) => {
-        await tx.range({ prefix: [key] }).toArray();
-        for (const item of items) {
-          if (item.type === "put") tx.put(item.key, item.value);
-          else tx.delete(item.key);
-        }
-      });
+  async #writeItems(items: readonly BatchItem<string>[]): Promise<void> {
+    if (this.#random.chance(0.75)) return void (await this.#plain.atomicBatch(items));
+    for (const result of await this.#plain.batchSettled(items)) {
+      // The other items may have been stored.
+      if (!result.ok) throw new OperationFailed("OUTCOME_UNKNOWN", result.error.message);
     }
   }
 
@@ -391,7 +387,8 @@ interface CounterAccess {
 }
 
 function collectionsOf(
-  bucket: Bucket<string>,
+  bucket: DynamoBucket<string>,
+  lists: LinearizableBucket<string>,
 ): Record<"set" | "map" | "sortedSet" | "list", MemberAccess> {
   return {
     set: {
@@ -411,11 +408,11 @@ function collectionsOf(
     },
     list: {
       isQueue: true,
-      list: async (key) => (await bucket.valueList(key).values()).map(idOf),
-      add: (key, id) => bucket.valueList(key).push(valueOf(id)),
+      list: async (key) => (await lists.valueList(key).values()).map(idOf),
+      add: (key, id) => lists.valueList(key).push(valueOf(id)),
       // The model must know which element a request with an unknown outcome may have removed.
       remove: (key, id) => {
-        return bucket.transaction(async (tx) => {
+        return lists.transaction(async (tx) => {
           if ((await tx.valueList(key).shift()) === valueOf(id)) return;
           throw new OperationFailed("CONFLICT", "another element is first by now");
         });
