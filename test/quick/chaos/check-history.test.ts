@@ -28,7 +28,7 @@ import { FinalView } from "../../support/chaos/final-view.ts";
 import { EventLog, type EventLogEntry } from "../../support/chaos/event-log.ts";
 import { type Crash, checkHistory } from "../../support/chaos/check-history.ts";
 
-const KEY = keyOf("overwrite", "k");
+const KEY = keyOf("default", "k");
 const REPLICAS = ["a", "b", "c"].map(nodeId);
 const ALL = 0b111;
 const ACTOR = { high: 1, low: 1, epoch: 1 };
@@ -156,7 +156,7 @@ class HistoryBuilder {
       attempts: [{ node, at: invokedAt, failure: undefined }],
       operation,
       key: KEY,
-      mode: "overwrite",
+      bucket: "default",
       r: 2,
       w: 2,
       session: false,
@@ -292,7 +292,7 @@ test("chaos checker lost-writes: detects a value that disappeared without being 
 test("chaos checker lost-writes: a write may not replace a value that was not returned with its context", () => {
   const builder = new HistoryBuilder();
   const first = builder.put("v1", EMPTY_CONTEXT);
-  const second = builder.put("v2", EMPTY_CONTEXT, { mode: "siblings" });
+  const second = builder.put("v2", EMPTY_CONTEXT, { bucket: "siblings" });
   builder.delete(joinContexts(first, second), { inputContext: first });
   assert.deepEqual(builder.violatedRules(), ["lost-writes"]);
 });

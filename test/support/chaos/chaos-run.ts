@@ -14,7 +14,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Key, keyOf } from "#src/core/model/ring/key.ts";
+import { type Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { ChaosCluster, missingConnections, NODES } from "./chaos-cluster.ts";
@@ -30,6 +30,7 @@ import type { LoadProcess } from "./load-process.ts";
 import { Nemesis } from "./nemesis.ts";
 import { type Phases, Report } from "./report.ts";
 import type { DiskSettings } from "./small-disks.ts";
+import { chaosKey } from "./load.ts";
 
 export interface ChaosOptions {
   readonly seed: number;
@@ -315,7 +316,5 @@ class ChaosRun {
 }
 
 function allKeys(): readonly Key[] {
-  return Array.from({ length: KEYS }, (_, index) => {
-    return keyOf(index % 2 === 0 ? "overwrite" : "siblings", `k${index}`);
-  });
+  return Array.from({ length: KEYS }, (_, index) => chaosKey(index));
 }

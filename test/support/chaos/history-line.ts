@@ -3,12 +3,13 @@
  * process. Bytes are base64. Times are milliseconds since the start of the run, on the machine's
  * monotonic clock, which all processes share.
  */
+import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import { readFileSync } from "node:fs";
 import type { SipKey } from "#src/core/base/hashes/siphash.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import { bucketOf, type Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { FailureCode, CoreReceipt } from "#src/core/protocol/outcomes.ts";
-import type { BucketMode, OperationKind } from "#src/core/protocol/requests.ts";
+import type { OperationKind } from "#src/core/protocol/requests.ts";
 import {
   type OperationStatus,
   type RequestAttempt,
@@ -19,7 +20,6 @@ export interface HistoryLine {
   readonly client: string;
   readonly operation: OperationKind;
   readonly key: Key;
-  readonly mode: BucketMode;
   readonly r: number;
   readonly w: number;
   readonly session: boolean;
@@ -50,14 +50,14 @@ export function readHistory(file: string): readonly HistoryLine[] {
 }
 
 function entryOf(line: HistoryLine, sequence: number, secret: SipKey): RecordedEntry {
-  const { client, operation, key, mode, r, w, session, value, invokedAt } = line;
+  const { client, operation, key, r, w, session, value, invokedAt } = line;
   const entry = new RecordedEntry(secret, {
     client,
     sequence,
     node: line.receipt?.coordinator ?? NO_NODE,
     operation,
     key,
-    mode,
+    bucket: bucketOf(key) as SimulatedBucket,
     r,
     w,
     session,

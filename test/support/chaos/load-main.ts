@@ -2,14 +2,15 @@
  * Entry point of a client process, which runs in its own namespace. It receives commands over IPC,
  * writes its operation history to a JSON Lines file, and exits when the IPC channel closes.
  */
+import { CatalogueClient } from "#src/client/api/catalogue-client.ts";
 import { createWriteStream } from "node:fs";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import type { CallFailure } from "#src/core/retry/call-outcome.ts";
 import { ByteWriter } from "#src/core/base/bytes.ts";
-import { type BucketMode, clientRequest } from "#src/core/protocol/requests.ts";
-import { bucketOf, type Key } from "#src/core/model/ring/key.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
+import { type Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { writeLayout } from "#src/core/protocol/layout-codec.ts";
@@ -55,6 +56,7 @@ const READERS = 16;
 const settings = JSON.parse(process.argv[2]!) as LoadSettings;
 const lines = createWriteStream(settings.file);
 const client = await connected();
+await new CatalogueClient(client).declare("siblings", { kind: "dynamo", conflicts: "siblings" });
 const load = new ChaosLoad(client, settings, now, (line) =>
   lines.write(`${JSON.stringify(line)}\n`),
 );
@@ -130,9 +132,8 @@ async function readAll(
 
 async function readKey(key: Key, until: number): Promise<string | undefined> {
   const all = Math.min(3, client.layout().ownersEach);
-  const mode = bucketOf(key) as BucketMode;
   const levels = { r: all, pr: all, w: 1, pw: 1 };
-  const request = clientRequest({ operation: "get", key, mode, ...levels });
+  const request = clientRequest({ operation: "get", key, ...levels });
   for (;;) {
     const read = { key, request, value: undefined, mayRetry: false };
     const outcome = await load.execute(`${settings.client}.reader`, read);

@@ -13,7 +13,7 @@ import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import type { RemoteClient } from "#src/client/remote/remote-client.ts";
 import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import { isRetryable } from "#src/core/retry/retries.ts";
-import { type BucketMode, type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
+import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { RequestAttempt } from "#src/sim/cluster/history.ts";
@@ -50,6 +50,11 @@ const REPEATED_AFTER_MS_MAX = 10;
 const VALUE_BYTES_MAX = 150;
 const LONG_SHARE = 0.08;
 const LONG_BYTES_MAX = 6_000;
+
+/** Half of the keys are in the bucket `default`, and the others in one that keeps siblings. */
+export function chaosKey(index: number): Key {
+  return keyOf(index % 2 === 0 ? "default" : "siblings", `k${index}`);
+}
 
 export class ChaosLoad {
   readonly #client: RemoteClient;
@@ -110,8 +115,7 @@ export class ChaosLoad {
 
   #draw(random: Random, contexts: ReadonlyMap<Key, Uint8Array[]>, name: string): LoadOperation {
     const index = random.integer(this.#options.keys);
-    const mode: BucketMode = index % 2 === 0 ? "overwrite" : "siblings";
-    const key = keyOf(mode, `k${index}`);
+    const key = chaosKey(index);
     const drawn = random.fraction();
     const level = random.chance(WEAK_SHARE) ? 1 : "default";
     const [hasContext, isOld] = [random.chance(CONTEXT_SHARE), random.chance(OLD_SHARE)];
@@ -119,7 +123,7 @@ export class ChaosLoad {
     const session = random.chance(SESSION_SHARE);
     const isLong = random.chance(LONG_SHARE);
     const length = random.integer(isLong ? LONG_BYTES_MAX : VALUE_BYTES_MAX);
-    const common = { key, mode, session, r: level, w: level } as const;
+    const common = { key, session, r: level, w: level } as const;
     if (drawn < GET_SHARE) {
       const request = clientRequest({ operation: "get", ...common });
       return { key, request, value: undefined, mayRetry };
@@ -175,14 +179,13 @@ export class ChaosLoad {
     tries: readonly RequestAttempt[],
     outcome: CallOutcome,
   ): void {
-    const { operation, mode, r, w, session, context } = request;
+    const { operation, r, w, session, context } = request;
     const isFailed = outcome.kind === "failed";
     const isUnknown = isFailed && outcome.code === "OUTCOME_UNKNOWN";
     this.#write({
       client,
       operation,
       key,
-      mode,
       r: Number(r),
       w: Number(w),
       session,

@@ -97,7 +97,7 @@ function mayReplace(
   if (write.inputContext !== undefined) {
     return shown.get(textOf(write.inputContext))?.has(put.value!) === true;
   }
-  if (write.operation === "put" && write.mode !== "overwrite") return false;
+  if (write.operation === "put" && write.bucket === "siblings") return false;
   if (write.status !== "ok") return true;
   if (write.completedAt! < put.invokedAt) return false;
   if (write.context === undefined) return true;
