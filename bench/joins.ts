@@ -134,7 +134,7 @@ class JoinedCluster extends ProcessCluster {
 
   async fill(count: number, sharded: boolean): Promise<void> {
     const store = await connect([this.addresses[0]!]);
-    const bucket = store.bucket("rows", bytes);
+    const bucket = store.bucket("rows", bytes, { conflicts: "newest" });
     if (!sharded) await bucket.configure({ group: bucket.name });
     await inParallel(Math.ceil(count / FILL.keys), FILL.callers, async (batch) => {
       const items = Array.from({ length: FILL.keys }, (_, index) => {

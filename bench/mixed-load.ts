@@ -27,7 +27,7 @@ export async function startMixedLoad(
   valueBytes: number,
 ): Promise<MixedLoad> {
   const store = await connect(addresses);
-  const bucket = store.bucket(BUCKET, bytes);
+  const bucket = store.bucket(BUCKET, bytes, { conflicts: "newest" });
   const value = new Uint8Array(valueBytes).fill(0x67);
   const send: BenchTarget["send"] = (isPut, key, onResponse) => {
     (isPut ? bucket.put(keyName(key), value) : bucket.get(keyName(key))).then(

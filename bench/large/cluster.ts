@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Bucket, bytes, connect, type Store } from "#src/client/index.ts";
+import { type DynamoBucket, bytes, connect, type Store } from "#src/client/index.ts";
 import { CLI } from "../../test/support/clusters/cli.ts";
 import { ProcessCluster } from "../../test/support/clusters/process-cluster.ts";
 import { at, freePorts } from "../../test/support/ports.ts";
@@ -30,7 +30,7 @@ export interface LimitedNode {
 export class LimitedCluster extends ProcessCluster {
   readonly nodes: LimitedNode[] = [];
   store!: Store;
-  bucket!: Bucket<Uint8Array>;
+  bucket!: DynamoBucket<Uint8Array>;
   readonly #cgroups: readonly Cgroup[];
 
   private constructor(ports: readonly number[], dir: string, memberArgs: readonly string[]) {
@@ -49,7 +49,7 @@ export class LimitedCluster extends ProcessCluster {
     const cluster = new LimitedCluster(await freePorts(4), dir, args);
     await Promise.all([0, 1, 2].map((index) => cluster.#add(index)));
     cluster.store = await connect(cluster.addresses.slice(0, 3));
-    cluster.bucket = cluster.store.bucket(BUCKET, bytes);
+    cluster.bucket = cluster.store.bucket(BUCKET, bytes, { conflicts: "newest" });
     return cluster;
   }
 

@@ -35,7 +35,7 @@ async function measure(engine: string, dir: string): Promise<object> {
   const pid = node.process.pid!;
   try {
     await using store = await connect([address!]);
-    const bucket = store.bucket(BUCKET, bytes);
+    const bucket = store.bucket(BUCKET, bytes, { conflicts: "newest" });
     const perKey = async (run: (index: number) => Promise<unknown>): Promise<[number, number]> => {
       const memory = (): Promise<number> => metricOf(http!, "gramme_memory_row_bytes");
       const [cpuBefore, memoryBefore] = [cpuMicroseconds([pid]), await memory()];

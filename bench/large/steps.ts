@@ -249,7 +249,7 @@ async function slowDisk({ dir, keys, seconds }: Options): Promise<object> {
   await using cluster = await startWithoutScrub(dir, ["--r", "one"]).finally(() => {
     delete process.env["LD_PRELOAD"];
   });
-  await cluster.bucket.configure({ database: 0, mode: "overwrite" });
+  await cluster.bucket.configure({ database: 0 });
   const { pid, redisPort } = cluster.nodes[0]!;
   const clients = Array.from({ length: CONNECTIONS }, () => new RespClient(redisPort));
   const getRandom = (caller: number): Promise<unknown> =>

@@ -20,7 +20,7 @@ export class TroubledCluster {
   readonly grpc: readonly string[];
   readonly #disks: SmallDisks;
 
-  /** The buckets `plain` and `locks` have some keys. The second is linearizable. */
+  /** The buckets `plain` and `locks` have some keys. The first is a Dynamo bucket. */
   static async start(args: readonly string[] = []): Promise<TroubledCluster> {
     const disks = new SmallDisks();
     const addresses = (await freePorts(6)).map(at);
@@ -41,8 +41,10 @@ export class TroubledCluster {
       });
       const cluster = new TroubledCluster(nodes, http, grpc, disks);
       await using store = await nodes.connect();
-      await store.bucket("locks", text).configure({ mode: "linearizable" });
-      await store.bucket("plain", text).put(FRAGILE_KEY, FRAGILE_VALUE, { w: "all" });
+      await store.bucket("locks", text).configure({ kind: "linearizable" });
+      await store
+        .bucket("plain", text, { conflicts: "newest" })
+        .put(FRAGILE_KEY, FRAGILE_VALUE, { w: "all" });
       await cluster.probe();
       return cluster;
     } catch (error) {
@@ -73,15 +75,19 @@ export class TroubledCluster {
     await using store = await this.nodes.connect();
     const failures = new Set<string>();
     const options = { timeoutMs: 3_000 };
-    const attempts = ["plain", "locks"].flatMap((name) =>
+    const buckets = [
+      store.bucket("plain", text, { conflicts: "newest" }),
+      store.bucket("locks", text),
+    ];
+    const attempts = buckets.flatMap((bucket) =>
       Array.from({ length: PROBE_KEYS }, async (_, index) => {
-        const [bucket, key] = [store.bucket(name, text), `key ${index}`];
+        const key = `key ${index}`;
         for (const operation of ["put", "get"]) {
           try {
             await (operation === "put" ? bucket.put(key, "v", options) : bucket.get(key, options));
           } catch (error) {
             assert.ok(GrammeError.is(error), String(error));
-            failures.add(`${name} ${operation} ${error.code}`);
+            failures.add(`${bucket.name} ${operation} ${error.code}`);
           }
         }
       }),
