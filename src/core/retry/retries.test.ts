@@ -15,7 +15,7 @@ const UNKNOWN = failed("OUTCOME_UNKNOWN", "no answer in time");
 const CALL = { timeMs: 1, nonce: 1, isResent: false, ageMs: 0 };
 const PUT = { ...clientRequest({ operation: "put", key: KEY }), call: CALL };
 const WRONG_TIME = failed("STALE_CALL", "wrong time", { needed: 500, got: 500 });
-const WRONG_QUORUM = failed("STALE_CALL", "wrong quorum", { needed: 0, got: 1 });
+const WRONG_KIND = failed("STALE_CALL", "wrong kind");
 
 function retriesOf(request: ClientRequest, retries: number, deadlineAt = Infinity): Retries {
   return new Retries(request, retries, deadlineAt, retryBudget());
@@ -112,25 +112,19 @@ test("isRetryable: a permanent failure is not retryable", () => {
 });
 
 test("isRetryable: after OUTCOME_UNKNOWN, no write may be repeated as a new call", () => {
-  for (const mode of ["overwrite", "lww", "siblings", "merge"] as const) {
-    for (const operation of ["put", "delete", "mutate", "transaction"] as const) {
-      for (const context of ["", "context"]) {
-        const request = clientRequest({ operation, mode, key: KEY, context: utf8Encode(context) });
-        assert.equal(
-          isRetryable("OUTCOME_UNKNOWN", request),
-          false,
-          `${operation} ${mode} ${context}`,
-        );
-      }
+  for (const operation of ["put", "delete", "mutate", "transaction"] as const) {
+    for (const context of ["", "context"]) {
+      const request = clientRequest({ operation, key: KEY, context: utf8Encode(context) });
+      assert.equal(isRetryable("OUTCOME_UNKNOWN", request), false, `${operation} ${context}`);
     }
   }
 });
 
-test("retries: a linearizable write is not retried after an unknown outcome", () => {
+test("retries: a write without a call ID is not retried after an unknown outcome", () => {
   const context = Uint8Array.of(1);
-  const request = clientRequest({ operation: "delete", key: KEY, mode: "linearizable", context });
+  const request = clientRequest({ operation: "delete", key: KEY, context });
   assert.equal(isRetryable("QUORUM_NOT_MET", request), true);
-  assert.equal(isRetryable("OUTCOME_UNKNOWN", { ...GET, mode: "linearizable", context }), true);
+  assert.equal(isRetryable("OUTCOME_UNKNOWN", { ...GET, context }), true);
   assert.equal(isRetryable("OUTCOME_UNKNOWN", request), false);
 });
 
@@ -162,22 +156,21 @@ function callAfter(retries: Retries, failure: CallFailure): ClientRequest["call"
   return retries.next(0, 0, 0.5)!.call;
 }
 
-test("retries: after three refused IDs, only a write to an available bucket goes without one", () => {
-  const timesOf = (retries: Retries): unknown[] =>
-    Array.from({ length: 3 }, () => callAfter(retries, WRONG_TIME)?.timeMs);
-  assert.deepEqual(timesOf(retriesOf(PUT, 0)), [500, 500, undefined]);
-  assert.deepEqual(timesOf(retriesOf({ ...PUT, mode: "linearizable" }, 1)), [500, 500, 500]);
+test("retries: a write whose ID has the wrong time gets a new one each time", () => {
+  const retries = retriesOf(PUT, 1);
+  const times = Array.from({ length: 3 }, () => callAfter(retries, WRONG_TIME)?.timeMs);
+  assert.deepEqual(times, [500, 500, 500]);
 });
 
-test("retries: a write whose quorum allows no ID loses it at once, and is then not resent", () => {
+test("retries: a write to a Dynamo bucket loses its ID at once, and is then not resent", () => {
   const retries = retriesOf(PUT, 5);
-  assert.equal(callAfter(retries, WRONG_QUORUM), undefined);
+  assert.equal(callAfter(retries, WRONG_KIND), undefined);
   assert.equal(retries.waitMsAfter(UNKNOWN, 0, 0), undefined);
 });
 
 test("retries: a write whose outcome is unknown keeps its ID through any refusals", () => {
   const retries = retriesOf(PUT, 5);
-  for (const failure of [UNKNOWN, WRONG_TIME, WRONG_TIME, WRONG_TIME, WRONG_QUORUM]) {
+  for (const failure of [UNKNOWN, WRONG_TIME, WRONG_TIME, WRONG_TIME, WRONG_KIND]) {
     assert.deepEqual(callAfter(retries, failure), { ...CALL, isResent: true });
   }
 });

@@ -40,7 +40,7 @@ test("host: a value stored through one node is readable through the others", asy
 test("host: a stopping node responds to a request that is already in transit", async () => {
   const cluster = await LocalCluster.start({ count: 4 });
   const { host } = cluster.nodes[3]!;
-  const keys = Array.from({ length: 64 }, (_, number) => keyOf("test", `k${number}`));
+  const keys = Array.from({ length: 64 }, (_, number) => keyOf("default", `k${number}`));
   const key = keys.find((each) => !host.layout().ownersOf(each).includes(host.id))!;
   let stopped: Promise<void> | undefined;
   host.onEvent((event) => {
@@ -93,7 +93,11 @@ test("host: an unresponsive peer is disconnected and later reconnected", async (
   });
   cluster.proxies[2]!.goDead();
   // A response must be outstanding, because an idle connection does not indicate a failure.
-  await done(cluster.nodes[0]!.host, { operation: "put", key: keyOf("test", "a"), value: BYTES });
+  await done(cluster.nodes[0]!.host, {
+    operation: "put",
+    key: keyOf("default", "a"),
+    value: BYTES,
+  });
   await until("n1 disconnects n3", () =>
     cluster
       .eventsOf(0, "peer-connection-closed")
@@ -220,8 +224,8 @@ test("host: messages beyond a peer's outbound limit are dropped and counted", as
   cluster.proxies[2]!.goDead();
   const value = new Uint8Array(256 * 1024);
   for (let round = 0; round < 40; round++) {
-    const request = { operation: "put", key: keyOf("test", `k${round}`), value } as const;
-    const outcome = await done(cluster.nodes[0]!.host, { ...request, mode: "siblings" });
+    const request = { operation: "put", key: keyOf("default", `k${round}`), value } as const;
+    const outcome = await done(cluster.nodes[0]!.host, request);
     assert.equal(outcome.kind, "stored");
   }
   const n3 = cluster.nodes[0]!.status().peers.find(({ id }) => id === "n3")!;
@@ -236,18 +240,18 @@ test("host: stopping completes open requests and fails later ones", async () => 
   const { host } = cluster.nodes[0]!;
   const outcomes: Outcome[] = [];
   for (let index = 0; index < 100; index++) {
-    const key = keyOf("test", `k${index}`);
+    const key = keyOf("default", `k${index}`);
     const request = clientRequest({ operation: "put", key, value: BYTES, timeoutMs: 30_000 });
     host.submit(request, (outcome) => outcomes.push(outcome));
   }
   const stopped = cluster.nodes[0]!.stop();
   assert.equal(cluster.nodes[0]!.status().state, "stopping");
-  const late = await done(host, { operation: "get", key: keyOf("test", "k1") });
+  const late = await done(host, { operation: "get", key: keyOf("default", "k1") });
   assert.deepEqual([late.kind, late.kind === "failed" && late.code], ["failed", "UNAVAILABLE"]);
   await stopped;
   assert.equal(outcomes.length, 100);
   assert.ok(outcomes.every(({ kind }) => kind === "stored"));
-  const later = await done(host, { operation: "get", key: keyOf("test", "k1") });
+  const later = await done(host, { operation: "get", key: keyOf("default", "k1") });
   assert.equal(later.kind === "failed" && later.code, "QUORUM_NOT_MET");
   await assert.rejects(fetch(`http://${cluster.addresses[0]}/`));
   await cluster.stop();

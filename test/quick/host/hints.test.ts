@@ -20,8 +20,8 @@ test("host: hints.list reports a node's hints, and fails for a down or unknown n
     await cluster.nodes[2]!.stop();
     await until("n3 is reported lost", () => cluster.eventsOf(0, "peer-lost").length > 0);
     for (let i = 0; i < 20; i++) {
-      const key = keyOf("test", `k${i}`);
-      await done(cluster.nodes[0]!.host, { operation: "put", key, value: BYTES, mode: "siblings" });
+      const key = keyOf("default", `k${i}`);
+      await done(cluster.nodes[0]!.host, { operation: "put", key, value: BYTES });
     }
     const list = await client.admin(nodeId("n1"), "hints.list", {}, TIMEOUT_MS);
     assert.ok(!("kind" in list));

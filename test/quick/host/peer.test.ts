@@ -43,7 +43,7 @@ import { LocalCluster, put, until } from "../../support/clusters/local-cluster.t
 import { encodeFrame, NODE, RawConnection } from "../../support/raw-connection.ts";
 import { PEER_MESSAGES } from "#src/core/wire/peer-messages.ts";
 
-const KEY = keyOf("test", "a");
+const KEY = keyOf("default", "a");
 const KIB = 1024;
 
 interface Wire {

@@ -20,8 +20,8 @@ function closeOrder(status: string): SimulatedCommand {
 /** Returns a cluster with an open order, which the client has read. */
 function withOpenOrder(seed: number, nodes: number): { sim: Simulation; client: CommandClient } {
   const sim = new Simulation({ seed, nodes });
-  const client = new CommandClient(sim);
-  sim.runFor(100);
+  const client = new CommandClient(sim, "linearizable");
+  sim.runFor(2_000);
   client.run({ kind: "put", key: ORDER, value: "open" }, "n1");
   client.run(GET, "n2");
   return { sim, client };
@@ -52,20 +52,17 @@ test("batch checks: the next coordinator sees the commit of one that has crashed
   assert.equal(client.run(closeOrder("canceled"), third!)?.reply?.error, "CONFLICT");
 });
 
-test("batch checks: in a network partition, the minority commits only with lower quorums, and leaves siblings", () => {
+test("batch checks: in a network partition, the minority commits nothing", () => {
   const { sim, client } = withOpenOrder(1, 3);
   const [first, ...others] = sim.replicas(client.keyOf(ORDER));
   const partition = sim.network.partition([first!], others);
   sim.runFor(15_000);
   assert.equal(client.run(closeOrder("shipped"), others[1]!)?.status, "ok");
-  assert.equal(client.run(closeOrder("canceled"), first!)?.status, "fail");
-  assert.equal(client.run(closeOrder("canceled"), first!, { r: 1, w: 1 })?.status, "ok");
+  // The client repeats the refused batch through the majority.
+  assert.equal(client.run(closeOrder("canceled"), first!)?.reply?.error, "CONFLICT");
   partition.heal();
   sim.runFor(60_000);
-  assert.deepEqual(client.run(GET, first!, { r: "all" })?.reply?.values?.toSorted(), [
-    "canceled",
-    "shipped",
-  ]);
+  assert.deepEqual(client.run(GET, first!)?.reply?.values?.toSorted(), ["shipped"]);
 });
 
 test("transaction: through crashes and partitions, each one takes effect whole and at most once", async () => {
@@ -77,7 +74,7 @@ test("transaction: through crashes and partitions, each one takes effect whole a
         async record({ db, state }) {
           const id = state.next++;
           try {
-            await db.transaction(async (tx) => {
+            await db.bucket("b").transaction(async (tx) => {
               await tx.counter("{t}total").value();
               tx.counter("{t}total").add();
               tx.valueList("{t}log").push(id);
@@ -91,9 +88,9 @@ test("transaction: through crashes and partitions, each one takes effect whole a
         },
       },
       async invariant({ db, state }) {
-        const log = (await db.valueList("{t}log").values()) as number[];
+        const log = (await db.bucket("b").valueList("{t}log").values()) as number[];
         assert.equal(new Set(log).size, log.length, "a transaction was applied twice");
-        assert.equal(await db.counter("{t}total").value(), log.length);
+        assert.equal(await db.bucket("b").counter("{t}total").value(), log.length);
         for (const id of state.confirmed) assert.ok(log.includes(id), `${id} is lost`);
         for (const id of state.failed) {
           assert.ok(!log.includes(id), `${id} has failed, but is stored`);

@@ -39,13 +39,13 @@ test("partition: before detection, a write on the minority side is OUTCOME_UNKNO
   const put = client.put("k", "maybe", { node: "n1", timeoutMs: 500 });
   sim.runFor(1_000);
   assert.equal(put.entry.code, "OUTCOME_UNKNOWN");
-  assert.deepEqual(put.outcome?.kind === "failed" && [put.outcome.needed, put.outcome.got], [2, 0]);
+  assert.deepEqual(put.outcome?.kind === "failed" && [put.outcome.needed, put.outcome.got], [2, 1]);
 
-  // No other replica has accepted the write, so the coordinator has not stored it.
+  // The coordinator has stored the write, so it becomes visible.
   sim.network.heal();
   const read = client.get("k", { r: "all" });
   sim.runFor(500);
-  assert.deepEqual(read.entry.returned, []);
+  assert.deepEqual(read.entry.returned, ["maybe"]);
 });
 
 test("partition: writes on both sides remain siblings until a client merges them (2-1)", () => {
@@ -92,7 +92,7 @@ test("partition: a write whose acknowledgments are lost is OUTCOME_UNKNOWN (one-
   assert.deepEqual(read.entry.returned, ["stored"]);
 });
 
-test("partition: a coordinator isolated during a put brings no sibling back (isolate)", () => {
+test("partition: a coordinator isolated during a put brings its value back as a sibling (isolate)", () => {
   const sim = cluster();
   const client = sim.client("c1");
   // The write is in flight to n2 and n3 when the coordinator is isolated.
@@ -119,5 +119,5 @@ test("partition: a coordinator isolated during a put brings no sibling back (iso
   partition.heal();
   const read = client.get("k", { r: "all" });
   sim.runFor(500);
-  assert.deepEqual(read.entry.returned?.toSorted(), ["others"]);
+  assert.deepEqual(read.entry.returned, ["others", "cut"]);
 });

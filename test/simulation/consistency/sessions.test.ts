@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { Simulation } from "#src/sim/index.ts";
 
 /** Returns three replicas, of which only n1 has the newest value. */
-function halfWritten(sloppyQuorums = true): Simulation {
-  const sim = new Simulation({ seed: 1, nodes: 3, config: { sloppyQuorums } });
+function halfWritten(): Simulation {
+  const sim = new Simulation({ seed: 1, nodes: 3 });
   sim.runFor(100);
   const old = sim.client("writer").put("k", "old", { node: "n1", w: "all" });
   sim.runFor(100);
@@ -19,8 +19,8 @@ function halfWritten(sloppyQuorums = true): Simulation {
 }
 
 /** One client reads through n1. Then n1 is isolated immediately, and another client reads. */
-function readTwice(session: boolean, isSloppy = true): readonly (readonly string[] | undefined)[] {
-  const sim = halfWritten(isSloppy);
+function readTwice(session: boolean): readonly (readonly string[] | undefined)[] {
+  const sim = halfWritten();
   const first = sim.client("c1").get("k", { node: "n1", session });
   first.onDone = () => sim.network.partition(["n1"]);
   sim.runFor(100);
@@ -33,11 +33,7 @@ test("sessions: a read sees every value that an earlier completed read saw", () 
   assert.deepEqual(readTwice(true), [["new"], ["new"]]);
 });
 
-test("sessions: a default read needs no session for that", () => {
-  assert.deepEqual(readTwice(false, false), [["new"], ["new"]]);
-});
-
-test("sessions: a sloppy read may return an older value than an earlier read", () => {
+test("sessions: a read without the option may return an older value than an earlier read", () => {
   assert.deepEqual(readTwice(false), [["new"], ["old"]]);
 });
 

@@ -7,24 +7,22 @@ import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { answered } from "../../support/scenarios/answered.ts";
 
-function cluster(sloppyQuorums = false): Simulation {
-  const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3, config: { sloppyQuorums } });
+function cluster(): Simulation {
+  const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3 });
   sim.runFor(200);
   return sim;
 }
 
-test("quorums: the bucket's setting decides, then the node's flag, then the mode", () => {
-  for (const [bucket, flag, quorums, isSloppy] of [
-    ["strict", false, undefined, false],
-    ["strict", false, undefined, false],
-    ["siblings", false, undefined, true],
-    ["siblings", false, undefined, true],
-    ["strict", true, undefined, true],
-    ["strict", false, "sloppy", true],
-    ["strict", true, "strict", false],
-    ["siblings", false, "strict", false],
+test("quorums: they are sloppy unless the bucket's setting is strict", () => {
+  for (const [bucket, quorums, isSloppy] of [
+    ["default", undefined, true],
+    ["siblings", undefined, true],
+    ["strict", undefined, false],
+    ["strict", "sloppy", true],
+    ["default", "strict", false],
+    ["siblings", "strict", false],
   ] as const) {
-    const sim = cluster(flag);
+    const sim = cluster();
     const key = keyIn(bucket, "k");
     if (quorums !== undefined) sim.changeBucket(bucketOf(key), { quorums }, "n1");
     sim.runFor(2_000);
@@ -35,7 +33,7 @@ test("quorums: the bucket's setting decides, then the node's flag, then the mode
     const put = answered(sim, client.put("k", "v")).entry;
     const get = answered(sim, client.get("k")).entry;
     const code = isSloppy ? undefined : "QUORUM_NOT_MET";
-    const label = `${bucket}, ${flag}, ${quorums}`;
+    const label = `${bucket}, ${quorums}`;
     assert.deepEqual([put.code, get.code], [code, code], label);
     assert.equal(sim.eventCount("fallback-requested") > 0, isSloppy, label);
   }
@@ -46,7 +44,7 @@ test("quorums: a strict write stores a hint for a replica that is down, which re
   const [node, , down] = sim.replicas(keyIn("strict", "k"));
   sim.node(down!).crash();
   sim.runFor(500);
-  const put = answered(sim, sim.client("c").put("k", "v", { node: node! }));
+  const put = answered(sim, sim.client("c").put("k", "v", { node: node!, bucket: "strict" }));
   assert.equal(put.entry.receipt?.stored, 0b011);
   sim.runFor(100);
   assert.equal(sim.hints.length, 1);
@@ -57,7 +55,7 @@ test("quorums: a strict write stores a hint for a replica that is down, which re
 
 test("quorums: an increment fails while one replica refills and another is down", () => {
   const sim = cluster();
-  const client = new CommandClient(sim);
+  const client = new CommandClient(sim, "strict");
   const [stale, emptied, down] = sim.replicas(client.keyOf("k"));
   const increment = {
     kind: "mutate",

@@ -1,13 +1,11 @@
 /** Collections that span many rows, on full or damaged disks and on links that lose writes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { utf8Encode } from "#src/core/base/utf8.ts";
 import type { FoundParts } from "#src/core/commands/fields.ts";
 import { type Key, kindOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { type ClientRequest, clientRequest, commandRequest } from "#src/core/protocol/requests.ts";
 import { isMarkedRow } from "#src/core/storage/row.ts";
-import { CONNECT_MS } from "#src/core/replication/handover/handover.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
@@ -132,31 +130,9 @@ test("collection faults: a read finds a live chunk behind many tombstones withou
   assert.equal(sizeOf(sim), 6);
 });
 
-test("collection faults: a script that its coordinator cannot store must reach every read quorum", (t) => {
-  keepFullCoordinator(t);
-  const sim = start(0);
-  const key = keyIn("default", "{map}text");
-  const [first, , third] = sim.replicas(key);
-  sim.node(first!).fillDisk();
-  const put = clientRequest({ operation: "put", key, value: utf8Encode("v") });
-  const request = clientRequest({
-    operation: "transaction",
-    key,
-    value: encodeScript([put], true),
-    w: 1,
-  });
-  const run = (): string | undefined => {
-    const { outcome } = answered(sim, sim.client("c").send(request, first!));
-    return outcome?.kind === "failed" ? outcome.code : outcome?.kind;
-  };
-  assert.equal(run(), "result");
-  // The next script may read only the first and the third replica.
-  sim.node(third!).fillDisk();
-  assert.equal(run(), "OUTCOME_UNKNOWN");
-});
-
 for (const syncMs of [1, 80]) {
-  test(`collection faults: a write does not carry half of a script that a ${syncMs} ms disk has rejected`, () => {
+  test(`collection faults: a write does not carry half of a script that a ${syncMs} ms disk has rejected`, (t) => {
+    keepFullCoordinator(t);
     const sim = start(0, { disk: { syncMs, syncMsMean: syncMs } });
     const [counter, log] = [keyIn("default", "{map}counter"), keyIn("default", "{map}log")];
     const [first] = sim.replicas(counter);
@@ -255,7 +231,7 @@ test("collection faults: a majority suffices to empty a damaged chunk that has n
   const chunk = chunksOf(sim, first).at(-1)!;
   sim.node(first).stop();
   sim.node(first).restart();
-  sim.runFor(CONNECT_MS + 1_000);
+  sim.runFor(4_000);
   assert.ok(sim.node(first).damage(chunk));
   sizeOf(sim);
   assert.ok(!sim.node(first).isDamaged(chunk));
@@ -273,7 +249,7 @@ test("collection faults: a replica empties its only copy of a damaged chunk with
   sim.node(third).stop();
   sim.node(third).restart();
   assert.ok(sim.node(third).damage(chunk));
-  sim.runFor(CONNECT_MS + 1_000);
+  sim.runFor(4_000);
   send(sim, { ...QUERY, r: "all" });
   assert.ok(!sim.node(third).isDamaged(chunk));
 });
@@ -401,3 +377,26 @@ for (const nodes of [3, 5]) {
     assert.ok(outcome.kind === "reply" && outcome.receipt.coordinator === first);
   });
 }
+
+test("collection faults: expiry without a replica waits for the hints that extend the TTL", () => {
+  const sim = start(100, { nodes: 5, config: { hintDeliveryDelayMs: 60_000 } });
+  const [first, second, third] = replicasOf(sim);
+  mutate(sim, [{ kind: "expire-after", ms: 5_000 }]);
+  for (const node of [first, second]) sim.node(node).stop();
+  sim.runFor(500);
+  mutate(sim, [{ kind: "expire-after", ms: 3_600_000 }], third);
+  sim.node(third).crash();
+  sim.runFor(10_000);
+  for (const node of [first, second]) sim.node(node).restart();
+  assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: 180_000 }));
+  assert.equal(sizeOf(sim), 100);
+});
+
+test("collection faults: an expired collection is cleared without a replica if no hint waits", () => {
+  const sim = start(100, { nodes: 5, config: {} });
+  const [first, , third] = replicasOf(sim);
+  mutate(sim, [{ kind: "expire-after", ms: 1_000 }]);
+  sim.node(third).crash();
+  const isCleared = (): boolean => !isMarkedRow(sim.row(first, KEY) as Uint8Array);
+  assert.ok(sim.runUntil(isCleared, { within: 30_000 }));
+});

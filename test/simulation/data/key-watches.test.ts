@@ -20,8 +20,8 @@ for (const place of ["that replica", "a node without the key"]) {
     t.mock.method(Reachability.prototype, "isDegraded", (id: string) => id === degraded);
     sim.runFor(2_000);
     const before = sim.eventCount("watched-key-changed");
-    dropMessages(sim, ({ kind }, to) => to === degraded && /^(write|propos)/.test(kind));
-    done(sim, sim.client("c").put("k", "v", { node }));
+    dropMessages(sim, ({ kind }, to) => to === degraded && kind.startsWith("write"));
+    done(sim, sim.client("c").add("k", 1, { node }));
     sim.runFor(50);
     assert.equal(sim.row(degraded, KEY), undefined);
     assert.equal(sim.eventCount("watched-key-changed"), before + 1);

@@ -11,6 +11,7 @@ import { failed } from "#src/core/protocol/outcomes.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { CommandPlan } from "#src/core/replication/coordinator/plans/command-plan.ts";
 import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { Step } from "#src/sim/cluster/commands.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
@@ -64,7 +65,7 @@ test("large collections: a write stores two rows, and a read or a prepare takes 
 test("large collections: a stale coordinator pulls only the rows that differ", () => {
   const sim = start(3_000);
   const [first, second] = sim.replicas(KEY);
-  sim.node(first!).crash();
+  sim.node(first!).stop();
   sim.runFor(100);
   mutate(sim, [{ kind: "remove", name: "1500" }], second);
   sim.node(first!).restart();
@@ -255,8 +256,8 @@ for (const end of ["clear", "delete", "expiry"] as const) {
 
 test("large collections: a step of a linearizable delete that the log drops is not repeated", (t) => {
   const sim = start(0, { config: { recordBytesMax: 16 * 1024 } });
-  const bucket = "linearizable";
-  for (let at = 0; at < 400; at += 40) send(sim, { ...mutation(puts(at, at + 40)), bucket });
+  const key = keyIn("linearizable", "map");
+  for (let at = 0; at < 400; at += 40) send(sim, { ...mutation(puts(at, at + 40)), key });
   let dropped = 0;
   // A proposal that may not be sent is dropped. Later attempts fail before they plan anything.
   const { mock } = t.mock.method(
@@ -269,21 +270,21 @@ test("large collections: a step of a linearizable delete that the log drops is n
       this.propose({ ...step, onSend: () => false });
     },
   );
-  const request = clientRequest({ operation: "delete", key: KEY });
-  const operation = sim.client("c").send(request, sim.replicas(KEY)[0]!);
+  const request = clientRequest({ operation: "delete", key });
+  const operation = sim.client("c").send(request, sim.replicas(key)[0]!);
   sim.runUntil(() => operation.isDone, { within: 5_000 });
   t.mock.restoreAll();
   assert.ok(dropped > 0);
-  send(sim, { ...mutation(puts(400, 401)), bucket });
-  assert.equal(summaryIn(send(sim, { ...QUERY, bucket })).size, 401);
+  send(sim, { ...mutation(puts(400, 401)), key });
+  assert.equal(summaryIn(send(sim, { ...QUERY, key })).size, 401);
 });
 
-test("large collections: parts leave the header only if the bucket is declared linearizable", () => {
-  const bucket = "linearizable";
-  const [declared, undeclared] = [{ default: { bucket } } as const, {}].map((buckets) => {
-    const sim = start(0, { buckets });
-    for (const steps of [puts(0, 8), puts(8, 48)]) send(sim, { ...mutation(steps), bucket });
+test("large collections: parts leave the header only if the bucket is linearizable", () => {
+  const [linearizable, dynamo] = [keyIn("linearizable", "map"), KEY].map((key) => {
+    const sim = start(0);
+    for (const steps of [puts(0, 8), puts(8, 48)]) send(sim, { ...mutation(steps), key });
+    sim.runFor(1_000);
     return sim.contents(sim.nodes[0]!).length;
   });
-  assert.equal(declared, undeclared! + 1);
+  assert.equal(linearizable, dynamo! + 1);
 });

@@ -13,7 +13,6 @@ import {
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { keyIn, type OperationOptions } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
-import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 
 const ALL: RangeQuery = { from: "", to: RANGE_END, reverse: false, limit: 100 };
 
@@ -138,20 +137,4 @@ test("ranges: chunk keys and unsupported ranges are rejected", () => {
   ];
   sim.runFor(100);
   for (const { entry } of rejected) assert.equal(entry.code, "INVALID_REQUEST");
-});
-
-test("ranges: a page that a client has seen is on a quorum", () => {
-  const sim = clusterWith(2);
-  const [first, second] = sim.replicas(keyIn("default", nameOf(0)));
-  dropMessages(sim, ({ kind }) => kind === "read-repair" || kind === "anti-entropy");
-  const deliver = dropMessages(sim, ({ kind }) => kind === "write");
-  for (const index of [1, 2]) {
-    sim.client(`w${index}`).put(nameOf(index), "new", { node: first!, w: 1 });
-  }
-  sim.runFor(5_000);
-  deliver();
-  assert.deepEqual(pagesOf(sim, ALL, { node: first! }), [["v0", "new", "new"]]);
-  sim.node(first!).crash();
-  sim.runFor(500);
-  assert.deepEqual(pagesOf(sim, ALL, { node: second! }), [["v0", "new", "new"]]);
 });

@@ -28,7 +28,7 @@ const CASES: Readonly<Record<string, readonly [first: KeyCommand, opposite: KeyC
 for (const [title, [first, opposite]] of Object.entries(CASES)) {
   test(`retries: a paused coordinator does not repeat ${title}`, () => {
     const sim = new Simulation({ seed: 1, nodes: 3 });
-    const client = new CommandClient(sim);
+    const client = new CommandClient(sim, "linearizable");
     const [other, , paused] = sim.replicas(client.keyOf(key));
     const read = (): unknown => client.run(readAll(key), other!)?.reply?.parts;
     sim.runFor(300);

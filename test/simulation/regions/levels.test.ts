@@ -162,18 +162,23 @@ test("regions: the overlapping layout proposals of one node do not block each ot
   assert.deepEqual([agreed, won], [20, 1]);
 });
 
-test("regions: a quorum read stays with a coordinator that is 200 ms away", () => {
+test("regions: a quorum read of a group stays with a coordinator that is 200 ms away", () => {
   const regions = ["eu", "eu", "eu", "eu", "us", "us", "us", "us"];
   for (const node of ["n1", "n4", "n5", "n8"]) {
-    const sim = cluster({ nodes: 8, regions, regionDelayMs: 100 });
+    const sim = cluster({
+      nodes: 8,
+      regions,
+      regionDelayMs: 100,
+      buckets: { strict: { group: "main" } },
+    });
     const targets = new Set<string>();
     sim.observe({
       onSend: (_from, to, { kind }) => {
         if (kind === "forward-request") targets.add(to);
       },
     });
-    assert.equal(complete(sim, sim.client("c1").get("k", { node, r: "quorum" })), "ok");
-    targets.delete(sim.replicas(keyIn("default", "k"))[0]!);
+    assert.equal(complete(sim, sim.client("c1").get("k", { node, bucket: "strict" })), "ok");
+    targets.delete(sim.replicas(keyIn("strict", "k"))[0]!);
     assert.deepEqual([...targets], [], node);
   }
 });

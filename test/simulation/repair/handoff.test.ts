@@ -38,13 +38,13 @@ test("handoff: quorum writes and reads use fallbacks when two of three replicas 
   assert.ok(sim.converged);
 });
 
-test("handoff: fallbacks without the key do not count toward a not-found quorum", () => {
+test("handoff: fallbacks without the key count toward a not-found quorum", () => {
   const sim = cluster(5);
   const [preferred, ...down] = sim.replicas(ID);
   for (const node of down) sim.node(node).crash();
   sim.runFor(500);
   const get = answered(sim, sim.client("c").get(KEY, { node: preferred! }));
-  assert.equal(get.entry.code, "QUORUM_NOT_MET");
+  assert.deepEqual([get.entry.returned, get.entry.receipt?.hinted], [[], 0b010]);
 });
 
 test("handoff: in a three-node cluster, the coordinator stores the hints", () => {

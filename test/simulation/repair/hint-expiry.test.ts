@@ -13,7 +13,7 @@ import { cluster, ID, KEY } from "../../support/scenarios/gc-cluster.ts";
 import { recordSettings } from "../../support/usage.ts";
 
 const EXPIRY_MS = 5_000;
-const config = { hintExpiryMs: EXPIRY_MS, sloppyQuorums: true };
+const config = { hintExpiryMs: EXPIRY_MS };
 
 function crash(sim: Simulation, ...nodes: readonly NodeId[]): void {
   for (const node of nodes) sim.node(node).crash();

@@ -7,7 +7,6 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONNECT_MS } from "#src/core/replication/handover/handover.ts";
 import { INJECTED_BUGS } from "../../support/simulator/bugs/index.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 import { Scenario } from "../../support/scenarios/scenario.ts";
@@ -43,8 +42,8 @@ function dataloss_fb(): void {
   scenario.put("n1", "joe");
   scenario.connectOnly("n1", "n2");
   scenario.loseData("n1");
-  // The refill restores the first of the three dots, and n1 stops waiting for n3 to connect.
-  scenario.sim.runFor(CONNECT_MS);
+  // The refill restores the first of the three dots.
+  scenario.sim.runFor(3_000);
   const { context } = scenario.get("n1");
   scenario.put("n1", "anne", { context });
   scenario.connectAll();
@@ -68,7 +67,7 @@ function dataloss_fb2(): void {
   scenario.sim.runUntil(() => !scenario.sim.node("n1").awaitsLayout, { within: 1_000 });
   scenario.get("n2", two);
   scenario.connectOnly("n1", "n4");
-  scenario.sim.runFor(CONNECT_MS);
+  scenario.sim.runFor(3_000);
   scenario.get("n1", two);
   scenario.put("n1", "emma", two);
   scenario.connectAll();

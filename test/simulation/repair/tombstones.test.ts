@@ -175,7 +175,7 @@ test("tombstones: a late hint does not resurrect the value (Scylla 23712)", () =
 });
 
 test("tombstones: the hints of a member that was removed while down resurrect nothing", () => {
-  const sim = cluster({ config: { sloppyQuorums: true } });
+  const sim = cluster();
   const [preferred, , third] = sim.replicas(ID);
   const client = sim.client("c", { node: preferred! });
   sim.node(third!).crash();

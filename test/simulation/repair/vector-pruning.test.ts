@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WARM_UP_MS } from "#src/core/replication/admission/slow-nodes.ts";
-import { CONNECT_MS } from "#src/core/replication/handover/handover.ts";
 import { recordOf } from "../../support/simulator/checks/storage/stored-records.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
@@ -29,7 +28,7 @@ function crashAndPut(sim: Simulation, times: number, options: OperationOptions =
   for (let i = 0; i < times; i++) {
     sim.node(node).crash();
     sim.node(node).restart();
-    sim.runFor(700 + (sim.nodes.every((id) => sim.node(id).isUp) ? WARM_UP_MS : CONNECT_MS));
+    sim.runFor(700 + WARM_UP_MS);
     done(sim, sim.client("c").put(KEY, `v${i}`, { node, ...options }));
   }
 }

@@ -18,7 +18,8 @@ export const KEY: Key = keyIn("default", "map");
 const SUMMARY: CommandCall<FoundParts> = callOf(READ_PARTS, { dataType: "hash", names: [] });
 export const QUERY: Fields = { operation: "query", body: SUMMARY };
 
-export type Fields = Omit<ClientRequestInit, "key">;
+/** The key is `KEY` by default. */
+export type Fields = Omit<ClientRequestInit, "key"> & { readonly key?: Key };
 
 export function start(size: number, options: Partial<SimulationOptions> = {}): Simulation {
   const sim = new Simulation({
@@ -38,7 +39,7 @@ export function send(
   fields: Fields,
   node: NodeId = sim.replicas(KEY)[0]!,
 ): CallOutcome {
-  const operation = sim.client("c").send(clientRequest({ ...fields, key: KEY }), node);
+  const operation = sim.client("c").send(clientRequest({ key: KEY, ...fields }), node);
   sim.runUntil(() => operation.isDone, { within: 5_000 });
   sim.runFor(10);
   assert.notEqual(operation.outcome!.kind, "failed", JSON.stringify(operation.outcome));

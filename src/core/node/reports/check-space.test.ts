@@ -16,8 +16,8 @@ test("space check: a write needs as many replicas with space as the W of its buc
   const nodes = ids.map((id) => ({ id, address: "", weight: 1, zone: "" }));
   const head = { epoch: 1, clusterId: "test", replicas: 3, partitionCount: 16, nodes };
   const catalogue = new Catalogue([
-    ["all", { w: "all" }],
-    ["one", { w: "one" }],
+    ["all", { kind: "dynamo", w: "all" }],
+    ["one", { kind: "dynamo", w: "one" }],
   ]);
   const layout = new Layout({ ...(planLayout(balancedPlacement, head) as Layout).data, catalogue });
   const liveness = { isConnected: () => true } as unknown as Liveness;

@@ -185,9 +185,3 @@ test("cluster health: a problem on every node does not multiply the passes over 
   };
   assert.ok(countLookups({ gcDelay: "is behind" }) <= countLookups({}) + ALL.length);
 });
-
-test("cluster health: all running nodes must have the same kind of quorums", () => {
-  const sloppy = { sloppyQuorums: true };
-  assert.equal(judge(sloppy, {}, {}), "degraded, quorums-differ");
-  assert.equal(judge(sloppy, sloppy, null), "degraded, node-down n2");
-});

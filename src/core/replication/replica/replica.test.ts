@@ -166,34 +166,6 @@ test("replica: epochs from before a crash are not reused", () => {
   assert.deepEqual(fixture.reasons, ["first", "boot-floor"]);
 });
 
-test("replica: a dot that was proposed but not stored is never assigned again", () => {
-  const fixture = new Fixture();
-  fixture.put();
-  const delta = putDelta(fixture.stored.record.context, ownDot(1, 2));
-  fixture.replica.retireDots([{ key: KEY, delta, isMinted: true }]);
-  assert.deepEqual([fixture.put(), fixture.put()], [dot(2, 1), dot(2, 2)]);
-  assert.deepEqual(fixture.reasons, ["first", "unknown-fate"]);
-});
-
-test("replica: a delete that was proposed but not stored ends no epoch", () => {
-  const fixture = new Fixture();
-  fixture.put();
-  const delta = deleteDelta(fixture.stored.record.context);
-  fixture.replica.retireDots([{ key: KEY, delta, isMinted: false }]);
-  assert.deepEqual(fixture.put(), dot(1, 2));
-});
-
-test("replica: an overwrite that would leave another live dot is not stored", () => {
-  const fixture = new Fixture();
-  fixture.put();
-  const before = fixture.row;
-  assert.equal(
-    fixture.replica.receive(ROW_ID, encodeRecord(peerDelta(1)), WAITER, true),
-    "conflict",
-  );
-  assert.equal(fixture.row, before);
-});
-
 test("replica: a peer record with an unknown dot of this node reserves an epoch immediately", () => {
   for (const path of ["apply", "repair"] as const) {
     const fixture = new Fixture();

@@ -108,7 +108,9 @@ export class ValuePlan implements Plan {
     const item = this.#item;
     const row = keys.row(item.key);
     if (item.operation === "put" && row === DAMAGED) return damagedRow(env);
-    if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
+    // A former replica still stores every write during the move, so it can complete its own put.
+    const holders = this.#conflicted === undefined ? admitted.replicas : admitted.writeReplicas;
+    if (!holders.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
     const record = row === DAMAGED ? EMPTY_RECORD : row.record;
     const first = this.#conflicted;
     if (first !== undefined && isReplaced(first, record)) return removeOlder(write, first, record);
