@@ -66,6 +66,7 @@ import { toFullKey, toFullPrefix, toUserKey } from "../request/user-key.ts";
 import type {
   IndexDefinitionsOf,
   IndexReadyOptions,
+  IndexValue,
   IndexValues,
 } from "./indexes/index-contract.ts";
 import { SecondaryIndex } from "./indexes/secondary-index.ts";
@@ -280,7 +281,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     readonly [Name in keyof Indexes]: SecondaryIndex<
       V,
       K,
-      IndexValues<V, K, Indexes[Name]["paths"]>
+      IndexValues<V, K, Indexes[Name]["paths"]>,
+      Limits
     >;
   }> {
     if (!indexes) throw invalidOption("indexes", "an object", indexes);
@@ -309,7 +311,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
    * const count = await orders.index("byStatus").count({ prefix: ["open"] });
    * ```
    */
-  index(name: string): SecondaryIndex<V, K> {
+  index(name: string): SecondaryIndex<V, K, readonly IndexValue[], Limits> {
     return new SecondaryIndex(this.#access.indexSource(), name);
   }
 
@@ -509,37 +511,37 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   }
 
   /** Returns a handle to the counter at this key. It sends no request. */
-  counter(key: K): Counter {
+  counter(key: K): Counter<Limits> {
     return new Counter(this.#collection("text", key));
   }
 
   /** Returns a handle to the set of strings at this key. It sends no request. */
-  memberSet(key: K): MemberSet {
+  memberSet(key: K): MemberSet<Limits> {
     return new MemberSet(this.#collection("set", key));
   }
 
   /** Returns a handle to the map at this key. Field values use the bucket's codec. */
-  fieldMap(key: K): FieldMap<V, Input> {
-    return new FieldMap<V, Input>(this.#collection("hash", key), this.#access.codec);
+  fieldMap(key: K): FieldMap<V, Input, Limits> {
+    return new FieldMap<V, Input, Limits>(this.#collection("hash", key), this.#access.codec);
   }
 
   /** Returns a handle to the sorted set at this key. It sends no request. */
-  sortedSet(key: K): SortedSet {
+  sortedSet(key: K): SortedSet<Limits> {
     return new SortedSet(this.#collection("sorted-set", key));
   }
 
   /** Returns a handle to the list at this key. Its values use the bucket's codec. */
-  valueList(key: K): ValueList<V, Input> {
-    return new ValueList<V, Input>(this.#collection("list", key), this.#access.codec);
+  valueList(key: K): ValueList<V, Input, Limits> {
+    return new ValueList<V, Input, Limits>(this.#collection("list", key), this.#access.codec);
   }
 
   /** Returns a handle to the stream at this key. Field values use the bucket's codec. */
-  stream(key: K): Stream<V, Input> {
-    return new Stream<V, Input>(this.#collection("stream", key), this.#access.codec);
+  stream(key: K): Stream<V, Input, Limits> {
+    return new Stream<V, Input, Limits>(this.#collection("stream", key), this.#access.codec);
   }
 
   /** Returns a handle that reads a collection of any type at this key, as bytes. */
-  collection(key: K): CollectionReader {
+  collection(key: K): CollectionReader<Limits> {
     return new CollectionReader(this.#collection(undefined, key));
   }
 
@@ -612,9 +614,9 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
 
   /** Iterates over the keys of the bucket, including collections, with the guarantees of `scan`. */
   keys<const Prefix extends UserKey | undefined = undefined>(
-    options: ScanOptions<K> & WithPrefix<Prefix> = {},
+    options?: ScanOptions<K> & WithPrefix<Prefix> & Limits,
   ): Scan<SelectedKey<K, Prefix>> {
-    return this.#access.scan(options, (key) =>
+    return this.#access.scan(options ?? {}, (key) =>
       Promise.resolve(toUserKey(key) as SelectedKey<K, Prefix>),
     );
   }
@@ -687,7 +689,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   /**
    * Counts the keys that `keys` returns. The count is exact, and its cost grows with their number.
    */
-  async count(options: CountOptions<K> = {}): Promise<number> {
+  async count(given?: CountOptions<K> & Limits): Promise<number> {
+    const options: CountOptions = given === undefined ? {} : given;
     checkNames("count", options, COUNT_OPTIONS);
     let count = 0;
     for await (const _key of this.#untyped.keys(options)) count++;

@@ -75,7 +75,7 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
    * tx.in(tickets).put([show, ticketId], { seat, user });
    * ```
    */
-  in<View>(bucketOrIndex: { "~join"(attempt: TransactionAttempt): View }): View {
+  in<View>(bucketOrIndex: { "~join": (attempt: TransactionAttempt) => View }): View {
     if (typeof bucketOrIndex?.["~join"] === "function") {
       return bucketOrIndex["~join"](this.#attempt);
     }

@@ -73,3 +73,6 @@ export interface NoConditions {
 export type IndexLimits<Limits> = "checks" extends keyof Limits
   ? { readonly [name: string]: { readonly paths: unknown; readonly unique?: false } }
   : unknown;
+
+/** Is `never` if the limits are those of a bucket that may be a Dynamo bucket. */
+export type IfLinearizable<Limits, Type> = Type & ("checks" extends keyof Limits ? never : unknown);

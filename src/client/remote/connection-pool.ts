@@ -9,8 +9,10 @@
  * An advertised address may be unreachable from here, or lead to another process. Any node forwards
  * a request for a key. A call for one particular node uses `reach`, which falls back to a relay.
  */
+import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { needsCoordinator } from "../../core/replication/coordinator/routing/replica-set.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import { UNREACHABLE } from "../../core/wire/routing-codec.ts";
 import type { Address } from "../../net/tcp/address.ts";
@@ -95,9 +97,7 @@ export class ConnectionPool {
         this.#directTo(node)?.connect();
       } else if (connection.silentSince !== undefined) continue;
       else if (connection.isIsolated) isolated ??= connection;
-      // Another replica would only forward a write with a call ID to the slow one.
-      else if (request.call !== undefined) return connection;
-      else if (this.#isAvoided(connection, owners, now)) slow ??= connection;
+      else if (this.#isAvoided(request, connection, owners, now)) slow ??= connection;
       else return connection;
     }
     const second = slow ?? isolated;
@@ -349,9 +349,17 @@ export class ConnectionPool {
     return [...reached, ...this.#seeds.values()];
   }
 
-  #isAvoided(connection: Connection, owners: readonly NodeId[], now: number): boolean {
+  #isAvoided(
+    request: ClientRequest,
+    connection: Connection,
+    owners: readonly NodeId[],
+    now: number,
+  ): boolean {
     const { latencyTracker } = connection;
-    if (!latencyTracker.isSuspect(now)) return false;
+    // Another replica would only forward a request that needs the coordinator to the slow one.
+    if (!latencyTracker.isSuspect(now) || runsOnCoordinator(this.#cache.layout!, request)) {
+      return false;
+    }
     let otherMs = Infinity;
     for (const node of owners) {
       const other = this.#byNode.get(node);
@@ -375,6 +383,14 @@ export class ConnectionPool {
     }
     return connection;
   }
+}
+
+/** A client does not know the default R of the nodes, and assumes that it is above one. */
+function runsOnCoordinator(layout: Layout, request: ClientRequest): boolean {
+  const { catalogue } = layout;
+  const r = request.r === "default" ? catalogue.of(request.key)?.r : request.r;
+  const readNeeded = r === 1 || r === "one" || r === "local-one" ? 1 : 2;
+  return needsCoordinator(layout, request, catalogue.rulesOf(request.key), readNeeded);
 }
 
 function isAtAdvertisedAddress({ address, remoteHost = "" }: Connection, text: string): boolean {

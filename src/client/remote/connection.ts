@@ -105,6 +105,7 @@ export class Connection implements FrameHandler, DialDelegate {
   #isolatedMs = ISOLATED_MS_MIN;
   #suspectBytes = -1;
   #suspectAt = 0;
+  #writeCountAtLoss = 0;
   #timedOut = false;
   #hasClosed = false;
 
@@ -184,8 +185,8 @@ export class Connection implements FrameHandler, DialDelegate {
   }
 
   /** Whether the node may have received a write of the connection that was just lost. */
-  mayHaveSent(_write: number): boolean {
-    return true;
+  mayHaveSent(write: number): boolean {
+    return write < this.#writeCountAtLoss;
   }
 
   /** Dials, unless the connection is open, being dialed, or backing off. */
@@ -366,6 +367,7 @@ export class Connection implements FrameHandler, DialDelegate {
   }
 
   #onLost(reason: string): void {
+    this.#writeCountAtLoss = this.nextWrite;
     this.#frames = undefined;
     this.#isReady = false;
     this.silentSince = undefined;

@@ -6,7 +6,7 @@
  *     response   ─▶ settle; if the layout was stale, fetch the new one and resend
  *     disconnect ─▶ resend; other writes fail with OUTCOME_UNKNOWN, unless the node shut
  *                   down gracefully and so responded to every write that it had started
- *     silence    ─▶ resend to another node; other writes keep waiting
+ *     silence    ─▶ resend to another node; other writes fail with OUTCOME_UNKNOWN a little later
  *
  * Connections are dialed on demand. Until one is ready, requests use any connected node, which
  * forwards them. Only reads, writes with a call ID and requests that had no effect are resent.
@@ -22,8 +22,8 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
-import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
+import { canResend, type ClientRequest } from "../../core/protocol/requests.ts";
+import { type CallFailure, lostResponse, unavailable } from "../../core/retry/call-outcome.ts";
 import { isOverload, Throttle } from "../../core/retry/throttle.ts";
 import type { AdminFrame } from "../../core/wire/admin.ts";
 import { type ForbiddenResponse, UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
@@ -449,12 +449,19 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     if (this.#requests.waitingCount === 1) this.#dialForWaiting();
   }
 
-  #leaveSilent(pending: PendingRequest, silent: Connection, now: number): void {
+  /** If no other node responds either, the cause is more likely a burst or this process. */
+  #leaveSilent(pending: PendingRequest, silent: Connection, now: number, isDead: boolean): void {
     const other = this.#pool.pickInsteadOf(silent, pending.request, now);
     if (other === undefined) return;
     if (silent.silentSince === undefined) {
       silent.silentSince = now;
       this.#requests.expectResponse(pending, silent);
+    }
+    if (!canResend(pending.request)) {
+      if (!isDead) return;
+      silent.latencyTracker.onAbandoned();
+      const detail = `${silent.node!} has stopped responding`;
+      return this.#requests.fail(pending, lostResponse(false, detail));
     }
     silent.latencyTracker.onAbandoned();
     this.#requests.prepareResend(pending);

@@ -3,6 +3,10 @@
  *
  * The limit follows the client's round trips, and doubles each time that a request is sent. Silence
  * is counted in checks and not on the clock, so a pause of this process counts as one interval.
+ *
+ * A write without a call ID cannot be resent, so leaving its node makes its outcome unknown. That
+ * needs more evidence: the node must send nothing at all for `DEAD_MS`, although the client asks it
+ * for the layout. A node that is only waiting for its disk or its peers answers that at once.
  */
 import { canResend } from "../../core/protocol/requests.ts";
 import { payloadBytes } from "../../core/protocol/request-size.ts";
@@ -13,18 +17,33 @@ import type { PendingRequest, RequestTable } from "./request-table.ts";
 
 const CHECK_INTERVAL_MS = 10;
 const SILENCE_MS_MIN = 50;
+const PROBE_MS = 150;
+const DEAD_MS = 400;
 const ROUND_TRIPS = 3;
 const SAMPLE_WEIGHT = 1 / 16;
 /** A large value gets the time to be sent and stored at this rate. */
 const BYTES_PER_MS = 4_096;
 
-type OverdueListener = (pending: PendingRequest, connection: Connection, now: number) => void;
+/** `isDead` is set for a write that cannot be resent, once it should stop waiting. */
+type OverdueListener = (
+  pending: PendingRequest,
+  connection: Connection,
+  now: number,
+  isDead: boolean,
+) => void;
+
+/** For how long a silent connection has stayed at this count of received bytes. */
+interface Stillness {
+  readonly receivedBytes: number;
+  readonly ms: number;
+}
 
 export class SilenceDetector {
   readonly #pool: ConnectionPool;
   readonly #requests: RequestTable;
   readonly #onOverdue: OverdueListener;
   readonly #timer: DeadlineTimer = new DeadlineTimer(() => this.#check());
+  readonly #stillness: WeakMap<Connection, Stillness> = new WeakMap();
   /** All nodes share the average, because a node that is always left early yields no samples. */
   #roundTripMs = 0;
 
@@ -53,14 +72,33 @@ export class SilenceDetector {
     const limitMs = Math.max(SILENCE_MS_MIN, ROUND_TRIPS * this.#roundTripMs);
     for (const connection of this.#pool.values()) {
       const silentMs = connection.latencyTracker.countSilentCheck() * CHECK_INTERVAL_MS;
+      const stillMs = this.#countStillness(connection, silentMs);
       if (silentMs < limitMs) continue;
       for (const pending of this.#requests.values()) {
         const { request, sendCount, sentAt, respondBy } = pending;
-        if (pending.connection !== connection || !canResend(request)) continue;
-        const waitMs = (limitMs + payloadBytes(request) / BYTES_PER_MS) * 2 ** (sendCount - 1);
-        const isOverdue = Math.min(silentMs, now - sentAt) >= waitMs;
-        if (isOverdue && now + waitMs < respondBy) this.#onOverdue(pending, connection, now);
+        if (pending.connection !== connection) continue;
+        const transferMs = payloadBytes(request) / BYTES_PER_MS;
+        const waitMs = (limitMs + transferMs) * 2 ** (sendCount - 1);
+        if (Math.min(silentMs, now - sentAt) < waitMs) continue;
+        if (canResend(request)) {
+          if (now + waitMs < respondBy) this.#onOverdue(pending, connection, now, false);
+          continue;
+        }
+        if (stillMs >= PROBE_MS) connection.requestLayout();
+        // The request for the layout waits behind all other bytes.
+        const queuedMs = Math.max(transferMs, connection.outboundBytes / BYTES_PER_MS);
+        const isDead = stillMs >= Math.max(DEAD_MS, 2 * limitMs) + queuedMs;
+        this.#onOverdue(pending, connection, now, isDead);
       }
     }
+  }
+
+  #countStillness(connection: Connection, silentMs: number): number {
+    const { receivedBytes } = connection;
+    const last = this.#stillness.get(connection);
+    const isStill = silentMs > CHECK_INTERVAL_MS && last?.receivedBytes === receivedBytes;
+    const ms = isStill ? last.ms + CHECK_INTERVAL_MS : 0;
+    this.#stillness.set(connection, { receivedBytes, ms });
+    return ms;
   }
 }

@@ -30,7 +30,7 @@ export interface MemberPage extends CollectionPage<Member> {
 }
 
 /** Reads a collection of any type as bytes. Get one from {@link Bucket.collection}. */
-export class CollectionReader {
+export class CollectionReader<Limits = unknown> {
   readonly #collection: CollectionHandle;
 
   constructor(collection: CollectionHandle) {
@@ -38,13 +38,13 @@ export class CollectionReader {
   }
 
   /** Returns one page of members in the collection's order. Only a sorted set has scores. */
-  async page(selector: PageOptions & ScoreRange = {}, options?: GetOptions): Promise<MemberPage> {
+  async page(selector: PageOptions & ScoreRange = {}, options?: GetOptions & Limits): Promise<MemberPage> {
     const { parts, summary, cursor } = await this.#collection.page(selector, options);
     return { ...memberPage(summary.dataType, parts), size: summary.size, cursor };
   }
 
   /** Returns a page with only the named member and its rank, or an empty page if it is missing. */
-  async find(name: string | Uint8Array, options?: GetOptions): Promise<MemberPage> {
+  async find(name: string | Uint8Array, options?: GetOptions & Limits): Promise<MemberPage> {
     if (typeof name !== "string" && !(name instanceof Uint8Array)) {
       throw invalidOption("a member or field name", "a string or a Uint8Array", name);
     }

@@ -24,7 +24,7 @@ export interface CounterAddOptions extends ChangeOptions {
  * const isAllowed = (await db.counter(["ada", "logins"]).add(1, { ttlMs: 60_000 })) <= 5;
  * ```
  */
-export class Counter {
+export class Counter<Limits = unknown> {
   readonly #collection: CollectionHandle;
 
   constructor(collection: CollectionHandle) {
@@ -39,24 +39,24 @@ export class Counter {
    * network partition or a failover, two callers may get the same total. A total beyond 2^53 is
    * stored exactly, but returned as the nearest number.
    */
-  async add(amount = 1, options?: CounterAddOptions): Promise<number> {
+  async add(amount = 1, options?: CounterAddOptions & Limits): Promise<number> {
     const { ttlMs, ...rest } = checkOptions("add", options);
     return this.#collection.add("", amount, rest, ttlMs);
   }
 
   /** Returns the current total, or 0 if the key does not exist. */
-  async value(options?: GetOptions): Promise<number> {
+  async value(options?: GetOptions & Limits): Promise<number> {
     const digits = await this.#collection.query(GET_SIGNATURE, [], options);
     return digits === null ? 0 : (parseNumber(digits) ?? Number.NaN);
   }
 
   /** Resets the counter to 0. Concurrent increments are preserved. */
-  async reset(options?: ChangeOptions): Promise<void> {
+  async reset(options?: ChangeOptions & Limits): Promise<void> {
     await this.#collection.mutate(GETDEL_SIGNATURE, [], options);
   }
 
   /** Expires the counter after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
-  expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
+  expire(ttlMs?: number, options?: ChangeOptions & Limits): Promise<void> {
     return this.#collection.expire(ttlMs, options);
   }
 }

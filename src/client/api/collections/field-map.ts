@@ -23,7 +23,7 @@ import {
  * await user.entries(); // Map { "name" => "Ada", "visits" => 1 }
  * ```
  */
-export class FieldMap<V, Input = V> {
+export class FieldMap<V, Input = V, Limits = unknown> {
   readonly #collection: CollectionHandle;
   readonly #codec: Codec<V, Input>;
 
@@ -33,41 +33,41 @@ export class FieldMap<V, Input = V> {
   }
 
   /** Sets a field. Of concurrent writes to one field, the newest by the nodes' clocks wins. */
-  async set(field: string, value: Input, options?: ChangeOptions): Promise<void> {
+  async set(field: string, value: Input, options?: ChangeOptions & Limits): Promise<void> {
     const encoded = encodeWith(this.#codec, value, field).slice();
     await this.#collection.mutate(HSET_SIGNATURE, [operandOf(field), encoded], options);
   }
 
   /** Returns the value of a field, or undefined if it does not exist. */
-  async get(field: string, options?: GetOptions): Promise<V | undefined> {
+  async get(field: string, options?: GetOptions & Limits): Promise<V | undefined> {
     const value = await this.#collection.query(HGET_SIGNATURE, [operandOf(field)], options);
     return value === null ? undefined : decodeWith(this.#codec, value, field);
   }
 
   /** Adds to a numeric field and returns the new total, like {@link Counter.add}. */
-  add(field: string, amount = 1, options?: ChangeOptions): Promise<number> {
+  add(field: string, amount = 1, options?: ChangeOptions & Limits): Promise<number> {
     return this.#collection.add(field, amount, options);
   }
 
   /** Deletes a field and returns whether it existed. */
-  async delete(field: string, options?: ChangeOptions): Promise<boolean> {
+  async delete(field: string, options?: ChangeOptions & Limits): Promise<boolean> {
     return (await this.#collection.mutate(HDEL_SIGNATURE, [operandOf(field)], options)) > 0;
   }
 
   /** Returns all fields and their values. */
-  async entries(options?: GetOptions): Promise<Map<string, V>> {
+  async entries(options?: GetOptions & Limits): Promise<Map<string, V>> {
     return new Map(await this.#collection.collect({}, options, (part) => this.#entry(part)));
   }
 
   /** Returns the number of fields, which is 0 if the key does not exist. */
-  size(options?: GetOptions): Promise<number> {
+  size(options?: GetOptions & Limits): Promise<number> {
     return this.#collection.size(options);
   }
 
   /** Iterates over the selected fields in order, and reads them a page at a time. */
   scan(
     order: OrderOptions = {},
-    options?: GetOptions,
+    options?: GetOptions & Limits,
   ): AsyncGenerator<[field: string, value: V], undefined> {
     return this.#collection.scan(order, options, (part) => this.#entry(part));
   }
@@ -75,13 +75,13 @@ export class FieldMap<V, Input = V> {
   /** Returns one page of fields, and a cursor for the next one. */
   page(
     selector: PageOptions = {},
-    options?: GetOptions,
+    options?: GetOptions & Limits,
   ): Promise<CollectionPage<[field: string, value: V]>> {
     return this.#collection.pageOf(selector, options, (part) => this.#entry(part));
   }
 
   /** Expires the whole map after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
-  expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
+  expire(ttlMs?: number, options?: ChangeOptions & Limits): Promise<void> {
     return this.#collection.expire(ttlMs, options);
   }
 

@@ -21,7 +21,7 @@ import {
  * await db.memberSet("online").has("ada"); // true
  * ```
  */
-export class MemberSet {
+export class MemberSet<Limits = unknown> {
   readonly #collection: CollectionHandle;
 
   constructor(collection: CollectionHandle) {
@@ -29,42 +29,42 @@ export class MemberSet {
   }
 
   /** Adds one or more members and returns how many were new. */
-  add(members: string | readonly string[], options?: ChangeOptions): Promise<number> {
+  add(members: string | readonly string[], options?: ChangeOptions & Limits): Promise<number> {
     return this.#change(SADD_SIGNATURE, members, options);
   }
 
   /** Deletes one or more members and returns how many existed. */
-  delete(members: string | readonly string[], options?: ChangeOptions): Promise<number> {
+  delete(members: string | readonly string[], options?: ChangeOptions & Limits): Promise<number> {
     return this.#change(SREM_SIGNATURE, members, options);
   }
 
   /** Returns whether the set contains the member. */
-  async has(member: string, options?: GetOptions): Promise<boolean> {
+  async has(member: string, options?: GetOptions & Limits): Promise<boolean> {
     return (await this.#collection.query(SISMEMBER_SIGNATURE, [operandOf(member)], options)) > 0;
   }
 
   /** Returns all members. The result is empty if the key does not exist. */
-  async members(options?: GetOptions): Promise<Set<string>> {
+  async members(options?: GetOptions & Limits): Promise<Set<string>> {
     return new Set(await this.#collection.collect({}, options, memberOf));
   }
 
   /** Returns the number of members, which is 0 if the key does not exist. */
-  size(options?: GetOptions): Promise<number> {
+  size(options?: GetOptions & Limits): Promise<number> {
     return this.#collection.size(options);
   }
 
   /** Iterates over the selected members in order, and reads them a page at a time. */
-  scan(order: OrderOptions = {}, options?: GetOptions): AsyncGenerator<string, undefined> {
+  scan(order: OrderOptions = {}, options?: GetOptions & Limits): AsyncGenerator<string, undefined> {
     return this.#collection.scan(order, options, memberOf);
   }
 
   /** Returns one page of members, and a cursor for the next one. */
-  page(selector: PageOptions = {}, options?: GetOptions): Promise<CollectionPage<string>> {
+  page(selector: PageOptions = {}, options?: GetOptions & Limits): Promise<CollectionPage<string>> {
     return this.#collection.pageOf(selector, options, memberOf);
   }
 
   /** Expires the whole set after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
-  expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
+  expire(ttlMs?: number, options?: ChangeOptions & Limits): Promise<void> {
     return this.#collection.expire(ttlMs, options);
   }
 

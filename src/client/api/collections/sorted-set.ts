@@ -35,7 +35,7 @@ type Entry = [member: string, score: number];
  * await db.sortedSet("points").entries({ limit: 10, reverse: true }); // [["ada", 3]]
  * ```
  */
-export class SortedSet {
+export class SortedSet<Limits = unknown> {
   readonly #collection: CollectionHandle;
 
   constructor(collection: CollectionHandle) {
@@ -43,7 +43,7 @@ export class SortedSet {
   }
 
   /** Sets a member's score, which must be finite, and adds the member if necessary. */
-  async set(member: string, score: number, options?: ChangeOptions): Promise<void> {
+  async set(member: string, score: number, options?: ChangeOptions & Limits): Promise<void> {
     if (!Number.isFinite(score)) {
       throw new GrammeError("INVALID_ARGUMENT", `a score must be a finite number, got ${score}`);
     }
@@ -55,22 +55,22 @@ export class SortedSet {
   }
 
   /** Adds to a member's score and returns the new score, like {@link Counter.add}. */
-  add(member: string, amount: number, options?: ChangeOptions): Promise<number> {
+  add(member: string, amount: number, options?: ChangeOptions & Limits): Promise<number> {
     return this.#collection.add(member, amount, options);
   }
 
   /** Returns a member's score, or undefined if it is not a member. */
-  async score(member: string, options?: GetOptions): Promise<number | undefined> {
+  async score(member: string, options?: GetOptions & Limits): Promise<number | undefined> {
     return (await this.#collection.query(ZSCORE_SIGNATURE, [operandOf(member)], options))?.value;
   }
 
   /** Deletes a member and returns whether it existed. */
-  async delete(member: string, options?: ChangeOptions): Promise<boolean> {
+  async delete(member: string, options?: ChangeOptions & Limits): Promise<boolean> {
     return (await this.#collection.mutate(ZREM_SIGNATURE, [operandOf(member)], options)) > 0;
   }
 
   /** Deletes the members that `entries` would return for a selection, and returns their number. */
-  async deleteRange(order: OrderOptions & ScoreRange, options?: ChangeOptions): Promise<number> {
+  async deleteRange(order: OrderOptions & ScoreRange, options?: ChangeOptions & Limits): Promise<number> {
     const range = rangeOf(order, [...ORDER_OPTIONS, ...SCORE_OPTIONS]);
     return this.#collection.mutate(
       REMOVE_RANGE_SIGNATURE,
@@ -86,7 +86,7 @@ export class SortedSet {
   async rank(
     member: string,
     order: Pick<OrderOptions, "reverse"> = {},
-    options?: GetOptions,
+    options?: GetOptions & Limits,
   ): Promise<number | undefined> {
     const { reverse } = rangeOf(order, ["reverse"]);
     const input = { dataType: "sorted-set", name: binaryName(member) } as const;
@@ -95,24 +95,24 @@ export class SortedSet {
   }
 
   /** Returns the number of members whose score is in a range. */
-  async count(scores: ScoreRange, options?: GetOptions): Promise<number> {
+  async count(scores: ScoreRange, options?: GetOptions & Limits): Promise<number> {
     return this.#collection.count(rangeOf(scores, SCORE_OPTIONS), options);
   }
 
   /** Returns the selected members and scores, lowest score first, with ties ordered by member. */
-  entries(order: OrderOptions & ScoreRange = {}, options?: GetOptions): Promise<Entry[]> {
+  entries(order: OrderOptions & ScoreRange = {}, options?: GetOptions & Limits): Promise<Entry[]> {
     return this.#collection.collect(order, options, entryOf);
   }
 
   /** Returns the number of members, which is 0 if the key does not exist. */
-  size(options?: GetOptions): Promise<number> {
+  size(options?: GetOptions & Limits): Promise<number> {
     return this.#collection.size(options);
   }
 
   /** Iterates over the selected members in order, and reads them a page at a time. */
   scan(
     order: OrderOptions & ScoreRange = {},
-    options?: GetOptions,
+    options?: GetOptions & Limits,
   ): AsyncGenerator<Entry, undefined> {
     return this.#collection.scan(order, options, entryOf);
   }
@@ -120,13 +120,13 @@ export class SortedSet {
   /** Returns one page of members, and a cursor for the next one. */
   page(
     selector: PageOptions & ScoreRange = {},
-    options?: GetOptions,
+    options?: GetOptions & Limits,
   ): Promise<CollectionPage<Entry>> {
     return this.#collection.pageOf(selector, options, entryOf);
   }
 
   /** Expires the whole set after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
-  expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
+  expire(ttlMs?: number, options?: ChangeOptions & Limits): Promise<void> {
     return this.#collection.expire(ttlMs, options);
   }
 }

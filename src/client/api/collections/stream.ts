@@ -70,7 +70,7 @@ const RETENTION: ReadonlySet<string> = new Set(["maxSize", "start"]);
  * await db.stream("logins").entries({ start: id }); // [{ id, fields: { user: "ada" } }]
  * ```
  */
-export class Stream<V, Input = V> {
+export class Stream<V, Input = V, Limits = unknown> {
   readonly #collection: CollectionHandle;
   readonly #codec: Codec<V, Input>;
 
@@ -80,7 +80,7 @@ export class Stream<V, Input = V> {
   }
 
   /** Appends an entry with at least one field, and returns its ID. */
-  async append(fields: Readonly<Record<string, Input>>, options?: AppendOptions): Promise<string> {
+  async append(fields: Readonly<Record<string, Input>>, options?: AppendOptions & Limits): Promise<string> {
     const { maxSize, ...rest }: AppendOptions = checkOptions("append", options);
     const isRecord = typeof fields === "object" && !(Symbol.iterator in (fields ?? []));
     const items = Object.entries(isRecord ? fields : {}).flatMap(([field, value]) => {
@@ -96,7 +96,7 @@ export class Stream<V, Input = V> {
   }
 
   /** Removes the oldest entries, and returns their number. */
-  async trim(keep: StreamRetention, options?: ChangeOptions): Promise<number> {
+  async trim(keep: StreamRetention, options?: ChangeOptions & Limits): Promise<number> {
     checkNames("trim", keep, RETENTION);
     const { maxSize = Number.MAX_SAFE_INTEGER, start = 0 } = keep;
     if ((keep.maxSize ?? keep.start) === undefined) {
@@ -107,12 +107,12 @@ export class Stream<V, Input = V> {
   }
 
   /** Returns the number of entries, which is 0 if the key does not exist. */
-  size(options?: GetOptions): Promise<number> {
+  size(options?: GetOptions & Limits): Promise<number> {
     return this.#collection.count(section(ENTRIES), options);
   }
 
   /** Returns the selected entries in order, or all of them. */
-  async entries(selection?: StreamSelection, options?: GetOptions): Promise<StreamEntry<V>[]> {
+  async entries(selection?: StreamSelection, options?: GetOptions & Limits): Promise<StreamEntry<V>[]> {
     const entries: StreamEntry<V>[] = [];
     for await (const entry of this.scan(selection, options)) entries.push(entry);
     return entries;
@@ -121,7 +121,7 @@ export class Stream<V, Input = V> {
   /** Iterates over the selected entries, and reads them a page at a time. */
   async *scan(
     selection: StreamSelection = {},
-    options?: GetOptions,
+    options?: GetOptions & Limits,
   ): AsyncGenerator<StreamEntry<V>, undefined> {
     checkNames("the selection of entries", selection, SELECTION);
     const { start = 0, after, end, ...order } = selection;
@@ -149,7 +149,7 @@ export class Stream<V, Input = V> {
   }
 
   /** Expires the whole stream after `ttlMs` milliseconds. Without it, the expiry is removed. */
-  expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
+  expire(ttlMs?: number, options?: ChangeOptions & Limits): Promise<void> {
     return this.#collection.expire(ttlMs, options);
   }
 

@@ -26,7 +26,7 @@ const ELEMENT = "list element";
  * await db.valueList("jobs").shift(); // "resize"
  * ```
  */
-export class ValueList<V, Input = V> {
+export class ValueList<V, Input = V, Limits = unknown> {
   readonly #collection: CollectionHandle;
   readonly #codec: Codec<V, Input>;
 
@@ -36,18 +36,18 @@ export class ValueList<V, Input = V> {
   }
 
   /** Appends a value and returns the new size. */
-  push(value: Input, options?: ChangeOptions): Promise<number> {
+  push(value: Input, options?: ChangeOptions & Limits): Promise<number> {
     return this.#push(RPUSH_SIGNATURE, [value], options);
   }
 
   /** Appends several values in one write and returns the new size. */
-  async pushAll(values: readonly Input[], options?: ChangeOptions): Promise<number> {
+  async pushAll(values: readonly Input[], options?: ChangeOptions & Limits): Promise<number> {
     if (!Array.isArray(values)) throw invalidOption("values", "an array", values);
     return this.#push(RPUSH_SIGNATURE, values, options);
   }
 
   /** Prepends a value and returns the new size. */
-  unshift(value: Input, options?: ChangeOptions): Promise<number> {
+  unshift(value: Input, options?: ChangeOptions & Limits): Promise<number> {
     return this.#push(LPUSH_SIGNATURE, [value], options);
   }
 
@@ -55,17 +55,17 @@ export class ValueList<V, Input = V> {
    * Removes and returns the last value, or undefined if the list is empty. During a network
    * partition or a failover, two callers may get the same value.
    */
-  pop(options?: ChangeOptions): Promise<V | undefined> {
+  pop(options?: ChangeOptions & Limits): Promise<V | undefined> {
     return this.#take("last", options);
   }
 
   /** Like {@link ValueList.pop}, for the first value. */
-  shift(options?: ChangeOptions): Promise<V | undefined> {
+  shift(options?: ChangeOptions & Limits): Promise<V | undefined> {
     return this.#take("first", options);
   }
 
   /** Returns the value at an index. A negative index counts from the end. */
-  async at(index: number, options?: GetOptions): Promise<V | undefined> {
+  async at(index: number, options?: GetOptions & Limits): Promise<V | undefined> {
     checkIndex("index", index);
     const value = await this.#collection.query(LINDEX_SIGNATURE, [operandOf(`${index}`)], options);
     return value === null ? undefined : decodeWith(this.#codec, value, ELEMENT);
@@ -75,7 +75,7 @@ export class ValueList<V, Input = V> {
    * Keeps only the values that `Array.prototype.slice(start, end)` would return. `trim(-100)` keeps
    * the last 100.
    */
-  async trim(start: number, end?: number, options?: ChangeOptions): Promise<void> {
+  async trim(start: number, end?: number, options?: ChangeOptions & Limits): Promise<void> {
     checkIndex("start", start);
     if (end !== undefined) checkIndex("end", end);
     // The last index of LTRIM is inclusive, so -1 would keep the rest of the list.
@@ -84,27 +84,27 @@ export class ValueList<V, Input = V> {
   }
 
   /** Returns the number of values, which is 0 if the key does not exist. */
-  size(options?: GetOptions): Promise<number> {
+  size(options?: GetOptions & Limits): Promise<number> {
     return this.#collection.size(options);
   }
 
   /** Returns the selected values in order, or all of them. */
-  values(order: OrderOptions = {}, options?: GetOptions): Promise<V[]> {
+  values(order: OrderOptions = {}, options?: GetOptions & Limits): Promise<V[]> {
     return this.#collection.collect(order, options, (part) => this.#decode(part));
   }
 
   /** Iterates over the selected values, and reads them a page at a time. */
-  scan(order: OrderOptions = {}, options?: GetOptions): AsyncGenerator<V, undefined> {
+  scan(order: OrderOptions = {}, options?: GetOptions & Limits): AsyncGenerator<V, undefined> {
     return this.#collection.scan(order, options, (part) => this.#decode(part));
   }
 
   /** Returns one page of values, and a cursor for the next one. */
-  page(selector: PageOptions = {}, options?: GetOptions): Promise<CollectionPage<V>> {
+  page(selector: PageOptions = {}, options?: GetOptions & Limits): Promise<CollectionPage<V>> {
     return this.#collection.pageOf(selector, options, (part) => this.#decode(part));
   }
 
   /** Expires the whole list after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
-  expire(ttlMs?: number, options?: ChangeOptions): Promise<void> {
+  expire(ttlMs?: number, options?: ChangeOptions & Limits): Promise<void> {
     return this.#collection.expire(ttlMs, options);
   }
 

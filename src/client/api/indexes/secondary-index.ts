@@ -1,6 +1,7 @@
 /** The handle of a secondary index. The code of its queries loads on first use. */
 import { toUserKey, type UserKey } from "../../request/user-key.ts";
 import { withValue } from "../listed-entry.ts";
+import type { IfLinearizable } from "../type-parameters.ts";
 import type { TransactionAttempt } from "../transaction-attempt.ts";
 import type {
   IndexMatch,
@@ -26,6 +27,7 @@ export class SecondaryIndex<
   V,
   K extends UserKey = UserKey,
   Values extends readonly unknown[] = readonly IndexValue[],
+  Limits = unknown,
 > {
   /** The name of the index. */
   readonly name: string;
@@ -38,7 +40,7 @@ export class SecondaryIndex<
   }
 
   /** Used by {@link Transaction.in}. Call that method instead. */
-  "~join"(attempt: TransactionAttempt): TransactionIndex<V, K, Values> {
+  "~join"(attempt: IfLinearizable<Limits, TransactionAttempt>): TransactionIndex<V, K, Values> {
     attempt.join(this.#source.ref, this.#source.bucket);
     return new SecondaryIndex<V, K, Values>({ ...this.#source, attempt }, this.name);
   }
@@ -55,8 +57,8 @@ export class SecondaryIndex<
    * const open = await byStatus.range({ prefix: ["open"], reverse: true, limit: 20 }).toArray();
    * ```
    */
-  range(options: IndexRangeOptions<Values> = {}): IndexRange<V, K> {
-    return new IndexRange(this.#source, this.name, options as IndexRangeOptions);
+  range(options?: IndexRangeOptions<Values> & Limits): IndexRange<V, K> {
+    return new IndexRange(this.#source, this.name, (options ?? {}) as IndexRangeOptions);
   }
 
   /**
@@ -67,7 +69,7 @@ export class SecondaryIndex<
    * const user = await byEmail.find(["ada@example.com"]);
    * ```
    */
-  async find(values: Values, options?: IndexReadOptions): Promise<IndexMatch<V, K> | undefined> {
+  async find(values: Values, options?: IndexReadOptions & Limits): Promise<IndexMatch<V, K> | undefined> {
     // Undefined values would select every key.
     const prefix = (values ?? []) as readonly IndexValue[];
     const range = new IndexRange<V, K>(this.#source, this.name, { ...options, prefix, limit: 1 });
@@ -75,8 +77,8 @@ export class SecondaryIndex<
   }
 
   /** Counts the keys that `range` returns. The count is exact, and reads each of those keys. */
-  async count(options: IndexSelector<Values> & IndexReadOptions = {}): Promise<number> {
-    return (await reader()).countMatches(this.#source, this.name, options as IndexRangeOptions);
+  async count(options?: IndexSelector<Values> & IndexReadOptions & Limits): Promise<number> {
+    return (await reader()).countMatches(this.#source, this.name, (options ?? {}) as IndexRangeOptions);
   }
 
   /** Returns the definition of the index, and how far the reachable members have built it. */
