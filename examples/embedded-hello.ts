@@ -13,7 +13,7 @@ await db.put("welcome", "hello");
 console.log(await db.get("welcome"));
 console.log(await db.get("no such key"));
 
-// A named bucket has a value type. update() reads a value, changes it and writes it back.
+// A named bucket is linearizable, and has a value type. update() changes a value atomically.
 const users = db.bucket("users", json<User>());
 await users.put("ada", { name: "Ada", logins: 0 });
 await users.update("ada", (user) => user && { ...user, logins: user.logins + 1 });

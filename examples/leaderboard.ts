@@ -5,7 +5,7 @@
 import { open } from "gramme";
 
 await using db = await open({ memory: true });
-const board = db.sortedSet("season-1");
+const board = db.bucket("boards").sortedSet("season-1");
 
 for (let n = 0; n < 2_000; n++) await board.set(`player-${n}`, n);
 

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { GrammeError, open, text } from "gramme";
 
 await using db = await open({ memory: true });
-const leases = db.bucket("leases", text, { mode: "linearizable" });
+const leases = db.bucket("leases", text);
 
 interface Lease {
   readonly version: string;

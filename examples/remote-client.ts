@@ -17,7 +17,8 @@ await using db = await connect(addresses);
 const { nodes, replicas } = db.layout();
 console.log(`${nodes.length} nodes, ${replicas} replicas per key`);
 
-const readings = db.bucket("readings", json<Reading>());
+// The option makes it a Dynamo bucket, in which each call can choose its consistency level.
+const readings = db.bucket("readings", json<Reading>(), { conflicts: "newest" });
 const { receipt } = await readings.put("kitchen", { celsius: 21.5 }, { w: "all", timeoutMs: 500 });
 console.log(`${receipt.stored} replicas stored the write`);
 

@@ -1,6 +1,6 @@
 /** The data layer of the shop. docs/how-to/model-your-data.md explains its design. */
 import { createHash, randomUUID } from "node:crypto";
-import { type BucketSettings, json, type Store, text, type Transaction } from "gramme/client";
+import { json, type Store, type StoreTransaction, text } from "gramme/client";
 import * as v from "valibot";
 
 export const Email = v.pipe(v.string(), v.trim(), v.toLowerCase(), v.email(), v.maxLength(254));
@@ -18,17 +18,15 @@ type OrderKey = [userId: string, orderId: string];
 type ReservationKey = [sku: string, userId: string];
 export type Shop = Awaited<ReturnType<typeof openShop>>;
 
-const TOGETHER = { group: "shop" } satisfies BucketSettings;
 const RESERVATION_MS = 2 * 60_000;
 const NEWEST = { reverse: true, limit: 20 };
 
 async function openAccounts(db: Store) {
-  const users = db.bucket("users", json(User)).withKeys<string>();
-  await users.configure({ group: "users" });
+  const users = db.group("users").bucket("users", json(User)).withKeys<string>();
   const { byEmail } = await users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
 
   const sessions = db.bucket("sessions", text).withKeys<string>();
-  await sessions.configure({ mode: "linearizable", ttlMs: 30 * 60_000 });
+  await sessions.configure({ ttlMs: 30 * 60_000 });
 
   return {
     /** Fails with `UNIQUE_VIOLATION` if another user has the email address. */
@@ -56,25 +54,24 @@ export async function openShop(db: Store) {
     byCategory: { paths: ["category", "cents"] },
   });
 
-  const sold = db.bucket("sold").withKeys<string>();
-  await sold.configure(TOGETHER);
+  const shop = db.group("shop");
+  const sold = shop.bucket("sold").withKeys<string>();
 
-  const reservations = db.bucket("reservations", json(Reservation)).withKeys<ReservationKey>();
-  await reservations.configure({ ...TOGETHER, ttlMs: RESERVATION_MS });
+  const reservations = shop.bucket("reservations", json(Reservation)).withKeys<ReservationKey>();
+  await reservations.configure({ ttlMs: RESERVATION_MS });
   const { byHolder } = await reservations.configureIndexes({ byHolder: { paths: ["userId"] } });
 
-  const orders = db.bucket("orders", json(Order)).withKeys<OrderKey>();
-  await orders.configure({ ...TOGETHER, journal: { retentionMs: 7 * 86_400_000 } });
+  const orders = shop.bucket("orders", json(Order)).withKeys<OrderKey>();
+  await orders.configure({ journal: { retentionMs: 7 * 86_400_000 } });
   const { byStatus, byUser } = await orders.configureIndexes({
     byStatus: { paths: ["status", "createdAt"] },
     byUser: { paths: ["@partitionKey", "createdAt"] },
   });
 
   const messages = db.bucket("messages", text).withKeys<string>();
-  await messages.configure({ mode: "linearizable" });
 
   /** An expired reservation is not in the range, so its item is available again. */
-  async function stockOf(tx: Transaction<unknown>, sku: string, supply: number) {
+  async function stockOf(tx: StoreTransaction, sku: string, supply: number) {
     const held = await tx
       .in(reservations)
       .range({ prefix: [sku] })

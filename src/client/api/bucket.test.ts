@@ -1,16 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { retryBudget } from "../../core/retry/retries.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
-import type { Key } from "../../core/model/ring/key.ts";
-import { type BucketOptions, Bucket } from "./bucket.ts";
+import { type Confirm, confirmInCatalogue } from "./declaration.ts";
+import { Store } from "./store.ts";
 import { text } from "../request/codec.ts";
 import { Context } from "../request/context.ts";
 import { DELETE } from "./update.ts";
-import { KeyQueue } from "./key-queue.ts";
 import { CONCURRENCY_MAX } from "../request/map-concurrent.ts";
-import { resolver } from "../request/resolver.ts";
+import { type Resolver, resolver } from "../request/resolver.ts";
 import {
   type Script,
   deleted,
@@ -28,22 +26,21 @@ import { DEADLINE_MS_DEFAULT } from "../../core/retry/retries.ts";
 
 const JOINED = resolver<string>("joined", (siblings) => siblings.toSorted().join("+"));
 
-function createBucket(
-  script: Script,
-  options: BucketOptions<string> = {},
-): { readonly bucket: Bucket<string>; readonly backend: ScriptedBackend } {
+function createStore(script: Script): { readonly store: Store; readonly backend: ScriptedBackend } {
   const backend = new ScriptedBackend(script);
-  const updates = new KeyQueue();
-  const ownersOf = (key: Key): readonly string[] => backend.layout().ownersOf(key);
-  const scope = {
-    backend,
-    retryBudget: retryBudget(),
-    isClosed: false,
-    updates,
-    ownersOf,
-    pages: undefined,
-  };
-  return { bucket: new Bucket(scope, "texts", text, options), backend };
+  const confirm: Confirm = (name, stated) => confirmInCatalogue(backend, backend, name, stated);
+  const store = new Store({ backend, rows: undefined, confirm, status: async () => [] });
+  return { store, backend };
+}
+
+function createBucket(script: Script) {
+  const { store, backend } = createStore(script);
+  return { bucket: store.bucket("texts", text), backend };
+}
+
+function createDynamo(script: Script, merge: Resolver<string> = JOINED) {
+  const { store, backend } = createStore(script);
+  return { bucket: store.bucket("texts", text, { merge }), backend };
 }
 
 test("get: requests the key and decodes the value", async () => {
@@ -52,7 +49,6 @@ test("get: requests the key and decodes the value", async () => {
   const request = backend.requests[0]!;
   assert.equal(request.operation, "get");
   assert.equal(request.key, "texts/n\xc3\xa9");
-  assert.equal(request.mode, "overwrite");
   assert.deepEqual([request.r, request.w, request.pr, request.pw], Array(4).fill("default"));
   assert.equal(request.timeoutMs, 0);
 });
@@ -62,20 +58,18 @@ test("get: returns undefined for a missing key, and an empty value as it is", as
   assert.equal(await createBucket(() => foundTexts([""])).bucket.get("k"), "");
 });
 
-test("get: returns the newest sibling, or the resolver's result in a merge bucket", async () => {
+test("get: returns the newest sibling, or the resolver's result", async () => {
   const found = foundTexts(["b", "a"]);
-  for (const mode of ["overwrite", "siblings", "lww"] as const) {
-    assert.equal(await createBucket(() => found, { mode }).bucket.get("k"), "b");
+  for (const conflicts of ["newest", "siblings"] as const) {
+    const { store } = createStore(() => found);
+    assert.equal(await store.bucket("texts", text, { conflicts }).get("k"), "b");
   }
-  const { bucket, backend } = createBucket(() => found, { merge: JOINED });
-  assert.equal(await bucket.get("k"), "a+b");
-  assert.equal(bucket.mode, "merge");
-  assert.equal(backend.requests[0]!.mode, "merge");
+  assert.equal(await createDynamo(() => found).bucket.get("k"), "a+b");
 });
 
 test("get: does not call the resolver for a single value", async () => {
   const merge = resolver<string>("never", () => assert.fail("asked"));
-  assert.equal(await createBucket(() => foundTexts(["a"]), { merge }).bucket.get("k"), "a");
+  assert.equal(await createDynamo(() => foundTexts(["a"]), merge).bucket.get("k"), "a");
 });
 
 test("get: the error names a resolver that throws", async () => {
@@ -83,7 +77,7 @@ test("get: the error names a resolver that throws", async () => {
   const merge = resolver<string>("broken-rule", () => {
     throw cause;
   });
-  await assert.rejects(createBucket(() => foundTexts(["a", "b"]), { merge }).bucket.get("k"), {
+  await assert.rejects(createDynamo(() => foundTexts(["a", "b"]), merge).bucket.get("k"), {
     code: "RESOLVER_FAILED",
     message: /^RESOLVER_FAILED: resolver broken-rule threw on 2 siblings/,
     key: "texts/k",
@@ -92,7 +86,7 @@ test("get: the error names a resolver that throws", async () => {
 });
 
 test("getSiblings: returns all values, the context and the receipt", async () => {
-  const { bucket } = createBucket(() => foundTexts(["b", "a"], "seen"), { merge: JOINED });
+  const { bucket } = createDynamo(() => foundTexts(["b", "a"], "seen"));
   const { values, context, receipt } = await bucket.getSiblings("k");
   assert.deepEqual(values, ["b", "a"]);
   assert.deepEqual(context.bytes, utf8Encode("seen"));
@@ -109,7 +103,7 @@ test("getSiblings: returns all values, the context and the receipt", async () =>
 });
 
 test("put: sends the value, context and levels, and returns the new context", async () => {
-  const { bucket, backend } = createBucket(() => STORED);
+  const { bucket, backend } = createDynamo(() => STORED);
   const context = new Context(utf8Encode("seen"));
   const options = { context, w: "all", pw: 2, timeoutMs: 99.5 } as const;
   const stored = await bucket.put("k", "value", options);
@@ -123,16 +117,15 @@ test("put: sends the value, context and levels, and returns the new context", as
 });
 
 test("delete: consistency sets both levels, and the result reports whether the key existed", async () => {
-  const { bucket, backend } = createBucket((_request, index) => deleted(index === 0));
+  const { bucket, backend } = createDynamo((_request, index) => deleted(index === 0));
   assert.equal(await bucket.delete("k", { consistency: "all", r: 1 }), true);
   assert.equal(await bucket.delete("k"), false);
   assert.deepEqual([backend.requests[0]!.r, backend.requests[0]!.w], [1, "all"]);
 });
 
 test("the session option reaches every request of reads, writes, updates and batches", async () => {
-  const { bucket, backend } = createBucket(({ operation }) => {
+  const { bucket, backend } = createDynamo(({ operation }) => {
     if (operation === "get") return foundTexts(["one"]);
-    if (operation === "batch") return COMMITTED;
     return operation === "put" ? STORED : deleted(true);
   });
   const options = { session: true };
@@ -140,7 +133,7 @@ test("the session option reaches every request of reads, writes, updates and bat
   await bucket.getSiblings("k", options);
   await bucket.put("k", "v", options);
   await bucket.delete("k", options);
-  await bucket.update("k", () => "w", options);
+  await bucket.update("k", () => "w", { ...options, ttlMs: 1 });
   await bucket.getMany(["k"], options);
   await bucket.batch([{ type: "put", key: "k", value: "v" }], options);
   assert.equal(backend.requests.length, 8);
@@ -150,7 +143,7 @@ test("the session option reaches every request of reads, writes, updates and bat
 });
 
 test("invalid arguments reject the promise without throwing or sending a request", async () => {
-  const { bucket, backend } = createBucket(() => NOT_FOUND);
+  const { bucket, backend } = createDynamo(() => NOT_FOUND);
   const mistakes = [
     bucket.get(""),
     bucket.get("k", { nonsense: 1 } as never),
@@ -225,21 +218,24 @@ test("update: keeps the expiry unless ttlMs is set", async () => {
   }
 });
 
-test("update: replaces siblings only after a rule has merged them", async () => {
-  const script: Script = holding(["b", "a"]);
-  const change = (current: string | undefined): string => `<${current}>`;
-  assert.equal(await createBucket(script, { merge: JOINED }).bucket.update("k", change), "<a+b>");
-  const { bucket, backend } = createBucket(script, { mode: "siblings" });
-  await assert.rejects(bucket.update("k", change), { code: "UNMERGED_SIBLINGS", got: 2 });
-  assert.equal(backend.requests.length, 1);
-  assert.equal(await bucket.update("k", change, { merge: (all) => all.join("") }), "<ba>");
-});
-
-test("update: an overwrite bucket continues from the newest sibling, unless merge is given", async () => {
-  const { bucket } = createBucket(holding(["b", "a"]));
-  const change = (current: string | undefined): string => `<${current}>`;
-  assert.equal(await bucket.update("k", change), "<b>");
-  assert.equal(await bucket.update("k", change, { merge: (all) => all.join("") }), "<ba>");
+test("update: with a resolver, it writes with the context of its read, and checks nothing", async () => {
+  const { bucket, backend } = createDynamo(({ operation }) => {
+    if (operation === "get") return foundTexts(["b", "a"], "seen");
+    return operation === "put" ? STORED : deleted(true);
+  });
+  const options = { r: 1, w: 3, ttlMs: Infinity };
+  assert.equal(await bucket.update("k", (current) => `<${current}>`, options), "<a+b>");
+  assert.equal(await bucket.update("k", () => DELETE, options), undefined);
+  const seen = utf8Encode("seen");
+  assert.deepEqual(
+    backend.requests.map(({ operation, r, w, context }) => [operation, r, w, context]),
+    [
+      ["get", 1, "default", new Uint8Array()],
+      ["put", "default", 3, seen],
+      ["get", 1, "default", new Uint8Array()],
+      ["delete", "default", 3, seen],
+    ],
+  );
 });
 
 test("update: DELETE deletes the values read, and sends no write for a missing key", async () => {
@@ -262,7 +258,7 @@ test("update: a callback that returns nothing does not delete the key", async ()
 });
 
 test("an undefined ifVersion is rejected instead of writing unconditionally", async () => {
-  const { bucket, backend } = createBucket(() => NOT_FOUND, { mode: "linearizable" });
+  const { bucket, backend } = createBucket(() => NOT_FOUND);
   const options = { ifVersion: undefined as unknown as string };
   await assert.rejects(bucket.delete("k", options), { code: "INVALID_ARGUMENT" });
   await assert.rejects(bucket.put("k", "v", options), { code: "INVALID_ARGUMENT" });
@@ -349,7 +345,7 @@ test("update: sends no request if the signal is already aborted", async () => {
 });
 
 test("batch: returns one result per item, in order", async () => {
-  const { bucket, backend } = createBucket(({ key, operation }) => {
+  const { bucket, backend } = createDynamo(({ key, operation }) => {
     if (key === "texts/bad") return failed("VALUE_TOO_LARGE", "too large", { needed: 1, got: 2 });
     return operation === "put" ? STORED : deleted(false);
   });
@@ -386,8 +382,8 @@ test("batch: rejects a duplicate key before sending any request", async () => {
 });
 
 test("update and batch: pass traceparent to every request", async () => {
-  const { bucket, backend } = createBucket(({ operation }) => {
-    if (operation === "get" || operation === "batch") return holding([])({ operation });
+  const { bucket, backend } = createDynamo(({ operation }) => {
+    if (operation === "get") return NOT_FOUND;
     return operation === "put" ? STORED : deleted(false);
   });
   const traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";

@@ -19,7 +19,7 @@ import { DEADLINE_MS_DEFAULT } from "../../core/retry/retries.ts";
 import type { RequestBackend } from "../request/backend.ts";
 import { aborted } from "../request/call.ts";
 import type { CallOptions } from "../request/call-options.ts";
-import { type ClientClock, SYSTEM_CLOCK } from "../request/clock.ts";
+import { sleep, SYSTEM_CLOCK } from "../request/clock.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { outsideCallback } from "../request/running-callback.ts";
 import { timedOut } from "../request/time-budget.ts";
@@ -161,26 +161,33 @@ export async function confirmInCatalogue(
     if (kind !== stated.kind && catalogue.get(bucket)?.kind !== undefined) {
       throw otherKind(bucket, stated);
     }
+    checkNoReplacement(catalogue, bucket, stated);
     try {
       await declarer.declare(bucket, settingsToDeclare(bucket, stated));
       isDeclared = true;
     } catch (error) {
       if (!GrammeError.is(error)) throw error;
       if (!error.retryable || clock.now() >= endsAt) throw refused(bucket, stated, kind, error);
-      await pause(clock, RETRY_MS * (0.5 + clock.random()));
+      await sleep(RETRY_MS * (0.5 + clock.random()), clock);
     }
   }
 }
 
-function pause(clock: ClientClock, ms: number): Promise<void> {
-  return new Promise((resolve) => void clock.after(ms, resolve));
+/** Other clients rely on a bucket's conflict rule and group, so only an operator replaces them. */
+function checkNoReplacement(catalogue: Catalogue, bucket: string, stated: StatedSettings): void {
+  const implied = bucket === DEFAULT_BUCKET ? { conflicts: "newest", group: false } : {};
+  const current = { ...implied, ...catalogue.get(bucket) };
+  for (const name of ["conflicts", "group"] as const) {
+    const [has, wanted] = [current[name], stated[name]];
+    if (has === undefined || wanted === undefined || has === wanted) continue;
+    const problem = `bucket ${bucket} has ${name}: ${has}, but was opened with ${wanted}`;
+    const hint = `Open it as it is declared, or run ${commandFor(bucket, stated)}`;
+    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+  }
 }
 
 /** A bucket needs no entry in the catalogue for the kind that follows from its name. */
-export function settingsToDeclare(
-  bucket: string,
-  { kind, ...others }: StatedSettings,
-): BucketSettings {
+function settingsToDeclare(bucket: string, { kind, ...others }: StatedSettings): BucketSettings {
   return kind === "dynamo" && bucket !== DEFAULT_BUCKET ? { kind, ...others } : others;
 }
 
@@ -196,10 +203,12 @@ function agrees(catalogue: Catalogue, bucket: string, stated: StatedSettings): b
   });
 }
 
+/** Whether settings are missing, although nobody has given the bucket another kind. */
 function wasRemoved(catalogue: Catalogue, bucket: string, stated: StatedSettings): boolean {
-  const [current, wanted] = [catalogue.get(bucket), settingsToDeclare(bucket, stated)];
-  if (current === undefined) return !agrees(catalogue, bucket, stated);
-  return wanted.kind !== undefined && current.kind === undefined;
+  const current = catalogue.get(bucket) ?? {};
+  if ((current.kind ?? stated.kind) !== stated.kind || agrees(catalogue, bucket, stated))
+    return false;
+  return Object.keys(settingsToDeclare(bucket, stated)).some((name) => !(name in current));
 }
 
 export function otherKind(bucket: string, stated: StatedSettings): GrammeError {

@@ -28,7 +28,7 @@ export async function touchKey(
   return sendCommand(ref, callOf(SET_TTL_SIGNATURE, { dataType: undefined, ttlMs }), options);
 }
 
-async function readExpiry(ref: KeyRef, options: GetOptions): Promise<number | undefined> {
+export async function readExpiry(ref: KeyRef, options: GetOptions): Promise<number | undefined> {
   const summary = await sendCommand(ref, callOf(SUMMARY_SIGNATURE, undefined), options);
   return summary.dataType === undefined ? undefined : summary.expiresAtMs;
 }

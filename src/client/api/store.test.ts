@@ -28,34 +28,33 @@ test("a bucket's codec defaults to JSON", async () => {
   assert.equal(backend.requests[0]!.key, "lists/k");
 });
 
-test("a bucket can be reopened with any codec, but only with the same mode and resolver", () => {
+test("a bucket can be reopened with any codec, but only with the same resolver", () => {
   const store = createStore(new ScriptedBackend(() => NOT_FOUND));
   const merge = resolver<string>("longest", (siblings) => siblings[0]!);
   store.bucket("a", text, { merge });
-  store.bucket("a", text, { mode: "merge", merge });
-  store.bucket("b", text);
-  store.bucket("b", bytes, { mode: "overwrite" });
-  assert.throws(() => store.bucket("a", text), {
-    code: "INVALID_ARGUMENT",
-    message: /bucket a is already open as merge by longest and cannot be opened as overwrite/,
-  });
+  store.bucket("a", text, { conflicts: "siblings", merge });
+  store.bucket("a", bytes, { conflicts: "siblings" });
   const other = resolver<string>("shortest", (siblings) => siblings[0]!);
-  assert.throws(
-    () => store.bucket("a", text, { merge: other }),
-    /cannot be opened as merge by shortest/,
-  );
-  assert.throws(() => store.bucket("default", text, { mode: "siblings" }), /open as overwrite/);
+  assert.throws(() => store.bucket("a", text, { merge: other }), {
+    code: "INVALID_ARGUMENT",
+    message: /bucket a is already open with resolver longest/,
+  });
 });
 
 test("an invalid bucket name or option is named in the error", () => {
   const store = createStore(new ScriptedBackend(() => NOT_FOUND));
   const merge = resolver<string>("longest", (siblings) => siblings[0]!);
-  const open = (name: string, options: object): unknown => store.bucket(name, text, options);
+  const open = (name: string, options: object): unknown =>
+    store.bucket(name, text, options as never);
   assert.throws(() => open("a/b", {}), /a bucket name may contain only/);
   assert.throws(() => open("a", { ttl: 1 }), /unknown option ttl for a bucket/);
-  assert.throws(() => open("a", { mode: "crdt" }), /unknown bucket mode crdt/);
-  assert.throws(() => open("a", { mode: "merge" }), /mode merge needs a resolver/);
-  assert.throws(() => open("a", { mode: "lww", merge }), /mode lww takes no resolver/);
+  assert.throws(
+    () => open("a", { conflicts: "crdt" }),
+    /conflicts must be one of newest, siblings/,
+  );
+  assert.throws(() => open("a", { conflicts: "newest", merge }), /together with merge/);
+  assert.throws(() => open("a", { w: 0 }), /w must be an integer/);
+  assert.throws(() => store.group("a/b"), /the name of a group/);
   assert.throws(() => resolver("a b", () => 1), /a resolver name must have/);
 });
 

@@ -8,11 +8,13 @@ import type { Key } from "../../core/model/ring/key.ts";
 import { aborted, clockOf } from "../request/call.ts";
 import {
   checkOptions,
+  type GetOptions,
   invalidOption,
   type ReadWriteOptions,
   type UpdateOptions,
 } from "../request/call-options.ts";
 import { decodeWith, encodeWith, isDiscardedPromise } from "../request/codec.ts";
+import { wallMsOf } from "../request/call-ids.ts";
 import { Context } from "../request/context.ts";
 import { declaredSettings } from "../request/declared-settings.ts";
 import { GrammeError, kindMismatch } from "../request/gramme-error.ts";
@@ -21,7 +23,7 @@ import { TimeBudget } from "../request/time-budget.ts";
 import type { UserKey } from "../request/user-key.ts";
 import { type BucketAccess, unexpectedOutcome } from "./bucket-access.ts";
 import { type KeyRef, sendRequest } from "./key-request.ts";
-import { readTtl } from "./key-ttl.ts";
+import { readExpiry } from "./key-ttl.ts";
 import { runTransaction } from "./run-transaction.ts";
 import type { TransactionAttempt } from "./transaction-attempt.ts";
 
@@ -91,24 +93,42 @@ function updateInTransaction<V>(job: UpdateJob<V>): Promise<V | undefined> {
 async function updateWithContext<V>(job: UpdateJob<V>): Promise<V | undefined> {
   const { access, ref, options, budget } = job;
   const { r, pr, w, pw, ...shared } = options;
-  const readOptions = budget.withRemaining({ ...shared, r, pr });
-  const [read, remainingMs] = await Promise.all([
-    sendRequest(ref, { operation: "get" }, readOptions, (done) => {
-      if (done.kind !== "found" && done.kind !== "not-found") return unexpectedOutcome(done);
-      const values = done.kind === "found" ? done.siblings.map(({ value }) => value.slice()) : [];
-      return { values, context: new Context(done.context) };
-    }),
-    job.ttlMs ?? readTtl(ref, readOptions),
-  ]);
+  const read = await readSiblings(job, { ...shared, r, pr });
   const value = changedValue(job, read.values);
   if (value === undefined) return undefined;
   const writeOptions = budget.withRemaining({ ...shared, w, pw, context: read.context });
   if (value === DELETE)
     return sendRequest(ref, { operation: "delete" }, writeOptions, () => undefined);
-  const ttlMs = remainingMs && ttlToWrite(access, remainingMs);
+  const remainingMs =
+    job.ttlMs ?? (read.expiresAtMs && read.expiresAtMs - wallMsOf(ref.scope.backend));
+  const ttlMs =
+    remainingMs === undefined ? undefined : ttlToWrite(access, Math.max(1, remainingMs));
   const putOptions = { ...writeOptions, ttlMs: ttlMs === Infinity ? undefined : ttlMs };
   await sendRequest(ref, { operation: "put", value }, putOptions, () => undefined);
   return decodeWith(access.codec, value, ref.key);
+}
+
+/** A get does not report the expiry, which a put must repeat in order to keep it. */
+async function readSiblings<V>(
+  { ref, budget, ttlMs }: UpdateJob<V>,
+  options: GetOptions,
+): Promise<{ values: readonly Uint8Array[]; context: Context; expiresAtMs?: number | undefined }> {
+  for (let isLastTry = false; ; isLastTry = true) {
+    const read = await sendRequest(
+      ref,
+      { operation: "get" },
+      budget.withRemaining(options),
+      (done) => {
+        if (done.kind !== "found" && done.kind !== "not-found") return unexpectedOutcome(done);
+        const values = done.kind === "found" ? done.siblings.map(({ value }) => value.slice()) : [];
+        return { values, context: new Context(done.context) };
+      },
+    );
+    if (ttlMs !== undefined || read.values.length === 0) return read;
+    const expiresAtMs = await readExpiry(ref, budget.withRemaining(options));
+    // If the key has expired between the two reads, its values must not return without an expiry.
+    if (expiresAtMs !== undefined || isLastTry) return { ...read, expiresAtMs };
+  }
 }
 
 /** Runs the callback, and returns its encoded result, or undefined if there is nothing to write. */

@@ -5,7 +5,6 @@ import { keyOf } from "../../core/model/ring/key.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement/placement.ts";
-import { LOW_DEFAULT, SLOPPY_DEFAULT } from "../../core/protocol/call-id.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import { type ClientRequestInit, clientRequest } from "../../core/protocol/requests.ts";
 import type { RequestBackend } from "./backend.ts";
@@ -37,35 +36,16 @@ function takesId(backend: RequestBackend, changes: Partial<ClientRequestInit> = 
   return callTimeOf(backend, clientRequest({ ...PUT, ...changes })) !== undefined;
 }
 
-test("call IDs: an ordered write with a strict quorum of several replicas takes one", () => {
-  const cases: Partial<ClientRequestInit>[] = [
-    {},
-    { mode: "lww" },
-    { operation: "mutate" },
-    { w: 2 },
-    { w: "all" },
-    { w: "each-quorum" },
-  ];
-  for (const each of cases) assert.ok(takesId(backendOf(3), each), JSON.stringify(each));
-});
-
-test("call IDs: reads, other modes and weaker quorums take none", () => {
-  const cases: Partial<ClientRequestInit>[] = [
-    { operation: "get" },
-    { mode: "siblings" },
-    { mode: "merge" },
-    { w: 1 },
-    { w: "one" },
-    { w: "local-quorum" },
-    { pw: 1 },
-  ];
-  for (const each of cases) assert.ok(!takesId(backendOf(3), each), JSON.stringify(each));
-});
-
-test("call IDs: with one replica or no layout, only a linearizable write takes one", () => {
-  for (const backend of [backendOf(1), { ...backendOf(3), layout: () => undefined }]) {
-    assert.ok(!takesId(backend));
-    assert.ok(takesId(backend, { mode: "linearizable" }));
+test("call IDs: only a write to a linearizable bucket takes one, with or without a layout", () => {
+  for (const backend of [
+    backendOf(3),
+    backendOf(1),
+    { ...backendOf(3), layout: () => undefined },
+  ]) {
+    assert.ok(takesId(backend));
+    assert.ok(takesId(backend, { operation: "mutate" }));
+    assert.ok(!takesId(backend, { operation: "get" }));
+    assert.ok(!takesId(backend, { key: keyOf("default", "k") }));
   }
 });
 
@@ -77,20 +57,4 @@ test("call IDs: a refusal corrects the time of all backends with the same layout
     assert.equal(callTimeOf({ ...backend, wallMs: () => NOW_MS + 7 }, PUT), got + 7);
   }
   assert.equal(callTimeOf(backendOf(3), PUT), NOW_MS);
-});
-
-test("call IDs: a client learns that the default W allows none, or that quorums are sloppy", () => {
-  for (const isSloppy of [false, true]) {
-    const backend = backendOf(3);
-    onStaleCall(
-      backend,
-      failed("STALE_CALL", "wrong quorum", {
-        needed: 0,
-        got: isSloppy ? SLOPPY_DEFAULT : LOW_DEFAULT,
-      }),
-    );
-    assert.ok(!takesId(backend));
-    assert.equal(takesId(backend, { w: "quorum" }), !isSloppy);
-    assert.ok(takesId(backend, { mode: "linearizable" }));
-  }
 });

@@ -7,6 +7,7 @@ import { utf8Encode } from "../../core/base/utf8.ts";
 import { type CallFailure, type CallOutcome, unavailable } from "../../core/retry/call-outcome.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest } from "../../core/protocol/requests.ts";
+import type { BucketSettings, Catalogue } from "../../core/model/ring/catalogue.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { Backend, OutcomeCallback } from "./backend.ts";
@@ -21,6 +22,7 @@ export class ScriptedBackend implements Backend {
   /** The callback of the latest request, so that a test can call it late or twice. */
   lastSettle: OutcomeCallback | undefined = undefined;
   readonly #script: Script;
+  #layout: Layout = LAYOUT;
 
   constructor(script: Script) {
     this.#script = script;
@@ -39,7 +41,12 @@ export class ScriptedBackend implements Backend {
   }
 
   layout(): Layout {
-    return LAYOUT;
+    return this.#layout;
+  }
+
+  async declare(bucket: string, settings: BucketSettings): Promise<void> {
+    const catalogue = this.#layout.catalogue.with(bucket, settings) as Catalogue;
+    this.#layout = new Layout({ ...LAYOUT.data, catalogue });
   }
 
   async admin(): Promise<CallFailure> {

@@ -159,7 +159,7 @@ for (const [problem, count] of [
 
 test("a touch does not undo another request's change of the cookie's lifetime", async (t) => {
   await using db = await open({ memory: true });
-  const bucket = db.bucket("sessions", json<SessionData>(), { mode: "linearizable" });
+  const bucket = db.bucket("sessions", json<SessionData>());
   const server = await startServer(t, db);
   for (const hours of [720, 0.25]) {
     // A request that changes only its cookie ends in a touch instead of a save.
@@ -201,10 +201,16 @@ function withPromises(store: ReturnType<typeof createSessionStore<session.Store>
   };
 }
 
+test("rejects a Dynamo bucket, in which a save could undo a logout", async () => {
+  await using db = await open({ memory: true });
+  const bucket = db.bucket("sessions", json(), { conflicts: "newest" });
+  assert.throws(() => createSessionStore(session, bucket as never), { code: "KIND_MISMATCH" });
+});
+
 test("a session expires with its cookie, or else after ttlMs", async () => {
   await using db = await open({ memory: true });
   const store = withPromises(createSessionStore(session, db, { ttlMs: 5 * HOUR_MS }));
-  const bucket = db.bucket("sessions", json(), { mode: "linearizable" });
+  const bucket = db.bucket("sessions", json());
   const hoursLeft = async (): Promise<number> => Math.round((await bucket.ttl("a"))! / HOUR_MS);
   await store.set("a", dataOf());
   assert.equal(await hoursLeft(), 5);

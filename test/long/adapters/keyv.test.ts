@@ -18,7 +18,7 @@ for (const [name, suite] of Object.entries(await downloadKeyvSuites())) {
 
 test("Gramme enforces the TTL, so an entry that is never read again is reclaimed", async () => {
   await using db = await open({ memory: true });
-  const bucket = db.bucket("cache", text, { mode: "linearizable" });
+  const bucket = db.bucket("cache", text, { conflicts: "newest" });
   const keyv = new Keyv({ store: new KeyvGramme(bucket), throwOnErrors: true });
   await keyv.set("a", 1, 600_000.5);
   const [key] = await bucket.keys().toArray();
@@ -58,7 +58,10 @@ test("disconnect leaves the store open, and errors reach the caller", async () =
 test("rejects a promise of a store, and a bucket that accumulates siblings", async () => {
   await using db = await open({ memory: true });
   assert.throws(() => new KeyvGramme(Promise.resolve(db) as never), /awaited result/);
-  assert.throws(() => new KeyvGramme(db.bucket("b", text, { mode: "siblings" })), /mode siblings/);
+  assert.throws(
+    () => new KeyvGramme(db.bucket("b", text, { conflicts: "siblings" })),
+    /keeps siblings/,
+  );
 });
 
 test("a TTL of more than 100 years is shortened", async () => {

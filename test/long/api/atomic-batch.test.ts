@@ -11,16 +11,17 @@ const cluster = await GrowingCluster.start(1, 2, ["--replicas", "1"]);
 after(() => cluster.end());
 const node = ["--node", cluster.addresses[0]!];
 
-test("atomic batch: the command applies its bucket, mode and TTL", async () => {
-  const run = ["atomic-batch", ...node, "--bucket", "cli", "--mode", "siblings", "--ttl", "1h"];
+test("atomic batch: the command applies its bucket, conflict rule and TTL", async () => {
+  await using db = await connect(node.slice(1));
+  const bucket = db.bucket("cli", text, { conflicts: "siblings" });
+  assert.equal(await bucket.count(), 0);
+  const run = ["atomic-batch", ...node, "--bucket", "cli", "--ttl", "1h"];
   const first = await gramme([...run, "put", '["a",1]', "old", "put", '["a",2]', "old"]);
   assert.equal(first.stdout, "stored 2 writes atomically\n", first.stderr);
   const second = await gramme([...run, "--json", "put", '["a",1]', "new", "delete", '["a",2]']);
   const { results } = JSON.parse(second.stdout) as { results: unknown[] };
   assert.deepEqual(results[1], { type: "delete", tuple: ["a", 2], existed: true });
   assert.equal((await gramme([...run, "put", '["a",1]'])).code, 2);
-  await using db = await connect(node.slice(1));
-  const bucket = db.bucket("cli", text);
   assert.deepEqual((await bucket.getSiblings(["a", 1])).values, ["new", "old"]);
   assert.ok((await bucket.ttl(["a", 1]))! <= 3_600_000);
 });

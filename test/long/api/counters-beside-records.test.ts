@@ -3,12 +3,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as v from "valibot";
 import { json, open } from "gramme";
+import { bucketOfKind, KINDS } from "../../support/bucket-kinds.ts";
 
-for (const mode of ["overwrite", "linearizable"] as const) {
-  test(`counters: listings and feeds of records do not throw in mode ${mode}`, async () => {
+for (const kind of KINDS) {
+  test(`counters: listings and feeds of records do not throw in a ${kind} bucket`, async () => {
     await using db = await open({ memory: true });
-    const orders = db.bucket("orders", json(v.object({ cents: v.number() })));
-    await orders.configure({ mode, journal: { retentionMs: 600_000 } });
+    const codec = json(v.object({ cents: v.number() }));
+    const orders = bucketOfKind(db, kind, "orders", codec);
+    await orders.configure({ journal: { retentionMs: 600_000 } });
     const { byCents } = await orders.configureIndexes({ byCents: { paths: ["cents"] } });
     using live = orders.changes();
     await live.start();
@@ -35,7 +37,8 @@ for (const mode of ["overwrite", "linearizable"] as const) {
       }
       assert.deepEqual(seen, new Set([7, 8, 9]));
     }
-    await orders.transaction(async (tx) => {
+    if (kind === "dynamo") return;
+    await db.bucket("orders", codec).transaction(async (tx) => {
       tx.counter(["ada", 0]).add();
       assert.deepEqual(await tx.range(first).toArray(), records);
     });

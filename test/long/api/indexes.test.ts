@@ -19,6 +19,7 @@ import { Dev, gramme, SMALL_RING } from "../../support/clusters/cli.ts";
 import { eventually } from "../../support/eventually.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
 import { RawRedisClient } from "../../support/redis/raw-redis-client.ts";
+import { bucketOfKind, KINDS } from "../../support/bucket-kinds.ts";
 
 interface Order {
   readonly status: "open" | "paid";
@@ -51,9 +52,9 @@ function putAll<V>(bucket: Bucket<V>, count: number, valueOf: (n: number) => V):
   });
 }
 
-for (const mode of ["overwrite", "lww", "linearizable"] as const) {
-  test(`indexes: queries follow the writes of a bucket in mode ${mode}`, async () => {
-    const orders = db.bucket(mode, json<Order>(), { mode }).withKeys<[string, number]>();
+for (const kind of KINDS) {
+  test(`indexes: queries follow the writes of a ${kind} bucket`, async () => {
+    const orders = bucketOfKind(db, kind, kind, json<Order>()).withKeys<[string, number]>();
     await orders.put(["ada", 1], {
       status: "open",
       total: 30,
@@ -82,7 +83,8 @@ for (const mode of ["overwrite", "lww", "linearizable"] as const) {
     assert.equal(await ofCustomer.count({ prefix: ["ada", "open"] }), 2);
 
     const { key, value, version } = (await byStatus.find(["open", 5]))!;
-    await orders.put(key, { ...value, status: "paid" }, { ifVersion: version });
+    assert.equal(version, (await orders.getVersioned(key)).version);
+    await orders.put(key, { ...value, status: "paid" });
     await orders.delete(["ada", 2]);
     await orders.touch(["ada", 1], 1);
     await eventually("the expiry", async () => {
@@ -163,38 +165,35 @@ test("indexes: a query returns the merged value of siblings, if that matches", a
   assert.deepEqual([await byN.find([1]), (await byN.find([2]))?.value], [undefined, { n: 2 }]);
 });
 
-for (const mode of ["overwrite", "linearizable"] as const) {
-  test(`unique: one of many concurrent writes wins in mode ${mode}`, async () => {
-    const users = db.bucket(`users-${mode}`, json<{ email?: string }>(), { mode });
-    await users.configure({ group: users.name });
-    await users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
-    const puts = Array.from({ length: 50 }, (_, n) =>
-      users.put(`u${n}`, { email: "a" }, { retries: 20 }),
-    );
-    const results = await Promise.allSettled(puts);
-    const winner = results.findIndex(({ status }) => status === "fulfilled");
-    const refused = results.filter((result) => {
-      return result.status === "rejected" && GrammeError.is(result.reason, "UNIQUE_VIOLATION");
-    });
-    assert.equal(refused.length, 49);
-    await users.put(`u${winner}`, { email: "a" });
-    await users.touch(`u${winner}`, 60_000);
-    for (const key of ["x", "y"]) await users.put(key, {});
-    const both = users.atomicBatch(
-      ["x", "y"].map((key) => ({ type: "put", key, value: { email: "b" } })),
-    );
-    await assert.rejects(both, { code: "UNIQUE_VIOLATION" });
-    await assert.rejects(
-      users.update("x", () => ({ email: "a" })),
-      { code: "UNIQUE_VIOLATION" },
-    );
-    await users.transaction((tx) => {
-      tx.delete(`u${winner}`);
-      tx.put("x", { email: "a" });
-    });
-    assert.equal((await users.index("byEmail").find(["a"]))?.key, "x");
+test("unique: one of many concurrent writes wins", async () => {
+  const users = db.group("users").bucket("users", json<{ email?: string }>());
+  await users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
+  const puts = Array.from({ length: 50 }, (_, n) =>
+    users.put(`u${n}`, { email: "a" }, { retries: 20 }),
+  );
+  const results = await Promise.allSettled(puts);
+  const winner = results.findIndex(({ status }) => status === "fulfilled");
+  const refused = results.filter((result) => {
+    return result.status === "rejected" && GrammeError.is(result.reason, "UNIQUE_VIOLATION");
   });
-}
+  assert.equal(refused.length, 49);
+  await users.put(`u${winner}`, { email: "a" });
+  await users.touch(`u${winner}`, 60_000);
+  for (const key of ["x", "y"]) await users.put(key, {});
+  const both = users.atomicBatch(
+    ["x", "y"].map((key) => ({ type: "put", key, value: { email: "b" } })),
+  );
+  await assert.rejects(both, { code: "UNIQUE_VIOLATION" });
+  await assert.rejects(
+    users.update("x", () => ({ email: "a" })),
+    { code: "UNIQUE_VIOLATION" },
+  );
+  await users.transaction((tx) => {
+    tx.delete(`u${winner}`);
+    tx.put("x", { email: "a" });
+  });
+  assert.equal((await users.index("byEmail").find(["a"]))?.key, "x");
+});
 
 test("unique: a sharded bucket enforces it only within a first part", async () => {
   const bucket = db.bucket("slugs", json<{ slug: string }>());
@@ -408,7 +407,6 @@ test("indexes: gRPC", async () => {
 
 test("indexes: the CLI adds, lists, queries and removes them", async () => {
   const cli = (...args: string[]) => dev.run(["index", ...args, "--bucket", "db1"]);
-  await db.bucket("db1").configure({ mode: "overwrite" });
   await putAll(db.bucket("db1"), 5, (n) => ({ n }));
   assert.match((await cli("add", "byN", "n", "--unique")).stdout, /byN +n +yes +ready/);
   assert.match((await cli("list", "--json")).stdout, /"isReady": ?true/);
@@ -425,10 +423,14 @@ test("indexes: the CLI adds, lists, queries and removes them", async () => {
   );
   assert.match(page.stdout, /^k3\t.*\nk2\t/);
   const cursor = /--cursor (\S+)/.exec(page.stderr)![1]!;
-  const rest = await cli("range", "byN", "--reverse", "--cursor", cursor, "--r", "all", "--json");
+  const rest = await cli("range", "byN", "--reverse", "--cursor", cursor, "--json");
   assert.match(rest.stdout, /"k1".*\n.*"k0"/);
   assert.equal((await cli("count", "byN", "[2]")).stdout, "1\n");
-  const bounds = ["--start", "[1]", "--end", "[4]", "-r", "1", "--json"];
+  await putAll(db.bucket("default"), 5, (n) => ({ n }));
+  await db.configureIndexes({ byN: { paths: ["n"] } });
+  assert.match((await dev.run(["index", "range", "byN", "--r", "all"])).stdout, /^k0\t/);
+  assert.equal((await dev.run(["index", "count", "byN", "-r", "1"])).code, 0);
+  const bounds = ["--start", "[1]", "--end", "[4]", "--json"];
   assert.match((await cli("count", "byN", ...bounds)).stdout, /"count"/);
   const namesAfter = async (...args: string[]): Promise<readonly string[]> => {
     const { indexes } = await dev.json(["index", ...args, "--bucket", "db1"]);

@@ -68,14 +68,17 @@ test("kademlia: a client finds the owners of any key from one address, in severa
   );
 
   await using db = await connectKademlia([addresses[0]!], PATIENT);
-  await stores[0]!.bucket("locks").configure({ group: "locks" });
   for (const key of keys) await db.put(key, key);
-  await db.bucket("locks", text, { mode: "linearizable" }).put("leader", "n1");
-  assert.equal(await db.update("total", (total) => Number(total ?? 0) + 1), 1);
+  await db.group("locks").bucket("locks", text).put("leader", "n1");
+  assert.equal(await db.bucket<number>("totals").update("total", (total = 0) => total + 1), 1);
+  const tags = db.bucket("tags", text, { conflicts: "siblings" });
+  for (const tag of ["a", "b"]) await tags.put("post", tag, { w: 2 });
+  assert.equal((await tags.getSiblings("post")).values.length, 2);
+  await assert.rejects(db.bucket("tags", text).get("post"), { code: "KIND_MISMATCH" });
   // These nodes are in memory, so they hand over their keys.
   await Promise.all([0, 2, 4, 6].map((index) => stores[index]!.close()));
   for (const key of keys) assert.equal(await db.get(key), key);
-  assert.equal(await db.bucket("locks", text, { mode: "linearizable" }).get("leader"), "n1");
+  assert.equal(await db.bucket("locks", text).get("leader"), "n1");
   assert.throws(() => db.scan(), { code: "INVALID_ARGUMENT" });
 });
 

@@ -12,7 +12,7 @@ import { backUp, newDirectory, restore as restoreFrom } from "../../support/back
 import { copyBackend } from "../../support/copy-backend.ts";
 import { done, LocalCluster } from "../../support/clusters/local-cluster.ts";
 
-const KEY = keyOf("maps", "large");
+const KEY = keyOf("default", "large");
 const FIELDS = 3_000;
 const timeoutMs = 20_000;
 const dir = newDirectory();

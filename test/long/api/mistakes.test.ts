@@ -99,7 +99,7 @@ test("pages: a loop ends when the cursor is undefined", async () => {
 
 test("mistakes: a call inside the callback of an update fails, and so does the update", async () => {
   await using db = await open({ memory: true });
-  const other = db.bucket("other");
+  const [own, other] = [db.bucket("own"), db.bucket("other")];
   const items = [{ type: "put", key: "k", value: 1 }] as const;
   const calls: (() => Promise<unknown>)[] = [
     () => other.get("k"),
@@ -115,12 +115,12 @@ test("mistakes: a call inside the callback of an update fails, and so does the u
   ];
   for (const call of calls) {
     let inner: Promise<void> | undefined;
-    const update = db.update("k", () => {
+    const update = own.update("k", () => {
       inner = assert.rejects(call());
       return 1;
     });
     await assert.rejects(update, /callback of an update used bucket other/, String(call));
     await inner;
   }
-  assert.deepEqual([await db.has("k"), await other.has("k")], [false, false]);
+  assert.deepEqual([await own.has("k"), await other.has("k")], [false, false]);
 });

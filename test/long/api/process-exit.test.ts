@@ -31,7 +31,7 @@ async function memberOptions(): Promise<{ node: { id: string; listen: string } }
 
 const EVERY_KIND_OF_CALL = `
   const jobs = db.bucket("jobs");
-  await jobs.configure({ mode: "linearizable", journal: { retentionMs: 3_600_000 } });
+  await jobs.configure({ journal: { retentionMs: 3_600_000 } });
   await jobs.put("expiring", 1, { ttlMs: 3_600_000 });
   await jobs.update("expiring", (count) => count + 1);
   for await (const entry of jobs.scan()) {}

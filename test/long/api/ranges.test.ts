@@ -6,12 +6,13 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { json, type RangeOptions, resolver, text, type TupleKey } from "gramme";
+import { json, type NoLevels, type RangeOptions, resolver, text, type TupleKey } from "gramme";
 import { connect } from "gramme/client";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 import { KV } from "#src/gateway/grpc/generated/gramme/v1/kv_pb.ts";
 import { Dev, gramme } from "../../support/clusters/cli.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
+import { bucketOfKind, KINDS } from "../../support/bucket-kinds.ts";
 
 const httpPort = await freeBasePort(6);
 const grpcPort = httpPort + 3;
@@ -34,7 +35,7 @@ test("ranges: keys are returned in value order, within their bounds", async () =
   const keys: TupleKey[] = [["ada"], ...parts.map((part) => ["ada", part])];
   keys.splice(4, 0, ["ada", 2, "x"]);
   for (const key of [...keys.toReversed(), "ada", ["adam", 1], [7, 1]]) await bucket.put(key, "v");
-  const keysOf = async (options: RangeOptions): Promise<unknown[]> =>
+  const keysOf = async (options: RangeOptions & NoLevels): Promise<unknown[]> =>
     (await bucket.range(options).toArray()).map(({ key }) => key);
   assert.deepEqual(await keysOf({ prefix: ["ada"] }), keys);
   assert.deepEqual(await keysOf({ prefix: ["ada"], reverse: true }), keys.toReversed());
@@ -99,23 +100,22 @@ test("ranges: invalid input is rejected with its reason", async () => {
     [{ prefix: ["ada"], session: true }, /unknown option session/],
   ];
   for (const [options, message] of cases) assert.throws(() => bucket.range(options), message);
-  const locks = db.bucket("locks", text, { mode: "linearizable" });
+  const locks = db.bucket("locks", text);
   await locks.put(["ada", 1], "v", { ifAbsent: true });
   assert.equal(await locks.get(["ada", 1]), "v");
   assert.equal((await locks.range({ prefix: ["ada"] }).toArray()).length, 1);
 });
 
-for (const mode of ["overwrite", "linearizable"] as const) {
-  test(`ranges: a grouped ${mode} bucket is listed in key order`, async () => {
-    const bucket = db.bucket(`whole-${mode}`, text);
-    await bucket.configure({ mode, group: bucket.name });
+for (const kind of KINDS) {
+  test(`ranges: a grouped ${kind} bucket is listed in key order`, async () => {
+    const bucket = bucketOfKind(db.group(kind), kind, `whole-${kind}`, text);
     const tuples = [[-1], [2, "x"], [10], ["a", 1], ["a", 2], ["ab"], ["b", 1], [Uint8Array.of(0)]];
     const plain = ["/", "a", "ab", "b", "k".repeat(4_096), Uint8Array.of(255, 255)];
     const all = [...tuples, ...plain];
     for (const key of [...all.toReversed(), "gone"]) await bucket.put(key, "v");
     await bucket.delete("gone");
     await bucket.memberSet("set").add(["member"]);
-    const cases: readonly (readonly [RangeOptions, readonly unknown[]])[] = [
+    const cases: readonly (readonly [RangeOptions & NoLevels, readonly unknown[]])[] = [
       [{}, all],
       [{ prefix: [] }, tuples],
       [{ start: [2] }, tuples.slice(1, 3)],
@@ -149,22 +149,21 @@ for (const mode of ["overwrite", "linearizable"] as const) {
     const response = await fetch(`http://${at(httpPort)}/v1/range/${bucket.name}?prefix=b`);
     assert.equal(await response.text(), '{"key":"b","text":"v"}\n{"next":null}\n');
   });
-
-  test(`ranges: a transaction validates a range over a whole ${mode} bucket`, async () => {
-    const bucket = db.bucket(`seats-${mode}`, text);
-    await bucket.configure({ mode, group: bucket.name });
-    const book = (key: string | TupleKey): Promise<void> =>
-      bucket.transaction(async (tx) => {
-        const { length } = await tx.range().toArray();
-        if (length >= 3) return;
-        tx.put(key, "taken");
-        const own = await tx.range({ reverse: true }).toArray();
-        assert.ok(own.some((entry) => String(entry.key) === String(key)));
-      });
-    await Promise.all([1, 2, 3, 4].flatMap((place) => [book(`seat ${place}`), book([place])]));
-    assert.equal((await bucket.range().toArray()).length, 3);
-  });
 }
+
+test("ranges: a transaction validates a range over a whole bucket", async () => {
+  const bucket = db.group("seats").bucket("seats", text);
+  const book = (key: string | TupleKey): Promise<void> =>
+    bucket.transaction(async (tx) => {
+      const { length } = await tx.range().toArray();
+      if (length >= 3) return;
+      tx.put(key, "taken");
+      const own = await tx.range({ reverse: true }).toArray();
+      assert.ok(own.some((entry) => String(entry.key) === String(key)));
+    });
+  await Promise.all([1, 2, 3, 4].flatMap((place) => [book(`seat ${place}`), book([place])]));
+  assert.equal((await bucket.range().toArray()).length, 3);
+});
 
 test("ranges: the error for a sharded bucket shows the declaration to make", async () => {
   const bucket = db.bucket("sorted", text);
@@ -207,7 +206,7 @@ test("ranges: HTTP", async () => {
 });
 
 test("prefixes: HTTP, gRPC and the CLI select tuple keys by whole parts", async (t) => {
-  const bucket = db.bucket("selected");
+  const bucket = db.bucket("selected", json(), { conflicts: "newest" });
   const keys = [["ada", 1], ["ada", 2], ["adam", 1], "ada", "[x"];
   for (const key of keys) await bucket.put(key, 1, { w: "all" });
   const http = (path: string): Promise<Response> => fetch(`http://${at(httpPort)}/v1/${path}`);
@@ -278,6 +277,7 @@ test("ranges: gRPC", async () => {
 
 test("ranges: the CLI", async () => {
   const run = (...args: readonly string[]) => dev.run([...args, "--bucket", "cli"]);
+  await db.bucket("cli").configure({ kind: "dynamo" });
   const input = [1, 2, 3, 4].map((part) => JSON.stringify({ tuple: ["ada", part], text: "v" }));
   await dev.run(["import", "--bucket", "cli", "-"], { input: input.join("\n") });
   await run("put", "--tuple", '["ada",5]', "tea");

@@ -70,8 +70,8 @@ test("a second copy of the package shares the store, and its feed survives a tak
   const first = await open({ dataDir });
   await using second = await openCopy({ dataDir });
   const orders = second.bucket<number>("orders");
-  await orders.configure({ mode: "linearizable", journal: { retentionMs: 60_000 } });
-  assert.equal(first.declaredBuckets().get("orders")?.mode, "linearizable");
+  await orders.configure({ journal: { retentionMs: 60_000 } });
+  assert.equal(first.declaredBuckets().get("orders")?.journal?.retentionMs, 60_000);
   const feed = orders.changes();
   await feed.start();
   await first.bucket("orders").put("a", 1);
@@ -126,14 +126,15 @@ test("no write fails or acts twice while the holder closes its store", async (t)
   const holder = await hold(t, { dataDir }, "await db.close();");
   await using db = await open({ dataDir });
   let count = 0;
-  const writers = Array.from({ length: 8 }, async () => {
+  const counters = [db.counter("n"), db.bucket("linearizable").counter("n")];
+  const writers = Array.from({ length: 8 }, async (_, index) => {
     while (holder.exitCode === null) {
-      await db.counter("n").add();
+      await counters[index % 2]!.add();
       if (++count === 50) holder.stdin.end();
     }
   });
   await Promise.all(writers);
-  assert.equal(await db.counter("n").add(), count + 1);
+  assert.equal((await counters[0]!.value()) + (await counters[1]!.value()), count);
 });
 
 test("a write that the holder has not read before process.exit is sent again", async (t) => {
@@ -143,7 +144,7 @@ test("a write that the holder has not read before process.exit is sent again", a
   await using db = await open({ dataDir });
   holder.stdin.end();
   await once(holder.stdout, "data");
-  const configured = db.bucket("seats").configure({ mode: "linearizable" });
+  const configured = db.bucket("seats").configure({ maxKeys: 100 });
   assert.equal(await db.counter("n").add(), 1);
   await configured;
   assert.equal(await db.get("first"), 1);
@@ -163,8 +164,7 @@ test("calls go on after the holder was killed, even before the process has notic
 
 test("processes and a thread open a new directory at once, and end in any order", async (t) => {
   const dataDir = join(temporaryDirectory(t), "new");
-  const body = (count: number): string => `const seats = db.bucket("seats");
-    await seats.configure({ group: seats.name });
+  const body = (count: number): string => `const seats = db.group("seats").bucket("seats");
     for (let i = 0; i < ${count}; i++) {
       await db.counter("n").add();
       await seats.counter("n").add();
@@ -208,9 +208,20 @@ test("a new open has the settings that changed after its process lost the holder
   await using _idle = await openCopy({ dataDir });
   await first.close();
   await using next = await open({ dataDir });
-  await next.bucket("seats").configure({ mode: "linearizable" });
+  await next.bucket("seats").configure({ maxKeys: 100 });
   await using db = await openCopy({ dataDir });
-  assert.equal(db.bucket("seats").settings().mode, "linearizable");
+  assert.equal(db.bucket("seats").settings().maxKeys, 100);
+});
+
+test("an idle store accepts a kind that was changed after it lost the holder", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  const first = await open({ dataDir });
+  await first.bucket("seats").configure({ kind: "dynamo" });
+  await using idle = await openCopy({ dataDir });
+  await first.close();
+  await using next = await open({ dataDir });
+  await next.bucket("seats").configure({ kind: "linearizable" });
+  await idle.bucket("seats").put("k", 1, { ifAbsent: true });
 });
 
 test("an idle store finds an index that was added after it lost the holder", async (t) => {
@@ -298,7 +309,7 @@ test("a process does not take a deleted directory over as an empty store", async
 test("a context or a cursor of another store removes and hides no write", async (t) => {
   const start = async () => {
     const db = await open({ dataDir: temporaryDirectory(t) });
-    await db.bucket("fed").configure({ mode: "linearizable", journal: { retentionMs: 600_000 } });
+    await db.bucket("fed").configure({ journal: { retentionMs: 600_000 } });
     return db;
   };
   await using first = await start();

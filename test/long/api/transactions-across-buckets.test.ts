@@ -22,7 +22,7 @@ const ADA: Ticket = { user: "ada", place: 1 };
 
 async function declared(name: string, settings: BucketSettings = {}) {
   const bucket = db.bucket(name, json<Ticket>());
-  await bucket.configure({ mode: "linearizable", ...settings });
+  await bucket.configure(settings);
   return bucket;
 }
 
@@ -169,7 +169,7 @@ test("a group: buckets join it with their data", async () => {
 test("several buckets: any other combination fails with the declaration to make", async () => {
   const [one, two] = [await declared("one"), await declared("two")];
   const alone = await declared("alone", { group: "alone" });
-  const available = db.bucket("available", json<Ticket>());
+  const dynamo = db.bucket("dynamo", json<Ticket>(), { conflicts: "newest" });
   const write = (bucket: typeof one, first: string) =>
     one.transaction((tx) => {
       tx.put(["a"], ADA);
@@ -178,7 +178,7 @@ test("several buckets: any other combination fails with the declaration to make"
   const grouping = { code: "CROSS_PARTITION", message: /db\.group\("\w+"\)\.bucket\(/ };
   await assert.rejects(write(two, "b"), grouping);
   await assert.rejects(write(alone, "a"), grouping);
-  await assert.rejects(write(available, "a"), /available with configure\(\{ mode: "linearizable"/);
+  await assert.rejects(write(dynamo as never, "a"), /bucket set dynamo --kind linearizable/);
   // This first part has another slot than "a" in the same partition.
   await assert.rejects(write(one, "b201"), { code: "CROSS_PARTITION" });
   await assert.rejects(write(cluster.stores[0]!.bucket("two"), "a"), /of another store/);
@@ -193,7 +193,7 @@ test("several buckets: any other combination fails with the declaration to make"
 test("a call that bypasses tx fails the transaction, even if the callback catches the error", async () => {
   await using embedded = await open({ memory: true });
   for (const store of [embedded, db]) {
-    const other = store.bucket("bypassed", json<Ticket>());
+    const [own, other] = [store.bucket("own"), store.bucket("bypassed", json<Ticket>())];
     const { byUser } = await other.configureIndexes({ byUser: { paths: ["user"] } });
     const calls: (() => Promise<unknown>)[] = [
       () => other.get("k"),
@@ -207,7 +207,7 @@ test("a call that bypasses tx fails the transaction, even if the callback catche
       () => byUser.count(),
     ];
     for (const call of calls) {
-      const refused = store.transaction(async (tx) => {
+      const refused = own.transaction(async (tx) => {
         tx.put("written", (await tx.get("written")) ?? 1);
         await call().catch(() => undefined);
       });
@@ -215,7 +215,7 @@ test("a call that bypasses tx fails the transaction, even if the callback catche
       await assert.rejects(refused, /used bucket bypassed without tx.*tx\.outside/, String(call));
       assert.equal(await unrelated, false);
     }
-    assert.deepEqual([await store.has("written"), await other.has("k")], [false, false]);
+    assert.deepEqual([await own.has("written"), await other.has("k")], [false, false]);
     await store.transaction((tx) => tx.outside(() => other.put("k", ADA)));
     assert.deepEqual(await other.get("k"), ADA);
   }

@@ -4,11 +4,12 @@ import { createGrpcTransport } from "@connectrpc/connect-node";
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import type { Change, UserKey } from "gramme";
-import { connect } from "gramme/client";
+import { connect, json } from "gramme/client";
 import { Counters, Sets } from "#src/gateway/grpc/generated/gramme/v1/collections_pb.ts";
 import { newDirectory } from "../../support/backups.ts";
 import { Dev, grammeJson } from "../../support/clusters/cli.ts";
 import { freeBasePort } from "../../support/ports.ts";
+import { bucketOfKind } from "../../support/bucket-kinds.ts";
 
 const httpPort = await freeBasePort(6);
 const grpcPort = httpPort + 3;
@@ -33,14 +34,13 @@ function sorted(keys: readonly UserKey[]): string[] {
   return keys.map((key) => JSON.stringify(key)).sort();
 }
 
-for (const [name, settings] of Object.entries({
-  available: {},
-  linearizable: { mode: "linearizable" },
-  grouped: { group: "main" },
-} as const)) {
+for (const [name, kind, from] of [
+  ["dynamo", "dynamo", db],
+  ["linearizable", "linearizable", db],
+  ["grouped", "linearizable", db.group("main")],
+] as const) {
   test(`tuple collections: large ones are separate, and are listed once (${name})`, async () => {
-    const bucket = db.bucket(`separate-${name}`);
-    await bucket.configure(settings);
+    const bucket = bucketOfKind(from, kind, `separate-${name}`, json());
     for (const key of KEYS) await bucket.memberSet(key).add(membersOf(key));
     assert.deepEqual(sorted(await bucket.keys().toArray()), sorted(KEYS));
     assert.ok((await bucket.entries().toArray()).every(({ type }) => type === "set"));
@@ -60,9 +60,10 @@ for (const [name, settings] of Object.entries({
     for (const key of KEYS.slice(1, 3)) assert.equal(await bucket.memberSet(key).size(), 1);
   });
 
+  if (kind === "dynamo") continue;
+
   test(`tuple collections: a transaction uses them with a range (${name})`, async () => {
-    const bucket = db.bucket(`transactions-${name}`);
-    await bucket.configure(settings);
+    const bucket = from.bucket(`transactions-${name}`);
     await bucket.memberSet(["ada", "seen"]).add(membersOf("seen"));
     await bucket.fieldMap(["ada", "cart"]).set("tea", 2);
     await bucket.put(["ada", "name"], "Ada");

@@ -33,7 +33,7 @@ test("two copies: a store accepts the codecs, contexts and DELETE of the other",
   await ages.update("ada", () => second.DELETE);
   assert.equal(await ages.get("ada"), undefined);
 
-  const carts = db.bucket("carts", second.text, { mode: "siblings" });
+  const carts = db.bucket("carts", second.text, { conflicts: "siblings" });
   const { context } = await carts.put("ada", "tea");
   await carts.put("ada", "milk", { context: second.Context.parse(context.toString()) });
   assert.deepEqual((await carts.getSiblings("ada")).values, ["milk"]);
@@ -42,7 +42,7 @@ test("two copies: a store accepts the codecs, contexts and DELETE of the other",
 test("two copies: a transaction refuses a call that bypasses tx through the other", async () => {
   await using db = await first.open({ memory: true });
   await using other = await second.open({ memory: true });
-  const seats = db.bucket("seats", first.text, { mode: "linearizable" });
+  const seats = db.bucket("seats", first.text);
   await assert.rejects(
     seats.transaction(() => other.put("ticket", 17)),
     /without tx/,

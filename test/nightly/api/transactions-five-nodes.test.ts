@@ -35,11 +35,8 @@ test("five nodes: each sale has one ticket while a leader is killed and returns"
   await Promise.all(IDS.map(start));
   await using db = await connect(addresses);
   const [sold, tickets] = [db.bucket("sold", json<number>()), db.bucket("tickets", json<number>())];
-  for (const bucket of [sold, tickets]) {
-    const declare = async (): Promise<void> =>
-      void (await bucket.configure({ mode: "linearizable" }));
-    await eventually("the declaration", declare, TIMEOUT_MS);
-  }
+  const read = async (): Promise<void> => void (await sold.count());
+  await eventually("the start of the cluster", read, TIMEOUT_MS);
 
   const options = { timeoutMs: TIMEOUT_MS };
   const expected = new Map(SHOWS.map((show) => [show, [] as number[]]));

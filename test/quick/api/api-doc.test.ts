@@ -99,7 +99,6 @@ test("transactions over several buckets", () =>
   withStore(async (db) => {
     const places = db.bucket<{ user: string }>("places");
     const tickets = db.bucket<{ place: number; user: string }>("tickets");
-    for (const bucket of [places, tickets]) await bucket.configure({ mode: "linearizable" });
     const { byUser } = await tickets.configureIndexes({
       byUser: { paths: ["@partitionKey", "user"] },
     });
@@ -113,10 +112,16 @@ test("transactions over several buckets", () =>
     });
     assert.equal(await byUser.count(), 1);
 
-    for (const name of ["members", "loans"]) {
-      await db.bucket(name).configure({ group: "library" });
-    }
-    assert.equal(db.bucket("loans").settings().group, "library");
+    const main = db.group("main");
+    const users = main.bucket("users", json<{ team: string }>());
+    const teams = main.bucket("teams", json<string[]>());
+
+    await db.transaction(async (tx) => {
+      const members = (await tx.in(teams).get("engines")) ?? [];
+      tx.in(users).put("ada", { team: "engines" });
+      tx.in(teams).put("engines", [...members, "ada"]);
+    });
+    assert.deepEqual(await teams.get("engines"), ["ada"]);
   }));
 
 test("open a directory", async (t) => {
@@ -191,27 +196,18 @@ test("buckets, options, contexts, update, batch, errors", () =>
     const ada = await users.get("ada"); // User | undefined
     assert.deepEqual(ada, { name: "Ada", logins: 0 });
 
-    await users.get("ada", { consistency: "all", timeoutMs: 200 });
-    await users.put(
-      "ada",
-      { name: "Ada", logins: 1 },
-      { w: "all", signal: AbortSignal.timeout(1_000) },
-    );
-
-    await users.put("ada", { name: "Ada", logins: 2 }, { session: true });
-    const seen = await users.get("ada", { session: true }); // later session reads are never older
-    assert.deepEqual(seen, { name: "Ada", logins: 2 });
-    await users.put("ada", { name: "Ada", logins: 1 });
+    await users.put("ada", { name: "Ada", logins: 1 }, { signal: AbortSignal.timeout(1_000) });
 
     await users.put("session:7", { name: "Ada", logins: 1 }, { ttlMs: 30 * 60_000 });
     assert.deepEqual(await users.get("session:7"), { name: "Ada", logins: 1 });
 
-    const { values, context } = await users.getSiblings("ada");
-    await users.put("ada", { ...values[0]!, name: "Ada Lovelace" }, { context });
+    const notes = db.bucket("notes", json<string[]>(), { conflicts: "siblings" });
+    const { values, context } = await notes.getSiblings("ada");
+    await notes.put("ada", [...values.flat(), "buy tea"], { context });
     assert.deepEqual(Context.parse(String(context)), context);
 
     await users.update("ada", (user) => user && { ...user, logins: user.logins + 1 });
-    assert.deepEqual(await users.get("ada"), { name: "Ada Lovelace", logins: 2 });
+    assert.deepEqual(await users.get("ada"), { name: "Ada", logins: 2 });
 
     const results = await users.batchSettled([
       { type: "put", key: "bob", value: { name: "Bob", logins: 0 } },
@@ -235,7 +231,7 @@ test("buckets, options, contexts, update, batch, errors", () =>
     assert.deepEqual(rest, []);
 
     try {
-      await users.put("ada", { name: "Ada", logins: 2 }, { w: 2 });
+      await db.put("ada", 2, { w: 2 });
     } catch (error) {
       if (!GrammeError.is(error, "INVALID_REQUEST")) throw error;
       console.log(`needed ${error.needed}, got ${error.got}`);
@@ -376,8 +372,7 @@ test("the guide to indexes", async (t) => {
     await byStatus.range({ prefix: ["open"], limit: 1, cursor: first.cursor }).toArray();
   }
 
-  const users = db.bucket("users", json<{ email: string }>(), { mode: "linearizable" });
-  await users.configure({ group: "users" });
+  const users = db.group("main").bucket("users", json<{ email: string }>());
   const { byEmail } = await users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
 
   await users.put("u1", { email: "ada@example.com" });

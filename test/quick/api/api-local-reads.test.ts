@@ -28,13 +28,13 @@ test("local reads: a loop of gets lets timers run", async () => {
   assert.ok(timer.hasRun);
 });
 
-test("local reads: expiry, modes, invalid keys and a closed store have their usual effect", async () => {
+test("local reads: expiry, kinds, invalid keys and a closed store have their usual effect", async () => {
   const db = await open({ memory: true });
   await db.put("short", "v", { ttlMs: 1 });
-  await db.bucket("locks", text, { mode: "linearizable" }).put("k", "v");
+  await db.bucket("locks", text).put("k", "v");
   await sleep(5);
   assert.equal(await db.get("short"), undefined);
-  assert.equal(await db.bucket("locks", text, { mode: "linearizable" }).get("k"), "v");
+  assert.equal(await db.bucket("locks", text).get("k"), "v");
   await assert.rejects(db.get(""), { code: "INVALID_ARGUMENT" });
   await db.close();
   await assert.rejects(db.get("k"), { code: "CLOSED" });

@@ -11,6 +11,8 @@ import type { Cluster } from "../../support/clusters/api-cluster.ts";
 import { startCluster } from "../../support/clusters/api-cluster.ts";
 import { DEADLINE_MS_DEFAULT } from "#src/core/retry/retries.ts";
 
+const NEWEST = { conflicts: "newest" } as const;
+
 let cluster: Cluster;
 
 before(async () => {
@@ -18,13 +20,13 @@ before(async () => {
 });
 after(() => cluster.close());
 
-interface AccessMode {
+interface Access {
   readonly name: string;
   readonly open: () => Promise<Store>;
   readonly close: (store: Store) => Promise<void>;
 }
 
-const ACCESS_MODES: readonly AccessMode[] = [
+const ACCESSES: readonly Access[] = [
   { name: "memory", open: () => open({ memory: true }), close: (store) => store.close() },
   // The cluster owns this store and closes it.
   { name: "a member", open: async () => cluster.stores[0]!, close: async () => undefined },
@@ -35,7 +37,7 @@ const ACCESS_MODES: readonly AccessMode[] = [
   },
 ];
 
-for (const access of ACCESS_MODES) {
+for (const access of ACCESSES) {
   describe(access.name, () => {
     let db: Store;
     before(async () => {
@@ -65,9 +67,11 @@ for (const access of ACCESS_MODES) {
       }
     });
 
-    for (const mode of ["overwrite", "linearizable"] as const) {
-      test(`update keeps the TTL and touch changes it, in mode ${mode}`, async () => {
-        const texts = db.bucket(`ttl-${mode}`, text, { mode });
+    for (const kind of ["dynamo", "linearizable"] as const) {
+      test(`update keeps the TTL and touch changes it, in a ${kind} bucket`, async () => {
+        const merge = resolver<string>("newest", (siblings) => siblings[0]!);
+        const name = `ttl-${kind}`;
+        const texts = kind === "dynamo" ? db.bucket(name, text, { merge }) : db.bucket(name, text);
         const key = newKey();
         const hours = async (): Promise<number> => Math.round((await texts.ttl(key))! / 3_600_000);
         assert.deepEqual([await texts.has(key), await texts.ttl(key)], [false, undefined]);
@@ -128,7 +132,7 @@ for (const access of ACCESS_MODES) {
     });
 
     test("a scan returns the existing keys and resumes from a cursor", async () => {
-      const texts = db.bucket(`scanned-by-${access.name.replace(" ", "-")}`, text);
+      const texts = db.bucket(`scanned-by-${access.name.replace(" ", "-")}`, text, NEWEST);
       const names = Array.from({ length: 20 }, (_, index) => `né ${index}`);
       const binary = Uint8Array.of(0xff, 0x00);
       await texts.batch(names.map((key) => ({ type: "put", key, value: `of ${key}` })));
@@ -164,7 +168,7 @@ for (const access of ACCESS_MODES) {
 
     test("a scan of a linearizable bucket returns the committed values", async () => {
       const name = `agreed-by-${access.name.replace(" ", "-")}`;
-      const agreed = db.bucket(name, text, { mode: "linearizable" });
+      const agreed = db.bucket(name, text);
       await agreed.put("one", "1");
       await agreed.put("gone", "2");
       await agreed.delete("gone");
@@ -206,7 +210,7 @@ for (const access of ACCESS_MODES) {
     });
 
     test("two writes with the same context are siblings until a third replaces both", async () => {
-      const texts = db.bucket("texts", text);
+      const texts = db.bucket("default", text);
       const key = newKey();
       const { context } = await texts.put(key, "old");
       await texts.put(key, "left", { context });
@@ -219,7 +223,7 @@ for (const access of ACCESS_MODES) {
     });
 
     test("a delete keeps values that its context does not cover", async () => {
-      const texts = db.bucket("texts", text);
+      const texts = db.bucket("default", text);
       const key = newKey();
       const { context } = await texts.put(key, "old");
       await texts.put(key, "unseen", { context });
@@ -227,28 +231,26 @@ for (const access of ACCESS_MODES) {
       assert.equal(await texts.get(key, { consistency: "all" }), "unseen");
     });
 
-    test("each mode resolves concurrent puts by its own rule", async () => {
+    test("each Dynamo bucket resolves concurrent puts by its own rule", async () => {
       const key = newKey();
       const union = resolver<string>("letters", (siblings) =>
         [...new Set(siblings.join(""))].toSorted().join(""),
       );
       const buckets = {
-        overwrite: db.bucket("by-overwrite", text),
-        siblings: db.bucket("by-siblings", text, { mode: "siblings" }),
-        lww: db.bucket("by-lww", text, { mode: "lww" }),
+        newest: db.bucket("by-newest", text, NEWEST),
+        siblings: db.bucket("by-siblings", text, { conflicts: "siblings" }),
         merge: db.bucket("by-merge", text, { merge: union }),
       };
       const shown: Record<string, unknown> = {};
-      for (const [mode, bucket] of Object.entries(buckets)) {
+      for (const [rule, bucket] of Object.entries(buckets)) {
         await bucket.put(key, "ab", { consistency: "all" });
         await bucket.put(key, "bc", { consistency: "all" });
         const { values } = await bucket.getSiblings(key, { consistency: "all" });
-        shown[mode] = [await bucket.get(key, { consistency: "all" }), values.length];
+        shown[rule] = [await bucket.get(key, { consistency: "all" }), values.length];
       }
       assert.deepEqual(shown, {
-        overwrite: ["bc", 1],
+        newest: ["bc", 1],
         siblings: ["bc", 2],
-        lww: ["bc", 1],
         merge: ["abc", 2],
       });
     });
@@ -256,7 +258,7 @@ for (const access of ACCESS_MODES) {
     test("updates of one key through one store run in order", async () => {
       const counts = db.bucket("counts", json<number>());
       const key = newKey();
-      const options = { consistency: "all", timeoutMs: 20_000 } as const;
+      const options = { timeoutMs: 20_000 };
       const updates = Array.from({ length: 50 }, () =>
         counts.update(key, (n = 0) => n + 1, options),
       );
@@ -317,7 +319,7 @@ for (const access of ACCESS_MODES) {
       const statuses = await db.status();
       assert.ok(statuses.length > 0);
       for (const status of statuses) {
-        assert.deepEqual([status.state, status.layoutEpoch], ["running", 1]);
+        assert.deepEqual([status.state, status.layoutEpoch], ["running", db.layout().epoch]);
       }
     });
   });
@@ -339,7 +341,7 @@ test("a write through any member or client is readable through all of them", asy
   }
 });
 
-test("a merge bucket keeps concurrent additions from several members", async () => {
+test("a resolver keeps concurrent additions from several members", async () => {
   const rule = resolver<readonly number[]>("union", (siblings) => [
     ...new Set(siblings.flat().toSorted((one, other) => one - other)),
   ]);

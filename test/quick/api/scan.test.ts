@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { temporaryDirectory } from "#src/server/disk/temporary-directory.fixture.ts";
-import { open, text, type Store } from "gramme";
+import { type DynamoBucket, open, text, type Store } from "gramme";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
 
 const COUNT = 150;
@@ -22,9 +22,13 @@ async function started(
   return { cluster, db };
 }
 
+function textsOf(db: Store): DynamoBucket<string> {
+  return db.bucket("texts", text, { quorums: "strict" });
+}
+
 /** Writes keys with the prefix, deletes some, and returns the remaining keys. */
 async function fill(db: Store, prefix: string): Promise<readonly string[]> {
-  const texts = db.bucket("texts", text);
+  const texts = textsOf(db);
   const keys = Array.from({ length: COUNT }, (_, index) => `${prefix} ${index}`);
   const puts = await texts.batch(keys.map((key) => ({ type: "put", key, value: `of ${key}` })));
   assert.ok(puts.every(({ ok }) => ok));
@@ -35,7 +39,7 @@ async function fill(db: Store, prefix: string): Promise<readonly string[]> {
 
 test("scan: writes that a restarted replica missed are found when another replica stops", async (t) => {
   const { cluster, db } = await started(t, 4);
-  const texts = db.bucket("texts", text);
+  const texts = textsOf(db);
   // The node needs a disk, because an empty replica serves no scan until it has been refilled.
   const dataDir = temporaryDirectory(t);
   const restart = async (): Promise<void> => {
@@ -63,7 +67,7 @@ test("scan: an empty replica does not count toward the quorum", async (t) => {
   await cluster.nodes[0]!.stop();
   await cluster.nodes[2]!.stop();
   await cluster.startNode(2);
-  await assert.rejects(db.bucket("texts", text).keys().toArray(), {
+  await assert.rejects(textsOf(db).keys().toArray(), {
     code: "QUORUM_NOT_MET",
     message: /n3 rejected the request: refilling/,
   });
@@ -73,18 +77,18 @@ test("scan: losing one node mid-scan loses no key, and losing two of three fails
   const { cluster, db } = await started(t, 3);
   const keys = await fill(db, "key");
   const found: string[] = [];
-  for await (const key of db.bucket("texts", text).keys()) {
+  for await (const key of textsOf(db).keys()) {
     found.push(String(key));
     if (found.length === 1) await cluster.nodes[1]!.stop();
   }
   assert.deepEqual(found.toSorted(), keys.toSorted());
   await cluster.nodes[2]!.stop();
-  await assert.rejects(db.bucket("texts", text).keys().toArray(), {
+  await assert.rejects(textsOf(db).keys().toArray(), {
     code: "QUORUM_NOT_MET",
     retryable: true,
     needed: 2,
     got: 1,
   });
-  const result = await db.bucket("texts", text).keys({ r: "one" }).toArray();
+  const result = await textsOf(db).keys({ r: "one" }).toArray();
   assert.deepEqual(result.map(String).toSorted(), keys.toSorted());
 });

@@ -48,7 +48,7 @@ test("watch: reports writes through every node, and continues when a node stops"
   await mirror.shows("k0", 5);
   assert.deepEqual([mirror.values.size, mirror.gaps], [10, 0]);
 
-  const locks = client.bucket("locks", json(), { mode: "linearizable" });
+  const locks = client.bucket("locks", json());
   const ofLocks = new Mirror(await locks.watch());
   await locks.put("job", "alice");
   await ofLocks.shows("job", "alice");

@@ -9,7 +9,10 @@ import type {
   BatchResult,
   Bucket,
   Codec,
+  DynamoBucket,
   ErrorCode,
+  LinearizableBucket,
+  MergingBucket,
   NodeEvent,
   LayoutView,
   NodeStatus,
@@ -37,7 +40,8 @@ type OrderKey = [customer: string, kind: "order", id: number];
 type NoteKey = [customer: string, kind: "note", day: string, line: number];
 
 declare const db: Store;
-declare const users: Bucket<User>;
+declare const users: MergingBucket<User>;
+declare const accounts: LinearizableBucket<User>;
 declare const userSchema: StandardSchema<NewUser, User>;
 declare const anyOutput: StandardSchema<string, Date>;
 
@@ -53,13 +57,15 @@ test("values have the type of their codec", () => {
     expectTypeOf(json(userSchema)).toEqualTypeOf<Codec<User, NewUser>>();
     expectTypeOf(json(anyOutput)).toEqualTypeOf<Codec<Date, string>>();
     expectTypeOf(db.bucket("users", json(userSchema))).toEqualTypeOf<
-      Bucket<User, UserKey, NewUser>
+      LinearizableBucket<User, UserKey, NewUser>
     >();
-    expectTypeOf(db.bucket("notes", text)).toEqualTypeOf<Bucket<string>>();
-    expectTypeOf(db.bucket<User>("users")).toEqualTypeOf<Bucket<User>>();
-    expectTypeOf(db.bucket("any")).toEqualTypeOf<Bucket<unknown>>();
+    expectTypeOf(db.bucket("notes", text)).toEqualTypeOf<LinearizableBucket<string>>();
+    expectTypeOf(db.bucket<User>("users")).toEqualTypeOf<LinearizableBucket<User>>();
+    expectTypeOf(db.bucket("any")).toEqualTypeOf<LinearizableBucket<unknown>>();
     const rule = resolver("either", (siblings: readonly User[]) => siblings[0]!);
-    expectTypeOf(db.bucket("users", json<User>(), { merge: rule })).toEqualTypeOf<Bucket<User>>();
+    expectTypeOf(db.bucket("users", json<User>(), { merge: rule })).toEqualTypeOf<
+      MergingBucket<User>
+    >();
   });
 });
 
@@ -91,12 +97,9 @@ test("getMany returns a tuple with one value per key", () => {
   });
 });
 
-test("an update callback receives the current value, and merge receives all siblings", () => {
+test("an update callback receives the current value", () => {
   typeChecks(
-    () =>
-      users.update("ada", (user) => void expectTypeOf(user).toEqualTypeOf<User | undefined>(), {
-        merge: (siblings) => void expectTypeOf(siblings).toEqualTypeOf<readonly User[]>(),
-      }),
+    () => users.update("ada", (user) => void expectTypeOf(user).toEqualTypeOf<User | undefined>()),
     // @ts-expect-error the callback must be synchronous
     () => users.update("ada", async () => ({ name: "Ada", age: 36 })),
     // @ts-expect-error the callback must return a complete value
@@ -145,20 +148,56 @@ test("each call accepts only its own options", () => {
   );
 });
 
-test("the merge mode requires a resolver, and other modes reject one", () => {
+test("the options of a bucket select its type", () => {
   const rule = resolver("longest", (siblings: readonly string[]) => siblings[0]!);
-  typeChecks(
-    () => db.bucket("a", text, { mode: "siblings" }),
-    () => db.bucket("a", text, { mode: "merge", merge: rule }),
-    // @ts-expect-error merge needs a resolver
-    () => db.bucket("a", text, { mode: "merge" }),
-    // @ts-expect-error lww takes none
-    () => db.bucket("a", text, { mode: "lww", merge: rule }),
+  typeChecks(() => {
+    for (const from of [db, db.group("main")]) {
+      expectTypeOf(from.bucket("a", text)).toEqualTypeOf<LinearizableBucket<string>>();
+      expectTypeOf(from.bucket("default", text)).toEqualTypeOf<DynamoBucket<string>>();
+      expectTypeOf(from.bucket("a", text, { w: 1 })).toEqualTypeOf<DynamoBucket<string>>();
+      expectTypeOf(from.bucket("a", text, { merge: rule })).toEqualTypeOf<MergingBucket<string>>();
+    }
+    expectTypeOf(db).toExtend<DynamoBucket<unknown>>();
+    expectTypeOf(users).toExtend<Bucket<User>>();
+    expectTypeOf(accounts).toExtend<Bucket<User>>();
+    expectTypeOf(users).not.toExtend<LinearizableBucket<User>>();
+    // @ts-expect-error no option says that it is a Dynamo bucket
+    db.bucket("a", text, {});
+    // @ts-expect-error a resolver needs siblings
+    db.bucket("a", text, { conflicts: "newest", merge: rule });
     // @ts-expect-error a resolver of another type
-    () => db.bucket("a", json<number>(), { merge: rule }),
-    // @ts-expect-error no such mode
-    () => db.bucket("a", text, { mode: "crdt" }),
-  );
+    db.bucket("a", json<number>(), { merge: rule });
+    // @ts-expect-error no such rule
+    db.bucket("a", text, { conflicts: "crdt" });
+  });
+});
+
+test("a Dynamo bucket has no transactions, conditions, unique indexes or handlers", () => {
+  typeChecks(async (user: User = { name: "Ada", age: 36 }, either: Bucket<User> = users) => {
+    const { byAge } = await users.configureIndexes({ byAge: { paths: ["age"] } });
+    await byAge.count({ r: 1 });
+    await users.counter("n").add(1, { w: 1 });
+    expectTypeOf(users).not.toHaveProperty("transaction");
+    expectTypeOf(users).not.toHaveProperty("consume");
+    expectTypeOf(db).not.toHaveProperty("update");
+    // @ts-expect-error no condition
+    await users.put("ada", user, { ifAbsent: true });
+    // @ts-expect-error no condition
+    await db.delete("ada", { ifVersion: "0" });
+    // @ts-expect-error no checks
+    await users.atomicBatch([], { checks: [{ key: "ada", ifAbsent: true }] });
+    // @ts-expect-error no unique index
+    await users.configureIndexes({ byName: { paths: ["name"], unique: true } });
+    // @ts-expect-error a transaction cannot include the bucket
+    await accounts.transaction((tx) => tx.in(users));
+    // @ts-expect-error a transaction cannot include its index
+    await accounts.transaction((tx) => tx.in(byAge));
+    await db.transaction((tx) => expectTypeOf(tx).not.toHaveProperty("put"));
+    // @ts-expect-error the bucket may be a Dynamo bucket
+    await either.put("ada", user, { ifAbsent: true });
+    // @ts-expect-error the bucket may be linearizable
+    await either.get("ada", { r: 1 });
+  });
 });
 
 test("writes take the input type of a schema, and reads return its output type", () => {
@@ -182,8 +221,10 @@ test("writes take the input type of a schema, and reads return its output type",
 test("the key type restricts the keys of every call", () => {
   typeChecks(async () => {
     const orders = db.bucket("orders", json(userSchema)).withKeys<OrderKey>();
-    expectTypeOf(orders).toEqualTypeOf<Bucket<User, OrderKey, NewUser>>();
-    expectTypeOf(db.bucket<User, OrderKey>("orders")).toEqualTypeOf<Bucket<User, OrderKey>>();
+    expectTypeOf(orders).toEqualTypeOf<LinearizableBucket<User, OrderKey, NewUser>>();
+    expectTypeOf(db.bucket<User, OrderKey>("orders")).toEqualTypeOf<
+      LinearizableBucket<User, OrderKey>
+    >();
     await orders.put(["ada", "order", 17], { name: "Ada" });
     const [first] = await orders.getMany([["ada", "order", 17]]);
     expectTypeOf(first).toEqualTypeOf<User | undefined>();
@@ -216,7 +257,7 @@ test("the key type restricts the keys of every call", () => {
 
 test("results have the keys that their prefix can select", () => {
   typeChecks(async (customer: string = "ada") => {
-    const shop = users.withKeys<OrderKey | NoteKey | `setting:${string}`>();
+    const shop = accounts.withKeys<OrderKey | NoteKey | `setting:${string}`>();
     for await (const { key } of shop.range({ prefix: [customer, "order"] })) {
       expectTypeOf(key[2]).toEqualTypeOf<number>();
       await shop.delete(key);
@@ -260,12 +301,11 @@ test("results have the keys that their prefix can select", () => {
 
 test("a linearizable bucket takes no levels or contexts, and returns fencing tokens", () => {
   typeChecks(async () => {
-    const locks = db.bucket("locks", text, { mode: "linearizable" });
-    expectTypeOf(locks).toEqualTypeOf<Bucket<string, UserKey, string, "linearizable">>();
+    const locks = db.bucket("locks", text);
     expectTypeOf(locks).toExtend<Bucket<string>>();
     const { fencingToken, context } = await locks.put("job", "a", { ifAbsent: true, ttlMs: 5 });
     expectTypeOf(fencingToken).toEqualTypeOf<number>();
-    await db.bucket("notes", text, { mode: "lww" }).put("k", "v", { w: 1, context });
+    await db.put("k", "v", { w: 1, context });
     // @ts-expect-error no level
     await locks.get("job", { consistency: "one" });
     // @ts-expect-error no level
@@ -276,6 +316,12 @@ test("a linearizable bucket takes no levels or contexts, and returns fencing tok
     await locks.put("job", "b", { context });
     // @ts-expect-error no level
     locks.range({ prefix: ["job"], r: 1 });
+    // @ts-expect-error no level
+    await locks.counter("n").add(1, { w: 1 });
+    // @ts-expect-error no level
+    await locks.index("byName").count({ r: 1 });
+    // @ts-expect-error no context
+    await locks.batch([{ type: "put", key: "job", value: "b", context }]);
   });
 });
 
@@ -313,8 +359,10 @@ test("an error narrows by its code", () => {
 
 test("tx.in has the types of its bucket or index", async () => {
   await using store = await open({ memory: true });
-  const seats = store.bucket("seats", json<{ user: string }>()).withKeys<[string, number]>();
-  await seats.configure({ group: "seats" });
+  const seats = store
+    .group("main")
+    .bucket("seats", json<{ user: string }>())
+    .withKeys<[string, number]>();
   const { byUser } = await seats.configureIndexes({ byUser: { paths: ["user"] } });
   await store.transaction(async (tx) => {
     expectTypeOf((await tx.in(seats).get(["show", 1]))?.user).toEqualTypeOf<string | undefined>();

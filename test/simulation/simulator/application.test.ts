@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as realSleep } from "node:timers/promises";
-import type { BucketOptions } from "#src/client/api/bucket.ts";
-import { json, resolver } from "#src/client/index.ts";
+import { json, resolver, type Store } from "#src/client/index.ts";
 import {
   type Application,
   ApplicationFailure,
@@ -22,21 +21,22 @@ function visits(
   kind: "get and put" | "update" | "linearizable" | "counter",
 ): Application<{ confirmed: number }> {
   const merge = resolver<number>("max", (all) => Math.max(...all));
-  const options: BucketOptions<number> = kind === "linearizable" ? { mode: kind } : { merge };
+  const dynamo = (db: Store) => db.bucket("visits", json<number>(), { merge });
+  const linearizable = (db: Store) => db.group("main").bucket("visits", json<number>());
+  const bucketOf = kind === "linearizable" ? linearizable : dynamo;
   return {
     setup: () => ({ confirmed: 0 }),
     operations: {
       async visit({ db, state }) {
-        const bucket = db.bucket("visits", json<number>(), options);
-        const level = kind === "linearizable" ? {} : ({ consistency: "one" } as const);
-        if (kind === "counter") await bucket.counter("home").add();
-        else if (kind !== "get and put") await bucket.update("home", (n = 0) => n + 1, level);
-        else await bucket.put("home", ((await bucket.get("home")) ?? 0) + 1);
+        const next = (count = 0): number => count + 1;
+        if (kind === "linearizable") await linearizable(db).update("home", next);
+        else if (kind === "counter") await dynamo(db).counter("home").add();
+        else if (kind === "update") await dynamo(db).update("home", next, { consistency: "one" });
+        else await dynamo(db).put("home", next(await dynamo(db).get("home")));
         state.confirmed++;
       },
     },
-    invariant: async ({ db, state }) =>
-      ((await db.bucket("visits", json<number>(), options).get("home")) ?? 0) >= state.confirmed,
+    invariant: async ({ db, state }) => ((await bucketOf(db).get("home")) ?? 0) >= state.confirmed,
   };
 }
 

@@ -38,7 +38,10 @@ export class CollectionReader<Limits = unknown> {
   }
 
   /** Returns one page of members in the collection's order. Only a sorted set has scores. */
-  async page(selector: PageOptions & ScoreRange = {}, options?: GetOptions & Limits): Promise<MemberPage> {
+  async page(
+    selector: PageOptions & ScoreRange = {},
+    options?: GetOptions & Limits,
+  ): Promise<MemberPage> {
     const { parts, summary, cursor } = await this.#collection.page(selector, options);
     return { ...memberPage(summary.dataType, parts), size: summary.size, cursor };
   }

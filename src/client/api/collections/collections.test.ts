@@ -27,7 +27,8 @@ test("counter: counts every increment, and a plain get returns the total", async
 });
 
 test("counter: ttlMs applies only to a counter without an expiry", async () => {
-  await using db = await open({ memory: true });
+  await using store = await open({ memory: true });
+  const db = store.bucket("named");
   const [hourMs, key] = [3_600_000, ["ada", "logins"]] as const;
   const logins = db.counter(key);
   const hoursLeft = async (): Promise<number> => Math.round((await db.ttl(key))! / hourMs);
@@ -219,7 +220,8 @@ test("collections: expiry follows the node's clock, not the client's", async () 
 });
 
 test("collections: a write without members checks the type and changes nothing", async () => {
-  await using db = await open({ memory: true });
+  await using store = await open({ memory: true });
+  const db = store.bucket("named");
   const [set, list] = [db.memberSet("set"), db.valueList("list")];
   await Promise.all([set.add("a"), list.push("a")]);
   await db.transaction((tx) => tx.valueList("list").pushAll([]));
@@ -249,7 +251,7 @@ test("collections: a node in the process never sees the caller's own arguments",
 
 test("collections: a plain value does not inherit the TTL of a sibling collection", async () => {
   await using db = await open({ memory: true });
-  const siblings = db.bucket("siblings", undefined, { mode: "siblings" });
+  const siblings = db.bucket("siblings", undefined, { conflicts: "siblings" });
   await siblings.counter("k").add();
   await siblings.counter("k").expire(50);
   await siblings.put("k", 7);

@@ -70,7 +70,10 @@ export class SortedSet<Limits = unknown> {
   }
 
   /** Deletes the members that `entries` would return for a selection, and returns their number. */
-  async deleteRange(order: OrderOptions & ScoreRange, options?: ChangeOptions & Limits): Promise<number> {
+  async deleteRange(
+    order: OrderOptions & ScoreRange,
+    options?: ChangeOptions & Limits,
+  ): Promise<number> {
     const range = rangeOf(order, [...ORDER_OPTIONS, ...SCORE_OPTIONS]);
     return this.#collection.mutate(
       REMOVE_RANGE_SIGNATURE,

@@ -50,7 +50,8 @@ test("stream: a trim keeps the newest entries, and IDs are not used again", asyn
 });
 
 test("stream: transactions append without conflicts, and a feed reports the entries", async () => {
-  await using db = await open({ memory: true });
+  await using store = await open({ memory: true });
+  const db = store.bucket("named");
   using feed = await db.watch();
   let runs = 0;
   const order = (n: number): Promise<void> =>

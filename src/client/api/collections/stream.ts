@@ -80,7 +80,10 @@ export class Stream<V, Input = V, Limits = unknown> {
   }
 
   /** Appends an entry with at least one field, and returns its ID. */
-  async append(fields: Readonly<Record<string, Input>>, options?: AppendOptions & Limits): Promise<string> {
+  async append(
+    fields: Readonly<Record<string, Input>>,
+    options?: AppendOptions & Limits,
+  ): Promise<string> {
     const { maxSize, ...rest }: AppendOptions = checkOptions("append", options);
     const isRecord = typeof fields === "object" && !(Symbol.iterator in (fields ?? []));
     const items = Object.entries(isRecord ? fields : {}).flatMap(([field, value]) => {
@@ -112,7 +115,10 @@ export class Stream<V, Input = V, Limits = unknown> {
   }
 
   /** Returns the selected entries in order, or all of them. */
-  async entries(selection?: StreamSelection, options?: GetOptions & Limits): Promise<StreamEntry<V>[]> {
+  async entries(
+    selection?: StreamSelection,
+    options?: GetOptions & Limits,
+  ): Promise<StreamEntry<V>[]> {
     const entries: StreamEntry<V>[] = [];
     for await (const entry of this.scan(selection, options)) entries.push(entry);
     return entries;

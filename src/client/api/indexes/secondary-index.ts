@@ -69,7 +69,10 @@ export class SecondaryIndex<
    * const user = await byEmail.find(["ada@example.com"]);
    * ```
    */
-  async find(values: Values, options?: IndexReadOptions & Limits): Promise<IndexMatch<V, K> | undefined> {
+  async find(
+    values: Values,
+    options?: IndexReadOptions & Limits,
+  ): Promise<IndexMatch<V, K> | undefined> {
     // Undefined values would select every key.
     const prefix = (values ?? []) as readonly IndexValue[];
     const range = new IndexRange<V, K>(this.#source, this.name, { ...options, prefix, limit: 1 });
@@ -78,7 +81,11 @@ export class SecondaryIndex<
 
   /** Counts the keys that `range` returns. The count is exact, and reads each of those keys. */
   async count(options?: IndexSelector<Values> & IndexReadOptions & Limits): Promise<number> {
-    return (await reader()).countMatches(this.#source, this.name, (options ?? {}) as IndexRangeOptions);
+    return (await reader()).countMatches(
+      this.#source,
+      this.name,
+      (options ?? {}) as IndexRangeOptions,
+    );
   }
 
   /** Returns the definition of the index, and how far the reachable members have built it. */

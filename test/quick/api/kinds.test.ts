@@ -1,0 +1,162 @@
+/** How handles check and declare the kind and the group of their buckets. */
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { json, type LinearizableBucket, open, resolver, text } from "gramme";
+import { connect } from "gramme/client";
+import { startCluster } from "../../support/clusters/api-cluster.ts";
+
+const NEWEST = { conflicts: "newest" } as const;
+const UNION = resolver<string[]>("union", (all) => [...new Set(all.flat())].sort());
+
+const cluster = await startCluster({ partitions: 16 });
+after(() => cluster.close());
+
+function mismatch(message: RegExp): object {
+  return { code: "KIND_MISMATCH", message };
+}
+
+test("kinds: a group lets one transaction create a user and a team", async () => {
+  await using db = await open({ memory: true });
+  const main = db.group("main");
+  const [users, teams] = [main.bucket("users"), main.bucket("teams")];
+  await db.transaction((tx) => {
+    tx.in(users).put("ada", { team: "engines" });
+    tx.in(teams).put("engines", ["ada"]);
+  });
+  assert.deepEqual(await teams.get("engines"), ["ada"]);
+  const views = main.bucket("views", text, NEWEST);
+  for (const key of ["b", "a"]) await views.put(key, key, { w: 1 });
+  assert.deepEqual(
+    await views.range().toArray(),
+    ["a", "b"].map((key) => ({ key, value: key })),
+  );
+  assert.deepEqual(views.settings(), { kind: "dynamo", conflicts: "newest", group: "main" });
+});
+
+test("kinds: concurrent first calls of several clients declare a bucket once", async () => {
+  await using client = await connect(cluster.addresses);
+  const carts = () => client.bucket("carts", json<string[]>(), { merge: UNION });
+  const other = cluster.stores[1]!.bucket("carts", json<string[]>(), { merge: UNION });
+  await Promise.all([
+    carts().get("ada", { r: 1 }),
+    carts().put("ada", ["tea"]),
+    carts().put("ada", ["ink"]),
+    other.put("ada", ["pen"]),
+  ]);
+  assert.deepEqual(await other.get("ada", { r: "all" }), ["ink", "pen", "tea"]);
+  const { epoch } = client.layout();
+  await carts().put("bob", []);
+  await client.bucket("undeclared").put("k", 1);
+  assert.deepEqual([client.layout().epoch, client.bucket("undeclared").settings()], [epoch, {}]);
+});
+
+test("kinds: a handle of the other kind fails at its first call, with the command", async () => {
+  await using db = await open({ memory: true });
+  await db.bucket("views", text, NEWEST).put("k", "v");
+  const views = db.bucket("views", text);
+  const calls = [
+    () => views.get("k"),
+    () => views.put("k", "w"),
+    () => views.count(),
+    () => views.counter("c").add(),
+    () => views.transaction((tx) => tx.put("k", "w")),
+    () => db.transaction((tx) => tx.in(views).put("k", "w")),
+    () => views.watch(),
+  ];
+  for (const call of calls) {
+    await assert.rejects(
+      call,
+      mismatch(/gramme bucket set views --kind linearizable/),
+      String(call),
+    );
+  }
+  await db.bucket("filled").put("k", 1);
+  await db.bucket("declared").configure({ kind: "linearizable" });
+  for (const name of ["filled", "declared"]) {
+    const command = new RegExp(`gramme bucket set ${name} --kind dynamo --conflicts newest`);
+    await assert.rejects(db.bucket(name, text, NEWEST).put("k", "v"), mismatch(command));
+    assert.notEqual(db.bucket(name).settings().kind, "dynamo");
+  }
+});
+
+test("kinds: a declaration moves no keys, and replaces no conflict rule", async () => {
+  await using db = await open({ memory: true });
+  await db.bucket("users").put("ada", 1);
+  const grouped = db.group("main").bucket("users");
+  await assert.rejects(grouped.put("bob", 2), /gramme bucket set users .*--group main/);
+  await db.bucket("tags", text, { conflicts: "siblings" }).put("k", "v");
+  await assert.rejects(db.bucket("tags", text, NEWEST).put("k", "w"), /--conflicts newest/);
+  assert.equal(db.bucket("tags").settings().conflicts, "siblings");
+});
+
+test("kinds: JavaScript callers get the remedy for a feature of the other kind", async () => {
+  await using db = await open({ memory: true });
+  const locks = db.bucket("locks", text);
+  const views = db.bucket("views", text, NEWEST) as unknown as LinearizableBucket<string>;
+  const calls = [
+    () => views.put("k", "v", { ifAbsent: true }),
+    () => views.atomicBatch([], { checks: [{ key: "k", ifAbsent: true }] }),
+    () => views.transaction(() => {}),
+    () => views.update("k", () => "v"),
+    () => views.consume("name", () => {}),
+    () => views.configureIndexes({ byN: { paths: ["@partitionKey"], unique: true } }),
+    () => locks.transaction((tx) => tx.in(views).put("k", "v")),
+  ];
+  for (const call of calls) {
+    await assert.rejects(
+      call,
+      mismatch(/gramme bucket set views --kind linearizable/),
+      String(call),
+    );
+  }
+  const store = db as unknown as LinearizableBucket<string>;
+  await assert.rejects(
+    store.update("k", () => "v"),
+    mismatch(/another name/),
+  );
+  await assert.rejects(
+    store.transaction((tx) => tx.put("k", "v")),
+    mismatch(/another name/),
+  );
+  await assert.rejects(locks.get("k", { r: 1 } as never), mismatch(/locks --kind dynamo/));
+});
+
+test("kinds: a handle that has worked keeps working through a change of kind or group", async () => {
+  await using db = await open({ memory: true });
+  const orders = db.group("main").bucket("orders", text);
+  await orders.put("a", "1");
+  await orders.configure({ kind: "dynamo", group: null });
+  await orders.put("b", "2");
+  await assert.rejects(
+    orders.update("a", () => "3"),
+    { code: "KIND_MISMATCH" },
+  );
+  const merging = db.bucket("orders", json<string[]>(), { conflicts: "newest" });
+  await merging.put("c", []);
+  await orders.configure({ kind: null, conflicts: null });
+  await merging.put("d", []);
+  assert.deepEqual([await orders.count(), orders.settings()], [4, {}]);
+});
+
+test("kinds: a write after a drop declares the bucket again", async () => {
+  await using client = await connect(cluster.addresses);
+  const tags = client.bucket("dropped", text, { conflicts: "siblings", quorums: "strict" });
+  await tags.put("k", "old");
+  const settings = tags.settings();
+  assert.equal(await tags.drop(), 1);
+  await tags.put("k", "new", { w: 2 });
+  assert.deepEqual([(await tags.getSiblings("k")).values, tags.settings()], [["new"], settings]);
+});
+
+test("kinds: a call that waits for a declaration obeys its signal, and close waits for it", async () => {
+  const client = await connect(cluster.addresses);
+  const views = client.bucket("closing", text, NEWEST);
+  const controller = new AbortController();
+  const aborted = views.put("a", "v", { signal: controller.signal });
+  const stored = views.put("b", "v");
+  controller.abort();
+  await assert.rejects(aborted, { code: "ABORTED" });
+  await Promise.all([client.close(), stored]);
+  const again = cluster.stores[0]!.bucket("closing", text, NEWEST);
+  assert.deepEqual(await again.getMany(["a", "b"]), [undefined, "v"]);
+});
