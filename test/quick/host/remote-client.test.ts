@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { createServer } from "node:net";
 import { test } from "node:test";
+import { connect } from "#src/client/connect.ts";
 import { ConnectError } from "#src/client/remote/connect-error.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
@@ -34,7 +35,7 @@ const EXPIRING = { timeoutMs: 300 };
 /** Returns a key whose preferred coordinator is the given node. */
 function keyCoordinatedBy(client: RemoteClient, node: string): Key {
   for (let number = 0; ; number++) {
-    const key = keyOf("test", `k${number}`);
+    const key = keyOf("default", `k${number}`);
     if (client.layout().ownersOf(key)[0] === nodeId(node)) return key;
   }
 }
@@ -157,7 +158,7 @@ test("remote client: after a lost connection a read is retried elsewhere and a w
   const key = keyCoordinatedBy(client, "n1");
   assert.equal((await done(client, { operation: "put", key, value: BYTES })).kind, "stored");
   cluster.proxies[0]!.goDead();
-  const read = done(client, { operation: "get", key, mode: "siblings", timeoutMs: 5_000 });
+  const read = done(client, { operation: "get", key, timeoutMs: 5_000 });
   const write = done(client, { operation: "put", key, value: BYTES, timeoutMs: 5_000 });
   await new Promise((resolve) => setTimeout(resolve, 20));
   cluster.proxies[0]!.cut();
@@ -173,7 +174,7 @@ test("remote client: after a lost connection a read is retried elsewhere and a w
 test("remote client: a write that reaches a node after its shutdown is resent", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
-  const key = keyOf("test", "a");
+  const key = keyOf("default", "a");
   const write = done(client, { operation: "put", key, value: BYTES, timeoutMs: 5_000 });
   // The node has no open requests, so it stops in this tick, before the write is sent.
   await cluster.nodes[0]!.stop();
@@ -209,11 +210,11 @@ test("remote client: an unresponsive node fails only the write that cannot be re
   const startedAt = performance.now();
   const [read, write] = await Promise.all([
     done(client, { operation: "get", key, timeoutMs: 60_000 }),
-    done(client, { operation: "put", key, value: BYTES, ...EXPIRING }),
+    done(client, { operation: "put", key, value: BYTES, timeoutMs: 60_000 }),
   ]);
   assert.equal(read.kind, "not-found");
   assert.equal(write.kind === "failed" && write.code, "OUTCOME_UNKNOWN");
-  assert.ok(performance.now() - startedAt < 20_000);
+  assert.ok(performance.now() - startedAt < 20_000, "neither waits for its deadline");
   const again = await done(client, { operation: "put", key, value: BYTES });
   assert.equal(again.kind, "stored");
   await client.close();
@@ -224,7 +225,7 @@ test("remote client: a request times out with all nodes down, and succeeds when 
   const cluster = await LocalCluster.start({ count: 1 });
   const client = await RemoteClient.connect(cluster.addresses, { ...QUICK, requestTimeoutMs: 300 });
   await cluster.nodes[0]!.stop();
-  const write = { operation: "put", key: keyOf("test", "a"), value: BYTES } as const;
+  const write = { operation: "put", key: keyOf("default", "a"), value: BYTES } as const;
   const lost = await done(client, write);
   assert.equal(lost.kind === "failed" && lost.code, "UNAVAILABLE");
   const status = await client.status(nodeId("n1"));
@@ -242,7 +243,7 @@ test("remote client: a canceled request never settles, and closing settles the o
   cluster.proxies[0]!.goDead();
   const settled: string[] = [];
   const submit = (name: string, operation: "get" | "put"): number =>
-    client.submit(clientRequest({ operation, key: keyOf("test", name) }), (outcome) => {
+    client.submit(clientRequest({ operation, key: keyOf("default", name) }), (outcome) => {
       settled.push(`${name} ${outcome.kind === "failed" ? outcome.code : outcome.kind}`);
     });
   const cancelled = submit("a", "put");
@@ -270,7 +271,7 @@ test("remote client: oversized or invalid requests are rejected locally", async 
     ...QUICK,
     valueBytesMax: 1_000,
   });
-  const key = keyOf("test", "a");
+  const key = keyOf("default", "a");
   const large = await done(client, { operation: "put", key, value: new Uint8Array(1_001) });
   assert.ok(large.kind === "failed");
   assert.deepEqual([large.code, large.needed, large.got], ["VALUE_TOO_LARGE", 1_000, 1_001]);
@@ -287,7 +288,7 @@ test("remote client: an oversized response closes the connection, and the client
     ...QUICK,
     frameBytesMax: 200_000,
   });
-  const read = await done(client, { operation: "get", key: keyOf("test", "large"), ...EXPIRING });
+  const read = await done(client, { operation: "get", key: keyOf("default", "large"), ...EXPIRING });
   assert.equal(read.kind === "failed" && read.code, "UNAVAILABLE");
   await put(client, "small", BYTES);
   await client.close();
@@ -300,7 +301,7 @@ test("remote client: a value above the node's limit is rejected, and the connect
     settings: { request: { valueBytesMax: 1_000 } },
   });
   const client = await RemoteClient.connect(cluster.addresses, QUICK);
-  const key = keyOf("test", "a");
+  const key = keyOf("default", "a");
   const large = await done(client, { operation: "put", key, value: new Uint8Array(1_000_000) });
   assert.equal(large.kind === "failed" && large.code, "VALUE_TOO_LARGE");
   assert.deepEqual(cluster.eventsOf(0, "client-closed"), []);
@@ -315,10 +316,10 @@ test("remote client: an exception in a callback is uncaught and does not affect 
   const listeners = process.listeners("uncaughtException");
   process.removeAllListeners("uncaughtException");
   process.on("uncaughtException", (error) => thrown.push(error));
-  client.submit(clientRequest({ operation: "get", key: keyOf("test", "a") }), () => {
+  client.submit(clientRequest({ operation: "get", key: keyOf("default", "a") }), () => {
     throw new Error("mine");
   });
-  const outcome = await done(client, { operation: "get", key: keyOf("test", "a") });
+  const outcome = await done(client, { operation: "get", key: keyOf("default", "a") });
   assert.equal(outcome.kind, "not-found");
   await until("thrown", () => thrown.length === 1);
   process.removeAllListeners("uncaughtException");
@@ -340,7 +341,7 @@ test("remote client: NOT_OWNER triggers a layout refresh and a limited number of
     return forwardResponse(id, notFound(layout.epoch));
   });
   const client = await RemoteClient.connect([node.address], QUICK);
-  const key = keyOf("test", "a");
+  const key = keyOf("default", "a");
   const outcome = await done(client, { operation: "put", key });
   assert.equal(outcome.kind, "not-found");
   assert.equal(client.layout().epoch, 2);
@@ -359,7 +360,7 @@ test("remote client: a coordinator that cannot reach a quorum is avoided for a w
     requestCounts[index]!++;
     return index === 0 ? failed("QUORUM_NOT_MET", "alone") : notFound(epoch);
   });
-  const key = keyOf("test", "a");
+  const key = keyOf("default", "a");
   await until("both are ready", () => client.layout().nodes.length === 2);
   const first = await done(client, { operation: "get", key });
   for (let i = 0; i < 20; i++) await done(client, { operation: "get", key });
@@ -374,7 +375,7 @@ test("remote client: a stalled coordinator is avoided, and its keys go to anothe
     const isStill = requestCounts[index]!++ >= 10 && index === 0;
     return isStill ? undefined : notFound(epoch);
   });
-  const key = keyOf("test", "a");
+  const key = keyOf("default", "a");
   const read = (): ReturnType<typeof done> =>
     done(client, { operation: "get", key, timeoutMs: 5_000 });
   for (let i = 0; i < 10; i++) await read();
@@ -399,11 +400,38 @@ test("remote client: a stalled coordinator is avoided, and its keys go to anothe
   await stop();
 });
 
+test("remote client: a write keeps waiting for a slow node that still responds", async () => {
+  const { client, stop } = await connectToTwo(() => undefined);
+  const outcome = await done(client, { operation: "put", key: keyOf("default", "a"), timeoutMs: 900 });
+  assert.match(outcome.kind === "failed" ? outcome.detail : "", /did not respond within 900 ms/);
+  await stop();
+});
+
+test("remote client: a graceful stop fails no write in either kind of bucket", async () => {
+  const cluster = await LocalCluster.start(SMALL);
+  const db = await connect(cluster.addresses, { requestTimeoutMs: QUICK.requestTimeoutMs });
+  const named = db.bucket("linearizable");
+  let [count, isStopped] = [0, false];
+  const writers = Array.from({ length: 24 }, async (_, index) => {
+    const bucket = index % 2 === 0 ? db : named;
+    for (; !isStopped; count++) {
+      await (index % 3 === 0 ? bucket.counter(`n${index}`).add() : bucket.put(`k${index}`, count));
+    }
+  });
+  const stop = async (): Promise<void> => {
+    await until("the writers are running", () => count > 200);
+    await cluster.nodes[0]!.stop();
+    isStopped = true;
+  };
+  await Promise.all([stop(), ...writers]).finally(() => (isStopped = true));
+  await db.close();
+  await cluster.stop();
+});
+
 const CALL = { timeMs: 1, nonce: 2, isResent: false, ageMs: 0 };
 const WRITE = {
   operation: "put",
-  key: keyOf("test", "a"),
-  mode: "linearizable",
+  key: keyOf("linearizable", "a"),
   call: CALL,
   timeoutMs: 10_000,
 } as const;
@@ -471,12 +499,12 @@ test("remote client: a receipt with a later epoch triggers a layout refresh", as
   const client = await RemoteClient.connect([node.address], QUICK);
   const layoutRequests = (): number =>
     node.received.filter(({ kind }) => kind === "layout-request").length;
-  await done(client, { operation: "get", key: keyOf("test", "a") });
+  await done(client, { operation: "get", key: keyOf("default", "a") });
   assert.equal(layoutRequests(), 1);
   node.layout = node.layoutOf(5);
-  await done(client, { operation: "get", key: keyOf("test", "a") });
+  await done(client, { operation: "get", key: keyOf("default", "a") });
   await until("the new layout", () => client.layout().epoch === 5);
-  await done(client, { operation: "get", key: keyOf("test", "a") });
+  await done(client, { operation: "get", key: keyOf("default", "a") });
   assert.equal(layoutRequests(), 2);
   await client.close();
   await node.stop();
