@@ -81,6 +81,8 @@ export class Declaration {
   readonly #bucket: string;
   readonly stated: StatedSettings;
   #isConfirmed = false;
+  /** Set if declaring again was refused, as for a bucket that has left its group with its keys. */
+  #isOverruled = false;
   /** The catalogue of the last check, so that a call usually costs one comparison. */
   #checked: Catalogue | undefined = undefined;
 
@@ -101,7 +103,7 @@ export class Declaration {
   /** Whether a call can start at once. */
   get holds(): boolean {
     const catalogue = this.store.backend.layout?.()?.catalogue;
-    if (catalogue === this.#checked || catalogue === undefined) return this.#isConfirmed;
+    if (catalogue === this.#checked || !catalogue || this.#isOverruled) return this.#isConfirmed;
     const holds = this.#isConfirmed
       ? !wasRemoved(catalogue, this.#bucket, this.stated)
       : agrees(catalogue, this.#bucket, this.stated);
@@ -132,8 +134,8 @@ export class Declaration {
     try {
       await this.store.confirm(this.#bucket, this.stated);
     } catch (error) {
-      // A bucket that has kept its keys was not dropped. An operator has changed it.
       if (!this.#isConfirmed || !GrammeError.is(error) || error.retryable) throw error;
+      this.#isOverruled = true;
     }
     this.#accept();
   }
@@ -157,32 +159,15 @@ export async function confirmInCatalogue(
     await backend.refreshLayout?.();
     const { catalogue } = backend.layout!()!;
     if (isDeclared || agrees(catalogue, bucket, stated)) return;
-    const kind = catalogue.kindOf(bucket);
-    if (kind !== stated.kind && catalogue.get(bucket)?.kind !== undefined) {
-      throw otherKind(bucket, stated);
-    }
-    checkNoReplacement(catalogue, bucket, stated);
+    if ((catalogue.get(bucket)?.kind ?? stated.kind) !== stated.kind) throw otherKind(bucket, stated);
     try {
       await declarer.declare(bucket, settingsToDeclare(bucket, stated));
       isDeclared = true;
     } catch (error) {
       if (!GrammeError.is(error)) throw error;
-      if (!error.retryable || clock.now() >= endsAt) throw refused(bucket, stated, kind, error);
+      if (!error.retryable || clock.now() >= endsAt) throw refused(bucket, stated, error);
       await sleep(RETRY_MS * (0.5 + clock.random()), clock);
     }
-  }
-}
-
-/** Other clients rely on a bucket's conflict rule and group, so only an operator replaces them. */
-function checkNoReplacement(catalogue: Catalogue, bucket: string, stated: StatedSettings): void {
-  const implied = bucket === DEFAULT_BUCKET ? { conflicts: "newest", group: false } : {};
-  const current = { ...implied, ...catalogue.get(bucket) };
-  for (const name of ["conflicts", "group"] as const) {
-    const [has, wanted] = [current[name], stated[name]];
-    if (has === undefined || wanted === undefined || has === wanted) continue;
-    const problem = `bucket ${bucket} has ${name}: ${has}, but was opened with ${wanted}`;
-    const hint = `Open it as it is declared, or run ${commandFor(bucket, stated)}`;
-    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
   }
 }
 
@@ -226,7 +211,6 @@ export function otherKind(bucket: string, stated: StatedSettings): GrammeError {
 function refused(
   bucket: string,
   stated: StatedSettings,
-  kind: BucketKind,
   cause: GrammeError,
 ): GrammeError {
   const { code, message, hint, retryable } = cause;
@@ -234,9 +218,7 @@ function refused(
   const problem = `bucket ${bucket} could not be declared: ${reason}`;
   const details = { retryable, cause, hint: `Run ${commandFor(bucket, stated)}` };
   // The call itself was never sent, so its outcome is known.
-  if (retryable) return new GrammeError("UNAVAILABLE", problem, details);
-  const isMismatch = kind !== stated.kind && code !== "FORBIDDEN";
-  return new GrammeError(isMismatch ? "KIND_MISMATCH" : code, problem, details);
+  return new GrammeError(retryable ? "UNAVAILABLE" : code, problem, details);
 }
 
 function commandFor(bucket: string, stated: StatedSettings): string {

@@ -6,7 +6,7 @@ import { after, test, type TestContext } from "node:test";
 import { promisify } from "node:util";
 import express from "express";
 import session, { type SessionData } from "express-session";
-import { type Bucket, json, open, type Store } from "gramme";
+import { json, type LinearizableBucket, open, type Store } from "gramme";
 import { connect } from "gramme/client";
 import { createSessionStore } from "gramme/express-session";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
@@ -34,7 +34,7 @@ interface Server {
   pause(path: string, cookie: string): Promise<() => Promise<unknown>>;
 }
 
-async function startServer(t: TestContext, target: Store | Bucket<unknown>): Promise<Server> {
+async function startServer(t: TestContext, target: Store | LinearizableBucket<unknown>): Promise<Server> {
   const paused = new EventEmitter();
   const app = express();
   const errors: unknown[] = [];
@@ -85,9 +85,9 @@ async function startServer(t: TestContext, target: Store | Bucket<unknown>): Pro
   return { request, pause };
 }
 
-const TARGETS: Record<string, (db: Store) => Store | Bucket<unknown>> = {
+const TARGETS: Record<string, (db: Store) => Store | LinearizableBucket<unknown>> = {
   "the default bucket": (db) => db,
-  "an overwrite bucket": (db) => db.bucket("web-sessions"),
+  "a bucket in a group": (db) => db.group("web").bucket("web-sessions"),
 };
 
 for (const [name, targetOf] of Object.entries(TARGETS)) {

@@ -426,7 +426,7 @@ test("indexes: the CLI adds, lists, queries and removes them", async () => {
   const rest = await cli("range", "byN", "--reverse", "--cursor", cursor, "--json");
   assert.match(rest.stdout, /"k1".*\n.*"k0"/);
   assert.equal((await cli("count", "byN", "[2]")).stdout, "1\n");
-  await putAll(db.bucket("default"), 5, (n) => ({ n }));
+  await putAll(db, 5, (n) => ({ n }));
   await db.configureIndexes({ byN: { paths: ["n"] } });
   assert.match((await dev.run(["index", "range", "byN", "--r", "all"])).stdout, /^k0\t/);
   assert.equal((await dev.run(["index", "count", "byN", "-r", "1"])).code, 0);

@@ -68,7 +68,7 @@ export class CollectionReader<Limits = unknown> {
     };
   }
 
-  async #findEntry(text: string, options: GetOptions | undefined): Promise<MemberPage> {
+  async #findEntry(text: string, options?: GetOptions & Limits): Promise<MemberPage> {
     const id = matchId(text) ?? 0n;
     const rank = await this.#collection.count(idRange(ENTRIES, 0n, id - 1n), options);
     const page = { ...(await this.page({ offset: rank, limit: 1 }, options)), cursor: undefined };
