@@ -8,6 +8,7 @@ import { withBucketSettings } from "../core/model/ring/changes/change-steps.ts";
 import { bucketOf, type Key } from "../core/model/ring/key.ts";
 import { writtenItemsOf } from "../core/protocol/atomic-batch.ts";
 import type { Layout } from "../core/model/ring/layout.ts";
+import type { NodeId } from "../core/model/ring/node-id.ts";
 import { type ClientRequest, isReadOnly } from "../core/protocol/requests.ts";
 import type { CallOutcome } from "../core/retry/call-outcome.ts";
 import type { Client } from "../sim/cluster/client.ts";
@@ -97,7 +98,7 @@ export class SimulatedBackend implements Backend, Declarer {
     if (next.catalogue.moves.has(bucket) && this.#written.has(bucket)) {
       throw new GrammeError("INVALID_ARGUMENT", `bucket ${bucket} has keys`);
     }
-    if (sim.isUp(this.node)) sim.changeBucket(bucket, settings, this.node);
+    if (sim.isUp(this.node as NodeId)) sim.changeBucket(bucket, settings, this.node);
     for (let waitedMs = 0; waitedMs < DECLARATION_MS; waitedMs += POLL_MS) {
       await sleep(POLL_MS, this.clock);
       if (sim.layout.catalogue.satisfies(bucket, settings)) return sleep(ADOPTION_MS, this.clock);
