@@ -84,7 +84,6 @@ class Runner<State> {
   readonly #time: VirtualTime;
   readonly #sessions: ReadonlyMap<string, Session>;
   readonly #running = new Map<Session, Task<State>>();
-  readonly #written = new Set<string>();
   readonly #history: HistoryItem[] = [];
   readonly #operations: { readonly name: string; readonly isOk: boolean }[] = [];
   #partition: Partition | undefined = undefined;
@@ -278,7 +277,7 @@ class Runner<State> {
   }
 
   #connect(name: string): Session {
-    const backend = new SimulatedBackend(this.#sim, this.#time, name, this.#written);
+    const backend = new SimulatedBackend(this.#sim, this.#time, name);
     const status = (): never => {
       const hint = "Call status only on a store from open() or connect()";
       throw new GrammeError("INVALID_ARGUMENT", "a simulated store has no status", { hint });

@@ -4,12 +4,9 @@ import type { Declarer } from "../client/api/declaration.ts";
 import { sleep } from "../client/request/clock.ts";
 import { GrammeError } from "../client/request/gramme-error.ts";
 import type { BucketSettings } from "../core/model/ring/catalogue.ts";
-import { withBucketSettings } from "../core/model/ring/changes/change-steps.ts";
-import { bucketOf, type Key } from "../core/model/ring/key.ts";
-import { writtenItemsOf } from "../core/protocol/atomic-batch.ts";
 import type { Layout } from "../core/model/ring/layout.ts";
 import type { NodeId } from "../core/model/ring/node-id.ts";
-import { type ClientRequest, isReadOnly } from "../core/protocol/requests.ts";
+import type { ClientRequest } from "../core/protocol/requests.ts";
 import type { CallOutcome } from "../core/retry/call-outcome.ts";
 import type { Client } from "../sim/cluster/client.ts";
 import type { Simulation } from "../sim/cluster/simulation.ts";
@@ -24,24 +21,20 @@ export interface Exchange {
 
 /** The time that a request takes to reach its node. */
 const LATENCY_MS = 0.25;
-const DECLARATION_MS = 3_000;
-const POLL_MS = 10;
-/** The time that the reachable nodes get to adopt a layout. */
-const ADOPTION_MS = 100;
+/** It is also the time that the reachable nodes get to adopt a layout. */
+const POLL_MS = 100;
+const POLLS_MAX = 30;
 
 export class SimulatedBackend implements Backend, Declarer {
   readonly clock: VirtualTime;
   readonly #sim: Simulation;
   readonly #client: Client;
-  /** The buckets to which any client of the run has written. */
-  readonly #written: Set<string>;
   readonly #cancels = new Map<number, () => void>();
   #node = "n1";
   #exchanges: Exchange[] = [];
   #lastId = 0;
 
-  constructor(sim: Simulation, clock: VirtualTime, name: string, written: Set<string>) {
-    this.#written = written;
+  constructor(sim: Simulation, clock: VirtualTime, name: string) {
     this.#sim = sim;
     this.clock = clock;
     this.#client = sim.client(name, { bypassThrottle: true });
@@ -71,7 +64,6 @@ export class SimulatedBackend implements Backend, Declarer {
 
   submit(request: ClientRequest, settle: OutcomeCallback): number {
     const id = ++this.#lastId;
-    for (const key of writtenKeysOf(request)) this.#written.add(bucketOf(key));
     const exchange: Exchange = { request, node: this.node, outcome: undefined };
     this.#exchanges.push(exchange);
     const { fire, cancel } = this.clock.expect(() => {
@@ -90,18 +82,22 @@ export class SimulatedBackend implements Backend, Declarer {
     return id;
   }
 
-  /** Like a real declaration, it fails if the bucket would change its kind although it has keys. */
+  /** Like `CatalogueClient.declare`, which repeats the change after a bucket move. */
   async declare(bucket: string, settings: BucketSettings): Promise<void> {
     const sim = this.#sim;
-    const next = withBucketSettings(sim.layout, bucket, settings);
-    if ("problem" in next) throw new GrammeError("INVALID_ARGUMENT", next.problem);
-    if (next.catalogue.moves.has(bucket) && this.#written.has(bucket)) {
-      throw new GrammeError("INVALID_ARGUMENT", `bucket ${bucket} has keys`);
-    }
-    if (sim.isUp(this.node as NodeId)) sim.changeBucket(bucket, settings, this.node);
-    for (let waitedMs = 0; waitedMs < DECLARATION_MS; waitedMs += POLL_MS) {
+    const startedAt = sim.layout.epoch;
+    for (let polls = 0; polls < POLLS_MAX; polls++) {
+      const { catalogue } = sim.layout;
+      if (catalogue.satisfies(bucket, settings)) return sleep(POLL_MS, this.clock);
+      const { endedAt, failure } = catalogue.placementOf(bucket);
+      const hasKeys = endedAt > startedAt && failure?.reason === "has-keys";
+      const problem = hasKeys
+        ? `bucket ${bucket} has keys`
+        : catalogue.checkDeclaration(bucket, settings);
+      if (problem !== undefined) throw new GrammeError("KIND_MISMATCH", problem);
+      const node = this.node as NodeId;
+      if (sim.isUp(node)) sim.declareBucket(bucket, settings, node);
       await sleep(POLL_MS, this.clock);
-      if (sim.layout.catalogue.satisfies(bucket, settings)) return sleep(ADOPTION_MS, this.clock);
     }
     throw new GrammeError("QUORUM_NOT_MET", "the nodes did not agree in time", { retryable: true });
   }
@@ -114,9 +110,4 @@ export class SimulatedBackend implements Backend, Declarer {
   close(): Promise<void> {
     return Promise.resolve();
   }
-}
-
-function writtenKeysOf(request: ClientRequest): Key[] {
-  if (request.operation === "batch") return writtenItemsOf(request.body).map(({ key }) => key);
-  return isReadOnly(request.operation) ? [] : [request.key];
 }

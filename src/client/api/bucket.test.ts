@@ -104,6 +104,7 @@ test("getSiblings: returns all values, the context and the receipt", async () =>
 
 test("put: sends the value, context and levels, and returns the new context", async () => {
   const { bucket, backend } = createDynamo(() => STORED);
+  await backend.declare("texts", { kind: "dynamo", conflicts: "siblings" });
   const context = new Context(utf8Encode("seen"));
   const options = { context, w: "all", pw: 2, timeoutMs: 99.5 } as const;
   const stored = await bucket.put("k", "value", options);

@@ -698,7 +698,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   }
 
   /**
-   * Deletes all keys like `clear`, removes the bucket's settings, and returns the
+   * Deletes all keys like `clear`, removes the settings except the bucket's kind, conflict rule and
+   * group, and returns the
    * number of keys deleted. A bucket with settings needs the `admin` grant. Stop its writers first,
    * and repeat the call if it fails. In a Dynamo bucket, the deletes use `each-quorum`, whatever
    * levels are declared.

@@ -159,7 +159,8 @@ export async function confirmInCatalogue(
     await backend.refreshLayout?.();
     const { catalogue } = backend.layout!()!;
     if (isDeclared || agrees(catalogue, bucket, stated)) return;
-    if ((catalogue.get(bucket)?.kind ?? stated.kind) !== stated.kind) throw otherKind(bucket, stated);
+    if ((catalogue.get(bucket)?.kind ?? stated.kind) !== stated.kind)
+      throw otherKind(bucket, stated);
     try {
       await declarer.declare(bucket, settingsToDeclare(bucket, stated));
       isDeclared = true;
@@ -208,11 +209,7 @@ export function otherKind(bucket: string, stated: StatedSettings): GrammeError {
   return new GrammeError("KIND_MISMATCH", problem, { hint });
 }
 
-function refused(
-  bucket: string,
-  stated: StatedSettings,
-  cause: GrammeError,
-): GrammeError {
+function refused(bucket: string, stated: StatedSettings, cause: GrammeError): GrammeError {
   const { code, message, hint, retryable } = cause;
   const reason = message.slice(`${code}: `.length, hint === "" ? -1 : -`. ${hint}.`.length);
   const problem = `bucket ${bucket} could not be declared: ${reason}`;

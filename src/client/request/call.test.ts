@@ -117,10 +117,10 @@ test("call: does not retry a permanent failure", async () => {
   assert.equal(backend.requests.length, 1);
 });
 
-test("call: does not retry a put without a call ID after OUTCOME_UNKNOWN", async () => {
+test("call: does not retry a put to a Dynamo bucket after OUTCOME_UNKNOWN", async () => {
   const backend = new ScriptedBackend(() => UNKNOWN);
 
-  await assert.rejects(call(backend, { ...PUT, w: "one" }), {
+  await assert.rejects(call(backend, { ...PUT, key: keyOf("default", "key") }), {
     code: "OUTCOME_UNKNOWN",
     retryable: false,
   });

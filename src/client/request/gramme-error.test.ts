@@ -17,8 +17,7 @@ test("the message has the cause, both numbers and a hint, but no key or value", 
     error.message,
     "QUORUM_NOT_MET: put failed, needed 2, got 1: too few replicas are reachable. " +
       "Retry, and run gramme status for the cause. " +
-      "Outside linearizable buckets, you can also lower the consistency level, or count fallback " +
-      "nodes with the bucket setting quorums: sloppy.",
+      "In a Dynamo bucket, you can also lower the consistency level.",
   );
   assert.equal(error.code, "QUORUM_NOT_MET");
   assert.deepEqual([error.needed, error.got, error.retryable], [2, 1, true]);
@@ -31,7 +30,7 @@ test("every node failure code that has a general remedy has it as its hint", () 
   const request = clientRequest({ operation: "get", key: KEY });
   for (const code of FAILURE_CODES) {
     const error = toGrammeError(failed(code, "some detail"), request);
-    assert.equal(error.hint === "", code === "INVALID_REQUEST");
+    assert.equal(error.hint === "", code === "INVALID_REQUEST" || code === "KIND_MISMATCH");
     const hint = error.hint && ` ${error.hint}.`;
     assert.equal(error.message, `${code}: get failed, some detail.${hint}`);
   }

@@ -34,7 +34,10 @@ interface Server {
   pause(path: string, cookie: string): Promise<() => Promise<unknown>>;
 }
 
-async function startServer(t: TestContext, target: Store | LinearizableBucket<unknown>): Promise<Server> {
+async function startServer(
+  t: TestContext,
+  target: Store | LinearizableBucket<unknown>,
+): Promise<Server> {
   const paused = new EventEmitter();
   const app = express();
   const errors: unknown[] = [];

@@ -283,12 +283,13 @@ test("remote client: oversized or invalid requests are rejected locally", async 
 
 test("remote client: an oversized response closes the connection, and the client keeps working", async () => {
   const cluster = await LocalCluster.start({ count: 1 });
-  await put(cluster.nodes[0]!.host, "large", new Uint8Array(300_000));
+  const key = keyOf("default", "large");
+  await done(cluster.nodes[0]!.host, { operation: "put", key, value: new Uint8Array(300_000) });
   const client = await RemoteClient.connect(cluster.addresses, {
     ...QUICK,
     frameBytesMax: 200_000,
   });
-  const read = await done(client, { operation: "get", key: keyOf("default", "large"), ...EXPIRING });
+  const read = await done(client, { operation: "get", key, ...EXPIRING });
   assert.equal(read.kind === "failed" && read.code, "UNAVAILABLE");
   await put(client, "small", BYTES);
   await client.close();
@@ -402,7 +403,11 @@ test("remote client: a stalled coordinator is avoided, and its keys go to anothe
 
 test("remote client: a write keeps waiting for a slow node that still responds", async () => {
   const { client, stop } = await connectToTwo(() => undefined);
-  const outcome = await done(client, { operation: "put", key: keyOf("default", "a"), timeoutMs: 900 });
+  const outcome = await done(client, {
+    operation: "put",
+    key: keyOf("default", "a"),
+    timeoutMs: 900,
+  });
   assert.match(outcome.kind === "failed" ? outcome.detail : "", /did not respond within 900 ms/);
   await stop();
 });
