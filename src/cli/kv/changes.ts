@@ -132,10 +132,7 @@ function manageDeadLetters(flags: FeedFlags, name: string): Promise<void> {
   });
 }
 
-async function follow(
-  flags: FeedFlags,
-  open: (bucket: AnyBucket) => Promise<Feed>,
-): Promise<void> {
+async function follow(flags: FeedFlags, open: (bucket: AnyBucket) => Promise<Feed>): Promise<void> {
   await withCluster(flags, async (client) => {
     const feed = await open(bucketOf(client, flags));
     const cursor = await feed.start();

@@ -46,10 +46,7 @@ export function defineIndex(command: Command): void {
   ]);
 }
 
-function withBucket<T>(
-  flags: IndexFlags,
-  use: (bucket: AnyBucket) => Promise<T>,
-): Promise<T> {
+function withBucket<T>(flags: IndexFlags, use: (bucket: AnyBucket) => Promise<T>): Promise<T> {
   return withCluster(flags, (client) => use(bucketOf(client, flags)));
 }
 

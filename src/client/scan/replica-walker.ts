@@ -118,7 +118,11 @@ export class ReplicaWalker {
     }
   }
 
-  #sourcesOf<Result>(layout: Layout, partition: number, walk: ReplicaWalk<Result>): PartitionSources {
+  #sourcesOf<Result>(
+    layout: Layout,
+    partition: number,
+    walk: ReplicaWalk<Result>,
+  ): PartitionSources {
     const { r, sources } = walk;
     const owners = isLocalLevel(r)
       ? layout.localOwners(partition, this.#backend.region ?? "")

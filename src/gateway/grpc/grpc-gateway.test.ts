@@ -453,6 +453,8 @@ test("grpc: a scan streams pages and resumes from a cursor", async () => {
   const items = keys.map((key) => {
     return { key: text(key), operation: { case: "put", value: text(`of ${key}`) } as const };
   });
+  const settings = { kind: BucketKind.DYNAMO };
+  await createClient(Catalogue, grpc).setBucketSettings({ bucket: "scan", settings });
   await kv.batch({ bucket: "scan", items });
   const seen: string[] = [];
   let pageToken = "";

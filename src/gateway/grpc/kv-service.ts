@@ -221,11 +221,7 @@ export async function* pagesOf(
   yield { entries, nextPageToken: listing.cursor ?? "" };
 }
 
-function scanOf(
-  from: AnyBucket,
-  request: ScanRequest,
-  scope: GrpcCallContext,
-): Scan<ScanItem> {
+function scanOf(from: AnyBucket, request: ScanRequest, scope: GrpcCallContext): Scan<ScanItem> {
   const range = scanRange(request);
   const callOptions = toCallOptions(request.options, scope);
   if (!request.keysOnly) return from.scan({ ...range, ...callOptions });

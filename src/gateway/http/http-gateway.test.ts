@@ -393,11 +393,15 @@ test("http: admin routes validate their JSON bodies and run the command", async 
     return `${response.status} ${await response.text()}`;
   };
   const desired = { members: [{ id: "solo" }, { id: "n1", address: "127.0.0.1:1" }] };
+  const { epoch } = node.layout();
   assert.match(
     await postCommand("layout/plan", { desired }),
-    /^200 .*"epoch":1,"isNoop":false.*"moved":[1-9]/,
+    new RegExp(`^200 .*"epoch":${epoch},"isNoop":false.*"moved":[1-9]`),
   );
-  assert.match(await postCommand("layout/apply", { desired, epoch: 7 }), /^412 .*at epoch 1/);
+  assert.match(
+    await postCommand("layout/apply", { desired, epoch: epoch + 7 }),
+    new RegExp(`^412 .*at epoch ${epoch}`),
+  );
   assert.match(await postCommand("layout/apply", { desired }), /^400 .*body.epoch is required/);
   for (const action of ["pause", "resume", "revert"]) {
     assert.match(await postCommand(`layout/${action}`, {}), /^400 .*INVALID_REQUEST/);
@@ -426,7 +430,7 @@ test("http: invalid requests get a specific status and error code", async () => 
     ["/v1/kv/a/b?x=1", {}, 400, "MALFORMED"],
     ["/v1/kv/a/b?ttlMs=5", {}, 400, "MALFORMED"],
     ["/v1/kv/a/b?r=two", {}, 400, "INVALID_ARGUMENT"],
-    ["/v1/kv/a/b?r=3", {}, 400, "INVALID_REQUEST"],
+    ["/v1/kv/default/b?r=3", {}, 400, "INVALID_REQUEST"],
     ["/v1/kv/a/b?session=yes", {}, 400, "MALFORMED"],
     ["/v1/kv/a/b?mode=siblings", {}, 400, "MALFORMED"],
     ["/v1/kv/a/b", { ...put, headers: { "gramme-context": "?" } }, 400, "INVALID_ARGUMENT"],
@@ -437,7 +441,7 @@ test("http: invalid requests get a specific status and error code", async () => 
   for (const [path, init, status, code] of cases) {
     assert.deepEqual(await codeOf(await request(path, init)), [status, code], path);
   }
-  const { error } = (await (await request("/v1/kv/a/b?r=3")).json()) as {
+  const { error } = (await (await request("/v1/kv/default/b?r=3")).json()) as {
     error: { needed: number; got: number };
   };
   assert.deepEqual([error.needed, error.got], [3, 1]);

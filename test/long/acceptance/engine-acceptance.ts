@@ -10,7 +10,14 @@ import { appendFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Bucket, GrammeError, json, type Store, text, type Context } from "gramme/client";
+import {
+  type DynamoBucket,
+  GrammeError,
+  json,
+  type Store,
+  text,
+  type Context,
+} from "gramme/client";
 import { DurableCluster, SMALL_RESERVE } from "../../support/clusters/durable-cluster.ts";
 import { withRetries } from "../../support/clusters/durable-load.ts";
 import { until } from "../../support/clusters/local-cluster.ts";
@@ -19,6 +26,7 @@ export type EngineName = "memory" | "log" | "lmdb" | "rocksdb";
 
 const LEVELS = ["one", "quorum", "all"] as const;
 /** Writing to all replicas ensures that the next coordinator has seen the write. */
+const NEWEST = { conflicts: "newest" } as const;
 const ALL = { w: "all" } as const;
 const KEYS = 60;
 /** The fastest attempt counts: a busy machine delays some attempts, but a timeout delays all. */
@@ -100,7 +108,7 @@ function testMissingKey(engine: EngineName, fixture: EngineFixture): void {
 function testContexts(engine: EngineName, fixture: EngineFixture): void {
   void test(`engine ${engine}: blind overwrites leave only the latest values`, async () => {
     const stores = await fixture.through();
-    const buckets = stores.map((store) => store.bucket("blind", text));
+    const buckets = stores.map((store) => store.bucket("blind", text, NEWEST));
     for (let i = 0; i < KEYS; i++) await buckets[i % 3]!.put("in turn", `value ${i}`, ALL);
     const inTurn = await buckets[0]!.getSiblings("in turn", { r: "all" });
     assert.deepEqual(inTurn.values, [`value ${KEYS - 1}`]);
@@ -121,7 +129,7 @@ function testContexts(engine: EngineName, fixture: EngineFixture): void {
 
 function testEmptyAndDeleted(engine: EngineName, fixture: EngineFixture): void {
   void test(`engine ${engine}: an empty value is distinct from a deleted key`, async () => {
-    const bucket = fixture.store.bucket("empty", text);
+    const bucket = fixture.store.bucket("empty", text, NEWEST);
     for (const w of LEVELS) {
       await bucket.put(`empty ${w}`, "", { w });
       await bucket.put(`deleted ${w}`, "something", { w: "all" });
@@ -148,7 +156,7 @@ function testEmptyAndDeleted(engine: EngineName, fixture: EngineFixture): void {
 
 function testIndex(engine: EngineName, fixture: EngineFixture): void {
   void test(`engine ${engine}: a secondary index has older and newer rows`, async () => {
-    const bucket = fixture.store.bucket("indexed", json<{ n: number }>());
+    const bucket = fixture.store.bucket("indexed", json<{ n: number }>(), NEWEST);
     await Promise.all(Array.from({ length: KEYS }, (_, n) => bucket.put(`k${n}`, { n })));
     const { byN } = await bucket.configureIndexes({ byN: { paths: ["n"] } });
     await Promise.all([bucket.put("k0", { n: KEYS }), bucket.delete(`k${KEYS - 1}`)]);
@@ -163,7 +171,7 @@ function testIndex(engine: EngineName, fixture: EngineFixture): void {
 
 function testKilled(engine: EngineName, fixture: EngineFixture): void {
   void test(`engine ${engine}: acknowledged writes survive kill -9 of all nodes`, async () => {
-    const bucket = fixture.store.bucket("killed", text);
+    const bucket = fixture.store.bucket("killed", text, NEWEST);
     const acknowledged = new Map<string, string>();
     let isDone = false;
     const writers = Array.from({ length: 4 }, async (_, writer) => {
@@ -211,7 +219,7 @@ function testKilled(engine: EngineName, fixture: EngineFixture): void {
 
 function testTornTail(engine: EngineName, fixture: EngineFixture): void {
   void test(`engine ${engine}: a torn tail is truncated before new writes`, async () => {
-    const bucket = fixture.store.bucket("torn", text);
+    const bucket = fixture.store.bucket("torn", text, NEWEST);
     const { cluster } = fixture;
     const expected = new Map<string, string>();
     for (let boot = 0; boot < 3; boot++) {
@@ -230,7 +238,7 @@ function testTornTail(engine: EngineName, fixture: EngineFixture): void {
 
 function testOneDown(engine: EngineName, fixture: EngineFixture): void {
   void test(`engine ${engine}: requests succeed quickly with one of three nodes down`, async () => {
-    const bucket = fixture.store.bucket("one-down", text);
+    const bucket = fixture.store.bucket("one-down", text, NEWEST);
     for (let i = 0; i < KEYS; i++) await withRetries(() => bucket.put(`${i}`, "before"));
     await fixture.cluster.kill(2);
     const took: number[] = [];
@@ -255,7 +263,7 @@ function testDistinct(engine: EngineName, fixture: EngineFixture): void {
     assert.deepEqual([rejected.code, rejected.needed, rejected.got], ["QUORUM_NOT_MET", 3, 2]);
 
     const one = await cluster.connect([0]);
-    const bucket = one.bucket("distinct", text);
+    const bucket = one.bucket("distinct", text, NEWEST);
     for (let i = 0; i < KEYS; i++) {
       const { receipt } = await withRetries(() => bucket.put(`${i}`, `value ${i}`, { w: 2 }));
       // A hint for n2 is stored too, but it does not count as another node.
@@ -264,7 +272,7 @@ function testDistinct(engine: EngineName, fixture: EngineFixture): void {
     await one.close();
     await cluster.kill(0);
     const other = await cluster.connect([1]);
-    const here = other.bucket("distinct", text);
+    const here = other.bucket("distinct", text, NEWEST);
     for (let i = 0; i < KEYS; i++) assert.equal(await here.get(`${i}`, { r: 1 }), `value ${i}`);
 
     const alone = await failureOf(other.put("k", "v", { w: 2, retries: 0 }));
@@ -288,7 +296,7 @@ function testDistinct(engine: EngineName, fixture: EngineFixture): void {
 }
 
 async function assertStored(
-  bucket: Bucket<string>,
+  bucket: DynamoBucket<string>,
   expected: ReadonlyMap<string, string>,
 ): Promise<void> {
   for (const [key, value] of expected) {

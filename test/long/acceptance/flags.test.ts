@@ -106,7 +106,9 @@ test("flags: request flags take effect with one of three replicas left", async (
     // Two puts without a context create siblings. A delete with the context of the first leaves the
     // second.
     await run("put side one -b kept -w 1");
-    const seen = JSON.parse((await run("get side -b kept -r 1 --json")).slice(2)) as { context: string };
+    const seen = JSON.parse((await run("get side -b kept -r 1 --json")).slice(2)) as {
+      context: string;
+    };
     await run("import - -b kept -w 1", '{"key":"side","text":"two"}');
     assert.match(await run("get side -b kept -r 1"), /^0 two\none/);
     assert.match(await run("get side -b kept -r 1 --raw"), /^0 two$/);

@@ -41,7 +41,7 @@ test("cors: only the pages of listed origins can call the gateway", CHROMIUM, as
   t.after(() => node.stop());
   await using browser = await launchChromium();
   const page = await browser.newPage();
-  const url = `http://${at(http!)}/v1/kv/default/key`;
+  const url = `http://${at(http!)}/v1/kv/stock/key`;
   const callFrom = async (origin: string): Promise<unknown[]> => {
     await page.goto(origin);
     return [await page.evaluate(write, url), await page.evaluate(read, url)];

@@ -381,7 +381,13 @@ browserTest("data: bucket settings are shown and changed", async (page) => {
   await panel(page, "Settings").getByText("0 of 100 keys used").waitFor();
   const saved: unknown = await (await fetch(`${base}/v1/buckets/declared/settings`)).json();
   const journal = { retentionMs: 7_200_000 };
-  assert.deepEqual(saved, { kind: "linearizable", ttlMs: 90_000, maxKeys: 100, policy: "lru", journal });
+  assert.deepEqual(saved, {
+    kind: "linearizable",
+    ttlMs: 90_000,
+    maxKeys: 100,
+    policy: "lru",
+    journal,
+  });
 });
 
 browserTest("overview: shows the journals and the age of the backup", async (page) => {

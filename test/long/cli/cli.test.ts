@@ -150,13 +150,6 @@ test("cli: the bucket default has quorums, batches, and siblings with contexts",
   assert.equal((await dev.json(["delete", "cart", "-r", "2", "-w", "2"]))["existed"], true);
 });
 
-test("cli: under the rule siblings, a get prints the values of all blind puts", async () => {
-  await dev.json(["bucket", "set", "kept", "--kind", "dynamo", "--conflicts", "siblings"]);
-  for (const value of ["a", "b"]) await dev.json(["put", "note", value, "--bucket", "kept"]);
-  assert.equal((await dev.run(["get", "note", "--bucket", "kept"])).stdout, "b\na\n");
-  assert.equal((await dev.run(["get", "note"])).code, 1, "buckets have separate key spaces");
-});
-
 test("cli: a command that needs the other kind of bucket gets the remedy", async () => {
   const { context } = await dev.json(["put", "taken", "v"]);
   const needsLinearizable = /KIND_MISMATCH.*bucket with another name/s;
@@ -268,4 +261,12 @@ test("cli: bench measures a running cluster", async () => {
   assert.deepEqual(failures, {});
   const { count, p50Ms, p99Ms } = latency as { count: number; p50Ms: number; p99Ms: number };
   assert.ok(count > 0 && p50Ms > 0 && p50Ms <= p99Ms);
+});
+
+// This test changes the layout epoch, which the status test expects to be 1.
+test("cli: under the rule siblings, a get prints the values of all blind puts", async () => {
+  await dev.json(["bucket", "set", "kept", "--kind", "dynamo", "--conflicts", "siblings"]);
+  for (const value of ["a", "b"]) await dev.json(["put", "note", value, "--bucket", "kept"]);
+  assert.equal((await dev.run(["get", "note", "--bucket", "kept"])).stdout, "b\na\n");
+  assert.equal((await dev.run(["get", "note"])).code, 1, "buckets have separate key spaces");
 });

@@ -20,6 +20,7 @@ const root = fs.mkdtempSync(join(tmpdir(), "gramme-convert-"));
 after(() => fs.rmSync(root, { recursive: true, force: true }));
 
 const KEYS = Array.from({ length: 100 }, (_, i) => (i % 2 === 0 ? `k${i}` : ["user", i]));
+const NEWEST = { conflicts: "newest" } as const;
 const MARKED_VALUE = "a value that the test corrupts";
 
 async function convert(dir: string, engine: string, ...flags: string[]): Promise<Conversion[]> {
@@ -59,8 +60,8 @@ for (const other of ["lmdb", "rocksdb"] as const) {
     await until("n3 is lost", () => cluster.nodes[0]!.host.condition().disconnected.length > 0);
     {
       await using store = await connect([cluster.addresses[0]!], { requestTimeoutMs: 10_000 });
-      await Promise.all(KEYS.map((key) => store.bucket("b").put(key, key)));
-      await store.bucket("b").put("session", 1, { ttlMs: 3_600_000 });
+      await Promise.all(KEYS.map((key) => store.bucket("b", undefined, NEWEST).put(key, key)));
+      await store.bucket("b", undefined, NEWEST).put("session", 1, { ttlMs: 3_600_000 });
       await store.bucket("locks", text).put("lock", "ada");
     }
     const locked = await gramme(["convert", dataDir, "--engine", other]);
@@ -90,7 +91,8 @@ for (const other of ["lmdb", "rocksdb"] as const) {
       await until("the hints are counted", () => node.status().hints >= hints);
       await until("n2 is connected", () => node.host.condition().disconnected.length === 1);
       await using store = await connect([node.address], { requestTimeoutMs: 10_000 });
-      for (const key of KEYS) assert.deepEqual(await store.bucket("b").get(key, { r: 1 }), key);
+      for (const key of KEYS)
+        assert.deepEqual(await store.bucket("b", undefined, NEWEST).get(key, { r: 1 }), key);
       assert.equal(await store.bucket("locks", text).get("lock"), "ada");
     }
   });
@@ -100,8 +102,8 @@ test("convert: a damaged store needs --skip-damaged, and the node then refills",
   const [cluster, dataDir] = await startCluster(t);
   {
     await using store = await connect([cluster.addresses[0]!], { requestTimeoutMs: 10_000 });
-    await store.bucket("b", text).put("damaged", MARKED_VALUE, { w: "all" });
-    await store.bucket("b", text).put("intact", "1", { w: "all" });
+    await store.bucket("b", text, NEWEST).put("damaged", MARKED_VALUE, { w: "all" });
+    await store.bucket("b", text, NEWEST).put("intact", "1", { w: "all" });
   }
   await cluster.nodes[0]!.stop();
   await convert(dataDir, "lmdb");
@@ -126,7 +128,7 @@ test("convert: saves the readable rows of a corrupt RocksDB table", async () => 
   const keys = Array.from({ length: 2_000 }, (_, i) => `{one partition}${i}`);
   {
     await using store = await open({ dataDir: options.dataDir });
-    const bucket = store.bucket("b", text);
+    const bucket = store.bucket("b", text, NEWEST);
     for (let first = 0; first < keys.length; first += 100) {
       const slice = keys.slice(first, first + 100);
       await Promise.all(slice.map((key) => bucket.put(key, randomBytes(200).toString("hex"))));
@@ -147,7 +149,7 @@ test("convert: saves the readable rows of a corrupt RocksDB table", async () => 
   const damaged = Number.parseInt(rows!);
   assert.ok(damaged > 0 && damaged < keys.length / 10, rows);
   await using store = await open(options);
-  assert.equal(await store.bucket("b").count(), keys.length - damaged);
+  assert.equal(await store.bucket("b", undefined, NEWEST).count(), keys.length - damaged);
 });
 
 test("convert: saves the rows behind a corrupt LMDB key, at which a range fails", async () => {
@@ -155,7 +157,7 @@ test("convert: saves the rows behind a corrupt LMDB key, at which a range fails"
   const keys = Array.from({ length: 300 }, (_, i) => `{one partition}${1_000 + i}`);
   {
     await using store = await open({ dataDir: options.dataDir });
-    await Promise.all(keys.map((key) => store.bucket("b", text).put(key, key.slice(-4))));
+    await Promise.all(keys.map((key) => store.bucket("b", text, NEWEST).put(key, key.slice(-4))));
   }
   await convert(options.dataDir, "lmdb");
   const path = join(options.dataDir, "lmdb", "data.mdb");
@@ -174,7 +176,7 @@ test("convert: saves the rows behind a corrupt LMDB key, at which a range fails"
   const damaged = Number.parseInt(rows!);
   assert.ok(damaged > 0 && damaged < keys.length / 4, rows);
   await using store = await open(options);
-  assert.equal(await store.bucket("b").count(), keys.length - damaged);
+  assert.equal(await store.bucket("b", undefined, NEWEST).count(), keys.length - damaged);
 });
 
 test("convert: skipped rows cause a refill even if the node never stopped cleanly", async () => {

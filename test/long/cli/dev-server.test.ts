@@ -25,7 +25,7 @@ after(async () => {
 });
 
 async function put(prefix: string, query = ""): Promise<number> {
-  return (await dev.fetch(`${prefix}v1/kv/b/k${query}`, { method: "PUT", body: "v" })).status;
+  return (await dev.fetch(`${prefix}v1/kv/default/k${query}`, { method: "PUT", body: "v" })).status;
 }
 
 test("dev server: its address is printed first, and only its page has the controls", async () => {

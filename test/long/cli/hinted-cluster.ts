@@ -48,7 +48,7 @@ export async function hintsBecome(
 }
 
 function startWrites(store: Store, round: string, keys = KEYS): readonly Promise<unknown>[] {
-  const bucket = store.bucket("load", text);
+  const bucket = store.bucket("default", text);
   return Array.from({ length: keys }, (_, n) =>
     bucket.put(`k${n}`, `${round} ${n}`, { timeoutMs: 10_000 }),
   );

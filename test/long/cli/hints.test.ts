@@ -73,11 +73,11 @@ test("hints: a node killed under load receives every missed write when it return
       dev,
       (hints) => hints.keys === 0 && hints.nodes.every((each) => each.isCounted),
     );
-    const alone = store.bucket("load", text);
+    const alone = store.bucket("default", text);
     for (let n = 0; n < KEYS; n++) {
       assert.equal(await alone.get(`k${n}`, { r: "all" }), `after ${n}`);
     }
-    const read = await dev.json(["get", "k7", "--bucket", "load", "-r", "all"]);
+    const read = await dev.json(["get", "k7", "-r", "all"]);
     assert.deepEqual(
       (read["receipt"] as { stored: string[] }).stored.length,
       3,
@@ -149,9 +149,9 @@ test("hints: drop requires a known target and --yes, and discards that target's 
     assert.equal(keysForN2(await hintsOf(dev)), 0);
     const nothing = await dev.json(["hints", "drop", "--target", "n2", "--yes"]);
     assert.deepEqual([nothing["keys"], nothing["remaining"]], [0, 0]);
-    assert.equal(await store.bucket("load", text).get("k7"), "while 7");
+    assert.equal(await store.bucket("default", text).get("k7"), "while 7");
 
-    await store.bucket("load", text).put("later", "value");
+    await store.bucket("default", text).put("later", "value");
     await eventually("a new hint", async () => assert.equal(keysForN2(await hintsOf(dev)), 1));
     const again = await dev.json(["hints", "drop", "--target", "n2", "--yes"]);
     assert.deepEqual([again["keys"], again["remaining"]], [1, 0]);

@@ -14,8 +14,7 @@ test("progress: plans and the status count the keys of a grouped bucket", async 
   const dev = await Dev.start(["--memory"]);
   t.after(() => dev.stop());
   await using db = await connect(dev.addresses, { requestTimeoutMs: 10_000 });
-  const bucket = db.bucket("large");
-  await bucket.configure({ group: bucket.name });
+  const bucket = db.group("large").bucket("large", undefined, { conflicts: "newest" });
   for (let key = 0; key < 50; key++) await bucket.put(`${key}`, "x".repeat(1_000), { w: "all" });
 
   // The new member never starts, so the change stays at its beginning.

@@ -52,7 +52,7 @@ async function filled(): Promise<DurableCluster> {
 }
 
 async function writeAll(store: Store): Promise<void> {
-  const bucket = store.bucket("load", text);
+  const bucket = store.bucket("default", text);
   await Promise.all(
     Array.from({ length: KEYS }, (_, n) =>
       bucket.put(`k${n}`, valueOf(n), { w: "all", timeoutMs: 5_000 }),
@@ -139,7 +139,7 @@ test("repair: reports unverified pairs with their reason and a nonzero exit code
     const unverified = documentOf(stuck).pairsRemaining;
     assert.equal(new Set(unverified.map(({ partition }) => partition)).size, 1);
     assert.ok(unverified.length > 0 && unverified.every(({ state }) => state === "stuck"));
-    const read = await run(cluster, ["get", "k8", "--bucket", "load"]);
+    const read = await run(cluster, ["get", "k8"]);
     assert.equal(read.stdout, `${valueOf(8)}\n`);
 
     const usage = await run(cluster, ["repair", "--partition", `${PARTITIONS}`]);

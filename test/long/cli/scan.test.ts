@@ -26,13 +26,7 @@ test("scan: flags select the bucket, prefix, limit and output format", async () 
     for (const key of ["c1", "c2"]) {
       await dev.run(["put", "-b", "carts", key, "v"]);
     }
-    assert.deepEqual(await scan("--keys", "--timeout", "2000"), [
-      "a1",
-      "a2",
-      "b1",
-      "c1",
-      "c2",
-    ]);
+    assert.deepEqual(await scan("--keys", "--timeout", "2000"), ["a1", "a2", "b1", "c1", "c2"]);
     assert.deepEqual(await scan("--prefix", "c"), ["c1\tv", "c2\tv"]);
     assert.equal((await scan("--limit", "4")).length, 4);
     const input = (await scan("--json")).join("\n");

@@ -45,7 +45,7 @@ test("tombstones: are collected on all nodes, and deleted keys do not reappear",
   const dev = await Dev.start(QUICK);
   try {
     const store = await connect(dev.addresses);
-    const texts = store.bucket("texts", text);
+    const texts = store.bucket("default", text);
     for (let n = 0; n < KEYS; n++) await texts.put(`k${n}`, `${n}`, { w: "all" });
     await texts.put("stays", "v", { w: "all" });
     // GC starts during the deletes, and it aborts a request that lasts for two of its short epochs.
@@ -68,7 +68,7 @@ test("tombstones: stay while a member is down, and status names that member", as
   const dev = await Dev.start(QUICK);
   try {
     const store = await connect(dev.addresses);
-    const texts = store.bucket("texts", text);
+    const texts = store.bucket("default", text);
     for (let n = 0; n < KEYS; n++) await texts.put(`k${n}`, `${n}`, { w: "all" });
     // A tombstone is collected while all members are up.
     await texts.put("first", "v", { w: "all" });

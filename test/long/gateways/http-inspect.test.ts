@@ -192,10 +192,7 @@ test("http: inspecting data", async (t) => {
       assert.equal(await states("stock/tea"), "live live live");
       assert.equal(await states("empty/key"), "tombstone tombstone tombstone");
     });
-    assert.equal(
-      textOf((await replicas("stock/tea"))[2]!.contents!.siblings[0]),
-      "7",
-    );
+    assert.equal(textOf((await replicas("stock/tea"))[2]!.contents!.siblings[0]), "7");
     await dev.killNode("n2");
     assert.equal(await states("carts/bob"), "live live unavailable!");
     assert.equal((await json<{ buckets: string[] }>("buckets")).buckets.length, 3);

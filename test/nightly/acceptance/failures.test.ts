@@ -27,7 +27,7 @@ interface RepairDocument {
   readonly keysMoved: number;
 }
 
-const BUCKET = "failures";
+const BUCKET = "default";
 /** More than the initial burst of hint delivery, so that the rate limit applies. */
 const KEYS = 200;
 /** Delivering this many hints takes several seconds at the lowest background share. */

@@ -67,7 +67,7 @@ browserTest("dev panel: the link controls cut, heal and choose a side", async (p
   const dev = await open(page);
   const untilRead = (id: string, r: string, status: number): Promise<void> =>
     eventually(`${id} returns ${status}`, async () => {
-      assert.equal((await dev.fetch(`nodes/${id}/v1/kv/b/none?r=${r}`)).status, status);
+      assert.equal((await dev.fetch(`nodes/${id}/v1/kv/default/none?r=${r}`)).status, status);
     });
   await click(page, "Controls");
   await click(page, "Isolate n1");
@@ -110,7 +110,7 @@ browserTest(
 
     await click(page, "Pause n0");
     await untilShown(page, "n0", "paused");
-    assert.ok((await dev.fetch("v1/kv/b/none?r=all&timeoutMs=300")).status >= 503);
+    assert.ok((await dev.fetch("v1/kv/default/none?r=all&timeoutMs=300")).status >= 503);
     await click(page, "Resume n0");
     await untilShown(page, "n0", "running");
 

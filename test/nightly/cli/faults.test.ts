@@ -22,7 +22,7 @@ const LONG_TIMEOUT = ["--timeout", "60s"];
 
 test("cli: kill -9 of a node under load: no request waits for it, and no write is lost", async () => {
   const victim = "n0";
-  const dev = await Dev.start(["--r", "2", "--w", "2"]);
+  const dev = await Dev.start();
   const store = await connect(dev.addresses, LONG_TIMEOUTS);
   const load = new VerifiedLoad(store.bucket("load", text));
   try {
