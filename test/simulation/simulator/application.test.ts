@@ -25,7 +25,11 @@ function visits(
   const linearizable = (db: Store) => db.group("main").bucket("visits", json<number>());
   const bucketOf = kind === "linearizable" ? linearizable : dynamo;
   return {
-    setup: () => ({ confirmed: 0 }),
+    async setup({ db }) {
+      // The first call declares the bucket.
+      await bucketOf(db).get("home");
+      return { confirmed: 0 };
+    },
     operations: {
       async visit({ db, state }) {
         const next = (count = 0): number => count + 1;
@@ -52,7 +56,7 @@ test("checkApplication: shrinks a lost update to two operations, and the plan re
 });
 
 test("checkApplication: finds a bug that needs a fault", async () => {
-  const { message } = await failureOf(checkApplication(visits("update")));
+  const { message } = await failureOf(checkApplication({ ...visits("update"), clients: ["c1"] }));
   assert.match(message, /A partition separates|crashes/);
 });
 
