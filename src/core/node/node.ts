@@ -90,7 +90,8 @@ export class Node extends Subsystems {
     },
     "anti-entropy": (now, from, { payload }) => this.#onAntiEntropy(now, from, payload),
     "commit-log": (now, from, envelope) => this.#onLogEnvelope(now, from, envelope),
-    "conflict-ack": (now, from, { id }) => this.coordinator.onConflictAck(now, from, id),
+    "conflict-ack": (now, from, { id, seen }) =>
+      this.coordinator.onConflictAck(now, from, id, seen),
   };
   #isStarted = false;
 

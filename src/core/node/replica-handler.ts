@@ -12,6 +12,7 @@
  *     otherwise                           served; a write is acknowledged once it is durable
  */
 import type { Instant } from "../base/instant.ts";
+import { EMPTY_CONTEXT } from "../model/causality/context.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
 import type { Key } from "../model/ring/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
@@ -114,7 +115,8 @@ export class ReplicaHandler {
   #store(from: NodeId, message: WriteMessage, partition: number): void {
     const { replica, hasUnmarkedChunks } = this.#deps;
     const { id, key, delta, stamp } = message;
-    const waiter = { to: from, id, stamp, hasConflict: hasUnmarkedChunks(partition, key) };
+    const conflict = hasUnmarkedChunks(partition, key) ? EMPTY_CONTEXT : undefined;
+    const waiter = { to: from, id, stamp, conflict };
     const problem =
       message.more.length === 0
         ? replica.receive({ partition, key }, delta, waiter)

@@ -3,6 +3,7 @@
  * `Node` adds the inputs. A host reads reports directly from the public subsystems.
  */
 import { DeadlineWheel } from "../base/deadlines.ts";
+import type { CausalContext } from "../model/causality/context.ts";
 import type { Instant } from "../base/instant.ts";
 import { WallTime } from "../base/wall-time.ts";
 import { ClockAgreement } from "../cluster/clocks/clock-agreement.ts";
@@ -256,14 +257,14 @@ export abstract class Subsystems {
     to: NodeId,
     id: number,
     answer: DiskWriteResult,
-    hasConflict = false,
+    conflict?: CausalContext,
   ): void {
     const isOwn = to === this.id;
     if (answer === "full") {
       if (isOwn) this.coordinator.onRejected(now, this.id, id, "full");
       else this.effects.send(to, rejected(id, "full", this.layout.epoch));
     } else if (isOwn) this.coordinator.onWriteAck(now, this.id, id);
-    else this.effects.send(to, hasConflict ? conflictAck(id) : writeAck(id));
+    else this.effects.send(to, conflict ? conflictAck(id, conflict) : writeAck(id));
   }
 
   protected get heldRequests(): number {

@@ -38,6 +38,7 @@
  * last changed. A digest is a 64-bit hash of a record's versions.
  */
 import { copyTransient } from "../base/bytes.ts";
+import type { CausalContext } from "../model/causality/context.ts";
 import type { Key, KeyBounds } from "../model/ring/key.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import type { Outcome } from "./outcomes.ts";
@@ -113,6 +114,8 @@ export interface WriteAck {
 export interface ConflictAck {
   readonly kind: "conflict-ack";
   readonly id: number;
+  /** The context that the row had when the value arrived. */
+  readonly seen: CausalContext;
 }
 
 export interface ReadMessage {
@@ -354,8 +357,8 @@ export function writeAck(id: number): WriteAck {
   return { kind: "write-ack", id };
 }
 
-export function conflictAck(id: number): ConflictAck {
-  return { kind: "conflict-ack", id };
+export function conflictAck(id: number, seen: CausalContext): ConflictAck {
+  return { kind: "conflict-ack", id, seen };
 }
 
 export function read(

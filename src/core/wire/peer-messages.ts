@@ -16,6 +16,8 @@ import {
   varint,
   type WireField,
 } from "../codec/schema.ts";
+import type { CausalContext } from "../model/causality/context.ts";
+import { readContext, writeEntries } from "../model/causality/record-codec.ts";
 import { kindOf } from "../model/ring/key.ts";
 import type { FrequentMessage, Message } from "../node/messages.ts";
 import { REJECT_REASONS } from "../protocol/messages.ts";
@@ -63,6 +65,10 @@ const remainingMs: WireField<number> = {
   read: varint.read,
 };
 const readHead = { id: u64, epoch: varint, remainingMs };
+const context = tail<CausalContext>({
+  write: writeEntries,
+  read: (reader) => readContext(reader, Infinity),
+});
 const rangeQuery = tail<RangeQuery>({
   write: (writer, query) => writer.raw(encodeRangeQuery(query)),
   read: (reader) => decodeRangeQuery(rest.read(reader)),
@@ -92,7 +98,7 @@ export const PEER_MESSAGES: MessageTable<PeerMessage> = new MessageTable<PeerMes
     isValid: (hint) => !repeatsKey(hint.key, hint.more),
   },
   "hint-read": { code: 24, fields: { ...readHead, target: nodeName, key } },
-  "conflict-ack": { code: 25, fields: { id: u64 } },
+  "conflict-ack": { code: 25, fields: { id: u64, seen: context } },
   ping: { code: 28, fields: { id: u64 } },
   pong: { code: 29, fields: { id: u64 } },
   "range-read": {

@@ -199,14 +199,15 @@ export class BulkDataService {
     if (message.kind === "ack-batch") {
       for (const ack of unbatched(message)) this.onReply(ack);
     }
-    if (message.kind !== "write-ack" && message.kind !== "rejected") return;
+    const { kind } = message;
+    if (kind !== "write-ack" && kind !== "conflict-ack" && kind !== "rejected") return;
     const record = this.#records.take(message.id);
     if (record === undefined) return;
     const { merge, index } = record;
     this.#completeRecord(
       merge,
       index,
-      message.kind === "write-ack" ? "held" : toMergeResult(message.reason),
+      message.kind === "rejected" ? toMergeResult(message.reason) : "held",
     );
   }
 

@@ -13,6 +13,7 @@ import type { BackgroundScheduler } from "../../base/background-scheduler.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import { IdTable } from "../../base/id-table.ts";
 import type { Instant } from "../../base/instant.ts";
+import type { CausalContext } from "../../model/causality/context.ts";
 import type { Random } from "../../base/random.ts";
 import { RatioBudget } from "../../base/ratio-budget.ts";
 import type { SipKey } from "../../base/hashes/siphash.ts";
@@ -394,9 +395,9 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     else operation.onHintAck(now, from);
   }
 
-  onConflictAck(now: Instant, from: NodeId, id: number): void {
+  onConflictAck(now: Instant, from: NodeId, id: number, seen: CausalContext): void {
     const operation = this.#operation(now, id);
-    if (operation instanceof PutOperation) operation.onConflict();
+    if (operation instanceof PutOperation) operation.onConflict(seen);
     this.onWriteAck(now, from, id);
   }
 

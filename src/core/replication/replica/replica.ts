@@ -94,7 +94,7 @@ export interface Acknowledger {
     to: NodeId,
     id: number,
     result: DiskWriteResult,
-    hasConflict?: boolean,
+    conflict?: CausalContext,
   ): void;
 }
 
@@ -168,8 +168,8 @@ interface RequestWaiter {
   readonly id: number;
   /** The stamp of a write from a peer. See `JournalEntry.stamp`. */
   readonly stamp?: number;
-  /** Set for a value that has not replaced all other data of its key. */
-  readonly hasConflict?: boolean;
+  /** The context of the row, if a value has not replaced all other data of its key. */
+  readonly conflict?: CausalContext | undefined;
 }
 
 const NO_ACTOR: ActorId = { high: -1, low: -1 };
@@ -379,8 +379,8 @@ export class Replica {
     }
     const record = decodeRecord(delta);
     if (record === undefined) return "malformed";
-    const hasConflict = waiter !== undefined && this.#keepsOtherDots(rowId, record);
-    return this.apply(rowId, record, hasConflict ? { ...waiter, hasConflict } : waiter);
+    const conflict = waiter && this.#conflictOf(rowId, record);
+    return this.apply(rowId, record, waiter && conflict ? { ...waiter, conflict } : waiter);
   }
 
   /**
@@ -756,7 +756,7 @@ export class Replica {
     }
     if (waiter === undefined) return;
     if ("to" in waiter) {
-      this.#acknowledger.onStored(now, waiter.to, waiter.id, result, waiter.hasConflict);
+      this.#acknowledger.onStored(now, waiter.to, waiter.id, result, waiter.conflict);
     } else if (result === "durable") waiter.onDurable(now);
   };
 
@@ -811,11 +811,13 @@ export class Replica {
     return { key, before, row, dot, delta, isReplaced: encoded?.isDelta ?? joined === delta };
   }
 
-  /** Whether the delta writes a value, and the row would have other live dots after it. */
-  #keepsOtherDots({ partition, key }: RowId, delta: CausalRecord): boolean {
-    if (!delta.dots.some((dot) => isValue(dot, ""))) return false;
+  /** Returns the row's context if the delta writes a value, and leaves other live dots beside it. */
+  #conflictOf({ partition, key }: RowId, delta: CausalRecord): CausalContext | undefined {
+    if (!delta.dots.some((dot) => isValue(dot, ""))) return undefined;
     const row = this.load(partition, key);
-    return row !== DAMAGED && row.record.dots.some((dot) => !contains(delta.context, dot, dot.n));
+    if (row === DAMAGED) return undefined;
+    const { dots, context } = row.record;
+    return dots.every((dot) => contains(delta.context, dot, dot.n)) ? undefined : context;
   }
 
   #entryOfRows(

@@ -15,6 +15,7 @@
  * therefore reported as OUTCOME_UNKNOWN.
  */
 import type { Instant } from "../../../base/instant.ts";
+import { type CausalContext, joinContexts } from "../../../model/causality/context.ts";
 import { encodeRecord } from "../../../model/causality/record-codec.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import type { RowDelta, RejectReason } from "../../../protocol/messages.ts";
@@ -59,8 +60,8 @@ export abstract class DynamoWrite extends CoordinatorOperation implements Planne
   protected readonly sender: WriteSender;
   protected readonly tracker: QuorumTracker;
   readonly #progress: WriteProgress;
-  /** Whether a replica has acknowledged the commit with a conflict. */
-  #hasConflict = false;
+  /** See `Acknowledgments.conflict`. */
+  #conflict: CausalContext | undefined = undefined;
   /** The keys of a commit of several keys, once this node has failed to store it. */
   #unstoredKeys: readonly Key[] = [];
 
@@ -139,8 +140,8 @@ export abstract class DynamoWrite extends CoordinatorOperation implements Planne
     if (!this.hasWritten) this.plan.end?.(now, undefined);
   }
 
-  onConflict(): void {
-    this.#hasConflict = true;
+  onConflict(seen: CausalContext): void {
+    this.#conflict = joinContexts(this.#conflict ?? seen, seen);
   }
 
   override onRejected(now: Instant, replica: number): void {
@@ -344,7 +345,7 @@ export abstract class DynamoWrite extends CoordinatorOperation implements Planne
       if (meetsBucketLevel(env, admitted, ~tracker.failed, hinted | awaitingFallback)) return;
       return this.respondUnknown(now, `${TTL_RULE}, and too few replicas have stored the write`);
     }
-    const acks = { admitted, failed: tracker.failed, hasConflict: this.#hasConflict };
+    const acks = { admitted, failed: tracker.failed, conflict: this.#conflict };
     const result = commit.onQuorum(this.receipt(tracker, tracker.acked, 1), acks);
     if (result === undefined) return;
     this.keys.countUnstored(this.#unstoredKeys, -1);

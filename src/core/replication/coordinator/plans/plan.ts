@@ -13,6 +13,7 @@
  *     command-group.ts   several mutations of one key in one commit
  */
 import type { Instant } from "../../../base/instant.ts";
+import type { CausalContext } from "../../../model/causality/context.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
@@ -75,8 +76,8 @@ export interface Acknowledgments {
   readonly admitted: AdmittedRequest;
   /** A bitmask of the write replicas that will not store the rows. */
   readonly failed: number;
-  /** Whether a replica has kept other data of the key beside the value of a put. */
-  readonly hasConflict?: boolean;
+  /** If replicas have kept other data beside the value of a put, all that they had seen before it. */
+  readonly conflict?: CausalContext | undefined;
 }
 
 /**

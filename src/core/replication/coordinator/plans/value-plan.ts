@@ -7,8 +7,13 @@
  * beside the new value says so in its acknowledgment. The put then reads a quorum, and commits a
  * second time before it responds. With strict quorums, every acknowledged value is on one of the
  * replicas that acknowledge the put, so none survives to show again when the new one expires.
+ *
+ * The second commit usually writes the value again, under a new dot and with a later time. It cannot
+ * just remove the missed values, because two concurrent puts would then remove each other.
+ * `#resolveConflict` has the exceptions.
  */
 import type { Instant } from "../../../base/instant.ts";
+import { compareActors } from "../../../model/causality/actor.ts";
 import {
   EMPTY_CONTEXT,
   type CausalContext,
@@ -22,6 +27,7 @@ import {
   compareDots,
   COUNT,
   deleteDelta,
+  type Dot,
   EMPTY_RECORD,
   EXPIRING,
   MARKER,
@@ -69,13 +75,23 @@ export interface ValueItem extends Omit<AtomicItem, "context"> {
 
 type Put = Pick<ClientRequest, "key" | "value" | "ttlMs">;
 
+/** The first commit of a put, which a replica has acknowledged with a conflict. */
+interface Conflict {
+  readonly delta: CausalRecord;
+  /** It covers every write that was acknowledged before the put began, and that the put has missed. */
+  readonly seen: CausalContext;
+  waitsLeft: number;
+}
+
+/** The number of reads for which a put waits for a later one to replace the data that both missed. */
+const WAITS_MAX = 3;
+
 export class ValuePlan implements Plan {
   readonly #item: ValueItem;
   /** Set if the request covers the marker of a large collection, and so must clear its chunks. */
   #clearing: CommandPlan | undefined = undefined;
   #hasRead = false;
-  /** The delta of the first commit, once a replica has reported a conflict with it. */
-  #conflicted: CausalRecord | undefined = undefined;
+  #conflict: Conflict | undefined = undefined;
 
   constructor({ request: { operation, key, value, ttlMs }, context }: AdmittedRequest) {
     this.#item = { operation: operation === "put" ? "put" : "delete", key, value, ttlMs, context };
@@ -86,7 +102,7 @@ export class ValuePlan implements Plan {
     const { env, admitted } = write;
     const item = this.#item;
     // Only a read quorum is sure to have the data that the first commit has failed to replace.
-    if (this.#conflicted !== undefined) return { keys: [item.key], needsQuorum: true };
+    if (this.#conflict !== undefined) return { keys: [item.key], needsQuorum: true };
     const row = write.keys.row(item.key);
     if (row !== DAMAGED && clearsChunks(write, item, row.record)) {
       return this.#mustForward(write) ? NO_READS : { keys: [item.key], needsQuorum: true };
@@ -112,8 +128,8 @@ export class ValuePlan implements Plan {
     const holders = this.#conflicted === undefined ? admitted.replicas : admitted.writeReplicas;
     if (!holders.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
     const record = row === DAMAGED ? EMPTY_RECORD : row.record;
-    const first = this.#conflicted;
-    if (first !== undefined && isReplaced(first, record)) return removeOlder(write, first, record);
+    const resolved = this.#conflict && this.#resolveConflict(write, this.#conflict, record);
+    if (resolved !== undefined) return resolved;
     if (clearsChunks(write, item, record)) {
       if (!this.#mustForward(write)) {
         return (this.#clearing = new CommandPlan(admitted)).run(now, write);
@@ -129,13 +145,13 @@ export class ValuePlan implements Plan {
 
   /** Returns the commit of the put, which runs the plan again after a conflict. */
   commitOf(env: CoordinatorEnv, { request, rules }: AdmittedRequest, delta: CausalRecord): Commit {
-    const isFinal = this.#conflicted !== undefined || !isOverwrite(rules, this.#item);
+    const isFinal = this.#conflict !== undefined || !isOverwrite(rules, this.#item);
     return {
       kind: "commit",
       changes: [{ key: request.key, delta, isMinted: true }],
-      onQuorum: (receipt, { hasConflict }) => {
-        if (isFinal || hasConflict !== true) return storedOutcome(env, request, delta, receipt);
-        this.#conflicted = delta;
+      onQuorum: (receipt, { conflict }) => {
+        if (isFinal || conflict === undefined) return storedOutcome(env, request, delta, receipt);
+        this.#conflict = { delta, seen: conflict, waitsLeft: WAITS_MAX };
         return "again";
       },
     };
@@ -145,9 +161,51 @@ export class ValuePlan implements Plan {
     this.#clearing?.end(now, outcome);
   }
 
+  /**
+   * Plans the second commit if it need not or must not write the value again. `record` has the data
+   * of a read quorum.
+   *
+   * If another write has followed the first commit, writing again would undo it, so the put only
+   * removes the missed values that are older than one which stays. That rule always keeps the newest
+   * value. It does not reach a value from a faster clock, a counter or a collection. The put then
+   * writes again after all, which is allowed because it has not responded. But if this node has
+   * replaced it with a later value, the two may be a pipeline, whose order must hold. The later put
+   * has missed the same data, so this one waits for it.
+   */
+  #resolveConflict(
+    write: PlannedWrite,
+    conflict: Conflict,
+    record: CausalRecord,
+  ): Commit | Failed | undefined {
+    const { env, admitted } = write;
+    const own = conflict.delta.dots.find((dot) => isValue(dot, ""))!;
+    const isOwnOrLater = (dot: Dot): boolean => compareActors(dot, own) === 0 && dot.n >= own.n;
+    const isMissed = (dot: Dot): boolean =>
+      contains(conflict.seen, dot, dot.n) && !isOwnOrLater(dot);
+    const isReplaced = isRemoved(own, record);
+    const isPipelined = contains(record.context, own, own.n + 1);
+    const staying = isReplaced || isPipelined ? record.dots.filter((dot) => !isMissed(dot)) : [];
+    const kept = record.dots.filter((dot) => {
+      return !isMissed(dot) || !staying.some((other) => isOlderValue(dot, other));
+    });
+    const isDone = !kept.some(isMissed) && !clearsChunks(write, this.#item, record);
+    if (!isDone && !(isReplaced && isPipelined)) return undefined;
+    if (!isDone && conflict.waitsLeft-- === 0) {
+      return failed("CONFLICT", "a later write replaced the put, but not the values before it");
+    }
+    // This also stores the removals that the read has found, which too few replicas may have.
+    const delta = new CausalRecord(record.context, kept, record.resets);
+    return {
+      kind: "commit",
+      changes: [{ key: this.#item.key, delta, isMinted: false }],
+      onQuorum: (receipt) =>
+        isDone ? storedOutcome(env, admitted.request, conflict.delta, receipt) : "again",
+    };
+  }
+
   /** Only the preferred coordinator should load the index, so the put is routed again first. */
   #mustForward({ admitted: { request, rules, needsIndex } }: PlannedWrite): boolean {
-    if (rules.isLinearizable || this.#conflicted !== undefined) return false;
+    if (rules.isLinearizable || this.#conflict !== undefined) return false;
     return request.operation === "put" && needsIndex !== true;
   }
 }
@@ -163,35 +221,13 @@ export function storedOutcome(
   return { kind: "stored", context, receipt, version: versionOfDots(delta) };
 }
 
-/** Whether a later write has replaced or deleted the value that the delta has put. */
-function isReplaced(put: CausalRecord, record: CausalRecord): boolean {
-  const value = put.dots.find((dot) => isValue(dot, ""))!;
-  return (
-    contains(record.context, value, value.n) &&
-    !record.dots.some((dot) => compareDots(dot, value) === 0)
-  );
+function isRemoved(dot: Dot, { context, dots }: CausalRecord): boolean {
+  return contains(context, dot, dot.n) && !dots.some((each) => compareDots(each, dot) === 0);
 }
 
-/**
- * Completes a put that has been replaced since its first commit. Its value must not be written
- * again, but the older values that it has missed must still go. Two puts cannot remove each other's
- * values in this way, because only one of them is older.
- */
-function removeOlder(
-  { env, admitted: { request } }: PlannedWrite,
-  put: CausalRecord,
-  record: CausalRecord,
-): Commit {
-  const time = registerTime(put.dots.find((dot) => isValue(dot, ""))!.payload);
-  const kept = record.dots.filter(
-    (dot) => !isValue(dot, "") || compareTimes(registerTime(dot.payload), time) >= 0,
-  );
-  const delta = new CausalRecord(record.context, kept);
-  return {
-    kind: "commit",
-    changes: [{ key: request.key, delta, isMinted: false }],
-    onQuorum: (receipt) => storedOutcome(env, request, put, receipt),
-  };
+function isOlderValue(dot: Dot, other: Dot): boolean {
+  if (!isValue(dot, "") || !isValue(other, "")) return false;
+  return compareTimes(registerTime(dot.payload), registerTime(other.payload)) < 0;
 }
 
 /** Whether the item replaces the key's current state, and not only the versions of its context. */
