@@ -1,9 +1,10 @@
 /**
- * The client library's `update` in virtual time: read, modify, and write if the key is unchanged.
+ * The client library's `update` of a linearizable bucket in virtual time: read, modify, and write if
+ * the key is unchanged.
  *
  * The library's own policy decides when to start over. Each read and write is a separate operation
  * in the history and may be retried. Unlike the library, it reads again after every conflict,
- * because the checkers need the causal context of the values that a write replaces.
+ * because the checkers need the values that a write replaces.
  */
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
@@ -77,8 +78,7 @@ export class Update {
     const item = commandItem(entry.key, call);
     const turn = this.#rounds.afterRun(this.#deps.clock.now - this.#readAt);
     const batch = { checks: [{ key: entry.key, version }], items: [item], turn };
-    const options = { ...this.#options(), context: read.context };
-    const sent = client.writeForUpdate(key, value, { batch, expectedValues }, options);
+    const sent = client.writeForUpdate(key, value, { batch, expectedValues }, this.#options());
     this.#whenDone(sent, () => this.#onWritten(sent));
   }
 

@@ -53,7 +53,6 @@ function checkWith(factory: CheckerFactory, bucket: SimulatedBucket = "strict") 
 }
 
 const inSequence = checkWith(sequences);
-const planned = checkWith((run) => sequences(run, true));
 const linearizable = checkWith(serializability, "linearizable");
 const put = (value: string, ttlMs = Infinity): SimulatedCommand => ({
   kind: "put",
@@ -85,14 +84,14 @@ test("sequences: a value must expire, but a read at the time of its expiry is sk
   });
 });
 
-test("sequences: during planned operations, overlapping writes leave no siblings", () => {
+test("sequences: overlapping writes may leave siblings, but not in a linearizable bucket", () => {
   const puts: Event[] = [
     [put("a"), {}],
     [put("b"), {}, true],
   ];
   assert.equal(inSequence(...puts, get("b", "a")).violations, 0);
-  assert.equal(planned(...puts, get("b", "a")).violations, 1);
-  assert.equal(planned(...puts, get("a")).violations, 0);
+  assert.equal(linearizable(...puts, get("b", "a")).violations, 1);
+  assert.equal(linearizable(...puts, get("a")).violations, 0);
 });
 
 test("serializability: a write with an unknown outcome takes effect at most once, at any time", () => {

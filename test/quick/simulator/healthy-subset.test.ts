@@ -6,10 +6,11 @@ import { HealthySubset } from "../../support/simulator/runner/healthy-subset.ts"
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import type { WorkloadKey } from "../../support/simulator/runner/key-groups.ts";
 
-const TARGET: WorkloadKey = { key: "k", bucket: "strict", id: keyIn("strict", "k") };
+const TARGET: WorkloadKey = { key: "k", bucket: "default", id: keyIn("default", "k") };
+const STRICT: WorkloadKey = { key: "k", bucket: "strict", id: keyIn("strict", "k") };
 
-function cluster(replicas: number, sloppyQuorums = true): Simulation {
-  const sim = new Simulation({ seed: 1, nodes: 5, replicas, config: { sloppyQuorums } });
+function cluster(replicas: number): Simulation {
+  const sim = new Simulation({ seed: 1, nodes: 5, replicas });
   sim.runFor(200);
   return sim;
 }
@@ -53,8 +54,8 @@ test("healthy subset: never probes a siblings bucket with a blind write", () => 
 });
 
 test("healthy subset: with strict quorums, fallbacks make no write feasible", () => {
-  const sim = cluster(2, false);
+  const sim = cluster(2);
   for (let seed = 1; seed <= 50; seed++) {
-    assert.notEqual(new HealthySubset(sim, new Random(seed), 2).goalFor(TARGET, true), "write");
+    assert.notEqual(new HealthySubset(sim, new Random(seed), 2).goalFor(STRICT, true), "write");
   }
 });

@@ -19,12 +19,20 @@ test("run kinds: mixed runs draw every pair of kinds that can be combined, and n
 
 test("run kinds: at least half of the mixed runs use the defaults, on three or five nodes", () => {
   const runs = Array.from({ length: 1_000 }, (_, seed) => drawRunOf(seed, drawKinds(seed)));
-  const sizes = runs.flatMap(({ simulation: { config, replicas, members, nodes }, workload }) => {
+  const defaults = runs.filter(({ simulation: { config, replicas }, workload }) => {
     const hasLevels = [...workload.r, ...workload.w].some((level) => level !== "default");
-    const isChanged =
-      hasLevels || replicas !== 3 || (config?.r ?? config?.w ?? config?.sloppyQuorums);
-    return isChanged ? [] : [members ?? nodes];
+    return !hasLevels && replicas === 3 && (config?.r ?? config?.w) === undefined;
   });
-  const [three, five] = [3, 5].map((size) => sizes.filter((each) => each === size).length);
-  assert.ok(three! >= 150 && five! >= 150 && three! + five! >= 500, `${three} and ${five} runs`);
+  assert.ok(defaults.length >= 500, `${defaults.length} runs`);
+  for (const size of [3, 5]) {
+    for (const bucket of ["default", "linearizable"] as const) {
+      const { length } = defaults.filter(({ simulation: { members, nodes }, workload }) => {
+        return (members ?? nodes) === size && workload.buckets.includes(bucket);
+      });
+      assert.ok(
+        length >= (bucket === "default" ? 100 : 50),
+        `${length} runs of the bucket ${bucket} on ${size} nodes`,
+      );
+    }
+  }
 });

@@ -1,11 +1,15 @@
 /**
- * Commands in sequence act as on one server, even if their coordinator has missed earlier ones.
+ * With strict quorums, commands in sequence act as on one server, even if their coordinator has
+ * missed earlier ones.
+ *
  * In each scenario a node is down for some commands, and coordinates the next ones before its hints
  * arrive. Checker `sequences` compares every reply, and the final state, with a single server.
+ * The scenarios with checks need a linearizable bucket, and use checker `serializability`.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sequences } from "../../support/simulator/checks/commands/sequences.ts";
+import { serializability } from "../../support/simulator/checks/commands/serializability.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import {
   type SimulatedCommand,
@@ -170,7 +174,7 @@ test("sequences: a write whose read has timed out writes nothing, and can be ret
       nodes: 3,
       config: { hintDeliveryDelayMs: HINT_DELAY_MS },
     });
-    const client = new CommandClient(sim);
+    const client = new CommandClient(sim, "strict");
     const others = sim.nodes.filter((node) => node !== stale);
     sim.runFor(100);
     sim.node(stale).stop();
@@ -183,7 +187,7 @@ test("sequences: a write whose read has timed out writes nothing, and can be ret
     sim.after(850, () => {
       for (const node of others) sim.node(node).resume();
     });
-    assert.equal(client.run(incrBy(1), stale)?.status, "ok");
+    assert.equal(client.run(incrBy(1), stale, { forwarded: true })?.status, "ok");
     sim.runFor(4 * HINT_DELAY_MS);
     for (const node of sim.nodes) client.run({ kind: "get", key }, node);
     assert.deepEqual(sequences(sim).finish(sim), []);
@@ -202,17 +206,6 @@ test("sequences: a write that a pause has delayed beyond its timeout is not comm
   sim.node(first).resume();
   sim.runFor(4 * HINT_DELAY_MS);
   assert.deepEqual(client.run(readAll(key), second)?.reply?.parts?.length, 1);
-});
-
-test("sequences: an overwrite fails without an effect if its conflict cannot be resolved", () => {
-  const { sim, client, replicas } = started();
-  const [stale, first, second] = replicas;
-  whileDown(sim, stale, () => client.run(incrBy(5), first));
-  sim.node(second).stop();
-  sim.runFor(20);
-  const ended = sendUntilReading(sim, client, set("100"), stale, stale);
-  sim.node(first).crash();
-  assert.equal(ended().status, "fail");
 });
 
 test("sequences: a write without a read quorum reports no error of its outdated row", () => {
@@ -271,8 +264,6 @@ for (const [title, command] of [
     const { sim, client, replicas } = started();
     const [first, second, third] = replicas;
     sim.node(third).stop();
-    // A digest does not count right after a handover.
-    sim.runFor(sim.config.requestTimeoutMs);
     for (let count = 0; count < 2; count++) client.run(command, first);
     const sent: string[] = [];
     sim.observe({ onSend: (_from, _to, message) => void sent.push(JSON.stringify(message)) });
@@ -284,7 +275,7 @@ for (const [title, command] of [
 /** Returns three nodes that have no data yet. The first replica coordinates mutations. */
 function started(): { sim: Simulation; client: CommandClient; replicas: [NodeId, NodeId, NodeId] } {
   const sim = new Simulation({ seed: 1, nodes: 3, config: { hintDeliveryDelayMs: HINT_DELAY_MS } });
-  const client = new CommandClient(sim);
+  const client = new CommandClient(sim, "strict");
   sim.runFor(100);
   const [first, second, third] = sim.replicas(client.keyOf(key));
   return { sim, client, replicas: [first!, second!, third!] };
@@ -319,13 +310,14 @@ function sendUntilReading(
 
 function violationsOf(sequence: Sequence, stale: string, via: string): readonly string[] {
   const { before = [], missed, downMs = 0, after } = sequence;
+  const hasChecks = after.some((command) => "checks" in command);
   const sim = new Simulation({
     seed: 1,
     nodes: 3,
     config: { hintDeliveryDelayMs: HINT_DELAY_MS },
     collections: { rowLimits: { parts: 3, bytes: 1_024 } },
   });
-  const client = new CommandClient(sim);
+  const client = new CommandClient(sim, hasChecks ? "linearizable" : "strict");
   const run = (commands: readonly SimulatedCommand[], node: string): void => {
     for (const command of commands) assert.equal(client.run(command, node)?.status, "ok");
   };
@@ -339,14 +331,14 @@ function violationsOf(sequence: Sequence, stale: string, via: string): readonly 
   sim.runFor(downMs);
   sim.node(stale).restart();
   sim.runFor(50);
-  assert.notDeepEqual(sim.hints, [], "the hints must be late");
+  if (!hasChecks) assert.notDeepEqual(sim.hints, [], "the hints must be late");
   run(after, via);
   sim.runFor(4 * HINT_DELAY_MS);
   assert.deepEqual(sim.hints, []);
   const [written] = keysOf(after[0]!);
   for (const node of sim.nodes) run([{ kind: "get", key: written! }], node);
   if (written === key) for (const node of sim.nodes) run([readAll(key)], node);
-  const checker = sequences(sim);
+  const checker = hasChecks ? serializability(sim) : sequences(sim);
   const violations = checker.finish(sim);
   if (violations.length === 0) assert.ok(checker.checked >= sim.commandHistory.length);
   return violations;
@@ -354,7 +346,7 @@ function violationsOf(sequence: Sequence, stale: string, via: string): readonly 
 
 test("sequences: a read that spans two outages asks the replica that has returned", () => {
   const sim = new Simulation({ seed: 1, nodes: 3, config: { hintDeliveryDelayMs: HINT_DELAY_MS } });
-  const client = new CommandClient(sim);
+  const client = new CommandClient(sim, "strict");
   sim.runFor(100);
   const [stale, second, third] = sim.replicas(client.keyOf(key)) as [NodeId, NodeId, NodeId];
   sim.node(stale).stop();

@@ -27,7 +27,6 @@ const LIKELY_SEEDS: Readonly<Record<string, number>> = {
   "feed-ignores-copysets": 6,
   "feed-skips-any-members": 2,
   "feed-trusts-old-entries": 3,
-  "handover-skipped": 4,
   "journal-splits-buckets": 2,
   "last-copy-replaced": 2,
   "lease-before-durable": 3,
@@ -40,7 +39,6 @@ const LIKELY_SEEDS: Readonly<Record<string, number>> = {
   "repair-ignored": 4,
   "reserved-epoch-ignored": 3,
   "retry-unknown-puts": 6,
-  "skipped-validation": 3,
   "stale-ballot-confirmed": 2,
   "stale-generation-accepted": 2,
   "write-back-not-awaited": 7,
@@ -75,7 +73,7 @@ test("every checker has an injected bug to find", () => {
     hasEviction: true,
     hasJournal: true,
     hasIndexes: true,
-    hasSingleFaults: true,
+    hasKnownOutcomes: true,
     hasLibraryClients: true,
   };
   const factories = [false, true].flatMap((isLinearizable) =>

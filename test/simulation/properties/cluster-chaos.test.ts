@@ -7,7 +7,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
-import type { BucketMode, ClientRequestInit } from "#src/core/protocol/requests.ts";
+import type { ConflictRule } from "#src/core/model/ring/catalogue.ts";
+import type { ClientRequestInit } from "#src/core/protocol/requests.ts";
 import {
   bytesOf,
   KEY,
@@ -27,9 +28,9 @@ interface Submitted {
 }
 
 class Chaos {
-  readonly cluster = new SmallCluster({ owners: 3, others: 1 });
+  readonly cluster: SmallCluster;
   readonly #random: Random;
-  readonly #mode: BucketMode;
+  readonly #conflicts: ConflictRule;
   readonly #submitted: Submitted[] = [];
   /** The contexts that clients have read, with the values that each covers. */
   readonly #known: { context: Uint8Array; values: string[] }[] = [];
@@ -39,9 +40,10 @@ class Chaos {
   readonly #open: number[] = [];
   readonly #cut = new Set<string>();
 
-  constructor(seed: number, mode: BucketMode) {
+  constructor(seed: number, conflicts: ConflictRule) {
+    this.cluster = new SmallCluster({ owners: 3, others: 1, bucket: { conflicts } });
     this.#random = new Random(seed);
-    this.#mode = mode;
+    this.#conflicts = conflicts;
     for (let step = 0; step < STEPS; step++) this.#step();
     this.#heal();
   }
@@ -67,7 +69,6 @@ class Chaos {
       this.#known.length > 0 && random.chance(0.5) ? random.pick(this.#known) : undefined;
     const value = operation === "put" ? `${this.#submitted.length}` : undefined;
     const options: Partial<ClientRequestInit> = {
-      mode: this.#mode,
       r: random.pick(["default", "one", "all"] as const),
       timeoutMs: random.pick([0, 30, 500]),
     };
@@ -91,8 +92,7 @@ class Chaos {
   /** A blind write replaces the values that its coordinator sees, possibly all submitted so far. */
   #isBlind(operation: "get" | "put" | "delete", hasContext: boolean): boolean {
     if (operation === "delete") return !hasContext;
-    if (operation === "get" || this.#mode === "siblings") return false;
-    return this.#mode === "lww" || !hasContext;
+    return operation === "put" && this.#conflicts === "newest" && !hasContext;
   }
 
   #replaceAll(): void {
@@ -172,7 +172,7 @@ class Chaos {
     cluster.finish();
     for (const { id } of this.#submitted) assert.ok(cluster.replies.has(id));
     for (let round = 0; round < 3; round++) {
-      for (const name of OWNERS) cluster.get(name, { r: "all", mode: this.#mode });
+      for (const name of OWNERS) cluster.get(name, { r: "all" });
     }
     cluster.finish();
   }
@@ -189,10 +189,10 @@ class Chaos {
   }
 }
 
-for (const mode of ["siblings", "overwrite", "lww"] as const) {
-  test(`chaos: no acknowledged write is lost, and replicas converge (${mode})`, () => {
+for (const conflicts of ["siblings", "newest"] as const) {
+  test(`chaos: no acknowledged write is lost, and replicas converge (${conflicts})`, () => {
     for (let seed = 0; seed < scaled(150); seed++) {
-      const chaos = new Chaos(seed, mode);
+      const chaos = new Chaos(seed, conflicts);
       assert.deepEqual(chaos.lost(), [], `seed ${seed}`);
       assert.ok(chaos.isAgreed(), `seed ${seed}`);
       assert.equal(

@@ -6,15 +6,19 @@ import { differencesBetween } from "../../support/simulator/runner/determinism.t
 import { runSeed } from "../../support/simulator/runner/run.ts";
 import { drawRunOf } from "../../support/simulator/runner/run-kinds.ts";
 
-const SEEDS = scaled(20);
+/** Every third seed uses the bucket `default`. */
+const SEEDS = Math.max(3, scaled(20));
 
-test("long faults: every call for a linearizable bucket is served and acts once", () => {
+test("long faults: every call is served, and acts once in a linearizable bucket", () => {
   let layoutChanges = 0;
   for (let seed = 1; seed <= SEEDS; seed++) {
     const { findings, checked, faults } = runSeed(seed, drawRunOf(seed, ["long-faults"]));
     assert.deepEqual(findings, [], `seed ${seed}`);
-    for (const checker of ["served-calls", "serializability"]) {
-      assert.ok(checked.get(checker)! > 100, `seed ${seed}: ${checker}`);
+    for (const checker of ["served-calls", seed % 3 === 0 ? "collections" : "serializability"]) {
+      assert.ok(
+        checked.get(checker)! > (checker === "collections" ? 0 : 100),
+        `seed ${seed}: ${checker}`,
+      );
     }
     layoutChanges += faults.get("members-changed") ?? 0;
   }

@@ -35,7 +35,7 @@ function runUntilChecked(runs: readonly RunOptions[], ids: readonly string[], mi
   assert.deepEqual(idle(), []);
 }
 
-test("commands: every checker of available buckets has work to do", () => {
+test("commands: every checker of Dynamo buckets has work to do", () => {
   const ids = ["collections", "counters", "script-atomicity", "script-isolation"];
   const seeds = Array.from({ length: COMMAND_SEEDS_MAX }, (_, at) => at + 1);
   runUntilChecked(
@@ -55,6 +55,11 @@ test("sequences: during outages, most replies are compared with those of a singl
     const count = checked.get("sequences")!;
     assert.ok(count > 100 && count > 0.5 * replies, `${count} of ${replies} replies`);
   }
+});
+
+test("overwrites: no replaced value returns, with lagging coordinators and skewed clocks", () => {
+  const runs = [1, 2, 3].map((seed) => drawRunOf(seed, ["outages", "overwrites"]));
+  runUntilChecked(runs, ["replaced-values"], 200);
 });
 
 test("ranges: random runs on tuple keys pass all checkers", () => {
@@ -155,6 +160,5 @@ test("kinds: moves change the layout, regions lose disks, and planned outages ar
   };
   assert.match([...run("moves", 2_000).eventCounts.keys()].join(), /layout-adopted/);
   assert.ok(run("regions", 3_000).faults.has("restart-lost"));
-  const { checked, skipped } = run("planned", 2_000);
-  assert.ok(checked.get("sequences")! > skipped.get("sequences")!);
+  assert.ok(run("planned", 2_000).checked.get("known-outcomes")! > 100);
 });

@@ -70,7 +70,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     },
   ],
   [
-    "unique-ignores-proposals",
+    "unique-ignores-pending",
     {
       description: "the check of a unique index misses the writes that wait for their log",
       checker: "unique-indexes",

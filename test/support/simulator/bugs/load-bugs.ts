@@ -11,7 +11,7 @@ import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import { Retries } from "#src/core/retry/retries.ts";
 import { withOutages } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
-import { type Undo, patchMethod, undoAll } from "./patch.ts";
+import { type Undo, patchMethod } from "./patch.ts";
 import { ISOLATION, type InjectedBug } from "./injected-bug.ts";
 import { briefOutages, targetedRun } from "./targeted-run.ts";
 
@@ -150,19 +150,6 @@ function retryUnknown(matches: (request: ClientRequest) => boolean): Undo {
   );
 }
 
-/** A call ID would make the retry harmless. */
-function mutateWithoutCallId(): Undo {
-  return patchMethod(
-    Retries.prototype,
-    "next",
-    (original) =>
-      function (this: Retries, ...args) {
-        const request = original.apply(this, args);
-        return request?.operation === "mutate" ? { ...request, call: undefined } : request;
-      },
-  );
-}
-
 function isBlindOverwrite({ operation, key, context }: ClientRequest): boolean {
   return operation === "put" && context.length === 0 && bucketOf(key) === "strict";
 }
@@ -186,8 +173,7 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
       provoke: (base) =>
         targetedRun(base, {
           simulation: { network: { delayMsMean: 10 } },
-          // A local level has no call IDs.
-          workload: { keys: 2, retries: [5], w: ["local-quorum"] },
+          workload: { keys: 2, retries: [5] },
           nemesis: briefOutages("crash", 100),
         }),
     },
@@ -197,8 +183,7 @@ export const RETRY_BUGS: readonly (readonly [string, InjectedBug])[] = [
     {
       description: "a mutation of a collection is retried after an unknown outcome",
       checker: "sequences",
-      apply: () =>
-        undoAll([retryUnknown(({ operation }) => operation === "mutate"), mutateWithoutCallId()]),
+      apply: () => retryUnknown(({ operation }) => operation === "mutate"),
       provoke: withOutages,
     },
   ],

@@ -3,7 +3,7 @@ import { Connection } from "#src/client/remote/connection.ts";
 import { RequestTable } from "#src/client/remote/request-table.ts";
 import { SilenceDetector } from "#src/client/remote/silence-detector.ts";
 import { withCallId } from "#src/core/protocol/requests.ts";
-import { withCommands } from "../runner/command-run.ts";
+import { withCommands, withLinearizable } from "../runner/command-run.ts";
 import { withLongFaults } from "../runner/long-fault-run.ts";
 import type { OutageKind } from "../runner/nemesis.ts";
 import type { RunOptions } from "../runner/swarm.ts";
@@ -33,7 +33,10 @@ function resendChangesCallId(): Undo {
 
 /** Three members change, and then one of them fails once. */
 function oneFault(base: RunOptions, kind: OutageKind): RunOptions {
-  const run = withCommands(withLongFaults(base), { thinkMsMean: 300, commandsPerGroup: 4 });
+  const run = withCommands(withLongFaults(withLinearizable(base)), {
+    thinkMsMean: 300,
+    commandsPerGroup: 4,
+  });
   const outages = { ...run.nemesis.outages!, kinds: [kind], recoveryMs: 1_500, changeRate: 1 };
   return {
     ...run,

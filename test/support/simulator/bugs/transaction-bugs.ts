@@ -28,16 +28,16 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
     "batch-ignores-checks",
     {
       description: "an atomic batch commits although one of its checks has failed",
-      checker: "sequences",
+      checker: "serializability",
       apply: () => patchMethod(BatchPlan.prototype, "check", () => () => undefined),
-      provoke: onHealthyCluster,
+      provoke: (base) => withLinearizable(onHealthyCluster(base)),
     },
   ],
   [
     "range-check-trusts-local-rows",
     {
       description: "a range is checked against the rows of the coordinator alone",
-      checker: "sequences",
+      checker: "serializability",
       apply: () =>
         patchMethod(PreparedRange.prototype, "records", (original) => {
           return function (this: PreparedRange, partition) {
@@ -45,7 +45,8 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
             return original.call(this, partition);
           };
         }),
-      provoke: (base) => withCommands(onLaggingCoordinators(base), { shapes: ["tuples"] }),
+      provoke: (base) =>
+        withCommands(withLinearizable(onLaggingCoordinators(base)), { shapes: ["tuples"] }),
     },
   ],
   [

@@ -4,7 +4,7 @@ import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
 import { CommandPlan } from "#src/core/replication/coordinator/plans/command-plan.ts";
 import { NO_READS } from "#src/core/replication/coordinator/plans/prepare.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
-import { withCommands, withOutages } from "../runner/command-run.ts";
+import { withCommands, withOutages, withOverwrites } from "../runner/command-run.ts";
 import { NO_FAULTS } from "../runner/nemesis.ts";
 import { type RunOptions, withModel } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
@@ -48,6 +48,20 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
           };
         }),
       provoke: onLaggingCoordinators,
+    },
+  ],
+  [
+    "conflict-ack-ignored",
+    {
+      description: "a put takes an acknowledgment with a conflict for an ordinary one",
+      checker: "replaced-values",
+      apply: () =>
+        patchMethod(Coordinator.prototype, "onConflictAck", () => {
+          return function (this: Coordinator, now, from, id) {
+            this.onWriteAck(now, from, id);
+          };
+        }),
+      provoke: (base) => withOverwrites(onLaggingCoordinators(base)),
     },
   ],
 ]);

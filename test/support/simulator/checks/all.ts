@@ -11,6 +11,7 @@ import { collections } from "./commands/collections.ts";
 import { requestBounds } from "./traffic/request-bounds.ts";
 import { layoutRegister } from "./storage/layout-register.ts";
 import { layoutTraffic } from "./traffic/layout-traffic.ts";
+import { replacedValues } from "./replaced-values.ts";
 import { replayedValues } from "./replayed-values.ts";
 import { conditionalWrites } from "./conditional-writes.ts";
 import { convergence } from "./storage/convergence.ts";
@@ -44,11 +45,10 @@ import { sessions } from "./sessions.ts";
 import { storageDurability } from "./storage/storage-durability.ts";
 import { onPlainKeys } from "./plain-keys.ts";
 
-/** What a run has besides plain keys in available buckets. */
+/** What a run has besides plain keys in Dynamo buckets. */
 export interface RunFeatures {
   readonly isLinearizable?: boolean;
-  readonly isPlanned?: boolean;
-  readonly hasSingleFaults?: boolean;
+  readonly hasKnownOutcomes?: boolean;
   readonly hasLibraryClients?: boolean;
   readonly hasCommands?: boolean;
   readonly hasBlocking?: boolean;
@@ -85,7 +85,6 @@ const VERSION_CHECKERS = [
   replayedValues,
   expiry,
   recordGrowth,
-  conditionalWrites,
 ];
 
 /** The checkers of linearizable buckets. Those that name the broken rule come first. */
@@ -100,23 +99,25 @@ export const LOG_CHECKERS: readonly CheckerFactory[] = [
 export const ALL_CHECKERS: readonly CheckerFactory[] = checkersFor({});
 
 export function checkersFor(features: RunFeatures): readonly CheckerFactory[] {
-  const { isLinearizable, isPlanned, hasCommands } = features;
+  const { isLinearizable, hasCommands } = features;
   const versions: readonly CheckerFactory[] = isLinearizable
     ? []
     : [...VERSION_CHECKERS, ...(features.hasTuples ? [ranges, atomicBatches] : [])];
   const promises: readonly CheckerFactory[] = isLinearizable
-    ? LOG_CHECKERS
-    : [(run) => sequences(run, isPlanned), collections];
+    ? [...LOG_CHECKERS, conditionalWrites]
+    : [sequences, collections];
   return [
     ...(hasCommands ? versions.map(onPlainKeys) : versions),
+    ...(isLinearizable ? [] : [replacedValues]),
     // A bucket move replaces the row of a key without a write. The storage is only a model then.
     ...CLUSTER_CHECKERS.filter((each) => each !== storageDurability || !features.hasMoves),
     ...(hasCommands ? [...promises, counters, scriptAtomicity, scriptIsolation] : []),
-    ...(features.hasSingleFaults ? [knownOutcomes] : []),
+    ...(features.hasKnownOutcomes ? [knownOutcomes] : []),
     ...(features.hasLibraryClients ? [servedCalls] : []),
     ...(features.hasBlocking ? [queues] : []),
     ...(features.hasEviction ? [eviction] : []),
     ...(features.hasJournal ? [changeFeeds, restoredStates] : []),
-    ...(features.hasIndexes ? [indexQueries, uniqueIndexes] : []),
+    ...(features.hasIndexes ? [indexQueries] : []),
+    ...(features.hasIndexes && isLinearizable ? [uniqueIndexes] : []),
   ];
 }

@@ -14,7 +14,7 @@
  * Rule (a) skips puts with a TTL, because any node on which they have expired may replace them. It
  * also skips puts that a node has evicted.
  *
- * Applies in every bucket mode and at every level. When a node loses durable rows, the checker
+ * Applies in every Dynamo bucket and at every level. When a node loses durable rows, the checker
  * records the surviving state of the key across replicas and hints. A put or a replacement that is
  * missing from that state is excused.
  */

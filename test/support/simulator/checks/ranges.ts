@@ -147,7 +147,7 @@ class RangesChecker extends BaseChecker {
     const isLive = (dotsByValue.get(write.value ?? "") ?? []).some((dot) => {
       return dot.kind === REGISTER && isCovered(dot) && !isSuperseded(joined, dot);
     });
-    const isShown = read.bucket === "strict" ? values.length > 0 : values.includes(write.value!);
+    const isShown = values.includes(write.value!);
     if (isLive && !isShown) this.#report(read, write.key, `misses ${write.value}`);
   }
 

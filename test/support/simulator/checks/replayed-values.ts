@@ -11,6 +11,9 @@
  * to a reader or to P itself. After D completes, neither a new read nor the final state may contain
  * v.
  *
+ * A put that has met a conflict may write its value once more before it responds, so only the
+ * context of its own response counts for it.
+ *
  * Applies if the replicas that hold D must overlap those of the read, and no replica of the key
  * lost durable rows between the start of D and the end of the read.
  */
@@ -20,6 +23,7 @@ import type { Key } from "#src/core/model/ring/key.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";
+import { ConflictedPuts } from "./conflicted-puts.ts";
 import {
   hintedCount,
   overlap,
@@ -58,13 +62,18 @@ class ReplayedValuesChecker extends BaseChecker {
   readonly id = "replayed-values";
   readonly rule = "a value that an acknowledged write replaced does not come back with a new dot";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
+  readonly #conflicted: ConflictedPuts = this.track(new ConflictedPuts(this.run));
   readonly #values: Map<Key, Map<string, TrackedValue>> = new Map();
+  readonly #unacknowledged: Map<string, TrackedValue> = new Map();
 
   constructor(run: RunView) {
     super(run);
     this.observe({
       onInvoke: (entry) => this.#onInvoke(entry),
       onReply: (entry) => this.#onReply(entry),
+      onSend: (_from, _to, { kind }) => {
+        if (kind === "conflict-ack") this.#forgetConflicted();
+      },
     });
   }
 
@@ -86,8 +95,15 @@ class ReplayedValuesChecker extends BaseChecker {
 
   #onInvoke(entry: HistoryEntry): void {
     const { key, value } = entry;
-    if (value !== undefined) {
-      this.#valuesOf(key).set(value, { put: entry, contexts: [], replaced: [] });
+    if (value === undefined) return;
+    const tracked = { put: entry, contexts: [], replaced: [] };
+    this.#valuesOf(key).set(value, tracked);
+    this.#unacknowledged.set(value, tracked);
+  }
+
+  #forgetConflicted(): void {
+    for (const [name, value] of this.#unacknowledged) {
+      if (this.#conflicted.has(name)) Object.assign(value, { contexts: [], replaced: [] });
     }
   }
 
@@ -102,11 +118,14 @@ class ReplayedValuesChecker extends BaseChecker {
         const value = values.get(name);
         if (value === undefined) continue;
         if (isLossFree && hintedCount(entry) === 0) this.#check(entry, name, value, lossCount);
-        this.#addContext(value, context);
+        if (!this.#conflicted.has(name)) this.#addContext(value, context);
       }
       return;
     }
-    if (entry.value !== undefined) this.#addContext(values.get(entry.value)!, context);
+    if (entry.value !== undefined) {
+      this.#unacknowledged.delete(entry.value);
+      this.#addContext(values.get(entry.value)!, context);
+    }
     if (isLossFree) this.#replace(entry, context, lossCount);
     else this.skipped++;
   }

@@ -9,7 +9,7 @@
  *                    comparable read (`read-history.ts`) and is not in the final state
  *
  * The node rule applies between crashes, which may undo writes that were not durable, and between
- * data losses. The reader rule applies in bucket modes that return all siblings, while no replica
+ * data losses. The reader rule applies while no replica
  * of the key has crashed or lost data since the first read started. It skips values with a TTL,
  * which expire at different times on different nodes (see checker `expiry`).
  */
@@ -43,7 +43,7 @@ class ResurrectionChecker extends BaseChecker {
   readonly rule = "a value that was observed as replaced or deleted never reappears";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #known: Map<NodeId, Map<Key, CausalRecord>> = new Map();
-  /** The dots of each value, oldest first. A repeated overwrite gives its value a second one. */
+  /** The dots of each value, oldest first. A put that commits twice gives its value a second one. */
   readonly #dots: Map<string, Dot[]> = new Map();
   readonly #epochs: Map<NodeId, number> = new Map();
   readonly #puts: Map<string, HistoryEntry> = new Map();
@@ -168,9 +168,8 @@ class ResurrectionChecker extends BaseChecker {
   }
 
   #onRead(read: HistoryEntry): void {
-    const returnsAllSiblings = read.bucket === "strict" || read.bucket === "siblings";
     if (read.status !== "ok") return;
-    if (!returnsAllSiblings || this.#losses.anyLossSince(read)) return void this.skipped++;
+    if (this.#losses.anyLossSince(read)) return void this.skipped++;
     for (const seen of this.#seen.add(read)) {
       this.checked++;
       this.#compare(seen, read);

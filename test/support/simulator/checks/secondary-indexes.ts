@@ -11,7 +11,7 @@
  *     returned   a key that had the same matching value at each read is returned exactly once
  *
  * `unique-indexes`: once a put is acknowledged, no other key in the scope of a unique index has its
- * value in that field, if the other put came before it or the two had the same coordinator.
+ * value in that field. Only a linearizable bucket has such an index.
  */
 import { type CausalRecord, KEY_TTL, REGISTER } from "#src/core/model/causality/record.ts";
 import { bucketOf, type Key, kindOf, partitionKeyOf } from "#src/core/model/ring/key.ts";
@@ -146,33 +146,17 @@ class UniqueChecker extends IndexChecker {
     const bucket = bucketOf(put.key);
     const settings = run.layout.catalogue.get(bucket);
     if (settings?.indexes?.["byName"] === undefined) return;
-    // Only the newest sibling of a key is visible in these buckets.
-    if (put.bucket === "strict" || !this.livePuts(put.key).includes(put)) return;
+    if (!this.livePuts(put.key).includes(put)) return;
     const { name } = parseDocument(put.value)!;
     if (name === undefined) return;
-    // A linearizable put acts once, whatever faults and attempts it has met.
-    const isJudged =
-      put.bucket === "linearizable" ||
-      (countSince(put, losses.lossTimes(put.key)) === 0 && put.attempts.length === 1);
     for (const key of this.keys) {
       const isNear = kindOf(key) === "tuple" && partitionKeyOf(key) === partitionKeyOf(put.key);
       const isInScope = bucketOf(key) === bucket && (Boolean(settings.group) || isNear);
       if (key === put.key || !isInScope) continue;
-      if (!this.counts(isJudged)) continue;
+      this.checked++;
       const other = this.livePuts(key).find((each) => parseDocument(each.value)!.name === name);
-      if (other === undefined || !this.#mustSee(put, other)) continue;
+      if (other === undefined || countSince(other, losses.durableLossTimes(key)) > 0) continue;
       this.violations.push(`${put.value} and ${other.value} have the same name in ${bucket}`);
     }
-  }
-
-  #mustSee(put: HistoryEntry, other: HistoryEntry): boolean {
-    if (countSince(other, this.losses.durableLossTimes(other.key)) > 0) return false;
-    if (put.bucket === "linearizable") return true;
-    const isSameNode = put.receipt!.coordinator === other.receipt!.coordinator;
-    const r = put.r === "default" ? this.run.config.r : put.r;
-    const isAfter = other.completedAt! < put.invokedAt && this.isOnMajority(other);
-    if (isAfter && (r === "quorum" || r === "all")) return true;
-    const wasStored = this.run.faultCount("write-rejected") === 0 && other.attempts.length === 1;
-    return isSameNode && wasStored && countSince(other, this.losses.lossTimes(other.key)) === 0;
   }
 }

@@ -9,8 +9,8 @@
  * lost.
  *
  *     a write with a context     the values of the reads or the put that returned this context
- *     a blind overwrite          the coordinator's row just before the put, and the rows that its
- *                                full disk has rejected
+ *     a blind overwrite          the coordinator's row just before the put, the rows that its full
+ *                                disk has rejected, and those of replicas that report a conflict
  *     a blind put of a sibling   nothing
  *     a blind delete             the rows and hints of all replicas when the coordinator sent it,
  *                                and the rows that its full disk has rejected
@@ -42,6 +42,7 @@ import { DAMAGED, type RowWrite } from "#src/core/storage/engine.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import type { Observer } from "#src/sim/cluster/observer.ts";
+import { ConflictedPuts, isOverwrite } from "./conflicted-puts.ts";
 import {
   deltaOf,
   hintOf,
@@ -87,6 +88,7 @@ interface PendingDot extends SeenValues {
 export class WriteEvidence {
   readonly observer: Observer;
   readonly #run: RunView;
+  readonly #conflicted: ConflictedPuts;
   readonly #minted: Map<string, MintedDot[]> = new Map();
   /**
    * Dots whose value has not been seen yet, by `placeOf` the node that minted them. A batch on a
@@ -109,8 +111,11 @@ export class WriteEvidence {
 
   constructor(run: RunView) {
     this.#run = run;
+    this.#conflicted = new ConflictedPuts(run);
+    const { onInvoke, onSend } = this.#conflicted.observer;
     this.observer = {
-      onInvoke: (entry) => {
+      onInvoke: (entry, at) => {
+        onInvoke!(entry, at);
         if (isBlindDeletion(entry)) this.#addUndecided(entry.key, 1);
       },
       onReply: (entry) => this.#onReply(entry),
@@ -125,7 +130,10 @@ export class WriteEvidence {
           recordOf(row) ?? EMPTY_RECORD,
         ]);
       },
-      onSend: (from, _to, message, at) => this.#onSend(from, message, at),
+      onSend: (from, to, message, at) => {
+        onSend!(from, to, message, at);
+        this.#onSend(from, message, at);
+      },
     };
   }
 
@@ -143,19 +151,19 @@ export class WriteEvidence {
     const values = new Set(this.#deleted.get(key));
     for (const write of writes) {
       if (write.status === "fail") continue;
-      const { inputContext, bucket, operation } = write;
+      const { inputContext } = write;
       if (inputContext !== undefined) {
         for (const value of this.#returnedValues.get(nameOf(key, inputContext)) ?? []) {
           values.add(value);
         }
       }
-      const overwrites = bucket !== "siblings" && inputContext === undefined;
-      if (operation === "delete" || !overwrites) continue;
-      for (const { priorValues, unstoredValues } of this.mintedOf(write)) {
-        // A put that runs twice replaces itself, which does not excuse the loss of its value.
-        for (const value of [...priorValues, ...unstoredValues]) {
-          if (value !== write.value) values.add(value);
-        }
+      if (!isOverwrite(write)) continue;
+      const seen = this.mintedOf(write).flatMap(({ priorValues, unstoredValues }) => {
+        return [...priorValues, ...unstoredValues];
+      });
+      // A put that commits twice replaces itself, which does not excuse the loss of its value.
+      for (const value of [...seen, ...this.#conflicted.valuesMetBy(write.value!)]) {
+        if (value !== write.value) values.add(value);
       }
     }
     const trusted = this.#trusted.get(key) ?? EMPTY_CONTEXT;

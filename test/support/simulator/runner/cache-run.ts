@@ -18,12 +18,7 @@ export function withCache(drawn: RunOptions): RunOptions {
   const buckets = workload.buckets.map((bucket, index) => {
     const limit = LIMITS[(workload.keys + index) % LIMITS.length]!;
     const room = drawn.commands === undefined ? limit : { maxKeys: KEYS_WITH_COMMANDS };
-    // A node evicts through the commit log only if the bucket declares its mode.
-    const declared = bucket === "linearizable" && { bucket };
-    return [
-      bucket,
-      { ...simulation.buckets?.[bucket], ...declared, ...room, policy: "lru" },
-    ] as const;
+    return [bucket, { ...simulation.buckets?.[bucket], ...room, policy: "lru" }] as const;
   });
   return {
     ...drawn,

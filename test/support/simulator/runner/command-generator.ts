@@ -1,6 +1,6 @@
 /**
- * Draws the commands of all clients, each time for one group of keys (`key-groups.ts`). The
- * commands do not depend on the kind of bucket.
+ * Draws the commands of all clients, each time for one group of keys (`key-groups.ts`). Only a
+ * linearizable bucket gets the checks and previews of transactions.
  *
  * Most scripts also add a bit of their own to the group's counter, and put it in the group's log.
  * These two keys show which scripts have taken effect, and what each of them has seen.
@@ -33,6 +33,7 @@ import {
   TTLS_MS,
   type TypedKey,
   type Weights,
+  type WorkloadKey,
 } from "./key-groups.ts";
 
 const NAMES = "abcdefghijkl".split("");
@@ -47,7 +48,16 @@ interface Target extends TypedKey {
   hasWrongType: boolean;
 }
 
-export class CommandGenerator {
+/** What a team needs of the generator of its group. */
+export interface GroupGenerator {
+  targetOf(command: SimulatedCommand): WorkloadKey;
+  finalReads(): readonly SimulatedCommand[];
+  onDone(entry: CommandEntry): void;
+  next(step: number, checkable: readonly string[]): SimulatedCommand;
+  followersOf(first: SimulatedCommand): readonly SimulatedCommand[];
+}
+
+export class CommandGenerator implements GroupGenerator {
   readonly #random: Random;
   readonly #group: KeyGroup;
   readonly #clockMs: () => number;
@@ -96,7 +106,7 @@ export class CommandGenerator {
     if (queue !== undefined && random.chance(PUSH_RATE)) return this.nextPush();
     const draw = random.integer(100);
     if (draw < 10) return this.#drawBatch(target, checkable);
-    if (draw < 17) return this.#drawPreview(target);
+    if (draw < 17 && target.bucket === "linearizable") return this.#drawPreview(target);
     if (draw < 68 || !hasScripts || this.#bit >= BIT_MAX) return this.#drawKeyCommand(target);
     return draw < 77 ? this.#increment() : this.#drawScript();
   }
@@ -172,7 +182,7 @@ export class CommandGenerator {
     });
     const names = [this.#group.prefix, ...this.#targets.map(({ key }) => key)];
     const checks = names.filter((name) => random.chance(0.3) && checkable.includes(name));
-    return { kind: "batch", commands, checks };
+    return { kind: "batch", commands, checks: first.bucket === "linearizable" ? checks : [] };
   }
 
   #drawPreview(target: Target): SimulatedCommand {

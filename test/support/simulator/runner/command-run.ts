@@ -68,6 +68,29 @@ export function withBlocking(drawn: RunOptions): RunOptions {
 }
 
 /**
+ * Adds groups whose keys are overwritten, in buckets with the rule `newest`. The clocks differ by
+ * more than the time between two writes, and no read or early hint repairs a replica that has missed
+ * one, so that it soon coordinates the next.
+ */
+export function withOverwrites(drawn: RunOptions): RunOptions {
+  const random = new Random(drawn.simulation.seed).fork("overwrites");
+  const { simulation, workload, ...run } = withCommands(drawn, {
+    teams: [1, 2, 4],
+    thinkMsMean: 150,
+    shapes: ["overwrites"],
+    failoverRate: 0.3,
+    followerRate: 0.3,
+  });
+  const config = { ...simulation.config, readRepair: false, hintDeliveryDelayMs: 10_000 };
+  const offsetMsMax = Math.max(simulation.wall?.offsetMsMax ?? 0, random.pick([50, 500, 5_000]));
+  return {
+    ...run,
+    simulation: { ...simulation, config, wall: { ...simulation.wall, offsetMsMax } },
+    workload: { ...workload, buckets: simulation.nodes === 3 ? ["default", "strict"] : ["strict"] },
+  };
+}
+
+/**
  * Uses a linearizable bucket. Any node may lose its data, but not while another is still
  * recovering. If a majority lost its state at once, no protocol could recover it.
  */
@@ -81,7 +104,6 @@ export function withLinearizable(drawn: RunOptions): RunOptions {
     w: ["default"],
     contextRate: 0,
     sessionRate: 0,
-    updateRate: 0,
   } as const;
   const run = withCommands(withModel({ ...drawn, workload }), { teams: [3, 4], failoverRate: 0 });
   // With fewer than three voters, a majority does not survive the loss of one.
@@ -111,7 +133,6 @@ export function withSecondBucket(drawn: RunOptions): RunOptions {
   const first = simulation.buckets?.["linearizable"];
   const placement = Boolean(first?.group) && { group: "both" };
   const second = {
-    bucket: "linearizable",
     indexes: { byRank: { paths: [PARTITION_KEY_PATH, "rank"] } },
     ...placement,
     ...(first?.journal && { journal: first.journal }),
@@ -131,9 +152,9 @@ export function withSecondBucket(drawn: RunOptions): RunOptions {
  */
 export function withOutages(drawn: RunOptions): RunOptions {
   const random = new Random(drawn.simulation.seed).fork("outages");
-  const buckets = ["strict", "strict", "strict"] as const;
-  const strict = withDefaultSettings({ ...drawn, workload: { ...drawn.workload, buckets } });
-  const run = withCommands(strict, { teams: [1, 1, 1, 1, 2], thinkMsMean: 300, commandsMax: 700 });
+  const buckets = ["default", "strict"] as const;
+  const base = withDefaultSettings({ ...drawn, workload: { ...drawn.workload, buckets } });
+  const run = withCommands(base, { teams: [1, 1, 1, 1, 2], thinkMsMean: 300, commandsMax: 700 });
   const { config, network, disk } = run.simulation;
   return {
     ...run,
@@ -172,8 +193,9 @@ export function withOutagesInBucket(drawn: RunOptions): RunOptions {
 }
 
 /**
- * Makes the outages single faults, so that every command must have a known outcome. The network is
- * sound, and the requests that one outage has hit time out and are resent before the next.
+ * Makes the outages single faults, so that every command on a linearizable bucket must have a known
+ * outcome. The network is sound, and the requests that one outage has hit time out and are resent
+ * before the next.
  */
 export function withSingleFaults(drawn: RunOptions): RunOptions {
   const { simulation, nemesis, ...run } = withOutagesInBucket(drawn);
@@ -181,7 +203,7 @@ export function withSingleFaults(drawn: RunOptions): RunOptions {
   const config = { ...simulation.config, requestTimeoutMs: 1_000 };
   return {
     ...run,
-    hasSingleFaults: true,
+    hasKnownOutcomes: drawn.workload.buckets.includes("linearizable"),
     nemesis: {
       ...nemesis,
       outages: { ...nemesis.outages!, recoveryMs: 1.5 * config.requestTimeoutMs },
@@ -193,17 +215,17 @@ export function withSingleFaults(drawn: RunOptions): RunOptions {
 
 /**
  * Has only planned operations: one node at a time stops gracefully and returns, and in every second
- * run, members join and leave. Overlapping commands must then act as on one server too.
+ * run, members join and leave. Every command must then have a known outcome.
  */
 export function withPlannedOperations(drawn: RunOptions): RunOptions {
   const busy = { teams: [3, 3], thinkMsMean: 20, commandsMax: 900, failoverRate: 0 };
-  const run = withCommands(withOutages(drawn), busy);
+  const run = withCommands(withOutagesInBucket(drawn), busy);
   const { seed, nodes = 3, config } = run.simulation;
   const isElastic = seed % 2 === 0;
   const changes = { intervalMsMean: 700, durationMsMax: 0, waitsForDownNodes: true };
   return {
     ...run,
-    isPlanned: true,
+    hasKnownOutcomes: true,
     safetyMs: 3_500,
     simulation: {
       ...run.simulation,

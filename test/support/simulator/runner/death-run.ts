@@ -86,7 +86,7 @@ export class Deaths {
     this.#sim = sim;
     this.#random = random;
     this.#options = options;
-    this.#client = sim.client("deaths", { bucket: "strict", bypassThrottle: true });
+    this.#client = sim.client("deaths", { bypassThrottle: true });
     this.#victim = sim.settings.returning[0] as NodeId;
   }
 
@@ -108,7 +108,7 @@ export class Deaths {
     this.#expectHealth();
     for (const key of keys) this.#write(key, undefined);
     const isCollected = (key: string): boolean =>
-      sim.members.every((id) => sim.row(id, keyIn("strict", key)) === undefined);
+      sim.members.every((id) => sim.row(id, keyIn("default", key)) === undefined);
     this.#expect("the tombstones are collected", () => keys.every(isCollected));
     if (returns !== "never") this.#expectReturn();
     const spare = sim.members.filter(
@@ -148,7 +148,7 @@ export class Deaths {
   #writeOnTwoReplicas(): NodeId {
     const [sim, victim] = [this.#sim, this.#victim];
     const replicasOf = (key: string): readonly NodeId[] =>
-      this.#inRegionOf(victim, sim.replicas(keyIn("strict", key)));
+      this.#inRegionOf(victim, sim.replicas(keyIn("default", key)));
     const all = Array.from({ length: 200 }, (_, index) => `before-${index}`);
     // The node has none of them if their bucket is grouped and on other nodes.
     const own = all.filter((key) => replicasOf(key).includes(victim));
@@ -210,7 +210,7 @@ export class Deaths {
 
   #expectHealth(): void {
     const sim = this.#sim;
-    const keys = [...this.#values.keys()].map((key) => keyIn("strict", key));
+    const keys = [...this.#values.keys()].map((key) => keyIn("default", key));
     this.#expect("the cluster is healthy", () => {
       if (!sim.isRebalanced || sim.hints.length > 0) return false;
       return this.#problems().length === 0 && sim.members.every((id) => sim.node(id).hasLayoutVote);

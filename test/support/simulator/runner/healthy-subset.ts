@@ -86,8 +86,7 @@ export class HealthySubset {
       const mayWrite = writes && this.infeasibleReason(target, "write") === undefined;
       return mayWrite ? "read-write" : "read";
     }
-    // Only `overwrite` and `lww` keys get a write-only probe. In other modes, a put without a read
-    // adds a sibling and may exceed the sibling limit.
+    // Under the rule `siblings`, a put without a read adds a sibling and may exceed their limit.
     const isBlind = target.bucket === "strict" || target.bucket === "default";
     return isBlind && this.infeasibleReason(target, "write") === undefined ? "write" : undefined;
   }

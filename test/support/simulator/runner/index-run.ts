@@ -4,7 +4,7 @@
  *
  *     byRank   declared from the start
  *     byTags   on an array; added and removed again and again, so that queries meet its backfill
- *     byName   unique, in a grouped bucket or within the first part of tuple keys
+ *     byName   unique and only if linearizable, in a grouped bucket or within the first part of tuple keys
  */
 import type { Random } from "#src/core/base/random.ts";
 import { utf8Encode } from "#src/core/base/utf8.ts";
@@ -40,7 +40,7 @@ export function withIndexes(drawn: RunOptions): RunOptions {
   const settingsOf = (bucket: SimulatedBucket): BucketSettings => {
     const paths = isGrouped ? ["name"] : [PARTITION_KEY_PATH, "name"];
     const hasUnique = isGrouped || (workload.firstParts !== undefined && simulation.seed % 2 > 0);
-    const byName = hasUnique && { byName: { paths, unique: true } };
+    const byName = hasUnique && bucket === "linearizable" && { byName: { paths, unique: true } };
     const indexes = { byRank: { paths: ["rank"] }, ...byName };
     return { ...simulation.buckets?.[bucket], ...(isGrouped && { group: bucket }), indexes };
   };

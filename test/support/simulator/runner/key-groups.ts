@@ -28,8 +28,8 @@ export interface WorkloadKey {
 /** A key that is never written. Its gets only accompany other requests. */
 export const BYSTANDER: WorkloadKey = {
   key: "bystander",
-  bucket: "strict",
-  id: keyIn("strict", "bystander"),
+  bucket: "default",
+  id: keyIn("default", "bystander"),
 };
 
 export interface TypedKey extends WorkloadKey {

@@ -7,7 +7,6 @@
  * commands, so many calls are the first on their partition since the last layout change.
  */
 import { Random } from "#src/core/base/random.ts";
-import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import { withCommands, withLinearizable } from "./command-run.ts";
 import { NO_FAULTS, OUTAGE_KINDS, type OutageKind } from "./nemesis.ts";
 import type { RunOptions } from "./swarm.ts";
@@ -18,16 +17,15 @@ const DURATION_MS = { durationMsMin: 16_000, durationMsMax: 24_000 };
 /** A node that gives no sign of its failure is the hard case, so those kinds have more weight. */
 const KINDS: readonly OutageKind[] = [...OUTAGE_KINDS, "mute", "pause", "cut", "crash"];
 
-export function withLongFaults(
-  drawn: RunOptions,
-  bucket: SimulatedBucket = "linearizable",
-): RunOptions {
+/** Every third seed uses the bucket `default`, unless the run is linearizable already. */
+export function withLongFaults(drawn: RunOptions): RunOptions {
   const { seed, turnMsMax } = drawn.simulation;
+  const isLinearizable = drawn.workload.buckets.includes("linearizable") || seed % 3 !== 0;
   const random = new Random(seed).fork("long faults");
   const members = random.pick([3, 5]);
   const workload = {
     ...drawn.workload,
-    buckets: [bucket],
+    buckets: ["default"],
     r: ["default"],
     w: ["default"],
   } as const;
@@ -47,7 +45,7 @@ export function withLongFaults(
     nemesis: NO_FAULTS,
     safetyMs: 60_000,
   };
-  const run = withCommands(bucket === "linearizable" ? withLinearizable(base) : base, {
+  const run = withCommands(isLinearizable ? withLinearizable(base) : base, {
     teams: [1, 3],
     thinkMsMean: random.pick([400, 800]),
     commandsMax: Infinity,

@@ -88,7 +88,7 @@ export class RegionOutage {
   readDivergent(): void {
     const sim = this.#sim;
     for (const key of this.#excused) {
-      if (!sim.keys.includes(key) || bucketOf(key) !== "strict" || sim.isConverged(key)) {
+      if (!sim.keys.includes(key) || bucketOf(key) !== "default" || sim.isConverged(key)) {
         continue;
       }
       for (const node of sim.replicas(key)) {
@@ -103,7 +103,7 @@ export class RegionOutage {
     const sim = this.#sim;
     const node = this.#random.pick(sim.members);
     const names = ["crossing-1", "crossing-2"];
-    const crossings = new Map(names.map((name) => [keyIn("strict", name), [] as string[]]));
+    const crossings = new Map(names.map((name) => [keyIn("default", name), [] as string[]]));
     sim.observe({
       onSend: (from, to, message) => {
         if (message.kind !== "write" || sim.regionOf(from) === sim.regionOf(to)) return;
@@ -148,7 +148,7 @@ export class RegionOutage {
     const cutMs = this.#random.pick([2_000, 10_000, 30_000]);
     const node = this.#random.pick(this.#nodesIn(this.#region));
     this.#complete(this.#client.put("unsent", "unsent", { ...LOCAL, node }));
-    const unsent = keyIn("strict", "unsent");
+    const unsent = keyIn("default", "unsent");
     this.#keys.add(unsent);
     this.#serveFor(cutMs);
     if (Math.max(...lags()) < cutMs && !this.#excused.has(unsent)) {

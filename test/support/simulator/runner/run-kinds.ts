@@ -10,6 +10,7 @@ import {
   withCommands,
   withLinearizable,
   withNarrowWindows,
+  withOverwrites,
   withSecondBucket,
   withSingleFaults,
   withOutagesInBucket,
@@ -33,6 +34,7 @@ export type RunKind =
   | "linearizable"
   | "cache"
   | "commands"
+  | "overwrites"
   | "blocking"
   | "planned"
   | "outages"
@@ -69,7 +71,7 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
     apply: (drawn) => withNarrowWindows(withLinearizable(drawn)),
   },
   "long-faults": {
-    description: "like --linearizable, with the real client and single faults that outlast a call",
+    description: "like --commands, with the real client and single faults that outlast a call",
     share: 0.1,
     // These add faults, other settings, or clients that do not use the library.
     excludes: [
@@ -96,13 +98,20 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
   planned: {
     description: "like --commands, with only graceful restarts and layout changes",
     share: 0.2,
-    excludes: ["full", "elastic", "linearizable", "outages", "regions"],
+    excludes: ["full", "elastic", "outages", "regions"],
     apply: withPlannedOperations,
   },
   commands: {
     description: "also check collections, streams, scripts and transactions",
     share: 0.5,
     apply: withCommands,
+  },
+  overwrites: {
+    description: "overwrite values, counters and sets through lagging nodes with skewed clocks",
+    share: 0.2,
+    // A region must catch up sooner than its late hints allow.
+    excludes: ["linearizable", "long-faults", "regions"],
+    apply: withOverwrites,
   },
   blocking: {
     description: "like --commands, with blocking pops",
@@ -169,7 +178,7 @@ export function drawRunOf(
 ): RunOptions {
   const ordered = RUN_KIND_NAMES.filter((name) => kinds.includes(name));
   const run = ordered.reduce((options, name) => RUN_KINDS[name].apply(options), draw(seed));
-  const isLinearizable = kinds.includes("linearizable") || kinds.includes("long-faults");
+  const isLinearizable = run.workload.buckets.includes("linearizable");
   // A move would separate the two buckets.
   return isLinearizable && !kinds.includes("moves") ? withSecondBucket(run) : run;
 }

@@ -31,6 +31,7 @@ import { findUnsettled } from "../checks/commands/collections.ts";
 import { isCommandKey } from "#src/sim/cluster/commands.ts";
 import { callOf } from "#src/core/commands/command.ts";
 import { SUMMARY } from "#src/core/commands/keys.ts";
+import { replicaPoll } from "#src/core/protocol/replica-poll.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { isCacheRun } from "./cache-run.ts";
 import { Deaths } from "./death-run.ts";
@@ -159,7 +160,12 @@ class Run {
     // that.
     const waitsForDamagedRows = options.nemesis.dataLossNodes <= 1;
     const rebalance = { ...options.simulation.rebalance, waitsForDamagedRows };
-    this.#sim = new Simulation({ ...options.simulation, rebalance, onBug: "keep" });
+    // Most clusters declare no bucket, and requests then take other paths.
+    const used = [...options.workload.buckets, ...Object.keys(options.simulation.buckets ?? {})];
+    const declaresClientBuckets =
+      options.verdictFaults !== undefined || used.includes("strict") || used.includes("siblings");
+    const settings = { rebalance, declaresClientBuckets, onBug: "keep" } as const;
+    this.#sim = new Simulation({ ...options.simulation, ...settings });
     this.#reader = this.#sim.client("convergence", { bypassThrottle: true });
     this.#workload = new RandomWorkload(
       this.#sim,
@@ -576,7 +582,7 @@ class Run {
 
   /**
    * Reads the keys of commands whose replicas differ, and so detects damage as a scrub would. A
-   * linearizable read would not, because a leader trusts its own rows.
+   * linearizable read would not, because a leader trusts its own rows, but a poll does.
    */
   #readDivergentCollections(): void {
     const sim = this.#sim;
@@ -590,10 +596,13 @@ class Run {
     // With a low in-flight limit, only the first reads of a round are admitted.
     new Random(this.#seed).fork(`reads ${sim.now}`).shuffle(headers);
     for (const key of headers.slice(0, REPAIRS_PER_ROUND)) {
-      const read = { operation: "query", key, body, forwarded: true } as const;
-      for (const node of sim.replicas(key)) {
-        for (const r of ["all", "one"] as const) {
-          this.#reader.send(clientRequest({ ...read, r }), node);
+      const replicas = sim.replicas(key);
+      for (const node of replicas) {
+        for (const r of [replicas.length, 1]) {
+          const read = sim.layout.catalogue.rulesOf(key).isLinearizable
+            ? replicaPoll(key, r, 0)
+            : clientRequest({ operation: "query", key, body, r });
+          this.#reader.send({ ...read, forwarded: true }, node);
         }
       }
     }

@@ -45,10 +45,8 @@ export interface RunOptions {
   readonly deaths?: DeathOptions;
   /** The clients that send commands of every kind, beside those of `workload`. */
   readonly commands?: CommandOptions;
-  /** Whether all faults are planned operations, during which no two writes may be concurrent. */
-  readonly isPlanned?: boolean;
-  /** Whether the only faults are those of one node at a time. */
-  readonly hasSingleFaults?: boolean;
+  /** Whether the faults are such that every command must have a known outcome. */
+  readonly hasKnownOutcomes?: boolean;
   /** Whether workers also block on lists. */
   readonly hasBlocking?: boolean;
   /** Whether the buckets have journals, which a change feed and a backup read. */

@@ -1,7 +1,7 @@
 /**
  * Prints a run as readable lines, for `npm run sim -- --trace`.
  *
- *        102.038 n1 → n2   sends write 81 overwrite/cart {...}
+ *        102.038 n1 → n2   sends write 81 default/cart {...}
  *        103.110 n2 disk   3 durable
  *        103.402 n1 event  request-finished outcome stored ...
  *

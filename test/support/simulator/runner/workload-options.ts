@@ -10,7 +10,7 @@ export interface WorkloadOptions {
   readonly firstParts?: number;
   /** Whether the values are JSON documents, for a run with secondary indexes. */
   readonly hasDocuments?: boolean;
-  /** Key `i` uses `modes[i % modes.length]`. */
+  /** Key `i` uses `buckets[i % buckets.length]`. */
   readonly buckets: readonly SimulatedBucket[];
   readonly thinkMsMean: number;
   /** Whether steps start only at multiples of `thinkMsMean`, so that clients send together. */
@@ -35,7 +35,7 @@ export interface WorkloadOptions {
   readonly timeoutMs: readonly number[];
   /** The retry limits, one of which is drawn for each request. */
   readonly retries: readonly number[];
-  /** The probability that a write is an update, which reads its own context first. */
+  /** The probability that a write to a linearizable bucket is an update, which reads first. */
   readonly updateRate: number;
   /** The probability that an operation uses a session. */
   readonly sessionRate: number;
@@ -48,9 +48,10 @@ export interface WorkloadOptions {
 
 /**
  * Slots have scripts, and tuples have ranges. Each nested tuple extends the previous one. `buckets`
- * has plain keys in one bucket, and indexed tuples in a second one.
+ * has plain keys in one bucket, and indexed tuples in a second one. `overwrites` has the commands
+ * of `overwrite-generator.ts`.
  */
-export type GroupShape = "slot" | "tuples" | "nested" | "buckets";
+export type GroupShape = "slot" | "tuples" | "nested" | "buckets" | "overwrites";
 
 /** The teams of clients that send commands of every kind. */
 export interface CommandOptions {
@@ -64,7 +65,7 @@ export interface CommandOptions {
   readonly expiryRate: number;
   /** The probability that a replica coordinates a concurrent command itself, as in a failover. */
   readonly failoverRate: number;
-  /** The share of a team's mutations that are sent with two more of their key, in one tick. */
+  /** The share of a team's writes that are sent with two more of their key, in one tick. */
   readonly followerRate: number;
   /** Whether a command is retried until the deadline of the client library, and not three times. */
   readonly hasDefaultRetries?: boolean;

@@ -17,8 +17,9 @@ import { type SimulatedCommand, keysOf } from "#src/sim/cluster/commands.ts";
 import { CONTEXTS_MAX, PlainClient } from "#src/sim/cluster/plain-client.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { LibraryClient } from "../client-library/library-client.ts";
-import { CommandGenerator } from "./command-generator.ts";
+import { CommandGenerator, type GroupGenerator } from "./command-generator.ts";
 import { BYSTANDER, drawGroup, plainGroup, type WorkloadKey } from "./key-groups.ts";
+import { OverwriteGenerator } from "./overwrite-generator.ts";
 import type { QueueWorkers } from "./queue-workers.ts";
 import type { CommandOptions, WorkloadOptions } from "./workload-options.ts";
 
@@ -31,7 +32,7 @@ const BURST_MS_MEAN = 2;
 const FINAL_READ_ATTEMPTS = 20;
 
 interface Group {
-  readonly generator: CommandGenerator;
+  readonly generator: GroupGenerator;
   readonly client: CommandClient;
   readonly drawsLevels: boolean;
   readonly followerRate: number;
@@ -154,7 +155,7 @@ export class RandomWorkload {
         ...this.#drawLevels(random, sessionRandom),
         timeoutMs: random.pick(timeoutMs),
         retries: retryRandom.pick(retries),
-        isUpdate: retryRandom.chance(updateRate),
+        isUpdate: retryRandom.chance(updateRate) && target.bucket === "linearizable",
       };
       return (onDone) => client.send(command, options, onDone);
     };
@@ -193,25 +194,32 @@ export class RandomWorkload {
     const number = this.#groups.length;
     const random = this.#random.fork(`group ${number}`);
     const bucket = random.pick(this.#options.buckets);
-    const keys = drawGroup(random, {
-      number,
-      bucket,
-      shape: random.pick(commands.shapes),
-      hasTtls: random.chance(commands.expiryRate),
-      hasDocuments: this.#options.hasDocuments === true,
-      hasQueue: workers?.needsQueue === true,
-    });
+    const shape = random.pick(commands.shapes);
     const library = this.#libraries.length > 0 ? random.pick(this.#libraries) : undefined;
     const client = new CommandClient(this.#sim, bucket, commands.hasDefaultRetries, library);
-    const generator = new CommandGenerator(random, keys, () => this.#clockMs);
-    if (keys.queue) workers!.add(keys.queue.id, (node) => client.run(generator.nextPush(), node));
+    const drawGenerator = (): GroupGenerator => {
+      if (shape === "overwrites") return new OverwriteGenerator(random, number, bucket);
+      const keys = drawGroup(random, {
+        number,
+        bucket,
+        shape,
+        hasTtls: random.chance(commands.expiryRate),
+        hasDocuments: this.#options.hasDocuments === true,
+        hasQueue: workers?.needsQueue === true,
+      });
+      const generator = new CommandGenerator(random, keys, () => this.#clockMs);
+      if (keys.queue) workers!.add(keys.queue.id, (node) => client.run(generator.nextPush(), node));
+      return generator;
+    };
+    const hasFollowers =
+      shape === "overwrites" || (clients > 1 && this.#sim.settings.turnMsMax > 0);
     const group = {
-      generator,
+      generator: drawGenerator(),
       client,
       drawsLevels: random.chance(LEVELS_RATE),
-      followerRate: clients > 1 && this.#sim.settings.turnMsMax > 0 ? commands.followerRate : 0,
+      followerRate: hasFollowers ? commands.followerRate : 0,
       commandsLeft: commands.commandsPerGroup ?? COMMANDS_PER_GROUP,
-      // In an available bucket, a write with an unknown outcome is concurrent with all later ones.
+      // In a Dynamo bucket, a write with an unknown outcome is concurrent with all later ones.
       unknownLeft: clients === 1 ? 1 : UNKNOWN_PER_GROUP,
     };
     this.#groups.push(group);

@@ -1,5 +1,5 @@
 /**
- * Checker `collections`: in an available bucket, no concurrent write to a part of a key is dropped.
+ * Checker `collections`: in a Dynamo bucket, no concurrent write to a part of a key is dropped.
  *
  *     every read      returns only parts that were written, each at most once
  *     a final read    has every acknowledged part that no command may have removed
@@ -179,7 +179,7 @@ class CollectionsChecker extends CommandChecker {
     const all = [...read.changes, ...this.#expiriesOf(read)];
     const names = new Set(all.flatMap(({ kind, name }) => (kind === "put" ? name! : [])));
     const isMixed = new Set(read.writes.flatMap(({ type }) => type ?? [])).size > 1;
-    const keepsSiblings = ["siblings", "siblings"].includes(read.entry.call.bucket);
+    const keepsSiblings = read.entry.call.bucket === "siblings";
     return [...names].flatMap((name) => {
       const shown = read.parts.find(([each]) => each === name)?.[1];
       const related = all.filter((change) => (change.name ?? name) === name);

@@ -62,7 +62,7 @@ export abstract class CommandChecker extends BaseChecker {
   }
 
   /** Whether the command reads and writes a majority of all replicas, without fallbacks. */
-  protected usesMajorities(entry: CommandEntry): boolean {
+  protected usesMajorities(entry: Pick<CommandEntry, "call">): boolean {
     const replicas = this.run.replicas(entry.call.key).length;
     return this.#quorumsOf(entry)?.every(([total]) => 2 * total! > replicas) === true;
   }
@@ -81,7 +81,7 @@ export abstract class CommandChecker extends BaseChecker {
    * Returns the read and the write quorum, unless fallbacks may count toward them. A write needs
    * both: it may learn of other writes from either, and stores nothing if it finds no change.
    */
-  #quorumsOf({ call }: CommandEntry): readonly ReplicaCounts[] | undefined {
+  #quorumsOf({ call }: Pick<CommandEntry, "call">): readonly ReplicaCounts[] | undefined {
     const { run } = this;
     if (!this.#quorums.has(call)) {
       const hasFallbacks = run.nodes.length > run.layout.ownersEach;

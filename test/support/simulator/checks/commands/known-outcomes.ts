@@ -1,6 +1,7 @@
 /**
- * Checker `known-outcomes`: while one node at a time fails, every command has a known outcome.
- * `serializability`, `counters` and `sequences` check that it acts at most once.
+ * Checker `known-outcomes`: every command has a known outcome while one node at a time fails in a
+ * linearizable bucket, and during planned operations in either kind of bucket. `serializability`
+ * and `counters` check that it acts at most once.
  */
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import type { CommandEntry } from "#src/sim/cluster/commands.ts";
@@ -12,7 +13,8 @@ export function knownOutcomes(run: RunView): Checker {
 
 class KnownOutcomesChecker extends BaseChecker {
   readonly id = "known-outcomes";
-  readonly rule = "no outcome is unknown under one fault";
+  readonly rule =
+    "no outcome is unknown under one fault in a linearizable bucket, or in a planned operation";
 
   constructor(run: RunView) {
     super(run);

@@ -8,21 +8,18 @@
  *   neither. A script with an unknown outcome is skipped after a loss of data, unless it was never
  *   sent, or a replica has acknowledged it and kept its rows.
  * - `script-isolation`: of two acknowledged increments, one has seen the other, and a script sees
- *   all of another one or nothing. In an available bucket, this needs one coordinator, and
+ *   all of another one or nothing. In a Dynamo bucket, this needs one coordinator, and
  *   skips a pair if a replica has lost rows in between. Without strict majorities, it also skips a
- *   coordinator whose full disk has rejected its own writes. An increment may miss one that is
- *   being resent after an unknown outcome, but only while its coordinator has lost a replica.
+ *   coordinator whose full disk has rejected its own writes.
  */
 import { partPath } from "#src/core/model/crdt/data-type.ts";
 import { headerKeyOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import type { CoreEvent } from "#src/core/node/events.ts";
 import { type Message, unbatched } from "#src/core/node/messages.ts";
 import { rowsOf } from "#src/core/protocol/messages.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { type CommandEntry, COUNTER, LOG, stepsOf, writesOf } from "#src/sim/cluster/commands.ts";
-import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import { CommandChecker } from "./command-checker.ts";
 import { deltaOf } from "../storage/stored-records.ts";
 
@@ -47,14 +44,6 @@ interface Tally {
   readonly increments: readonly Increment[];
   /** Undefined if a key was evicted, or the run has failed before its final reads. */
   readonly final: View | undefined;
-}
-
-/** A period in which a node had no connection to a peer. */
-interface Disconnection {
-  readonly node: NodeId;
-  readonly peer: NodeId;
-  readonly from: number;
-  to: number;
 }
 
 abstract class TallyChecker extends CommandChecker {
@@ -114,7 +103,9 @@ class AtomicityChecker extends TallyChecker {
   }
 
   #onSend(from: NodeId, to: NodeId, message: Message): void {
-    if (message.kind === "write-ack") this.#holders.get(`${to} ${message.id}`)?.push(from);
+    if (message.kind === "write-ack" || message.kind === "conflict-ack") {
+      this.#holders.get(`${to} ${message.id}`)?.push(from);
+    }
     if ((message.kind !== "write" && message.kind !== "hint") || message.more.length === 0) return;
     for (const { key, delta } of rowsOf(message)) {
       for (const { path } of headerKeyOf(key).endsWith(LOG) ? deltaOf(delta).dots : []) {
@@ -157,41 +148,11 @@ class IsolationChecker extends TallyChecker {
   readonly rule = "the scripts of one coordinator are isolated";
   /** The nodes whose full disk has rejected an increment. */
   readonly #fullNodes: Set<NodeId> = new Set();
-  /** The times at which requests have ended with an unknown outcome, by node and key. */
-  readonly #unknownTimes: Map<string, number[]> = new Map();
-  readonly #disconnections: Disconnection[] = [];
 
   constructor(run: RunView) {
     super(run);
     this.observe({
       onRejected: (node, { key }) => void (key.endsWith(COUNTER) && this.#fullNodes.add(node)),
-      onEvent: (node, event, at) => this.#onEvent(node, event, at),
-    });
-  }
-
-  #onEvent(node: NodeId, event: CoreEvent, at: number): void {
-    if (event.kind === "request-finished" && event.outcome === "OUTCOME_UNKNOWN") {
-      const id = `${node} ${event.key}`;
-      if (!this.#unknownTimes.get(id)?.push(at)) this.#unknownTimes.set(id, [at]);
-    } else if (event.kind === "peer-lost") {
-      this.#disconnections.push({ node, peer: event.peer, from: at, to: Infinity });
-    } else if (event.kind === "peer-connected") {
-      for (const each of this.#disconnections) {
-        if (each.node === node && each.peer === event.peer) each.to = Math.min(each.to, at);
-      }
-    }
-  }
-
-  /** Whether only a lost replica may have had the unsettled write while the other one ran. */
-  #mayBeHidden(write: HistoryEntry, other: HistoryEntry): boolean {
-    if (write.completedAt! < other.invokedAt) return false;
-    const { coordinator } = write.receipt!;
-    const until = Math.min(write.completedAt!, other.completedAt!);
-    const isMeanwhile = (at: number): boolean => at >= write.invokedAt && at <= until;
-    if (!this.#unknownTimes.get(`${coordinator} ${write.key}`)?.some(isMeanwhile)) return false;
-    return this.#disconnections.some(({ node, peer, from, to }) => {
-      const isLost = node === coordinator && isMeanwhile(from) && to >= other.invokedAt;
-      return isLost && this.run.replicas(write.key).includes(peer);
     });
   }
 
@@ -214,8 +175,7 @@ class IsolationChecker extends TallyChecker {
     const isStrict = [one, other].every(({ entry }) => this.usesMajorities(entry));
     const hasOwnWrites = isIntact && (isStrict || !this.#fullNodes.has(coordinator));
     const isUnseen = !has(one, other.bit) && !has(other, one.bit);
-    const isHidden = isUnseen && (this.#mayBeHidden(first, last) || this.#mayBeHidden(last, first));
-    if (!this.counts(first.bucket === "linearizable" || (hasOwnWrites && !isHidden))) return;
+    if (!this.counts(first.bucket === "linearizable" || hasOwnWrites)) return;
     const pair = `${keys[0]}: ${coordinator} coordinated ${one.bit} and ${other.bit}`;
     if (isUnseen) {
       this.violations.push(`${pair}, but neither has seen the other`);

@@ -1,7 +1,8 @@
 /**
  * Checker `served-calls`: while one node at a time fails, for however long, every call of the
  * client library gets its reply in time. No call fails, has an unknown outcome, or is stuck.
- * `serializability` and `counters` check that it acts exactly once.
+ * `serializability` and `counters` check that it acts exactly once. In a Dynamo bucket, a write that
+ * was in flight on the failed node may have an unknown outcome, but must not wait for its deadline.
  *
  * Applies if the commands go through the client library.
  */
@@ -11,6 +12,8 @@ import { BaseChecker } from "../base-checker.ts";
 
 /** The time for which the library retries a call. Every long fault lasts longer. */
 const CALL_MS_MAX = 10_000;
+/** The timeout of one attempt. */
+const UNKNOWN_MS_MAX = 4_000;
 
 export function servedCalls(run: RunView): Checker {
   return new ServedCallsChecker(run);
@@ -28,6 +31,8 @@ class ServedCallsChecker extends BaseChecker {
         const tookMs = Math.round(call.completedAt! - call.invokedAt);
         // A unique index rejects a write because of the data, and not because of a fault.
         const hasReply = status === "ok" || call.code === "UNIQUE_VIOLATION";
+        const mayBeUnknown = call.bucket !== "linearizable" && tookMs < UNKNOWN_MS_MAX;
+        if (status === "info" && mayBeUnknown) return;
         if (!hasReply) this.#report(call, `ended as ${call.code} after ${tookMs} ms`);
         else if (tookMs > CALL_MS_MAX) this.#report(call, `took ${tookMs} ms`);
       },

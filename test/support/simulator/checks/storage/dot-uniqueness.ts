@@ -8,8 +8,8 @@
  *                           caller resent it, would replace newer values with an old one.
  *
  * No dot may be minted twice. Wherever a dot appears, in a delta or in the final rows, it must have
- * the same key and bytes. Values are unique, so no value may have two dots. The delta of a proposal
- * counts once a replica has voted for it.
+ * the same key and bytes. Values are unique, so no value may have two dots, unless its put has
+ * committed again after a conflict.
  *
  * Applies always.
  */
@@ -20,6 +20,7 @@ import type { Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "../base-checker.ts";
+import { ConflictedPuts } from "../conflicted-puts.ts";
 import { observeSentRows } from "./sent-rows.ts";
 import { deltaOf, recordOf, valueOf } from "./stored-records.ts";
 
@@ -35,6 +36,7 @@ export function dotUniqueness(run: RunView): Checker {
 class DotUniquenessChecker extends BaseChecker {
   readonly id = "dot-uniqueness";
   readonly rule = "a dot identifies one value of one key, on all nodes and at all times";
+  readonly #conflicted: ConflictedPuts = this.track(new ConflictedPuts(this.run));
   readonly #minters: Map<string, NodeId> = new Map();
   readonly #bindings: Map<string, DotBinding> = new Map();
   readonly #names: Map<string, string[]> = new Map();
@@ -86,7 +88,7 @@ class DotUniquenessChecker extends BaseChecker {
   #onNewDot(key: Key, name: string, value: string): void {
     const names = this.#names.get(value);
     if (names === undefined) return void this.#names.set(value, [name]);
-    names.push(name);
+    if (names.push(name) === 2 && this.#conflicted.has(value)) return;
     this.violations.push(`${key}: ${value} was put once but has dots ${names.join(" and ")}`);
   }
 }
