@@ -273,15 +273,15 @@ test("simulation: rejects an invalid node count or node name", () => {
 
 test("simulation: a retry goes to a node that is up and belongs to the same operation", () => {
   const sim = cluster();
-  const put = sim.client("c1").put("k", "v");
+  const client = sim.client("c1", { bucket: "linearizable" });
+  const put = client.put("k", "v");
   sim.runFor(300);
   sim.node("n1").pause();
-  const baseline = { node: "n1", timeoutMs: 100, retries: 2 };
-  const removal = sim.client("c1").delete("k", { ...baseline, context: put.context });
-  const get = sim.client("c1").get("k", { ...baseline, timeoutMs: 0 });
+  const removal = client.delete("k", { node: "n1", retries: 2 });
+  const get = client.get("k", { node: "n1", retries: 2 });
   sim.runFor(10);
   sim.node("n1").crash();
-  sim.runFor(90);
+  sim.runFor(900);
   assert.deepEqual(sim.history, [put.entry, removal.entry, get.entry]);
   for (const { entry } of [removal, get]) {
     assert.equal(entry.status, "ok");
@@ -296,9 +296,10 @@ test("simulation: a retry goes to a node that is up and belongs to the same oper
 
 test("simulation: an unknown outcome stays unknown after a failed retry", () => {
   const sim = cluster();
-  const put = sim.client("c1").put("k", "v");
+  const client = sim.client("c1", { bucket: "linearizable" });
+  client.put("k", "v");
   sim.runFor(100);
-  const { entry } = sim.client("c1").delete("k", { node: "n1", context: put.context, retries: 1 });
+  const { entry } = client.delete("k", { node: "n1", retries: 1 });
   for (const node of sim.nodes) sim.node(node).crash();
   sim.runFor(100);
   assert.deepEqual(
