@@ -19,7 +19,7 @@ import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
 import { type Key, kindOf } from "../../core/model/ring/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { KnownCopysets } from "../../core/replication/journal/copyset-history.ts";
+import type { Copyset } from "../../core/model/ring/copysets.ts";
 import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 import { VERSION } from "../../server/version.ts";
 import { BackupError } from "../storage/backup-error.ts";
@@ -54,7 +54,7 @@ export interface BaseScanOptions {
 interface ScanScope {
   readonly base: BaseId;
   readonly signal: AbortSignal;
-  readonly copysets: () => KnownCopysets | undefined;
+  readonly copysets: () => readonly Copyset[] | undefined;
 }
 
 /** The rows of one partition while its replicas are read. */

@@ -13,7 +13,7 @@ import type { RowBackend } from "../../client/scan/row-backend.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { digestOf } from "../../core/model/causality/record-codec.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { KnownCopysets } from "../../core/replication/journal/copyset-history.ts";
+import type { Copyset } from "../../core/model/ring/copysets.ts";
 import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
 import { BACKUP_CONSUMER, isConsumerProgress } from "../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
@@ -113,7 +113,7 @@ export class JournalRecorder implements AsyncDisposable {
     return this.#ended.signal;
   }
 
-  get copysets(): KnownCopysets | undefined {
+  get copysets(): readonly Copyset[] | undefined {
     return this.#reader.copysets;
   }
 

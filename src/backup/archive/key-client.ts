@@ -1,31 +1,28 @@
 /**
- * Reads and deletes single keys for a restore. It uses ordinary client requests with many more
+ * Reads and writes single keys for a restore. It uses ordinary client requests with many more
  * retries, because a majority of replicas may be restarting. Once the retries run out, later
  * requests get one attempt each until one succeeds.
  */
 import { RECORD_QUERY, storedRecordOf } from "../../client/api/collections/collection-handle.ts";
 import type { Backend } from "../../client/request/backend.ts";
 import { Call, type SuccessOutcome, type CallScope } from "../../client/request/call.ts";
-import { defaultMode } from "../../client/request/declared-settings.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
+import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { RatioBudget } from "../../core/base/ratio-budget.ts";
+import type { CommandCall } from "../../core/commands/command.ts";
 import type { CausalRecord } from "../../core/model/causality/record.ts";
-import { bucketOf, type Key } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { clientRequest, type ClientRequestInit } from "../../core/protocol/requests.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import { replyOf } from "../../core/protocol/outcomes.ts";
+import {
+  clientRequest,
+  type ClientRequestInit,
+  operationOf,
+} from "../../core/protocol/requests.ts";
 import { FROM_NOW } from "../../core/replication/journal/reads.ts";
-import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
 
 /** The cluster access that backup and restore need. `RemoteClient` provides it. */
 export interface BackupBackend extends Backend, RowBackend {}
-
-export interface CurrentRecord {
-  /** The live part of the key's record. A majority of the replicas stores it. */
-  readonly record: CausalRecord;
-  /** In a linearizable bucket, the node that now answers reads of the key from its own row. */
-  readonly leader: NodeId | undefined;
-}
 
 const TIMEOUT_MS = 5_000;
 const FAIL_FAST_TIMEOUT_MS = 1_000;
@@ -44,14 +41,33 @@ export class KeyClient {
     this.#scope = { backend, retryBudget: new RatioBudget(1, Infinity), isClosed: false };
   }
 
-  /** Rejects with a GrammeError. */
-  async read(key: Key): Promise<CurrentRecord> {
-    const done = await this.#send({ operation: "query", key, body: RECORD_QUERY });
-    const { sequence, coordinator } = done.receipt;
-    return {
-      record: storedRecordOf(done),
-      leader: sequence === undefined ? undefined : coordinator,
-    };
+  isLinearizable(key: Key): boolean {
+    return this.#backend.layout().catalogue.rulesOf(key).isLinearizable;
+  }
+
+  /** Returns the live part of the key's record, which a majority of the replicas stores. */
+  async read(key: Key): Promise<CausalRecord> {
+    return storedRecordOf(await this.#send({ operation: "query", key, body: RECORD_QUERY }));
+  }
+
+  async run<Reply>(key: Key, body: CommandCall<Reply>): Promise<Reply> {
+    return replyOf(body, await this.#send({ operation: operationOf(body), key, body }));
+  }
+
+  /** Runs the commands as one atomic batch. */
+  async mutateTogether(calls: readonly (readonly [Key, CommandCall])[]): Promise<void> {
+    const unused = { context: EMPTY_BYTES, value: EMPTY_BYTES, ttlMs: 0 };
+    const items = calls.map(([key, body]) => ({
+      operation: "mutate" as const,
+      key,
+      body,
+      ...unused,
+    }));
+    await this.#send({ operation: "batch", key: items[0]!.key, body: { checks: [], items } });
+  }
+
+  async put(key: Key, value: Uint8Array, ttlMs: number): Promise<void> {
+    await this.#send({ operation: "put", key, value, ttlMs });
   }
 
   async delete(key: Key): Promise<void> {
@@ -78,9 +94,8 @@ export class KeyClient {
       this.#isFailingFast ? FAIL_FAST_TIMEOUT_MS : TIMEOUT_MS,
       this.#timeoutMsMax,
     );
-    const bucket = bucketOf(fields.key);
-    const mode = bucket === CONSUMERS_BUCKET ? "linearizable" : defaultMode(this.#backend, bucket);
-    const request = clientRequest({ ...fields, mode, session: mode !== "linearizable", timeoutMs });
+    const session = !this.isLinearizable(fields.key);
+    const request = clientRequest({ ...fields, session, timeoutMs });
     const retries = this.#isFailingFast ? 0 : RETRIES;
     try {
       const done = await new Promise<SuccessOutcome>((resolve, reject) => {

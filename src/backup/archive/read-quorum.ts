@@ -2,7 +2,7 @@
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import { replacedMembers } from "../../core/cluster/rebalance/replacement/replacement-decision.ts";
-import type { KnownCopysets } from "../../core/replication/journal/copyset-history.ts";
+import type { Copyset } from "../../core/model/ring/copysets.ts";
 
 /**
  * `unread` are the owners of a partition whose rows are missing, and the other members whose hints
@@ -12,17 +12,18 @@ export function hasReadQuorum(
   layout: Layout,
   owners: readonly NodeId[],
   unread: readonly NodeId[],
-  known: KnownCopysets | undefined,
+  known: readonly Copyset[] | undefined,
 ): boolean {
   // A replaced member may have been the one owner of a sloppy quorum.
   if (![...owners, ...replacedMembers(layout)].some((id) => unread.includes(id))) return true;
   const inRegionOf = (ids: readonly NodeId[], member: NodeId): readonly NodeId[] =>
     ids.filter((id) => layout.regionOf(id) === layout.regionOf(member));
   const isRegional =
-    known?.sets.some(({ members }) => inRegionOf(members, members[0]!).length === members.length) ??
+    known?.some(({ members }) => inRegionOf(members, members[0]!).length === members.length) ??
     true;
   const groups = isRegional ? owners.map((id) => inRegionOf(owners, id)) : [owners];
-  const sloppyCopies = known?.hasSloppyWrites === false ? 0 : new Set(unread.map(nodeOf)).size;
+  const isSloppy = known?.some((set) => set.isSloppy) ?? true;
+  const sloppyCopies = isSloppy ? new Set(unread.map(nodeOf)).size : 0;
   return groups.every((group) => {
     const missing = group.filter((id) => unread.includes(id)).length;
     return 2 * missing < group.length && 2 * sloppyCopies <= group.length;

@@ -1,4 +1,4 @@
-/** Writes the records of a restore directly to their replicas. */
+/** Writes the records of a restore directly to the replicas of their Dynamo buckets. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { MOVE_RETRY_DELAY_MS } from "../../client/scan/read-replica.ts";
 import type { RetryingCalls } from "../../client/scan/retrying-calls.ts";
@@ -22,12 +22,7 @@ export interface WriteReport {
   readonly unresponsive: ReadonlyMap<NodeId, string>;
 }
 
-export interface RecordWrite extends BlockRow {
-  /** A replica that must store the record, because reads would not find it on the others. */
-  readonly leader?: NodeId | undefined;
-}
-
-interface SentRecord extends RecordWrite {
+interface SentRecord extends BlockRow {
   readonly owners: readonly NodeId[];
   readonly rejections: Map<NodeId, RestoreRejection>;
 }
@@ -52,10 +47,10 @@ export class RecordWriter {
   }
 
   /** Returns the keys of which a record is not durable on a majority, each with the reason. */
-  async write(records: readonly RecordWrite[]): Promise<ReadonlyMap<Key, RestoreRejection>> {
+  async write(records: readonly BlockRow[]): Promise<ReadonlyMap<Key, RestoreRejection>> {
     const failures = new Map<Key, RestoreRejection>();
-    const writeBlock = async (block: readonly RecordWrite[], attempts = 1): Promise<void> => {
-      const moved: RecordWrite[] = [];
+    const writeBlock = async (block: readonly BlockRow[], attempts = 1): Promise<void> => {
+      const moved: BlockRow[] = [];
       for (const sent of await this.#sendToHolders(block)) {
         const reasons = [...sent.rejections.values()];
         if (reasons.some(isMoved) && attempts < MOVED_ATTEMPTS_MAX) moved.push(sent);
@@ -71,22 +66,22 @@ export class RecordWriter {
   }
 
   /** Returns true if enough replicas have stored the record. */
-  #count({ owners, leader, rejections }: SentRecord): boolean {
+  #count({ owners, rejections }: SentRecord): boolean {
     const storedCount = owners.filter((owner) => !rejections.has(owner)).length;
     this.#byReplicaCount[Math.min(storedCount, this.#byReplicaCount.length - 1)]!++;
     for (const reason of rejections.values()) {
       this.#rejections.set(reason, (this.#rejections.get(reason) ?? 0) + 1);
     }
-    return storedCount > owners.length / 2 && (leader === undefined || !rejections.has(leader));
+    return storedCount > owners.length / 2;
   }
 
   /** Sends each record to all replicas of its key, including those that it is moving to. */
-  async #sendToHolders(block: readonly RecordWrite[]): Promise<readonly SentRecord[]> {
+  async #sendToHolders(block: readonly BlockRow[]): Promise<readonly SentRecord[]> {
     const layout = this.#calls.backend.layout();
     const byNode = new Map<NodeId, SentRecord[]>();
-    const sent = block.map(({ key, record, leader }) => {
+    const sent = block.map(({ key, record }) => {
       const { owners, all } = layout.holders(layout.partitioner.of(key));
-      const row: SentRecord = { key, record, leader, owners, rejections: new Map() };
+      const row: SentRecord = { key, record, owners, rejections: new Map() };
       for (const node of all) {
         if (!byNode.has(node)) byNode.set(node, []);
         byNode.get(node)!.push(row);

@@ -3,9 +3,10 @@
  *
  *     saved key ─▶ read the key from a majority ─▶ compare ─▶ write, delete, or report why not
  *
- * A key is compared in `restore-plan.ts`, and its record is sent to all its replicas, which
- * acknowledge it once it is durable. A key that already has the backup's content is not written, so
- * an interrupted restore can be run again.
+ * A key of a linearizable bucket is written through the bucket's log (`restore-linearizable.ts`). A
+ * key of a Dynamo bucket keeps its siblings and its context, so its record is sent to all of its
+ * replicas instead (`restore-plan.ts`). A key that already has the backup's content is not written,
+ * so an interrupted restore can be run again.
  *
  * An exact restore first adds the cluster's keys to the snapshot, with empty records. It then
  * deletes each key that has a value in the cluster and none in the backup.
@@ -21,15 +22,18 @@ import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/reco
 import { isDead } from "../../core/model/causality/register.ts";
 import { hasMarker } from "../../core/model/crdt/data-type.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
+import type { Layout } from "../../core/model/ring/layout.ts";
+import { slotOf } from "../../core/model/ring/slot.ts";
 import { isSelected } from "../../core/model/ring/tuple.ts";
 import { LISTED_ROWS_MAX, listingPosition } from "../../core/storage/key-listing.ts";
-import { sizeOfRows } from "../../core/stream/block.ts";
+import { type BlockRow, sizeOfRows } from "../../core/stream/block.ts";
 import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type BackupBackend, KeyClient } from "./key-client.ts";
 import { DAMAGED_LISTED_MAX, isIncomplete, lostRows, printableKey } from "./manifest.ts";
-import { type RecordWrite, RecordWriter, type WriteReport } from "./record-writer.ts";
+import { RecordWriter, type WriteReport } from "./record-writer.ts";
 import { planCollectionRestore } from "./restore-collection.ts";
+import { replaceTogether, restoreThroughLog } from "./restore-linearizable.ts";
 import { planRestore, rewrite } from "./restore-plan.ts";
 import { type KeyRestoreResult, RestoreTally } from "./restore-tally.ts";
 import { sendInBlocks } from "./send-in-blocks.ts";
@@ -64,6 +68,7 @@ export async function restoreBackup(
     ({ key, bytes, chunks }) => key.length + bytes.length + sizeOfRows(chunks),
     (block) => restore.restoreBlock(block),
   );
+  await restore.retryViolations(calls.backend.layout());
   return restore.report;
 }
 
@@ -120,6 +125,8 @@ class KeyRestore {
   readonly #writer: RecordWriter;
   /** The keys that were unreadable during the backup, which an exact restore must not delete. */
   readonly #lost: ReadonlySet<string>;
+  /** The keys whose values another key holds in a unique index. It may yet give them up. */
+  #violating: SavedKey[] = [];
   /** Whether each journal is on, by its name. */
   readonly #isOn: Map<string, Promise<boolean>> = new Map();
   /** The actor of new writes. Each of them uses the next epoch. */
@@ -153,26 +160,74 @@ class KeyRestore {
     }
   }
 
+  /** Call this after the last block, when the other keys have their restored values. */
+  async retryViolations({ catalogue }: Layout): Promise<void> {
+    const scopes = new Map<string, SavedKey[]>();
+    for (const saved of this.#violating) {
+      const bucket = bucketOf(saved.key);
+      const scope = `${bucket} ${catalogue.groupOf(bucket) ?? slotOf(saved.key)}`;
+      if (!scopes.get(scope)?.push(saved)) scopes.set(scope, [saved]);
+    }
+    for (let left of scopes.values()) {
+      for (let before = Infinity; left.length > 0 && left.length < before;) {
+        if (await this.#exchange(left)) left = [];
+        this.#violating = [];
+        for (const saved of left) await this.#counting(saved, () => this.#restore(saved));
+        [before, left] = [left.length, this.#violating];
+      }
+      for (const { key } of left) this.#tally.fail(key, "UNIQUE_VIOLATION");
+    }
+  }
+
+  /** Keys that have exchanged their unique values can only get them back together. */
+  async #exchange(all: readonly SavedKey[]): Promise<boolean> {
+    if (!this.#overwrite || all.length < 2) return false;
+    try {
+      await replaceTogether(this.#client, all);
+    } catch (error) {
+      if (!GrammeError.is(error)) throw error;
+      return false;
+    }
+    for (const { key } of all) this.#tally.add(key, "replaced");
+    return true;
+  }
+
   /** Returns undefined if it has counted the key's result. */
-  async #compare(saved: SavedKey): Promise<KeyWrite | undefined> {
+  #compare(saved: SavedKey): Promise<KeyWrite | undefined> {
     const { key } = saved;
     const state = stateOf(saved, Date.now());
     if (state !== "absent") this.#options.onKey?.();
     if (state === "live" || state === "expired") this.#tally.total++;
     if (state === "tombstone") this.#tally.tombstones++;
     if (state === "expired") this.#tally.add(key, "expired");
-    try {
-      if (state === "live") return await this.#plan(saved);
+    return this.#counting(saved, async () => {
+      if (state === "live") return this.#restore(saved);
       if (this.#options.exact) await this.#remove(key);
+      return undefined;
+    });
+  }
+
+  /** Counts the key as failed if the step fails. */
+  async #counting<T>(saved: SavedKey, step: () => Promise<T>): Promise<T | undefined> {
+    try {
+      return await step();
     } catch (error) {
       if (!(error instanceof GrammeError) || error.code === "FORBIDDEN") throw error;
-      this.#tally.fail(key, error.code);
+      if (error.code === "UNIQUE_VIOLATION") this.#violating.push(saved);
+      else this.#tally.fail(saved.key, error.code);
+      return undefined;
     }
+  }
+
+  async #restore(saved: SavedKey): Promise<KeyWrite | undefined> {
+    if (!this.#client.isLinearizable(saved.key)) return this.#plan(saved);
+    const options = { overwrite: this.#overwrite, dryRun: this.#options.dryRun === true };
+    this.#tally.add(saved.key, await restoreThroughLog(this.#client, saved, options));
     return undefined;
   }
 
   async #remove(key: Key): Promise<void> {
-    if (!isLive((await this.#client.read(key)).record, Date.now())) return;
+    if (!isLive(await this.#client.read(key), Date.now())) return;
     const name = printableKey(key);
     if (this.#lost.has(`${name.bucket}/${name.key}`)) return this.#tally.add(key, "unreadable");
     if (!this.#options.dryRun) await this.#client.delete(key);
@@ -181,7 +236,7 @@ class KeyRestore {
 
   async #plan(saved: SavedKey): Promise<KeyWrite> {
     const { key } = saved;
-    const { record: current, leader } = await this.#client.read(key);
+    const current = await this.#client.read(key);
     const isJournaled = current.context.length === 0 && (await this.#isJournaled(bucketOf(key)));
     const wallMs = Date.now();
     // A value that expired during the read must not be reported as deleted.
@@ -194,7 +249,7 @@ class KeyRestore {
     if (this.#options.dryRun) return { key, result, records: [] };
     if (plan.deletesFirst) await this.#client.delete(key);
     // The header goes first, so that a second restore recognizes an interrupted one.
-    return { key, result, records: plan.records.map((row) => ({ ...row, leader })) };
+    return { key, result, records: plan.records };
   }
 
   async #isJournaled(bucket: string): Promise<boolean> {
@@ -244,14 +299,14 @@ interface KeyWrite {
   readonly key: Key;
   /** The key's result once the records are stored. */
   readonly result: KeyRestoreResult;
-  readonly records: readonly RecordWrite[];
+  readonly records: readonly BlockRow[];
 }
 
 interface KeyPlan {
   /** The key's result, unless its own row is written. */
   readonly result?: "present" | "changed" | "deleted" | "expired";
   readonly deletesFirst?: boolean;
-  readonly records: readonly RecordWrite[];
+  readonly records: readonly BlockRow[];
 }
 
 function isLive(record: CausalRecord, wallMs: number): boolean {

@@ -1,6 +1,6 @@
 /**
- * Decides how to restore a large collection. The decision is made once, from its header, and
- * applies to all of its chunks.
+ * Decides how to restore a large collection of a Dynamo bucket. The decision is made once, from its
+ * header, and applies to all of its chunks.
  *
  *     in the cluster     default                 with overwrite
  *     no record          the backup's rows       new writes

@@ -1,11 +1,15 @@
 /**
- * Restores the bucket settings of a backup. It runs after the keys are restored, so that a default
- * TTL or a size limit does not alter them on their way in. Only `group` comes first,
- * so that the keys need not move. A bucket that already has keys moves only with `overwrite`.
+ * Restores the bucket settings of a backup. The kind, the conflict rule, the quorums and the group
+ * come before the keys, because they decide how and where those are written. The other settings
+ * follow the keys, so that a size limit or an index does not hold them up. A bucket that already has
+ * keys changes its kind or its group only with `overwrite`.
  */
+import { setTimeout as sleep } from "node:timers/promises";
+import { BackupError } from "../../backup/storage/backup-error.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import {
+  type BucketSettings,
   Catalogue,
   type CatalogueEntry,
   changedSettings,
@@ -28,17 +32,51 @@ interface SettingsOptions {
   readonly dryRun?: boolean | undefined;
 }
 
-/** A failure is reported by `restoreSettings`, which tries again. */
-export async function restorePlacements(
+const LAYOUT_WAIT_MS = 50;
+const LAYOUT_WAITS_MAX = 100;
+
+/** Throws if a bucket cannot get its kind. `restoreSettings` reports the other failures. */
+export async function restoreKinds(
   client: RemoteClient,
   entries: readonly CatalogueEntry[],
-  { dryRun }: SettingsOptions,
+  options: SettingsOptions,
 ): Promise<void> {
-  for (const [bucket, { group }] of entries) {
-    const isPlaced = group !== undefined;
-    if (!isPlaced || client.layout().catalogue.get(bucket) !== undefined) continue;
-    await restoreBucket(client, [bucket, changedSettings({}, { group })], { dryRun });
+  if (options.dryRun) return;
+  for (const [bucket, saved] of entries) {
+    const current = client.layout().catalogue.get(bucket) ?? {};
+    const first = neededByKeys(saved);
+    if (isSame(neededByKeys(current), first)) continue;
+    const kind = catalogueWith(bucket, saved).kindOf(bucket);
+    const { journal, ttlMs, maxBytes, maxKeys, policy, database } = current;
+    // A Dynamo bucket cannot keep a unique index.
+    const indexes = kind === "linearizable" ? current.indexes : undefined;
+    const kept = { journal, ttlMs, maxBytes, maxKeys, policy, database, indexes };
+    const entry = [bucket, changedSettings(first, kept)] as const;
+    const { result, problem } = await restoreBucket(client, entry, options);
+    // The keys follow the kind in this client's layout, which a node sends after the change.
+    const hasKind = (): boolean => client.layout().catalogue.kindOf(bucket) === kind;
+    for (let waits = 0; result === "restored" && !hasKind() && waits < LAYOUT_WAITS_MAX; waits++) {
+      await sleep(LAYOUT_WAIT_MS);
+    }
+    if (result === "changed" || hasKind()) continue;
+    throw new BackupError(
+      "unavailable",
+      `cannot give bucket ${bucket} the kind ${kind}, so no key was restored: ${problem ?? "no node has confirmed it"}`,
+      "check gramme status, then try again",
+    );
   }
+}
+
+function neededByKeys({ kind, conflicts, group, r, w, quorums }: BucketSettings): BucketSettings {
+  return changedSettings({}, { kind, conflicts, group, r, w, quorums });
+}
+
+function isSame(one: BucketSettings, other: BucketSettings): boolean {
+  return JSON.stringify(one) === JSON.stringify(changedSettings(other, {}));
+}
+
+function catalogueWith(bucket: string, settings: BucketSettings): Catalogue {
+  return Object.keys(settings).length === 0 ? Catalogue.EMPTY : new Catalogue([[bucket, settings]]);
 }
 
 export async function restoreSettings(
@@ -59,17 +97,17 @@ async function restoreBucket(
   [bucket, saved]: CatalogueEntry,
   { overwrite = false, dryRun = false }: SettingsOptions,
 ): Promise<SettingsResult> {
-  const current = client.layout().catalogue.get(bucket);
-  if (JSON.stringify(current) === JSON.stringify(changedSettings(saved, {}))) {
-    return { bucket, result: "present" };
-  }
-  const hasOthers =
-    current !== undefined && JSON.stringify(current) !== JSON.stringify({ group: saved.group });
+  const { catalogue } = client.layout();
+  const current = catalogue.get(bucket);
+  if (isSame(current ?? {}, saved)) return { bucket, result: "present" };
+  const hasOthers = current !== undefined && !isSame(current, neededByKeys(saved));
   if (hasOthers && !overwrite) return { bucket, result: "changed" };
   try {
     const target = bucketOf(client, { bucket });
-    const group = new Catalogue([[bucket, saved]]).groupOf(bucket);
-    const isMove = movesKeys(client.layout().catalogue, bucket, group);
+    const restored = catalogueWith(bucket, saved);
+    const isMove =
+      restored.kindOf(bucket) !== catalogue.kindOf(bucket) ||
+      movesKeys(catalogue, bucket, restored.groupOf(bucket));
     if (isMove && (await target.keys({ limit: 1 }).toArray()).length > 0) {
       if (!overwrite) return { bucket, result: "changed" };
       printStderr(`the backup's settings ${dryRun ? "would move" : "move"} the keys of ${bucket}`);

@@ -29,7 +29,7 @@ import {
 } from "../../backup/archive/restore-backup.ts";
 import type { ReportedKey, RestoreSkipReason } from "../../backup/archive/restore-tally.ts";
 import { Snapshot } from "../../backup/archive/snapshot.ts";
-import { restoreSettings, type SettingsResult, restorePlacements } from "./restore-settings.ts";
+import { restoreSettings, type SettingsResult, restoreKinds } from "./restore-settings.ts";
 import { backupWarnings, momentField, TerminalProgress } from "./reporting.ts";
 
 interface RestoreFlags extends AdminFlags, SnapshotFlags {
@@ -109,7 +109,7 @@ export function defineRestore(command: Command): void {
     }
     for (const warning of backupWarnings(snapshot.manifest)) printStderr(warning);
     warnAboutKeys(restored, flags);
-    warnAboutMode(restored, flags);
+    warnAboutOtherKeys(restored, flags);
   });
 }
 
@@ -140,7 +140,9 @@ async function restore(
   const exact = flags.exact && (flags.as === undefined || snapshot.rowCount > 0);
   const options = { overwrite: flags.overwrite ?? exact, exact, dryRun: flags.dryRun };
   const declared = flags.prefix === undefined ? settingsOf(snapshot, client, exact) : [];
-  await restorePlacements(client, declared, options);
+  // With a prefix, only a bucket without settings and keys gets its kind.
+  if (flags.prefix === undefined) await restoreKinds(client, declared, options);
+  else await restoreKinds(client, snapshot.buckets, { dryRun: flags.dryRun });
   using progress = new TerminalProgress(flags.dryRun ? "keys compared" : "keys restored");
   const calls = new RetryingCalls(client, { timeoutMs: flags.timeout });
   const onKey = (): void => progress.step(snapshot.rowCount);
@@ -247,7 +249,7 @@ function printSettingsResults(settings: readonly SettingsResult[], flags: Restor
   }
 }
 
-function warnAboutMode({ snapshot, clusterId, keys }: Restored, flags: RestoreFlags): void {
+function warnAboutOtherKeys({ snapshot, clusterId, keys }: Restored, flags: RestoreFlags): void {
   if (flags.exact) return;
   if (flags.overwrite) {
     return printStderr("keys that were created after the backup stay; --exact deletes them");

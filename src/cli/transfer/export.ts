@@ -26,6 +26,7 @@ import { siblingsOf } from "../../core/model/causality/register.ts";
 import { isEmptySealedContext } from "../../core/model/causality/sealed-context.ts";
 import { keyTypeOf } from "../../core/model/crdt/data-type.ts";
 import { effectiveExpiryOf, NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
+import type { BucketRules } from "../../core/model/ring/catalogue.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { keyFields } from "../../gateway/http/response.ts";
 import { bucketFlag, prefixOption } from "../kv/request-flags.ts";
@@ -54,7 +55,6 @@ import {
 
 interface ExportFlags extends ClusterFlags, FileFlags {
   readonly bucket: string;
-  readonly mode?: "overwrite" | "siblings" | "lww" | "linearizable";
   readonly prefix?: UserKey;
 }
 
@@ -110,8 +110,8 @@ async function exportFile(
   isRegular: boolean,
   flags: ExportFlags,
 ): Promise<void> {
-  const { bucket, prefix, format, mode } = flags;
-  const source = { cluster: client.layout().clusterId, bucket, prefix, mode };
+  const { bucket, prefix, format } = flags;
+  const source = { cluster: client.layout().clusterId, bucket, prefix };
   const identity = { ...source, format, rejects: flags.rejects };
   const checkpoint = new Checkpoint<ExportState>(isRegular ? file : undefined, identity);
   const start: ExportState = flags.resume
@@ -239,23 +239,28 @@ function csvLine(cells: string[]): string {
 /** Reads whole records, because a get returns no expiry time. */
 function scanKeys(client: RemoteClient, flags: ExportFlags, cursor?: string): Scan<ReadKey> {
   const scope = new OpenStoreScope(client, (key) => client.layout().ownersOf(key), client);
-  const mode = client.layout().catalogue.kindOf(flags.bucket);
+  const rules = client.layout().catalogue.rules(flags.bucket);
   const query = { operation: "query", body: RECORD_QUERY } as const;
   const read = (key: Key): Promise<ReadKey | typeof GONE> => {
-    const ref = { scope, mode, key };
+    const ref = { scope, key };
     return readListedValue({ timeoutMs: flags.timeout }, (options) => {
-      return sendRequest(ref, query, options, (done) => readKeyOf(ref, done, options));
+      return sendRequest(ref, query, options, (done) => readKeyOf(ref, rules, done, options));
     });
   };
   const deps = { pages: scope.pages!, bucket: flags.bucket, read, assertOpen: () => {} };
   return new Scan(deps, { prefix: flags.prefix, cursor });
 }
 
-function readKeyOf(ref: KeyRef, done: SuccessOutcome, options: GetOptions): ListedRead<ReadKey> {
+function readKeyOf(
+  ref: KeyRef,
+  rules: BucketRules,
+  done: SuccessOutcome,
+  options: GetOptions,
+): ListedRead<ReadKey> {
   const record = storedRecordOf(done);
   const [key, type] = [toUserKey(ref.key), keyTypeOf(record, NO_EXPIRY_CHECK)];
   if (type === undefined) {
-    return ref.mode !== "linearizable" && isEmptySealedContext(done.context) ? NEVER_SEEN : GONE;
+    return !rules.isLinearizable && isEmptySealedContext(done.context) ? NEVER_SEEN : GONE;
   }
   const expiresAt = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
   const common = { key, ...(expiresAt !== Infinity && { expiresAt }) };
@@ -267,7 +272,7 @@ function readKeyOf(ref: KeyRef, done: SuccessOutcome, options: GetOptions): List
   // A concurrent put of another value hides the increments.
   const isCounter = type === "counter" && parseDecimal(value) !== undefined;
   const entry = { ...common, value, ...(isCounter && { type }) };
-  if (older.length === 0 || ref.mode === "lww") return { key, entries: [entry] };
+  if (older.length === 0 || !rules.keepsSiblings) return { key, entries: [entry] };
   const problem = `only the newest of ${older.length + 1} siblings was exported`;
   return { key, entries: [entry, new RowError(problem)] };
 }

@@ -46,13 +46,7 @@ import {
 } from "./transfer-files.ts";
 
 interface ImportFlags
-  extends
-    Omit<RequestFlags, "mode" | "w" | "pw">,
-    Pick<PutOptions, "w" | "pw">,
-    FileFlags,
-    RowFormat {
-  readonly mode?: "overwrite" | "siblings" | "lww" | "linearizable";
-}
+  extends Omit<RequestFlags, "w" | "pw">, Pick<PutOptions, "w" | "pw">, FileFlags, RowFormat {}
 
 interface Counts {
   /** The number of the last completed row. */
@@ -84,7 +78,7 @@ const FATAL_CODES: ReadonlySet<string> = new Set(["INVALID_REQUEST", "FORBIDDEN"
 
 export function defineImport(command: Command): void {
   command.argument("<file>", "an NDJSON or CSV file, or - for stdin");
-  requestFlags(command, ["write"], ["overwrite", "siblings", "lww", "linearizable"])
+  requestFlags(command, ["write"])
     .option(
       "-k, --key <field,...>",
       "store each row under these fields; several make a tuple key (default: rows are entries)",
@@ -247,8 +241,7 @@ class RowWriter {
       return this.#bucket.put(key, value, ttlMs === undefined ? options : { ...options, ttlMs });
     }
     if (ttlMs !== undefined) checkTtl(ttlMs);
-    const { name, mode } = this.#bucket;
-    const ref = { scope: this.#scope, mode, key: toFullKey(name, key) };
+    const ref = { scope: this.#scope, key: toFullKey(this.#bucket.name, key) };
     if (type === "counter") {
       if (parseDecimal(value) === undefined) throw new RowError("counter must be a number");
       return requestHandle(ref, "text").mutate(IMPORT_COUNTER, { total: value, ttlMs }, options);

@@ -1,7 +1,13 @@
 /** Opens the change feeds and the named consumers of one bucket. */
 import { clockOf } from "../request/call.ts";
-import { invalidOption } from "../request/call-options.ts";
-import { RECORD_QUERY, requestHandle, storedRecordOf } from "./collections/collection-handle.ts";
+import type { CommandCall } from "../../core/commands/command.ts";
+import { needsLinearizable } from "../../core/model/ring/catalogue.ts";
+import type { Key } from "../../core/model/ring/key.ts";
+import { replyOf } from "../../core/protocol/outcomes.ts";
+import { type GetOptions, invalidOption } from "../request/call-options.ts";
+import { GrammeError } from "../request/gramme-error.ts";
+import { RECORD_QUERY } from "./collections/collection-handle.ts";
+import type { KeyQuery } from "./snapshot.ts";
 import { fencingTokenOf } from "../request/receipt.ts";
 import { checkScanOptions } from "./scan.ts";
 import { sendRequest } from "./key-request.ts";
@@ -28,7 +34,10 @@ export class BucketFeeds<V> {
   }
 
   deadLetters<K extends UserKey>(consumer: string): DeadLetters<V, K> {
-    const { records, scope } = this.#access;
+    const { name, records, scope } = this.#access;
+    if (!this.#access.isLinearizable) {
+      throw new GrammeError("KIND_MISMATCH", needsLinearizable(name, "a dead letter"));
+    }
     return new DeadLetters(() => records(scope), this.consumer(consumer), this.decoding);
   }
 
@@ -57,28 +66,32 @@ export class BucketFeeds<V> {
     const contents = (selected: ChangesOptions): AsyncIterable<readonly KeyChange[]> => {
       return this.#contents(selected);
     };
-    const read: ChangesSource<V>["readParts"] = async (parts, signal) => {
-      const { readParts } = await import("./snapshot.ts");
-      const handle = requestHandle(this.#access.ref(toUserKey(parts.key)), parts.dataType);
-      const r = this.#access.isLinearizable ? undefined : "quorum";
-      return readParts(parts, handle, { signal, r });
+    const read: ChangesSource<V>["read"] = async (wanted, signal) => {
+      const { readKey } = await import("./snapshot.ts");
+      // Without a session, a read could show what only a fallback node or a lost write has.
+      const session = this.#access.isLinearizable ? undefined : true;
+      return readKey(wanted, this.#queryOf(wanted.key, { signal, session }));
     };
     const source = { ...journals, bucket: this.#access.name, rules, leaseMs, consumer, contents };
     const ready = (): Promise<void> | undefined => this.#access.ready({ signal: options.signal });
-    return new Changes<V, Keys>({ ...source, ready, readParts: read }, options);
+    return new Changes<V, Keys>({ ...source, ready, read }, options);
   }
 
   async *#contents({ prefix, signal }: ChangesOptions): AsyncGenerator<readonly KeyChange[]> {
     const { snapshotOf } = await import("./snapshot.ts");
-    const query = { operation: "query", body: RECORD_QUERY } as const;
     const listed = this.#access.scan({ prefix, signal }, async (key) => {
-      const ref = this.#access.ref(toUserKey(key));
-      return sendRequest(ref, query, { signal }, (done) => {
-        return { key, ref, record: storedRecordOf(done), readAt: fencingTokenOf(done) };
-      });
+      const query = this.#queryOf(key, { signal });
+      return { key, query, header: await query(RECORD_QUERY) };
     });
-    for await (const { key, ref, ...read } of listed) {
-      yield* snapshotOf(key, read, (dataType) => requestHandle(ref, dataType), { signal });
-    }
+    for await (const { key, query, header } of listed) yield* snapshotOf(key, header, query);
+  }
+
+  #queryOf(key: Key, options: GetOptions): KeyQuery {
+    const ref = this.#access.ref(toUserKey(key));
+    return <Reply>(body: CommandCall<Reply>) => {
+      return sendRequest(ref, { operation: "query", body }, options, (done) => {
+        return { reply: replyOf(body, done), readAt: fencingTokenOf(done) };
+      });
+    };
   }
 }

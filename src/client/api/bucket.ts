@@ -741,9 +741,10 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   }
 
   /**
-   * Follows the changes of a bucket that has the setting `journal`. Every acknowledged write is
-   * delivered at least once, and the writes of one key arrive in their order. A consumer that
-   * stores the cursor of each change can resume from it within the journal's retention.
+   * Follows the changes of a bucket that has the setting `journal`. A linearizable bucket delivers
+   * each write once, in commit order. A Dynamo bucket delivers each acknowledged write at least once,
+   * in no promised order. A consumer that applies the changes ends with the state of the store. If
+   * it stores the cursor of each change, it can resume from there within the journal's retention.
    *
    * @example
    * ```ts

@@ -1,25 +1,21 @@
 /**
  * Reads the changes of a bucket from the journals.
  *
- *     journals ─▶ JournalReader ─▶ ChangeFilter ─▶ changes of keys ─▶ DeliveredStates ─▶ codec
+ *     journals ─▶ JournalReader ─▶ FeedFilter ─▶ changes of keys ─▶ codec
  *
  * A feed with `snapshot` takes its position first, and then reads the bucket. Its cursors carry a
  * mark until that is done, so that a consumer that resumes from one reads the bucket again.
  */
-import { ChangeFilter } from "../../core/feed/change-filter.ts";
-import { DeliveredStates } from "../../core/feed/delivered-states.ts";
-import { type FeedWrite, filterWrites } from "../../core/feed/feed-writes.ts";
-import { readsFor, withReads } from "../../core/feed/part-reads.ts";
-import type { CausalRecord } from "../../core/model/causality/record.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { FeedFilter, type FeedWrite, type KeyRead } from "../../core/feed/feed-filter.ts";
+import type { KeyChange } from "../../core/feed/key-changes.ts";
 import {
   formatCursor,
   type JournalBatch,
   JournalReader,
   parseCursor,
 } from "../journal/journal-reader.ts";
-import { readVersions } from "../journal/stored-versions.ts";
 import { GrammeError } from "../request/gramme-error.ts";
+import { mapConcurrent } from "../request/map-concurrent.ts";
 import { type Change, toChange } from "./change.ts";
 import type { ChangeBatch, ChangesOptions, ChangesSource } from "./feed-contract.ts";
 import type { OpenFeed } from "./open-feeds.ts";
@@ -29,6 +25,7 @@ type ReaderOptions = ChangesOptions & { readonly signal: AbortSignal };
 const SNAPSHOT_MARK = "s.";
 const SNAPSHOT_BATCH = { changes: 256, bytes: 256 * 1024 };
 const RETRY_MS = 250;
+const CONCURRENT_READS = 32;
 
 /** Returns the cluster time of a cursor. Throws unless it belongs to a feed of this bucket. */
 export function timeOfCursor(cursor: string, bucket: string): number {
@@ -83,7 +80,6 @@ export class ChangeReader<V> {
   #open(cursor: string | undefined, needsQuorum = false): Promise<JournalReader> {
     const { bucket, rows, leaseMs } = this.#source;
     return JournalReader.open(rows, {
-      isSloppy: rows.layout().catalogue.rules(bucket).isSloppy,
       journal: bucket,
       leaseMs,
       prefix: this.prefix,
@@ -101,11 +97,10 @@ export class ChangeReader<V> {
     try {
       onOpened?.(reader);
       if (isSnapshotCursor(cursor)) yield* this.#snapshot(cursor);
-      const filter = new ChangeFilter(reader.start);
-      const delivered = new DeliveredStates();
+      const filter = new FeedFilter(reader.start);
       for (;;) {
         this.assertJournaled();
-        yield* this.#filter(reader, await reader.next(), filter, delivered);
+        yield* this.#filter(reader, await reader.next(), filter);
       }
     } finally {
       reader.close();
@@ -123,7 +118,7 @@ export class ChangeReader<V> {
 
   async *#snapshot(cursor: string): AsyncGenerator<ChangeBatch<V>, void> {
     const { rules } = this.#source;
-    const context = { endsWrite: true, isSnapshot: true, isExpiry: false, cursor: () => cursor };
+    const context = { endsWrite: true, isSnapshot: true, cursor: () => cursor };
     let changes: Change<V>[] = [];
     let bytes = 0;
     for await (const some of this.#source.contents(this.#options)) {
@@ -143,63 +138,50 @@ export class ChangeReader<V> {
   async *#filter(
     reader: JournalReader,
     batch: JournalBatch,
-    filter: ChangeFilter,
-    delivered: DeliveredStates,
+    filter: FeedFilter,
   ): AsyncGenerator<ChangeBatch<V>, void> {
-    const { rows, readParts } = this.#source;
-    const before = filter.snapshot();
-    const waitFor = async function* (key: Key): AsyncGenerator<ChangeBatch<V>, void> {
-      const layout = rows.layout();
-      const cursor = formatCursor(batch.positionAt(0, before()));
-      yield { changes: [], cursor, waitsFor: layout.owners(layout.partitioner.of(key)) };
+    const { rows, feeds } = this.#source;
+    const before = batch.positionAt(0, filter.state);
+    const round = filter.begin(batch);
+    filter.delivered.limit(feeds.resize(this.#entry, filter.bytes));
+    const results = new Map<KeyRead, KeyChange>();
+    for (let left = round.reads; left.length > 0;) {
+      await this.#read(left, results);
+      left = left.filter((read) => !results.has(read));
+      if (left.length === 0) break;
+      const waitsFor = rows.layout().ownersOf(left[0]!.key);
+      yield { changes: [], cursor: formatCursor(before), waitsFor };
       await reader.pause(RETRY_MS);
-    };
-    const steps = filterWrites(batch, filter);
-    let step = steps.next();
-    while (step.done !== true) {
-      const stored = new Map<Key, CausalRecord>();
-      for (let keys = step.value; keys.length > 0;) {
-        for (const [key, version] of await readVersions(rows, keys)) stored.set(key, version);
-        keys = keys.filter((key) => !stored.has(key));
-        if (keys.length > 0) yield* waitFor(keys[0]!);
-      }
-      step = steps.next(stored);
     }
-    const digestBytesMax = this.#source.feeds.resize(this.#entry, filter.bytes);
-    const reads = readsFor(step.value);
-    for (const read of reads) {
-      while (await readParts(read, this.#options.signal).then(() => false, isRetryable)) {
-        yield* waitFor(read.key);
-      }
-    }
-    const writes = delivered.withoutRepeats(withReads(step.value, reads), digestBytesMax);
-    const changes = writes.flatMap((write) => this.#changesOf(write));
+    const found = round.reads.map((read) => results.get(read)!);
+    const changes = round.finish(found, Date.now()).flatMap((write) => this.#changesOf(write));
     const cursor = formatCursor(batch.positionAt(Infinity, filter.state));
     if (batch.hasGap) changes.push({ type: "gap", cursor });
     yield { changes, cursor, waitsFor: batch.waitsFor };
   }
 
-  #changesOf({ changes, isExpiry, commit, position }: FeedWrite): readonly Change<V>[] {
+  /** Stops at the first read that has to be repeated later. */
+  async #read(reads: readonly KeyRead[], results: Map<KeyRead, KeyChange>): Promise<void> {
+    let hasFailed = false;
+    const readOne = async (read: KeyRead): Promise<void> => {
+      try {
+        if (!hasFailed) results.set(read, await this.#source.read(read, this.#options.signal));
+      } catch (error) {
+        hasFailed = true;
+        if (!GrammeError.is(error) || !error.retryable) throw error;
+      }
+    };
+    await mapConcurrent(reads, readOne, CONCURRENT_READS);
+  }
+
+  #changesOf({ kind, changes, commit, position }: FeedWrite): readonly Change<V>[] {
+    if (kind === "gap") return [{ type: "gap", cursor: formatCursor(position(true)) }];
     return changes.map((change, at, all) => {
       const endsWrite = at === all.length - 1;
       const cursor = (): string => formatCursor(position(endsWrite));
-      return toChange(
-        change,
-        {
-          endsWrite,
-          isSnapshot: false,
-          isExpiry,
-          cursor,
-          position: commit && { ...commit, index: at },
-        },
-        this.#source.rules,
-      );
+      const context = { endsWrite, isSnapshot: false, cursor };
+      const place = commit && { ...commit, index: at };
+      return toChange(change, { ...context, position: place }, this.#source.rules);
     });
   }
-}
-
-/** Throws any other error. */
-function isRetryable(error: unknown): true {
-  if (GrammeError.is(error) && error.retryable) return true;
-  throw error;
 }

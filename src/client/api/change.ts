@@ -24,7 +24,7 @@ export interface ChangePosition {
 
 /** The fields of every change of a key. */
 export interface ChangeOfKey<K extends UserKey = UserKey> {
-  /** Identifies the write of this key. A change that is delivered again has the same ID. */
+  /** Identifies the write of this key. In a Dynamo bucket, a repeated state may get a new ID. */
   readonly id: string;
   /** The key that has changed. */
   readonly key: K;
@@ -34,7 +34,7 @@ export interface ChangeOfKey<K extends UserKey = UserKey> {
   readonly endsWrite: boolean;
   /** True for the contents with which a feed with `snapshot` begins. */
   readonly isSnapshot: boolean;
-  /** Set in a linearizable bucket, except for a snapshot or a restore. */
+  /** Set in a linearizable bucket, except for a snapshot. */
   readonly position?: ChangePosition | undefined;
 }
 
@@ -124,11 +124,17 @@ export type Change<V, K extends UserKey = UserKey> =
   | MembersChange<V, K>
   | Gap;
 
+/** One read of a snapshot of a linearizable bucket. Without bounds, it covers the whole key. */
+export interface SnapshotRead {
+  /** The fencing token of the read. */
+  readonly readAt: number;
+  /** The paths of a page of a large collection are after the first bound, and up to the second. */
+  readonly after?: string | undefined;
+  readonly upTo?: string | undefined;
+}
+
 /** A change before it is decoded. */
-export type EncodedChange = KeyChange & {
-  /** In the snapshot of a linearizable bucket, the fencing token of the read. */
-  readonly readAt?: number | undefined;
-};
+export type EncodedChange = KeyChange & { readonly read?: SnapshotRead | undefined };
 
 export interface ValueDecoding<V> {
   readonly codec: Codec<V>;
@@ -138,14 +144,13 @@ export interface ValueDecoding<V> {
 }
 
 export interface ChangeContext extends Pick<ChangeOfKey, "endsWrite" | "isSnapshot" | "position"> {
-  readonly isExpiry: boolean;
   /** Most cursors are never read, so they are built on demand. */
   readonly cursor: () => string;
 }
 
 export function toChange<V>(
   change: KeyChange,
-  { endsWrite, isSnapshot, isExpiry, position, cursor }: ChangeContext,
+  { endsWrite, isSnapshot, position, cursor }: ChangeContext,
   rules: ValueDecoding<V>,
 ): Change<V> {
   const common = {
@@ -161,7 +166,7 @@ export function toChange<V>(
   } as const;
   rules.encodings?.set(common, change);
   if (change.kind === "removal") {
-    return isExpiry || change.isExpiry ? Object.assign(common as ChangeOfKey, EXPIRE) : common;
+    return change.isExpiry ? Object.assign(common as ChangeOfKey, EXPIRE) : common;
   }
   if (change.kind === "collection") {
     return Object.assign(common as ChangeOfKey, collectionFields(change, rules.codec));

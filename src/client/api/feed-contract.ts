@@ -1,6 +1,6 @@
 /** The options, the source and the results of a change feed. */
 import type { KeyChange } from "../../core/feed/key-changes.ts";
-import type { PartsRead } from "../../core/feed/part-reads.ts";
+import type { KeyRead } from "../../core/feed/feed-filter.ts";
 import type { UserKey } from "../request/user-key.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import type { Change, ValueDecoding } from "./change.ts";
@@ -67,6 +67,6 @@ export interface ChangesSource<V> {
   readonly consumer: NamedConsumer | undefined;
   /** Yields the selected keys as changes, a few at a time. */
   contents(options: ChangesOptions): AsyncIterable<readonly KeyChange[]>;
-  /** Sets the parts to the values that their collection has now. */
-  readonly readParts: (read: PartsRead, signal: AbortSignal) => Promise<void>;
+  /** Reads a key of a Dynamo bucket from a majority of its replicas. */
+  readonly read: (read: KeyRead, signal: AbortSignal) => Promise<KeyChange>;
 }

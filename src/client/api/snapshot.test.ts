@@ -1,17 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { PartsRead } from "../../core/feed/part-reads.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { CollectionHandle } from "./collections/collection-handle.ts";
-import { readParts } from "./snapshot.ts";
+import { readKey } from "./snapshot.ts";
 
-/** Reads a field of a map, whose journal entry had a value, with a request that fails. */
-async function partsAfter(error: GrammeError): Promise<PartsRead["parts"]> {
-  const parts: PartsRead["parts"] = new Map([["name", Uint8Array.of(1)]]);
-  const handle = new CollectionHandle("hash", () => Promise.reject(error));
-  await readParts({ key: keyOf("orders", "17"), dataType: "hash", parts }, handle, {});
-  return parts;
+/** Reads a field of a map with a request that fails. */
+async function partsAfter(error: GrammeError): Promise<unknown> {
+  const read = { key: keyOf("orders", "17"), names: new Set(["name"]), expiresMs: undefined };
+  const change = await readKey({ ...read, dataType: "hash" }, () => Promise.reject(error));
+  return change.kind === "collection" && change.parts;
 }
 
 test("snapshot: a collection that another type has replaced has none of its parts", async () => {

@@ -22,7 +22,8 @@ import {
 } from "../../core/feed/journal-merge.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { US_PER_MS } from "../../core/replication/journal/cluster-clock.ts";
-import type { KnownCopysets } from "../../core/replication/journal/copyset-history.ts";
+import type { Copyset } from "../../core/model/ring/copysets.ts";
+import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
 import { FROM_NOW } from "../../core/replication/journal/reads.ts";
 import type { JournalResponse } from "../../core/wire/journal-codec.ts";
 import { aborted, closed } from "../request/call.ts";
@@ -36,8 +37,6 @@ export interface JournalReaderOptions {
   readonly leaseMs: number;
   /** Selects the rows whose key starts with this. It includes the bucket. */
   readonly prefix?: string | undefined;
-  /** Whether the bucket is known to have sloppy quorums. */
-  readonly isSloppy?: boolean;
   /** The default is the present moment. */
   readonly cursor?: string | undefined;
   /** Whether a start at the present moment needs `JournalMerge.hasQuorum`, to rule out a gap. */
@@ -99,7 +98,7 @@ export class JournalReader {
       reader.close();
       throw error;
     }
-    reader.#merge = new JournalMerge(reader.#start, options.isSloppy);
+    reader.#merge = new JournalMerge(reader.#start);
     return reader;
   }
 
@@ -115,7 +114,7 @@ export class JournalReader {
   }
 
   /** See `JournalMerge.copysets`. */
-  get copysets(): KnownCopysets | undefined {
+  get copysets(): readonly Copyset[] | undefined {
     return this.#merge!.copysets;
   }
 
@@ -130,7 +129,7 @@ export class JournalReader {
       this.#plan();
       // A newer layout may have members whose journals have not been read.
       const merged = merge.take(this.#epoch <= this.#plannedEpoch);
-      const hasNews = merged.entries.length + merged.replayed.length > 0 || merged.hasGap;
+      const hasNews = merged.entries.length > 0 || merged.hasGap;
       this.#isIdle = !merge.hasBacklog;
       const isStalled = !hasNews && !this.#isIdle && !this.#isCatchingUp;
       this.#pauseMs = isStalled ? Math.min(2 * this.#pauseMs, PAUSE_MS.max) : PAUSE_MS.min;
@@ -197,10 +196,11 @@ export class JournalReader {
         }),
       );
       const results = new Map(members.map((node, at) => [node, responses[at]]));
-      const { journal, needsQuorum = false, isSloppy } = this.#options;
-      const isLinearizable = this.#backend.layout().catalogue.kindOf(journal) === "linearizable";
+      const { journal, needsQuorum = false } = this.#options;
+      const { catalogue } = this.#backend.layout();
+      const isLinearizable = journal !== ALL_BUCKETS && catalogue.rules(journal).isLinearizable;
       const position = JournalMerge.positionNow(journal, results, isLinearizable);
-      const canStart = !needsQuorum || JournalMerge.hasQuorum(results, isSloppy);
+      const canStart = !needsQuorum || JournalMerge.hasQuorum(results);
       if (position !== undefined && canStart) return position;
       if (attempt === OPEN_ATTEMPTS) {
         const problem = `too few members serve the journal ${journal}: ${this.#problem}`;

@@ -16,12 +16,3 @@ export function declaredSettings(
 export function catalogueOf(backend: Pick<RequestBackend, "layout" | "catalogue">): Catalogue {
   return backend.layout?.()?.catalogue ?? backend.catalogue ?? Catalogue.EMPTY;
 }
-
-/** Returns the mode of a request whose caller states none. */
-export function defaultMode(
-  backend: Pick<RequestBackend, "layout">,
-  bucket: string,
-): "linearizable" | "siblings" | "overwrite" {
-  const rules = (backend.layout?.()?.catalogue ?? Catalogue.EMPTY).rules(bucket);
-  return rules.isLinearizable ? "linearizable" : rules.keepsSiblings ? "siblings" : "overwrite";
-}

@@ -50,7 +50,7 @@ interface SignatureTraits<Input> {
   /** A full node or bucket refuses a `write`, but not a `remove`, which adds no data. */
   readonly effect: "read" | "write" | "remove";
   /** Returns the value that may replace the key, or null if the command deletes the key. */
-  replacement?(input: Input): Uint8Array | null;
+  replacement?(input: Input): Uint8Array | null | undefined;
 }
 
 /** What a node must know about a command before it runs it. No input may make these throw. */

@@ -3,6 +3,7 @@
  * on a whole collection consist of these. An undefined `dataType` accepts any type.
  */
 import { bytesEqual } from "../base/bytes.ts";
+import { parseDecimal } from "../base/decimal.ts";
 import { type DataType, partPath } from "../model/crdt/data-type.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
 import type { Part } from "../model/crdt/part.ts";
@@ -15,7 +16,7 @@ import {
   samplePage,
 } from "../model/crdt/part-pages.ts";
 import type { PartRange } from "../model/crdt/part-range.ts";
-import { removeRanges } from "./changes.ts";
+import { addTo, removeRanges } from "./changes.ts";
 import type { Command, CommandContext, Implementation } from "./command.ts";
 import { checkedPath, checkRange, checkTime, type FoundParts, summaryOf } from "./fields.ts";
 import { pushElements } from "./lists.ts";
@@ -31,6 +32,7 @@ import {
   REMOVE_RANGE_SIGNATURE,
   STORE_PARTS_SIGNATURE,
   IMPORT_PARTS_SIGNATURE,
+  RESTORE_SIGNATURE,
 } from "./signatures.ts";
 
 /** Returns each of the named parts that exists, once. */
@@ -180,6 +182,29 @@ export const IMPORT_PARTS: Implementation<typeof IMPORT_PARTS_SIGNATURE> = {
   },
 };
 
+/**
+ * Replaces a key of any type with its content in a backup, or with the first page of that. The key
+ * gets no default TTL. Returns false if the key must be absent, but exists.
+ */
+export const RESTORE: Implementation<typeof RESTORE_SIGNATURE> = {
+  ...RESTORE_SIGNATURE,
+  run(view, { dataType, parts, isCounter, expiresAtMs, ifAbsent }, context) {
+    const paths = pathsOf(dataType, parts);
+    checkTime(expiresAtMs);
+    context.takeDefaultTtlMs();
+    if (ifAbsent && view.dataType !== undefined) return false;
+    view.clear();
+    if (expiresAtMs <= view.wallMs) return true;
+    const text = dataType === "text" ? parts.at(-1)?.[1] : undefined;
+    const amount = text && isCounter ? parseDecimal(text) : undefined;
+    if (amount !== undefined) addTo(view, { path: "", amount, arithmetic: "exact" });
+    else if (text !== undefined) view.replace(text, expiresAtMs);
+    else for (const [at, path] of paths.entries()) view.put(path, parts[at]![1]);
+    if (view.expiresAtMs === Infinity) view.expireAt(expiresAtMs);
+    return true;
+  },
+};
+
 export const PART_COMMANDS: readonly Command[] = [
   READ_PARTS,
   READ_RANGE,
@@ -192,6 +217,7 @@ export const PART_COMMANDS: readonly Command[] = [
   REMOVE_RANGE,
   STORE_PARTS,
   IMPORT_PARTS,
+  RESTORE,
 ];
 
 function findParts(

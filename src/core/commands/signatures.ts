@@ -72,6 +72,15 @@ export interface PartsWrite extends Typed {
   readonly ifHistory?: Uint8Array | undefined;
 }
 
+/** What a backup has of a key. The only part of a text has an empty name. */
+export interface KeyContent extends Typed {
+  readonly parts: readonly Part[];
+  /** Whether the text is the total of a counter. */
+  readonly isCounter: boolean;
+  /** Infinity if the key does not expire. */
+  readonly expiresAtMs: number;
+}
+
 export interface StoredParts {
   readonly isStored: boolean;
   readonly before: KeySummary;
@@ -321,6 +330,24 @@ export const IMPORT_PARTS_SIGNATURE: CommandSignature<
   inputSize: givenSize,
 };
 
+export const RESTORE_SIGNATURE: CommandSignature<
+  KeyContent & { readonly ifAbsent: boolean },
+  boolean
+> = {
+  name: "internal|restore",
+  effect: "write",
+  input: struct({
+    dataType: DATA_TYPE,
+    parts: GIVEN_PARTS,
+    isCounter: bool,
+    expiresAtMs: DOUBLE,
+    ifAbsent: bool,
+  }),
+  reply: bool,
+  inputSize: givenSize,
+  replacement: ({ dataType, parts }) => (dataType === "text" ? parts.at(-1)?.[1] : undefined),
+};
+
 export const ADD_SIGNATURE: CommandSignature<
   {
     readonly dataType: DataType;
@@ -449,6 +476,7 @@ const INTERNAL_SIGNATURES = new Map<string, CommandSignature>(
     REMOVE_RANGE_SIGNATURE,
     STORE_PARTS_SIGNATURE,
     IMPORT_PARTS_SIGNATURE,
+    RESTORE_SIGNATURE,
     ADD_SIGNATURE,
     IMPORT_COUNTER_SIGNATURE,
     MERGE_SKETCH_SIGNATURE,

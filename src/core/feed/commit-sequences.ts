@@ -1,4 +1,8 @@
-/** The last commit that a reader has passed on in each partition. See docs/internals/journal.md. */
+/**
+ * The last commit that a reader has passed on in each partition. The copies of a commit are equal,
+ * and the first ones arrive in the order of their log. A commit is therefore new if its sequence is
+ * the highest of its partition. See docs/internals/journal.md.
+ */
 import type { CommitId } from "../replication/journal/entry.ts";
 
 export type Sequences = ReadonlyMap<number, number>;
@@ -29,7 +33,7 @@ export class CommitSequences {
     this.#added = [];
   }
 
-  /** Takes constant time, because every write needs a snapshot and few of them are ever read. */
+  /** Returns, in constant time, a function that builds the present sequences. */
   snapshot(): () => Sequences {
     const [base, added, count] = [this.#base, this.#added, this.#added.length];
     return () => {

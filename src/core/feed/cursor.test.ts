@@ -11,7 +11,14 @@ function positionOf(partitions: number, spacing: number): FeedPosition {
     Array.from({ length: partitions }, (_, at) => [at, NOW - at * spacing]),
   );
   const members = new Map([[nodeId("n1"), NOW]]);
-  return { journal: "b", time: NOW, horizon: NOW - 1, startedAt: NOW - DAY, sequences, members };
+  return {
+    journal: "b",
+    time: NOW,
+    isLinearizable: true,
+    startedAt: NOW - DAY,
+    sequences,
+    members,
+  };
 }
 
 test("cursor: it keeps the sequences of 512 partitions, however old they are", () => {

@@ -1,7 +1,7 @@
 /**
  * The position of a reader in the journals of all members, and its form as text.
  *
- *     │ version u8 │ journal │ time │ time - horizon │ time - start │ commits │ members … │ CRC │
+ *     │ version u8 │ journal │ time │ kind u8 │ time - start │ commits │ members … │ CRC │
  *
  *     commits   │ partition + 1, sequence … │ 0 │   latest first, each relative to the one before
  *     member    │ name │ sign u8 │ offset from time │
@@ -13,8 +13,8 @@ import type { Sequences } from "./commit-sequences.ts";
 
 /** What a filter needs to continue where another has stopped. */
 export interface FilterState {
-  /** A reader that resumes reads the entries after this time again, to recognize their copies. */
-  readonly horizon: number;
+  /** The kind of the bucket at this position. */
+  readonly isLinearizable: boolean;
   /** The cluster time at which the feed has started, before any resume. */
   readonly startedAt: number;
   /** The last commit that the reader has had in each partition, or the last before its start. */
@@ -35,17 +35,17 @@ const CHECKSUM_BYTES = 4;
 const COMMITS_BYTES_MAX = 4_608;
 
 /** Returns the state of a filter that starts at this time. */
-export function stateAt(time: number): FilterState {
-  return { horizon: time, startedAt: time, sequences: new Map() };
+export function stateAt(time: number, isLinearizable = false): FilterState {
+  return { isLinearizable, startedAt: time, sequences: new Map() };
 }
 
 export function encodePosition(position: FeedPosition): Uint8Array {
-  const { journal, time, horizon, startedAt, sequences, members } = position;
+  const { journal, time, isLinearizable, startedAt, sequences, members } = position;
   const writer = new ByteWriter();
   writer.u8(VERSION);
   writer.binary(journal);
   writer.varint(time);
-  writer.varint(Math.max(0, time - horizon));
+  writer.u8(Number(isLinearizable));
   writer.varint(Math.max(0, time - startedAt));
   writeSequences(writer, sequences);
   for (const [member, done] of members) {
@@ -63,7 +63,7 @@ export function decodePosition(bytes: Uint8Array): FeedPosition | undefined {
   if (end <= 0 || new ByteReader(bytes, end).u32() !== crc32c(bytes, 0, end, 0)) return undefined;
   const reader = new ByteReader(bytes, 0, end);
   const [version, journal, time] = [reader.u8(), reader.binary(), reader.varint()];
-  const horizon = time - reader.varint();
+  const isLinearizable = reader.u8() === 1;
   const startedAt = time - reader.varint();
   const sequences = readSequences(reader);
   const members = new Map<NodeId, number>();
@@ -73,9 +73,9 @@ export function decodePosition(bytes: Uint8Array): FeedPosition | undefined {
     if (checkNodeId(member) !== undefined || done <= 0) return undefined;
     members.set(member as NodeId, done);
   }
-  const isValid = version === VERSION && reader.finished && Math.min(horizon, startedAt) > 0;
+  const isValid = version === VERSION && reader.finished && startedAt > 0;
   return isValid && sequences
-    ? { journal, time, horizon, startedAt, sequences, members }
+    ? { journal, time, isLinearizable, startedAt, sequences, members }
     : undefined;
 }
 

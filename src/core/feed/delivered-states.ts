@@ -1,13 +1,11 @@
 /**
- * Remembers a digest of the last state that a consumer has received for each value and each part.
- * A replica that catches up journals these states again, long after they have left the filter's
- * window. Dropping one is always safe, because it would not change the consumer's copy.
+ * Remembers a digest of the last state that a consumer has received for each value and each part of
+ * a Dynamo bucket. A replica that catches up journals these states again, and the feed then needs
+ * no read. Forgetting a digest is always safe, because it only causes a read and a repeat.
  */
 import { ByteWriter } from "../base/bytes.ts";
 import { hash64 } from "../base/hashes/hash.ts";
-import { numberOf } from "./change-filter.ts";
-import type { FeedWrite } from "./feed-writes.ts";
-import type { KeyChange, KeyRemoval, PartsChange, ValueChange } from "./key-changes.ts";
+import type { KeyChange, KeyRemoval, ValueChange } from "./key-changes.ts";
 
 const SEEDS = { high: 0x243f_6a88, low: 0x1319_8a2e };
 const SLOTS_MIN = 64;
@@ -17,61 +15,68 @@ export class DeliveredStates {
   /** The older table is dropped whenever the newer one is full and may not grow. */
   #newer: DigestTable = new DigestTable(SLOTS_MIN);
   #older: DigestTable = new DigestTable(SLOTS_MIN);
-  #tableBytesMax = 0;
+  #tableBytesMax = Infinity;
   readonly #writer: ByteWriter = new ByteWriter();
 
-  /** The caller must deliver the result. The digests take at most `bytesMax` from now on. */
-  withoutRepeats(writes: readonly FeedWrite[], bytesMax: number): readonly FeedWrite[] {
+  /** The digests take at most `bytesMax` from now on. */
+  limit(bytesMax: number): void {
     this.#tableBytesMax = bytesMax / 2;
     if (this.#newer.bytes > this.#tableBytesMax) this.#rotate();
     if (this.#older.bytes > this.#tableBytesMax) this.#older = new DigestTable(SLOTS_MIN);
-    return writes.flatMap((write) => {
-      let hasNews = write.isFresh || write.changes.length === 0;
-      const changes = write.changes.flatMap((change): KeyChange | readonly [] => {
-        if (change.kind !== "collection") {
-          // The values of a transaction arrive together, unless all of them are repeated.
-          if (this.#isNewValue(change)) hasNews = true;
-          return change;
-        }
-        const news = this.#newParts(change);
-        if (news !== undefined) hasNews = true;
-        return write.isFresh && !change.needsRead ? change : (news ?? []);
-      });
-      return hasNews ? { ...write, changes } : [];
-    });
   }
 
-  #isNewValue(change: ValueChange | KeyRemoval): boolean {
-    if (change.kind === "value") {
-      this.#writer.f64(change.expiresMs);
-      for (const { value, writtenMs } of change.siblings) {
-        this.#writer.f64(writtenMs);
-        this.#writer.f64(digestOf(value));
-      }
+  clear(): void {
+    this.#newer = new DigestTable(SLOTS_MIN);
+    this.#rotate();
+  }
+
+  /** Records a change that the consumer gets. */
+  add(change: KeyChange): void {
+    if (change.kind !== "collection") return this.#set(this.#stateOf(change), change.key);
+    const { key, dataType, parts, expiresMs } = change;
+    for (const [name, value] of parts) this.#set(value ? digestOf(value) : 0, key, dataType, name);
+    if (expiresMs !== undefined) this.#set(expiresMs, key, dataType);
+  }
+
+  /** Returns the part of a change that the consumer may lack, or undefined if it has all of it. */
+  newsOf(change: KeyChange): KeyChange | undefined {
+    if (change.kind !== "collection") {
+      return this.#stateOf(change) === this.#get(change.key) ? undefined : change;
     }
-    return this.#update(this.#takeDigest(), change.key);
-  }
-
-  #newParts(change: PartsChange): PartsChange | undefined {
     const { key, dataType, expiresMs } = change;
     const parts = [...change.parts].filter(([name, value]) => {
-      return this.#update(value === undefined ? 0 : digestOf(value), key, dataType, name);
+      return (value ? digestOf(value) : 0) !== this.#get(key, dataType, name);
     });
-    const isNewExpiry = expiresMs !== undefined && this.#update(expiresMs, key, dataType);
+    const isNewExpiry = expiresMs !== undefined && expiresMs !== this.#get(key, dataType);
     return parts.length > 0 || isNewExpiry ? { ...change, parts: new Map(parts) } : undefined;
   }
 
-  /** Records a state, and returns whether it differs from the last one with these names. */
-  #update(state: number, ...names: readonly string[]): boolean {
-    for (const name of names) this.#writer.binary(name);
-    const id = this.#takeDigest();
-    const last = this.#newer.get(id) ?? this.#older.get(id);
-    this.#newer.set(id, state);
+  #stateOf(change: ValueChange | KeyRemoval): number {
+    if (change.kind === "removal") return 0;
+    this.#writer.f64(change.expiresMs);
+    for (const { value, writtenMs } of change.siblings) {
+      this.#writer.f64(writtenMs);
+      this.#writer.f64(digestOf(value));
+    }
+    return this.#takeDigest();
+  }
+
+  #get(...names: readonly string[]): number | undefined {
+    const id = this.#idOf(names);
+    return this.#newer.get(id) ?? this.#older.get(id);
+  }
+
+  #set(state: number, ...names: readonly string[]): void {
+    this.#newer.set(this.#idOf(names), state);
     if (this.#newer.isFull) {
       if (2 * this.#newer.bytes <= this.#tableBytesMax) this.#newer = this.#newer.doubled();
       else this.#rotate();
     }
-    return last !== state;
+  }
+
+  #idOf(names: readonly string[]): number {
+    for (const name of names) this.#writer.binary(name);
+    return this.#takeDigest();
   }
 
   #rotate(): void {
@@ -132,7 +137,8 @@ class DigestTable {
   }
 }
 
-/** It is never 0, which stands for an empty slot or a removed part. */
+/** Returns 53 bits. They are never 0, which stands for an empty slot or a removal. */
 function digestOf(bytes: Uint8Array): number {
-  return numberOf(hash64(bytes, 0, bytes.length, SEEDS)) || 1;
+  const { high, low } = hash64(bytes, 0, bytes.length, SEEDS);
+  return (high >>> 11) * 0x1_0000_0000 + (low >>> 0) || 1;
 }

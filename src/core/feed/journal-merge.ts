@@ -12,17 +12,16 @@
  * unreachable, it waits. If W of them have a hole there, it reports a gap. See
  * docs/internals/journal.md.
  */
-import { neededMembers } from "../model/ring/copysets.ts";
+import { type Copyset, neededMembers } from "../model/ring/copysets.ts";
 import { type NodeId, nodeOf } from "../model/ring/node-id.ts";
 import { US_PER_MS } from "../replication/journal/cluster-clock.ts";
 import {
   type CopysetHistory,
-  copysetsDuring,
+  copysetsAt,
   decodeHistory,
-  type KnownCopysets,
   NO_HISTORY,
 } from "../replication/journal/copyset-history.ts";
-import { decodeEntries, type JournalEntry, NO_STAMP } from "../replication/journal/entry.ts";
+import { decodeEntries, type JournalEntry } from "../replication/journal/entry.ts";
 import type { JournalQuery, JournalResult } from "../replication/journal/reads.ts";
 import { type FeedPosition, type FilterState, stateAt } from "./cursor.ts";
 
@@ -38,8 +37,6 @@ export interface PlannedRead extends Pick<
 export interface MergedEntries {
   /** In the order of time. Those of a member that was skipped are older than earlier results. */
   readonly entries: readonly JournalEntry[];
-  /** The entries before the position at which the merge has resumed. They are not in `entries`. */
-  readonly replayed: readonly JournalEntry[];
   /** Whether acknowledged writes may be missing from these entries. */
   readonly hasGap: boolean;
   /** The unreachable members that keep the time from advancing. */
@@ -66,8 +63,6 @@ class Source {
   historyEnd = 0;
   /** False if the last read has reached the end, or has failed. */
   hasMore = true;
-  /** Set if entries were passed on before its replay had ended, so that it is too late for that. */
-  hasMissedReplay = false;
   /** For a removed member, the member that has inherited the journal. */
   heir: NodeId | undefined = undefined;
   /** For a removed member, the members that have responded since without having its journal. */
@@ -75,10 +70,9 @@ class Source {
   /** The time after which a removed member has no entries, once that is known. */
   end = Number.POSITIVE_INFINITY;
 
-  constructor(member: NodeId, done: number, fetched: number = done) {
+  constructor(member: NodeId, done: number) {
     this.member = member;
-    this.done = done;
-    this.fetched = fetched;
+    this.done = this.fetched = done;
   }
 
   /** The time up to which nothing remains to be read. */
@@ -95,9 +89,7 @@ export class JournalMerge {
   readonly #journal: string;
   readonly #sources: Map<NodeId, Source> = new Map();
   #members: readonly NodeId[] = [];
-  readonly #resumedAt: number;
   #time: number;
-  readonly #isSloppy: boolean;
   /** The members in the copysets of the unread time that may have no source yet. */
   readonly #named: Set<NodeId> = new Set();
   /** The removed members whose journals have been passed on to their end. */
@@ -105,14 +97,10 @@ export class JournalMerge {
   /** The latest time that a member has reported. */
   #clusterTime = 0;
 
-  /** `isSloppy` says that the bucket has sloppy quorums, even if no member knows that. */
-  constructor({ journal, time, horizon, members }: FeedPosition, isSloppy = false) {
-    this.#isSloppy = isSloppy;
+  constructor({ journal, time, members }: FeedPosition) {
     this.#journal = journal;
-    this.#resumedAt = this.#time = time;
-    for (const [member, done] of members) {
-      this.#sources.set(member, new Source(member, done, Math.min(done, horizon)));
-    }
+    this.#time = time;
+    for (const [member, done] of members) this.#sources.set(member, new Source(member, done));
   }
 
   /**
@@ -128,7 +116,7 @@ export class JournalMerge {
     const kept = responses.filter(({ isKept }) => isKept);
     if (kept.length === 0) return undefined;
     const missing = [...results].flatMap(([id, each]) => (each?.hasLostLogs === false ? [] : id));
-    if (isLinearizable && !canDoWithout(missing, kept, false)) return undefined;
+    if (isLinearizable && !canDoWithout(missing, kept)) return undefined;
     const time = Math.min(...kept.map((each) => each.time));
     const logs = responses.flatMap((each) => each.logs);
     // A quiet log needs no place in the cursor, because the stamps of its commits are enough.
@@ -140,20 +128,17 @@ export class JournalMerge {
       if (sequence > (sequences.get(partition) ?? Infinity)) sequences.set(partition, sequence);
     }
     const members = new Map([...results].map(([member, each]) => [member, each?.time ?? time]));
-    return { ...stateAt(time), sequences, journal, time, members };
+    return { ...stateAt(time, isLinearizable), sequences, journal, time, members };
   }
 
   /**
    * Whether the responses to reads with `FROM_NOW` show that every write quorum has a node whose
    * journal is on. Otherwise the missing members may turn theirs on later, which would be a gap.
    */
-  static hasQuorum(
-    results: ReadonlyMap<NodeId, JournalResult | undefined>,
-    isSloppy = false,
-  ): boolean {
+  static hasQuorum(results: ReadonlyMap<NodeId, JournalResult | undefined>): boolean {
     const kept = [...results.values()].flatMap((each) => (each?.isKept === true ? each : []));
     const missing = [...results].flatMap(([id, each]) => (each?.isKept === true ? [] : id));
-    return canDoWithout(missing, kept, isSloppy);
+    return canDoWithout(missing, kept);
   }
 
   /** Up to this cluster time, every acknowledged write has been passed on, or a gap. */
@@ -162,9 +147,9 @@ export class JournalMerge {
   }
 
   /** The present copysets, once a member has reported them. */
-  get copysets(): KnownCopysets | undefined {
+  get copysets(): readonly Copyset[] | undefined {
     const histories = [...this.#sources.values()].map(({ history }) => history);
-    return copysetsDuring(histories, Infinity, Infinity);
+    return copysetsAt(histories, Infinity);
   }
 
   /** Whether entries have been read, or can be read at once, that have not been passed on. */
@@ -234,27 +219,12 @@ export class JournalMerge {
       latest,
       ...sources.flatMap((each) => (isSkipped(each) ? [] : each.known)),
     );
-    // Without a replay of enough journals, an old entry could not be told from a new one.
-    const unreplayed = sources.filter((each) => {
-      return isSkipped(each) && each.known < Math.min(each.done, this.#resumedAt);
-    });
-    const replayFrom = Math.min(...unreplayed.map(({ known }) => known));
-    const needed = this.needed(unreplayed, replayFrom, this.#resumedAt);
-    const { upTo, hasGap, waitsFor } =
-      needed.length > 0
-        ? { upTo: 0, hasGap: false, waitsFor: needed }
-        : this.#advance(sources, knowsAllMembers ? limit : 0);
-    for (const each of unreplayed) each.hasMissedReplay ||= upTo >= this.#resumedAt;
+    const { upTo, hasGap, waitsFor } = this.#advance(sources, knowsAllMembers ? limit : 0);
     const timeBefore = this.#time;
     const before = new Map(sources.map(({ member, done }) => [member, done]));
     this.#time = Math.max(this.#time, upTo);
-    const replayed: JournalEntry[] = [];
-    const entries = sources.flatMap((source) => this.#takeFrom(source, upTo, replayed));
-    // An entry that is still to be replayed may have replaced one that is passed on now.
-    if (entries.length > 0 && upTo < this.#resumedAt) {
-      for (const source of sources) source.hasMissedReplay = true;
-    }
-    for (const each of [replayed, entries]) each.sort((left, right) => left.time - right.time);
+    const entries = sources.flatMap((source) => this.#takeFrom(source, upTo));
+    entries.sort((left, right) => left.time - right.time);
     const [journal, timeAfter] = [this.#journal, this.#time];
     const after = new Map(sources.map(({ member, done }) => [member, done]));
     const positionAt = (at: number, state: FilterState): FeedPosition => {
@@ -262,7 +232,7 @@ export class JournalMerge {
       const members = new Map([...before].map(([id, done]) => [id, within(done, after.get(id)!)]));
       return { ...state, journal, time: within(timeBefore, timeAfter), members };
     };
-    return { entries, replayed, hasGap, waitsFor, positionAt };
+    return { entries, hasGap, waitsFor, positionAt };
   }
 
   /** Returns how far the time can advance. It stops at the end of a gap, which must be reported. */
@@ -282,9 +252,9 @@ export class JournalMerge {
         return end > done && holes.some(([from, to]) => from < end && end <= to);
       });
       const unread = sources.filter(({ known, done }) => Math.max(known, done) < end);
-      const isGap = this.needed(lost, end, end).length > 0;
+      const isGap = this.needed(lost, end).length > 0;
       if (hasGap && !isGap) break;
-      const needed = isGap ? [] : this.needed([...lost, ...unread], end, end);
+      const needed = isGap ? [] : this.needed([...lost, ...unread], end);
       const waitsFor = unread.map(({ member }) => member).filter((id) => needed.includes(id));
       if (waitsFor.length > 0) return { upTo, hasGap, waitsFor };
       hasGap = isGap;
@@ -293,20 +263,16 @@ export class JournalMerge {
     return { upTo, hasGap, waitsFor: [] };
   }
 
-  /** Returns the missing members that may have the only entries of a write in this period. */
-  needed(
-    missing: readonly { readonly member: NodeId }[],
-    start: number,
-    end: number,
-  ): readonly NodeId[] {
+  /** Returns the missing members that may have the only entries of a write at this time. */
+  needed(missing: readonly { readonly member: NodeId }[], time: number): readonly NodeId[] {
     const ids = missing.map(({ member }) => member);
     if (ids.length === 0) return ids;
     const sources = [...this.#sources.values()];
-    const histories = sources.flatMap((each) => (each.historyEnd >= end ? each.history : []));
-    const known = copysetsDuring(histories, start, end);
-    if (known) return neededMembers(known.sets, ids, known.hasSloppyWrites || this.#isSloppy);
+    const histories = sources.flatMap((each) => (each.historyEnd >= time ? each.history : []));
+    const known = copysetsAt(histories, time);
+    if (known) return neededMembers(known, ids);
     // Nobody remembers that time, so any nodes may have shared a partition.
-    const copies = this.copysets?.sets.find(({ isSloppy }) => isSloppy)?.copies ?? 1;
+    const copies = Math.min(...(this.copysets?.map((set) => set.copies) ?? [1]));
     return new Set(ids.map(nodeOf)).size < copies ? [] : ids;
   }
 
@@ -319,15 +285,9 @@ export class JournalMerge {
     }
   }
 
-  #takeFrom(source: Source, upTo: number, replayed: JournalEntry[]): readonly JournalEntry[] {
+  #takeFrom(source: Source, upTo: number): readonly JournalEntry[] {
     const count = source.entries.findIndex(({ time }) => time > upTo);
-    const taken: JournalEntry[] = [];
-    for (const entry of source.entries.splice(0, count < 0 ? Infinity : count)) {
-      const isOld = entry.time <= source.done;
-      // After a missed replay, the consumer may have gone back to a state before this entry.
-      if (isOld && !source.hasMissedReplay) replayed.push(entry);
-      else taken.push(isOld ? { ...entry, stamp: NO_STAMP } : entry);
-    }
+    const taken = source.entries.splice(0, count < 0 ? Infinity : count);
     source.done = Math.max(source.done, Math.min(upTo, source.known));
     source.responses = source.responses.filter(([time]) => time > upTo);
     source.holes = source.holes.filter(([, to]) => to > this.#time);
@@ -373,14 +333,9 @@ export class JournalMerge {
 }
 
 /** Whether the missing members are too few for a write quorum of the present copysets. */
-function canDoWithout(
-  missing: readonly NodeId[],
-  kept: readonly JournalResult[],
-  isSloppy: boolean,
-): boolean {
+function canDoWithout(missing: readonly NodeId[], kept: readonly JournalResult[]): boolean {
   if (missing.length === 0) return true;
   const histories = kept.map(({ history }) => decodeHistory(history));
-  const known = copysetsDuring(histories, Infinity, Infinity);
-  if (known === undefined) return false;
-  return neededMembers(known.sets, missing, known.hasSloppyWrites || isSloppy).length === 0;
+  const known = copysetsAt(histories, Infinity);
+  return known !== undefined && neededMembers(known, missing).length === 0;
 }

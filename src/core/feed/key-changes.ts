@@ -1,6 +1,6 @@
 /** Describes the changed rows of one write as changes of the keys that users know. */
-import type { RecordDigest } from "../model/causality/record-codec.ts";
-import { CausalRecord } from "../model/causality/record.ts";
+import { decodeRecord, digestOf, type RecordDigest } from "../model/causality/record-codec.ts";
+import { CausalRecord, compareDots, compareResets } from "../model/causality/record.ts";
 import { type Sibling, siblingsOf } from "../model/causality/register.ts";
 import {
   type DataType,
@@ -12,7 +12,13 @@ import {
 } from "../model/crdt/data-type.ts";
 import { effectiveExpiryOf, NO_EXPIRY_CHECK } from "../model/crdt/stored-parts.ts";
 import { type Key, kindOf, headerKeyOf } from "../model/ring/key.ts";
-import type { FeedRow } from "./change-filter.ts";
+import type { JournalRow } from "../replication/journal/entry.ts";
+
+/** The state of a row after a write. */
+export interface FeedRow extends Pick<JournalRow, "key" | "paths" | "isExpiry"> {
+  readonly id: RecordDigest;
+  readonly record: CausalRecord;
+}
 
 interface OfKey {
   readonly key: Key;
@@ -38,11 +44,17 @@ export interface PartsChange extends OfKey {
   readonly parts: Map<string, Uint8Array | undefined>;
   /** Undefined if the change does not show the expiry of the key. */
   expiresMs: number | undefined;
-  /** If set, the caller must replace the values of the parts. See `FeedRow.needsRead`. */
-  needsRead: boolean;
 }
 
 export type KeyChange = ValueChange | KeyRemoval | PartsChange;
+
+/** Returns undefined if the record is malformed or empty. */
+export function decodeFeedRow(row: JournalRow): FeedRow | undefined {
+  const { key, paths, writeId, isExpiry = false } = row;
+  const record = decodeRecord(row.record);
+  if (record === undefined || record.context.length === 0) return undefined;
+  return { key, id: writeId ?? digestOf(row.record), record, paths, isExpiry };
+}
 
 /**
  * Returns the changes in the order in which they apply. The value of a key and its parts change
@@ -52,29 +64,32 @@ export type KeyChange = ValueChange | KeyRemoval | PartsChange;
 export function keyChangesOf(rows: readonly FeedRow[]): readonly KeyChange[] {
   const changes: KeyChange[] = [];
   const collections = new Map<string, PartsChange>();
-  for (const [at, row] of rows.entries()) {
-    // A row appears twice if its write was overtaken, and the rows to read follow all others.
-    const before = rows[at - 1];
-    if (before?.key === row.key || before?.needsRead !== row.needsRead) collections.clear();
+  const written = new Map<string, CausalRecord>();
+  for (const row of rows) {
     const value = kindOf(row.key) === "chunk" ? undefined : valueChangeOf(row);
     if (value?.kind === "removal") changes.push(value);
-    addParts(row, changes, collections);
+    addParts(row, changes, collections, written);
     if (value?.kind === "value") changes.push(value);
   }
   return changes;
 }
 
 function valueChangeOf(row: FeedRow): ValueChange | KeyRemoval | undefined {
-  const { key, id, record, paths, isExpiry } = row;
+  const { record, paths } = row;
+  const change = valueOf(row);
+  const isChanged =
+    change.kind === "removal"
+      ? // A member that lacked the value has no path for its delete.
+        paths.includes("") || (paths.length === 0 && record.isTombstone)
+      : paths.length === 0 || paths.some((path) => path === "" || isExpiryPath(path));
+  return isChanged ? change : undefined;
+}
+
+/** Returns the change after which a consumer has the value of the row, or none. */
+export function valueOf(row: Omit<FeedRow, "paths">): ValueChange | KeyRemoval {
+  const { key, id, record, isExpiry } = row;
   const siblings = siblingsOf(record, NO_EXPIRY_CHECK);
-  if (siblings.length === 0) {
-    // A member that lacked the value has no path for its delete.
-    const isRemoved = paths.includes("") || (paths.length === 0 && record.isTombstone);
-    return isRemoved ? { kind: "removal", key, id, ...(isExpiry && { isExpiry }) } : undefined;
-  }
-  if (paths.length > 0 && !paths.some((path) => path === "" || isExpiryPath(path))) {
-    return undefined;
-  }
+  if (siblings.length === 0) return { kind: "removal", key, id, ...(isExpiry && { isExpiry }) };
   const expiresMs = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
   return { kind: "value", key, id, siblings, expiresMs };
 }
@@ -84,43 +99,36 @@ function isExpiryPath(path: string): boolean {
 }
 
 function addParts(
-  { key: rowKey, id, record, paths, isWhole, needsRead }: FeedRow,
+  { key: rowKey, id, record, paths }: FeedRow,
   changes: KeyChange[],
   collections: Map<string, PartsChange>,
+  written: Map<string, CausalRecord>,
 ): void {
   const key = headerKeyOf(rowKey);
   const changeOf = (dataType: DataType): PartsChange => {
     let change = collections.get(`${dataType} ${key}`);
     if (change !== undefined) return change;
-    change = {
-      kind: "collection",
-      key,
-      id,
-      dataType,
-      parts: new Map(),
-      expiresMs: undefined,
-      needsRead,
-    };
+    change = { kind: "collection", key, id, dataType, parts: new Map(), expiresMs: undefined };
     collections.set(`${dataType} ${key}`, change);
     changes.push(change);
     return change;
   };
   for (const path of paths) {
     if (path === "" || !isPartPath(path)) continue;
-    const dots = record.dots.filter((dot) => dot.path === path);
-    const part = new CausalRecord(record.context, dots, record.resets);
+    // A write can move a part to another row, and the counts of a counter can be in several.
+    const name = `${key.length} ${key}${path}`;
+    const { dots: others = [], resets = [] } = written.get(name) ?? {};
+    const dots = [...others, ...record.dots.filter((dot) => dot.path === path)].sort(compareDots);
+    const own = record.resets.filter((reset) => reset.path === path);
+    const part = new CausalRecord(record.context, dots, [...resets, ...own].sort(compareResets));
+    written.set(name, part);
     const value = siblingsOf(part, NO_EXPIRY_CHECK, path)[0]?.value;
-    const change = changeOf(dataTypeOfPath(path)!);
-    const { parts } = change;
-    // A counter can be in several rows.
-    change.needsRead ||= value !== undefined && parts.get(partName(path)) !== undefined;
-    // A write can remove a part from one row and store it in another.
-    parts.set(partName(path), value ?? parts.get(partName(path)));
+    changeOf(dataTypeOfPath(path)!).parts.set(partName(path), value);
   }
   const headerType = dataTypeOf(record, NO_EXPIRY_CHECK) ?? "text";
   if (key !== rowKey || headerType === "text") return;
   // A write of chunks also renews the marker in the header, which is no change by itself.
-  if (isWhole ? paths.some((path) => !isMarker(path)) : paths.some(isExpiryPath)) {
+  if (paths.some((path) => !isMarker(path))) {
     changeOf(headerType).expiresMs = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
   }
 }

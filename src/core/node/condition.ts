@@ -47,7 +47,7 @@ export interface CoreCondition {
   /** The hints that are blocked, or are too many to be routine. */
   readonly hintBacklogs: readonly (readonly [target: string, count: number])[];
   /** The journals that are on. They are listed only while a member is disconnected. */
-  readonly journals: readonly (readonly [name: string, hasSloppyWrites: boolean])[];
+  readonly journals: readonly string[];
   /** The end of a sentence that says why tombstone GC is behind. Empty if it is not. */
   readonly gcDelay: string;
   /** The end of a sentence that says what is wrong with the wall clock. Empty if nothing is. */

@@ -304,8 +304,7 @@ export abstract class Subsystems {
     const owners = layout.owners(partition);
     if (2 * owners.filter((id) => absent.includes(id)).length >= owners.length) return false;
     const sets = copysetsOf(layout, bucket, this.deps.config.w, partition);
-    const { isSloppy } = layout.catalogue.rules(bucket);
-    return neededMembers(sets, absent, isSloppy, replacedMembers(layout)).length === 0;
+    return neededMembers(sets, absent, replacedMembers(layout)).length === 0;
   }
 
   /** A member that has lost data cannot tell which writes it has shared with the absent ones. */
@@ -319,9 +318,7 @@ export abstract class Subsystems {
     });
     if (unsafe.length > 0 || (recovery.usesLogs && recovery.lost().length > 0)) return false;
     const sets = copysetsOf(layout, bucket, this.deps.config.w);
-    // Only the absent members may know of a sloppy write to a bucket that seems empty.
-    const mayBeSloppy = !layout.catalogue.rules(bucket).isLinearizable;
-    return neededMembers(sets, absent, mayBeSloppy, replacedMembers(layout)).length === 0;
+    return neededMembers(sets, absent, replacedMembers(layout)).length === 0;
   }
 
   #storeBlock(rows: readonly AddressedRecord[], isTransfer: boolean, done: OnBlockStored): void {

@@ -105,17 +105,6 @@ export interface BulkRecordRequest {
   readonly key: Key;
 }
 
-/**
- * Asks for the metadata of the records of some keys, from which a change feed learns whether a
- * journal entry is current. The `rows-response` omits the keys that the node cannot answer for, and
- * has an empty record for an absent or unreadable row.
- */
-export interface BulkVersionsRequest {
-  readonly kind: "versions-request";
-  readonly id: number;
-  readonly keys: readonly Key[];
-}
-
 export interface BulkRowsResponse {
   readonly kind: "rows-response";
   readonly id: number;
@@ -144,6 +133,7 @@ const MERGE_RESULTS = [
   "full",
   "epochs-exhausted",
   "malformed",
+  "linearizable",
 ] as const;
 export type BulkMergeResult = (typeof MERGE_RESULTS)[number];
 
@@ -172,7 +162,6 @@ export type BulkRequest =
   | BulkKeysRequest
   | BulkRecordRequest
   | BulkMergeRequest
-  | BulkVersionsRequest
   | IndexRequest
   | JournalRequest
   | PubSubRequest;
@@ -191,13 +180,11 @@ export type BulkRequestBody =
   | Omit<BulkKeysRequest, "id">
   | Omit<BulkRecordRequest, "id">
   | Omit<BulkMergeRequest, "id">
-  | Omit<BulkVersionsRequest, "id">
   | Omit<IndexRequest, "id">
   | Omit<JournalRequest, "id">
   | Omit<PubSubRequest, "id">;
 
 export const MERGE_RECORDS_MAX = 1024;
-export const VERSION_KEYS_MAX = 128;
 
 const position = maxLength(blob, CURSOR_BYTES_MAX);
 const optionalName: WireField<string | undefined> = {
@@ -240,10 +227,6 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
   "merge-request": {
     code: FRAME_KIND.mergeRequest,
     fields: { id: u64, epoch: varint, records: nonEmpty(restList(keyRecord, MERGE_RECORDS_MAX)) },
-  },
-  "versions-request": {
-    code: FRAME_KIND.versionsRequest,
-    fields: { id: u64, keys: restList(key, VERSION_KEYS_MAX) },
   },
   "index-request": INDEX_REQUEST,
   "journal-request": JOURNAL_REQUEST,

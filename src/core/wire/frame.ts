@@ -71,7 +71,6 @@ export const FRAME_KIND = {
   recordRequest: 90,
   journalRequest: 91,
   journalResponse: 92,
-  versionsRequest: 93,
   indexRequest: 94,
   indexResponse: 95,
 } as const;

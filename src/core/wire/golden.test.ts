@@ -575,7 +575,6 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
     },
   ],
   ["record-request", { kind: "record-request", id: 1, epoch: 300, key: keyOf("a", "b") }],
-  ["versions-request", { kind: "versions-request", id: 1, keys: [keyOf("a", "b")] }],
   [
     "index-request",
     {

@@ -196,11 +196,12 @@ const REJECTIONS: Readonly<Record<string, readonly [problem: string, hint: strin
     "it is waiting for its disk to reserve more version numbers",
     "Retry after a short delay",
   ],
+  linearizable: ["the bucket is linearizable, so only its log may write it", "Use Put instead"],
   malformed: ["the record cannot be decoded", "Send a record exactly as a node returned it"],
 };
 
 function rejection(reason: string): GrammeError {
-  const retryable = reason !== "malformed" && reason !== "not-owner";
+  const retryable = !["malformed", "not-owner", "linearizable"].includes(reason);
   const code = retryable ? "UNAVAILABLE" : "INVALID_REQUEST";
   const [problem, hint = "Retry after a short delay"] = REJECTIONS[reason] ?? [];
   const cause = problem === undefined ? reason : `${problem} (${reason})`;

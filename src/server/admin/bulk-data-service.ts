@@ -5,7 +5,7 @@
  *     keys-request ─▶ queue ─▶ read a page, pause ─▶ rows-response
  *     record-request ─▶ queue ─▶ read one row ─▶ rows-response
  *     merge-request ─▶ one write message per record ─▶ durable ─▶ merge-response
- *     journal-request, versions-request ─▶ journal-service.ts
+ *     journal-request ─▶ journal-service.ts
  *     index-request ─▶ a page of a secondary index, at once ─▶ index-response
  *     pubsub-request ─▶ pubsub-buffer.ts ─▶ pubsub-response
  *
@@ -13,7 +13,8 @@
  * queued. An acknowledged write of a linearizable bucket may still be in the partition's commit
  * log, so a read starts only once the log's last entry has reached the rows.
  *
- * A record to merge enters the node as a peer's write, from a sender id that no node can have. The
+ * Only a Dynamo bucket accepts records to merge, because a linearizable one is written through its
+ * log. A record enters the node as a peer's write, from a sender id that no node can have. The
  * replica's rules therefore apply, in particular the one for its own dots arriving from elsewhere,
  * and the record is acknowledged only once it is durable. A damaged row is not replaced: the backup
  * may be older than the copies on other replicas, and this replica would then report it as valid.
@@ -148,9 +149,6 @@ export class BulkDataService {
       (layoutWaitReason ?? clocks.waitReason) !== undefined
     ) {
       return this.#reject(request, requester, "busy");
-    }
-    if (request.kind === "versions-request") {
-      return requester.respond(this.#journals.versions(request));
     }
     if (request.kind === "index-request") {
       const result = this.#host.readIndex(request);
@@ -394,6 +392,10 @@ export class BulkDataService {
       // replicas to which the client is not sending it.
       if (epoch > request.epoch) {
         this.#completeRecord(merge, index, "stale-epoch");
+        continue;
+      }
+      if (layout.catalogue.rulesOf(key).isLinearizable) {
+        this.#completeRecord(merge, index, "linearizable");
         continue;
       }
       const number = this.#records.nextId();

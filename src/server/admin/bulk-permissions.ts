@@ -38,8 +38,6 @@ export function checkBulkPermission(
         if (denial !== undefined || isReportOnly(request)) return denial;
       }
       return check("read", request.prefix || `${request.journal}/`);
-    case "versions-request":
-      return request.keys.map((key) => check("read", key)).find(Boolean);
     case "rows-request":
       return check("admin") ?? check("read");
     case "record-request":

@@ -3,16 +3,12 @@
  *
  *     journal-request            a slice of the journal, at once
  *     journal-request, waiting   no entries, once a matching one exists or a second has passed
- *     versions-request           the metadata of some rows
  *
  * The number of waiting requests is limited. At the limit, the client with the most loses one, so
  * that it cannot lock out the others.
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import { recordMetadata } from "../../core/model/causality/record-metadata.ts";
 import type { JournalResult } from "../../core/replication/journal/reads.ts";
-import { recordBytesOf } from "../../core/storage/row.ts";
-import type { BulkRowsResponse, BulkVersionsRequest } from "../../core/wire/bulk-codec.ts";
 import type { JournalRequest, JournalResponse } from "../../core/wire/journal-codec.ts";
 import { FairLimit, type PermitOwner } from "../../net/auth/fair-limit.ts";
 import type { Host } from "../runtime/host.ts";
@@ -59,21 +55,6 @@ export class JournalService {
     if (!this.#waiting.tryReserve(client)) return respond(undefined);
     this.#waiting.add(client, waiting);
     this.#timer ??= setTimeout(this.#check, WAIT_MS.check).unref();
-  }
-
-  versions({ id, keys }: BulkVersionsRequest): BulkRowsResponse {
-    const host = this.#host;
-    const layout = host.layout();
-    const records = keys.flatMap((key) => {
-      const partition = layout.partitioner.of(key);
-      const isKnown =
-        layout.isOwner(host.id, partition) && !host.node.layouts.isRefilling(partition);
-      if (!isKnown || host.state === "stopped") return [];
-      const row = host.row(key);
-      const record = typeof row === "object" ? recordMetadata(recordBytesOf(row)) : EMPTY_BYTES;
-      return [{ key, record }];
-    });
-    return { kind: "rows-response", id, next: EMPTY_BYTES, damaged: [], records };
   }
 
   #onJournaled(): void {

@@ -82,7 +82,7 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   recoveringLogs: PARTITIONS,
   hasLostLogs: v.boolean(),
   hintBacklogs: v.array(v.tuple([v.string(), v.number()])),
-  journals: v.array(v.tuple([v.string(), v.boolean()])),
+  journals: v.array(v.string()),
   gcDelay: v.string(),
   clockProblem: v.string(),
   replacements: v.array(v.tuple([v.string(), v.string()])),

@@ -459,8 +459,7 @@ export function createRelayLimit(limits: ServerLimits): FairLimit<ClientConnecti
 /** As on the gateways, only the start of a change feed or a stream counts toward the rate limit. */
 function continuesRead(request: BulkRequest): boolean {
   if (request.kind === "rows-request") return request.message.kind !== "stream-open";
-  if (request.kind === "journal-request") return request.after !== FROM_NOW;
-  return request.kind === "versions-request";
+  return request.kind === "journal-request" && request.after !== FROM_NOW;
 }
 
 function isLongPoll(request: BulkRequest): boolean {

@@ -5,26 +5,22 @@
  * Both read one member at a time, lose contact with members, and fall behind. The consumer also
  * restarts from its cursor.
  */
-import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { Random } from "../../core/base/random.ts";
-import { ChangeFilter } from "../../core/feed/change-filter.ts";
 import { decodePosition, encodePosition, type FeedPosition } from "../../core/feed/cursor.ts";
-import { DeliveredStates } from "../../core/feed/delivered-states.ts";
-import { type FeedWrite, filterWrites, majorityVersion } from "../../core/feed/feed-writes.ts";
+import { FeedFilter, type FeedWrite, type KeyRead } from "../../core/feed/feed-filter.ts";
 import {
   JournalMerge,
   type MergedEntries,
   type PlannedRead,
 } from "../../core/feed/journal-merge.ts";
-import { type PartsRead, readsFor, withReads } from "../../core/feed/part-reads.ts";
-import { recordMetadata } from "../../core/model/causality/record-metadata.ts";
-import { type CausalRecord, compareDots, type Dot } from "../../core/model/causality/record.ts";
+import { type KeyChange, valueOf } from "../../core/feed/key-changes.ts";
+import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import { partPath } from "../../core/model/crdt/data-type.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { ALL_BUCKETS, NO_STAMP } from "../../core/replication/journal/entry.ts";
+import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
 import { FROM_NOW, type JournalResult } from "../../core/replication/journal/reads.ts";
-import { recordBytesOf } from "../../core/storage/row.ts";
+import { decodeRow, recordBytesOf } from "../../core/storage/row.ts";
 import type { ArchiveRecord, FeedRecord } from "./journal-history.ts";
 import { storedParts } from "./stored-parts.ts";
 import type { Simulation } from "./simulation.ts";
@@ -45,8 +41,6 @@ abstract class JournalClient {
   readonly #pauseMsMean: number;
   readonly #cutOffUntil: Map<NodeId, number> = new Map();
   #isStopped = false;
-  /** Set when a read fails or crosses a hole. */
-  protected hasMissedRead = false;
 
   constructor(sim: Simulation, random: Random, journal: string) {
     this.sim = sim;
@@ -79,7 +73,9 @@ abstract class JournalClient {
 
   protected open(onOpened: (position: FeedPosition) => void): void {
     const results = this.readNow();
-    const isLinearizable = this.#journal === "linearizable";
+    const { catalogue } = this.sim.layout;
+    const isLinearizable =
+      this.#journal !== ALL_BUCKETS && catalogue.rules(this.#journal).isLinearizable;
     const position = JournalMerge.positionNow(this.#journal, results, isLinearizable);
     // The journals of a new cluster have holes until they are durable and their members have met.
     const hasMet = (node: NodeId): boolean => {
@@ -91,13 +87,9 @@ abstract class JournalClient {
     if (position === undefined || !isReady) {
       return this.sim.after(OPEN_RETRY_MS, () => this.open(onOpened));
     }
-    this.mergeFrom(position);
+    this.merge = new JournalMerge(position);
     onOpened(position);
     this.#pause();
-  }
-
-  protected mergeFrom(position: FeedPosition): void {
-    this.merge = new JournalMerge(position, this.#journal === "siblings");
   }
 
   protected canReach(node: NodeId): boolean {
@@ -127,7 +119,6 @@ abstract class JournalClient {
     }
     const [read] = reads.splice(random.integer(reads.length), 1);
     const result = this.#read(read!);
-    this.hasMissedRead ||= result?.isKept !== true || result.from > read!.after;
     merge.onResult(read!, result, epoch === sim.layout.epoch);
     sim.after(random.exponential(READ_MS_MEAN), () => this.#continueRound(reads, epoch));
   }
@@ -142,25 +133,13 @@ abstract class JournalClient {
 
 export class FeedConsumer extends JournalClient {
   readonly record: FeedRecord;
-  #filter: ChangeFilter | undefined = undefined;
-  #delivered: DeliveredStates = new DeliveredStates();
+  #filter: FeedFilter | undefined = undefined;
   #isFiltering = false;
-  #resumedAt = 0;
 
   constructor(sim: Simulation, random: Random, bucket: string) {
     super(sim, random, bucket);
-    this.record = {
-      bucket,
-      isLinearizable: bucket === "linearizable",
-      hasClockOffsets: sim.settings.wall.offsetMsMax > 0,
-      openedAt: Infinity,
-      writes: [],
-      repeats: new Set(),
-      confirmed: new Set(),
-      resumes: new Set(),
-      unstamped: new Set(),
-      gaps: 0,
-    };
+    const { isLinearizable } = sim.layout.catalogue.rules(bucket);
+    this.record = { bucket, isLinearizable, openedAt: Infinity, writes: [], readRows: [], gaps: 0 };
     this.open((position) => {
       this.record.openedAt = sim.now;
       this.#resume(position);
@@ -172,45 +151,24 @@ export class FeedConsumer extends JournalClient {
   }
 
   protected onMerged(merged: MergedEntries, done: () => void): void {
-    const steps = filterWrites(merged, this.#filter!);
-    const versions = new Map<Key, CausalRecord>();
-    const proceed = (step: ReturnType<typeof steps.next>): void => {
-      const retry = (): void => this.sim.after(PAUSE_MS.meanWhenHealed, () => proceed(step));
-      this.#isFiltering = true;
-      if (step.done !== true) {
-        const stored = new Map(step.value.flatMap((key) => this.#versionOf(key)));
-        for (const [key, version] of stored) versions.set(key, version);
-        if (stored.size === step.value.length) return proceed(steps.next(stored));
-      } else {
-        const reads = readsFor(step.value);
-        if (!reads.every((read) => this.#readParts(read))) return retry();
-        this.#isFiltering = false;
-        for (const row of step.value.flatMap(({ rows }) => rows)) {
-          const { dots = [] } = versions.get(row.key) ?? {};
-          const isStored = (dot: Dot): boolean => dots.some((each) => compareDots(each, dot) === 0);
-          if (row.record.dots.every(isStored)) this.record.confirmed.add(row);
-        }
-        const writes = withReads(step.value, reads);
-        this.#deliver(this.#delivered.withoutRepeats(writes, Infinity), merged);
-        return done();
-      }
-      retry();
+    const round = this.#filter!.begin(merged);
+    const proceed = (): void => {
+      const results = round.reads.flatMap((read) => this.#readKey(read) ?? []);
+      this.#isFiltering = results.length < round.reads.length;
+      if (this.#isFiltering) return this.sim.after(PAUSE_MS.meanWhenHealed, proceed);
+      this.#deliver(round.finish(results, 0), merged);
+      done();
     };
-    proceed(steps.next());
+    proceed();
   }
 
   #deliver(writes: readonly FeedWrite[], merged: MergedEntries): void {
     const { random, record, sim } = this;
     const restarts = sim.phase === "safety" && random.chance(RESTART_RATE);
     const last = restarts && writes.length > 0 ? random.integer(writes.length) : undefined;
-    record.writes.push(...writes.slice(0, (last ?? Infinity) + 1));
-    for (const { time, stamp } of merged.entries) {
-      const isRepeat = (this.hasMissedRead ? stamp : time) <= this.#resumedAt;
-      if (stamp !== NO_STAMP && isRepeat) record.repeats.add(time);
-    }
-    const stamped = merged.entries.filter(({ stamp }) => stamp !== NO_STAMP);
-    const times = new Set(stamped.map(({ time }) => time));
-    for (const write of writes) if (!times.has(write.time)) record.unstamped.add(write);
+    const applied = writes.slice(0, (last ?? Infinity) + 1);
+    record.writes.push(...applied);
+    record.gaps += applied.filter(({ kind }) => kind === "gap").length;
     if (last !== undefined) {
       const isDone = random.chance(0.5);
       // A commit must arrive again if the cursor is before it, and only then.
@@ -223,33 +181,37 @@ export class FeedConsumer extends JournalClient {
 
   #resume(saved: FeedPosition): void {
     const position = decodePosition(encodePosition(saved))!;
-    this.record.resumes.add(this.record.writes.length);
-    this.#resumedAt = position.time;
-    this.hasMissedRead = false;
-    this.mergeFrom(position);
-    this.#filter = new ChangeFilter(position);
-    this.#delivered = new DeliveredStates();
+    this.merge = new JournalMerge(position);
+    this.#filter = new FeedFilter(position);
   }
 
-  /** Stands in for a quorum read of the collection. Returns false if that would fail. */
-  #readParts({ key, dataType, parts }: PartsRead): boolean {
-    const { sim } = this;
+  /** Stands in for a read from any majority of the replicas. Returns undefined if it would fail. */
+  #readKey({ key, dataType, names }: KeyRead): KeyChange | undefined {
+    const { sim, random } = this;
     const nodes = sim.replicas(key).filter((node) => sim.isUp(node) && !sim.isRefilling(node, key));
-    if (2 * nodes.length <= sim.layout.ownersEach) return false;
-    const stored = storedParts(sim, key, nodes);
-    for (const name of parts.keys()) parts.set(name, stored.get(partPath(dataType, name))?.[0]);
-    return true;
-  }
-
-  #versionOf(key: Key): readonly (readonly [Key, CausalRecord])[] {
-    const { sim } = this;
-    const responses = sim.replicas(key).flatMap((node) => {
-      if (!sim.isUp(node) || sim.isRefilling(node, key) || !this.canReach(node)) return [];
-      const row = sim.row(node, key);
-      return [typeof row === "object" ? recordMetadata(recordBytesOf(row)) : EMPTY_BYTES];
-    });
-    const version = majorityVersion(sim.layout, responses);
-    return version === undefined ? [] : [[key, version]];
+    if (2 * nodes.length <= sim.layout.ownersEach) return undefined;
+    while (2 * (nodes.length - 1) > sim.layout.ownersEach) {
+      nodes.splice(random.integer(nodes.length), 1);
+    }
+    // Such a read returns only what is durable.
+    const contents = (node: NodeId) =>
+      sim.contents(node).flatMap((each) => {
+        const row = headerKeyOf(each.key) === key ? sim.durableRow(node, each.key) : undefined;
+        return typeof row === "object" ? { ...each, row } : [];
+      });
+    const rows = nodes.flatMap(contents).map((each) => ({ ...each, ...decodeRow(each.row)! }));
+    this.record.readRows.push(...rows);
+    const id = { high: 0, low: 0 };
+    if (dataType === "text") {
+      const headers = rows.filter((row) => row.key === key);
+      const record = headers.reduce((all, row) => all.join(row.record), EMPTY_RECORD);
+      return valueOf({ key, id, record });
+    }
+    const stored = storedParts({ contents }, key, nodes);
+    const parts = new Map(
+      [...names].map((name) => [name, stored.get(partPath(dataType, name))?.[0]]),
+    );
+    return { kind: "collection", key, id, dataType, parts, expiresMs: undefined };
   }
 }
 

@@ -68,8 +68,9 @@ export async function restore(dev: Dev, dir: string): Promise<Record<string, unk
 }
 
 export async function twoSiblings(dev: Dev, key: string): Promise<string> {
+  await dev.json(["bucket", "set", "default", "--conflicts", "siblings"]);
   for (const value of ["one", "two"]) {
-    assert.equal((await dev.run(["put", key, value, "-m", "siblings"])).code, 0);
+    assert.equal((await dev.run(["put", key, value])).code, 0);
   }
   return String((await dev.json(["get", key]))["context"]);
 }

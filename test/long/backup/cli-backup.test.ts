@@ -30,7 +30,7 @@ test("backup: a round trip keeps values, siblings, deletions and contexts", asyn
       assert.equal(value, `value ${i}`.padEnd(10, "."));
     }
     // A context from before the backup replaces only the versions that its read returned.
-    assert.equal((await dev.run(["put", "both", "later", "-m", "siblings"])).code, 0);
+    assert.equal((await dev.run(["put", "both", "later"])).code, 0);
     assert.equal((await dev.run(["put", "both", "merged", "--context", context])).code, 0);
     const { values } = (await read(dev, "both")) as { readonly values: readonly string[] };
     assert.deepEqual(values.toSorted(), ["later", "merged"]);

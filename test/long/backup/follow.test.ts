@@ -60,7 +60,10 @@ test("follow: a gap ends a period, and the retention prunes old periods", async 
   }
   assert.equal((await grammeJson(["verify", dir, "--at", early]))["keys"], 1);
   assert.equal((await cli("restore", dir, "--at", early))["restored"], 1);
-  assert.deepEqual((await cli("bucket", "show", "default"))["settings"], { ttlMs: 3_600_000 });
+  assert.deepEqual((await cli("bucket", "show", "default"))["settings"], {
+    kind: "dynamo",
+    ttlMs: 3_600_000,
+  });
 
   // Only verify reads a period other than the one that is restored.
   rmSync(join(dir, "00000001-journal-00000001"));
@@ -136,7 +139,8 @@ test("follow: a new cluster gets the dead letters, but not the cursor, of a cons
     await LocalCluster.start({ count: 1 }),
   ];
   t.after(() => Promise.all([lost.stop(), spare.stop()]));
-  await using db = await connect(lost.addresses);
+  await using store = await connect(lost.addresses);
+  const db = store.bucket("jobs");
   await db.configure({ journal: { retentionMs: WITHIN_MS } });
   const options = { untilCaughtUp: true, retries: 0, onError: () => {} };
   const failAt = async (key: string, length: number): Promise<void> => {
@@ -150,7 +154,8 @@ test("follow: a new cluster gets the dead letters, but not the cursor, of a cons
   assert.equal(await running.stop(), 0, running.stderr);
   await grammeJson(["restore", dir, "--node", spare.addresses[0]!]);
 
-  await using restored = await connect(spare.addresses);
+  await using other = await connect(spare.addresses);
+  const restored = other.bucket("jobs");
   const letters = restored.deadLetters("worker");
   for await (const { id } of letters) await letters.replay(id);
   const lengths = new Set<number>();

@@ -1,7 +1,7 @@
 /** Tests which nodes a backup must read to be consistent. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, open } from "gramme";
+import { connect, json, open } from "gramme";
 import type { BackupBackend } from "#src/backup/archive/key-client.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
@@ -31,16 +31,30 @@ test("backup: reads the hints of a sloppy bucket while an owner is down", async 
   const client = await RemoteClient.connect(cluster.addresses);
   t.after(() => client.close());
   await using db = await connect(cluster.addresses, { requestTimeoutMs: 10_000 });
-  await db.bucket("carts").configure({ quorums: "sloppy" });
+  const carts = db.bucket("carts", json(), { conflicts: "newest" });
+  await carts.configure({ quorums: "sloppy" });
   const key = keyOf("carts", "ada");
   const owners = client.layout().ownersOf(key);
   await cluster.nodes.find(({ host }) => host.id === owners[2])!.stop();
-  await eventually("a write with a hint", () => db.bucket("carts").put("ada", 1, { w: 3 }));
+  await eventually("a write with a hint", () => carts.put("ada", 1, { w: 3 }));
   const { keys, manifest } = await backUp(without(client, [owners[2]!]));
   assert.deepEqual([keys, manifest.end !== undefined], [1, true]);
 
   const fallback = client.layout().nodes.find(({ id }) => !owners.includes(id))!.id;
   const { partitions } = (await backUp(without(client, [owners[2]!, fallback]))).manifest;
+  assert.equal(partitions[client.layout().partitioner.of(key)]!.hasQuorum, false);
+});
+
+test("backup: counts the fallbacks of the bucket default before any write to it is known", async (t) => {
+  const cluster = await LocalCluster.start({ count: 4, settings: { partitions: 16 } });
+  t.after(() => cluster.stop());
+  const client = await RemoteClient.connect(cluster.addresses);
+  t.after(() => client.close());
+  const key = keyOf("default", "ada");
+  const owners = client.layout().ownersOf(key);
+  const fallback = client.layout().nodes.find(({ id }) => !owners.includes(id))!.id;
+  // These two may have acknowledged the bucket's first write, of which no other member knows.
+  const { partitions } = (await backUp(without(client, [owners[0]!, fallback]))).manifest;
   assert.equal(partitions[client.layout().partitioner.of(key)]!.hasQuorum, false);
 });
 
@@ -61,7 +75,7 @@ test("backup: needs each of three regions only if writes are acknowledged locall
   t.after(() => client.close());
   for (const w of ["quorum", "local-quorum"] as const) {
     await eventually(`a backup with ${w}`, async () => {
-      await stores[0]!.bucket("carts").configure({ w });
+      await stores[0]!.bucket("carts").configure({ kind: "dynamo", w });
       const { manifest } = await backUp(without(client, ["us"]));
       assert.equal(manifest.end !== undefined, w === "quorum");
     });

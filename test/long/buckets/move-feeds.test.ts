@@ -2,11 +2,10 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { after, test } from "node:test";
-import { type Bucket, type Changes, connect, GrammeError, json } from "gramme";
+import { type Changes, connect, GrammeError, json, type LinearizableBucket } from "gramme";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
 
 const JOURNAL = { journal: { retentionMs: 600_000 } };
-const LINEARIZABLE = { mode: "linearizable" } as const;
 const KEYS = 8;
 
 const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
@@ -17,25 +16,24 @@ after(async () => {
   await cluster.stop();
 });
 
-function move({ name }: Bucket<number>, sharded: boolean): Promise<unknown> {
+function move({ name }: { readonly name: string }, sharded: boolean): Promise<unknown> {
   return operator.bucket(name).configure({ group: !sharded && name });
 }
 
 /** A source whose values count up, and a consumer that copies each of them to a new key. */
 class Fixture {
-  readonly source: Bucket<number> = db.bucket<number>(randomUUID());
-  readonly target: Bucket<number> = db.bucket<number>(randomUUID());
+  readonly source: LinearizableBucket<number> = db.bucket<number>(randomUUID());
+  readonly target: LinearizableBucket<number> = db.bucket<number>(randomUUID());
   readonly written: number[] = [];
   /** Leaves the consumer as if its process had died before it committed a cursor. */
   rewind!: () => Promise<unknown>;
 
-  static async create(mode: "linearizable" | "overwrite", snapshot = false): Promise<Fixture> {
+  static async create(snapshot = false): Promise<Fixture> {
     const it = new Fixture();
-    await it.source.configure({ mode, ...JOURNAL });
-    await it.target.configure(LINEARIZABLE);
+    await it.source.configure(JOURNAL);
     using feed = it.source.changes({ consumer: "worker", snapshot });
     await feed.start();
-    const records = db.bucket("_consumers", json(), LINEARIZABLE);
+    const records = db.bucket("_consumers", json());
     const state = await records.get(`${it.source.name}/worker`);
     it.rewind = () => records.put(`${it.source.name}/worker`, state);
     return it;
@@ -89,28 +87,52 @@ function byKey(left: number, right: number): number {
   return (left % KEYS) - (right % KEYS);
 }
 
-for (const mode of ["linearizable", "overwrite"] as const) {
-  test(`bucket move: feeds and handlers get each write once, in mode ${mode}`, async () => {
-    const it = await Fixture.create(mode);
-    using feed = it.source.changes();
-    const cursor = await feed.start();
-    const running = valuesOf(feed, 5);
+test("bucket move: feeds and handlers get each write once", async () => {
+  const it = await Fixture.create();
+  using feed = it.source.changes();
+  const cursor = await feed.start();
+  const running = valuesOf(feed, 5);
+  await it.write();
+  await it.expectCopies();
+  for (const sharded of [false, true]) {
+    await Promise.all([move(it.source, sharded), it.write()]);
     await it.write();
+    await it.rewind();
     await it.expectCopies();
-    for (const sharded of [false, true]) {
-      await Promise.all([move(it.source, sharded), it.write()]);
-      await it.write();
-      await it.rewind();
-      await it.expectCopies();
+  }
+  const resumed = valuesOf(it.source.changes({ cursor, untilCaughtUp: true }), Infinity);
+  const expected = it.written.toSorted(byKey);
+  assert.deepEqual([await running, await resumed], [expected, expected]);
+});
+
+test("bucket move: the feed of a Dynamo bucket has every write, and ends with the store", async () => {
+  const source = db.bucket(randomUUID(), json<number>(), { conflicts: "newest" });
+  await source.configure(JOURNAL);
+  using feed = source.changes({ untilCaughtUp: true });
+  await feed.start();
+  const [written, stored] = [new Set<number>(), new Map<unknown, number>()];
+  const write = async (): Promise<void> => {
+    for (let key = 0; key < KEYS; key++) {
+      await source.put(`key-${key}`, written.size);
+      stored.set(`key-${key}`, written.size);
+      written.add(written.size);
     }
-    const resumed = valuesOf(it.source.changes({ cursor, untilCaughtUp: true }), Infinity);
-    const expected = it.written.toSorted(byKey);
-    assert.deepEqual([await running, await resumed], [expected, expected]);
-  });
-}
+  };
+  for (const sharded of [false, true]) {
+    await Promise.all([move(source, sharded), write()]);
+    await write();
+  }
+  const [arrived, copy] = [new Set<number>(), new Map<unknown, number>()];
+  for await (const change of feed) {
+    assert.ok(change.type === "put");
+    arrived.add(change.value);
+    copy.set(change.key, change.value);
+  }
+  assert.deepEqual([arrived, copy], [written, stored]);
+});
 
 test("bucket move: a handler skips exactly the writes that its snapshot includes", async () => {
-  const it = await Fixture.create("linearizable", true);
+  const it = await Fixture.create(true);
   // The keys return to commit logs whose last entries are older than their writes.
   for (let key = 0; key < KEYS; key++) await it.source.get(`key-${key}`);
   await move(it.source, false);
@@ -124,7 +146,7 @@ test("bucket move: a handler skips exactly the writes that its snapshot includes
 });
 
 test("bucket move: a handler writes once while the written bucket moves", async () => {
-  const it = await Fixture.create("linearizable");
+  const it = await Fixture.create();
   await it.write();
   let first: Promise<unknown> | undefined;
   await it.expectCopies(async (value) => value === 3 && (first ??= move(it.target, false)));

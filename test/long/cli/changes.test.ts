@@ -21,7 +21,7 @@ async function follow(t: TestContext, args: string): Promise<RunningProcess> {
 
 test("watch: prints the writes and deletes that match, and ends at --count or Ctrl-C", async (t) => {
   const text = await follow(t, "watch --bucket carts --prefix a --count 2");
-  const json = await follow(t, "watch --mode linearizable --json");
+  const json = await follow(t, "watch -b locks --json");
   await dev.run(["put", "-b", "carts", "bob", "pen"]);
   await dev.run(["put", "-b", "carts", "ada", "book"]);
   await dev.run(["delete", "-b", "carts", "ada"]);
@@ -30,7 +30,7 @@ test("watch: prints the writes and deletes that match, and ends at --count or Ct
     assert.equal(text.stdout, "put\tada\tbook\ndelete\tada\n");
   });
 
-  await dev.run(["compare-and-set", "job", "ada"]);
+  await dev.run(["compare-and-set", "-b", "locks", "job", "ada"]);
   const line = /^{"type":"put","key":"job","text":"ada","id":"\w{16}","endsWrite":true,/;
   await eventually("the change is printed", async () => assert.match(json.stdout, line));
   assert.equal(await json.stop("SIGINT"), 0);
@@ -48,7 +48,7 @@ test("changes: begins with a snapshot, and resumes from a cursor", async (t) => 
   assert.equal(await first.ended(), 0);
   await eventually("the change", async () => assert.match(first.stdout, /"open".*\n.*"paid".*\n$/));
   const { cursor } = JSON.parse(first.stdout.split("\n")[1]!) as { cursor: string };
-  const resumed = ["changes", "-b", "orders", "--mode", "overwrite", "--count", "1"];
+  const resumed = ["changes", "-b", "orders", "--count", "1"];
   assert.equal((await dev.run([...resumed, "--cursor", cursor])).stdout, "put\to1\tshipped\n");
 });
 
@@ -127,4 +127,6 @@ test("changes: lists, replays and discards dead letters", async () => {
   const keys: unknown[] = [];
   await tasks.consume("worker", ({ key }) => keys.push(key), options);
   assert.deepEqual(keys, ["b"]);
+  const refused = await dev.run(["changes", "--dead-letters", "worker"]);
+  assert.match(refused.stderr, /needs a linearizable bucket, but default is a Dynamo bucket/);
 });

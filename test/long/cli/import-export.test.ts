@@ -141,13 +141,13 @@ test("export: both formats import again to the same keys, values and expiry time
   assert.match(stderr, /unknown field "ttl"/);
 });
 
-for (const [format, mode] of [
-  ["ndjson", "overwrite"],
+for (const [format, kind] of [
+  ["ndjson", "dynamo"],
   ["csv", "linearizable"],
 ] as const) {
-  test(`export: ${format} restores counters and collections in mode ${mode}`, async () => {
+  test(`export: ${format} restores counters and collections in a ${kind} bucket`, async () => {
     const [source, copy] = [db.bucket(`all-${format}`), db.bucket(`copy-${format}`)];
-    for (const bucket of [source, copy]) await bucket.configure({ mode });
+    for (const bucket of [source, copy]) await bucket.configure({ kind });
     const numbers = Array.from({ length: 2_100 }, (_, n) => n);
     const entries = [
       '{"key":"big","counter":9007199254740993}',
@@ -190,7 +190,7 @@ test("import: an invalid counter or collection is rejected", async () => {
 });
 
 test("export: it lists what it cannot represent", async () => {
-  const mixed = db.bucket("mixed", json(), { mode: "siblings" });
+  const mixed = db.bucket("mixed", json(), { conflicts: "siblings" });
   for (const total of [1, 2]) await mixed.put(["ada", 1], { total });
   const [file, rejects] = [join(dir, "mixed"), join(dir, "mixed-keys")];
   const done = await dev.run(["export", "--bucket", "mixed", "--rejects", rejects, "--json", file]);
@@ -198,7 +198,8 @@ test("export: it lists what it cannot represent", async () => {
   assert.deepEqual(linesOf(rejects).sort(), [
     '{"tuple":["ada",1],"error":"only the newest of 2 siblings was exported"}',
   ]);
-  const flags = ["--prefix", '["ada"]', "--mode", "lww", "--format", "csv"];
+  await mixed.configure({ conflicts: "newest" });
+  const flags = ["--prefix", '["ada"]', "--format", "csv"];
   assert.deepEqual(await dev.run(["export", "-b", "mixed", ...flags, "-"]), {
     code: 0,
     stdout: '_tuple:json,total:number\n"[""ada"",1]",2\n',

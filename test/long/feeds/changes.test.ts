@@ -36,7 +36,7 @@ async function upToEnd<V>(feed: Changes<V>): Promise<readonly Change<V>[]> {
 
 /** Returns the changes that `write` causes. */
 async function changesOf<V>(
-  bucket: Bucket<V>,
+  bucket: Pick<Bucket<V>, "changes" | "counter">,
   write: () => Promise<unknown>,
 ): Promise<readonly Change<V>[]> {
   const feed = bucket.changes();
@@ -60,13 +60,15 @@ function lineOf(change: Change<unknown>): string {
   return `${change.collection} ${String(key)} ${[...members, ...removed].join(" ")}${more}`;
 }
 
-for (const mode of ["overwrite", "linearizable"] as const) {
-  test(`changes: every kind of write arrives once and in order, in mode ${mode}`, async (t) => {
+for (const kind of ["dynamo", "linearizable"] as const) {
+  test(`changes: every write to a healthy ${kind} bucket arrives once`, async (t) => {
     const cluster = await startCluster({ partitions: 16 });
     t.after(() => cluster.close());
     await using db = await connect(cluster.addresses);
-    const orders = db.bucket<unknown>("orders");
-    await orders.configure({ mode, ...JOURNAL });
+    // With fewer copies, the next coordinator may have missed a write, which causes a repeat.
+    const orders =
+      kind === "dynamo" ? db.bucket("orders", json(), { w: "all" }) : db.bucket("orders");
+    await orders.configure(JOURNAL);
     const changes = await changesOf(orders, async () => {
       for (const status of ["open", "paid", "shipped"]) await orders.put("o1", status);
       await orders.delete("o1");
@@ -80,10 +82,10 @@ for (const mode of ["overwrite", "linearizable"] as const) {
       await orders.valueList("l").pushAll(["a", "b"]);
       await orders.valueList("l").shift();
       await orders.delete("m");
-      await orders.transaction(async (tx) => {
-        tx.put(["ada", 1], "one");
-        tx.put(["ada", 2], "two");
-      });
+      await orders.atomicBatch([
+        { type: "put", key: ["ada", 1], value: "one" },
+        { type: "put", key: ["ada", 2], value: "two" },
+      ]);
     });
     assert.deepEqual(changes.map(lineOf), [
       "put o1 open",
@@ -107,10 +109,11 @@ for (const mode of ["overwrite", "linearizable"] as const) {
 
     for (const index of [0, 5, 12]) {
       const rest = await upToEnd(orders.changes({ cursor: changes[index]!.cursor }));
-      assert.deepEqual(
-        rest.map((each) => each.type !== "gap" && each.id),
-        ids.slice(index + 1),
-      );
+      const later = ids.slice(index + 1);
+      const arrived = rest.map((each) => (each.type === "gap" ? "" : each.id));
+      // A Dynamo bucket repeats a write whose other copies are after the cursor.
+      const news = kind === "dynamo" ? arrived.filter((id) => later.includes(id)) : arrived;
+      assert.deepEqual(news, later);
     }
     const withinWrite = await upToEnd(orders.changes({ cursor: changes[13]!.cursor }));
     assert.deepEqual(withinWrite.map(lineOf), ["put ada,1 one …", "put ada,2 two"]);
@@ -122,7 +125,7 @@ test("changes: a copy of a large collection ends right after it is replaced", as
   t.after(() => cluster.close());
   await using db = await connect(cluster.addresses);
   const orders = db.bucket<string>("orders");
-  await orders.configure({ mode: "linearizable", ...JOURNAL });
+  await orders.configure(JOURNAL);
   const names = Array.from({ length: 40 }, (_, at) => `f${at}`);
   const large = "x".repeat(70_000);
   const changes = await changesOf(orders, async () => {
@@ -338,8 +341,7 @@ test("changes: each feed gets its rows of a transaction, and a backup gets all",
   t.after(() => cluster.close());
   await using db = await connect(cluster.addresses);
   const [notes, seats, tickets] = [db.bucket("notes"), db.bucket("seats"), db.bucket("tickets")];
-  await notes.configure({ mode: "linearizable" });
-  for (const each of [seats, tickets]) await each.configure({ mode: "linearizable", ...JOURNAL });
+  for (const each of [seats, tickets]) await each.configure(JOURNAL);
   const client = await RemoteClient.connect(cluster.addresses);
   t.after(() => client.close());
   const backup = await JournalReader.open(client, { journal: ALL_BUCKETS, leaseMs: 60_000 });
@@ -367,20 +369,52 @@ test("changes: each feed gets its rows of a transaction, and a backup gets all",
   assert.deepEqual(buckets.sort(), ["notes", "seats", "seats", "tickets"]);
 });
 
-test("changes: a restore reaches the feed of a linearizable bucket", async (t) => {
+test("changes: a restore into a linearizable bucket arrives once, with positions", async (t) => {
   const root = mkdtempSync(join(tmpdir(), "gramme-changes-"));
   t.after(() => rmSync(root, { recursive: true, force: true }));
   const cluster = await startCluster({ partitions: 16 });
   t.after(() => cluster.close());
   await using db = await connect(cluster.addresses);
-  const seats = db.bucket("seats");
-  await seats.configure({ mode: "linearizable", ...JOURNAL });
+  const [seats, totals] = [db.bucket("seats"), db.bucket("totals")];
+  await seats.configure(JOURNAL);
   await seats.put("17", "ada");
-  const target = [join(root, "backup"), "--node", cluster.addresses[0]!];
+  await seats.memberSet("free").add(Array.from({ length: 3_000 }, (_, at) => `${at}`));
+  const target = [join(root, "backup"), "--node", cluster.addresses[0]!, "--bucket", "seats"];
   await grammeJson(["backup", ...target]);
-  const changes = await changesOf(seats, async () => {
-    await seats.put("17", "bob");
-    await grammeJson(["restore", ...target, "--overwrite"]);
+  await seats.put("17", "bob");
+  await seats.delete("free");
+  const count = (): Promise<void> =>
+    seats.consume(
+      "counter",
+      (change, tx) => {
+        const amount = change.type === "collection" ? change.members.length : 1;
+        if (change.key !== "end") tx.in(totals).counter("changes").add(amount);
+      },
+      { untilCaughtUp: true },
+    );
+  await count();
+  const changes = await changesOf(seats, () => grammeJson(["restore", ...target, "--overwrite"]));
+  assert.ok(changes.every((change) => change.type !== "gap" && change.position !== undefined));
+  const members = changes.flatMap((each) => (each.type === "collection" ? each.members : []));
+  assert.deepEqual(changes.filter(({ type }) => type === "put").map(lineOf), ["put 17 ada"]);
+  assert.equal(members.length, 3_000);
+  await count();
+  assert.equal(await totals.counter("changes").value(), 3_001);
+});
+
+test("changes: a change of the bucket's kind is a gap, and ends a handler", async () => {
+  await using db = await open({ memory: true });
+  const [orders, carts] = [db.bucket("b"), db.bucket("b", json(), { conflicts: "newest" })];
+  await orders.configure(JOURNAL);
+  const handler = orders.consume("worker", () => {});
+  const refused = assert.rejects(handler, { code: "KIND_MISMATCH" });
+  const changes = await changesOf(orders, async () => {
+    await orders.put("a", 1);
+    await orders.configure({ kind: "dynamo" });
+    await carts.put("a", 2);
+    await refused;
+    await carts.configure({ kind: "linearizable", conflicts: null });
+    await orders.put("a", 3);
   });
-  assert.deepEqual(changes.map(lineOf), ["put 17 bob", "put 17 ada"]);
+  assert.deepEqual(changes.map(lineOf), ["put a 1", "gap", "put a 2", "gap", "put a 3"]);
 });

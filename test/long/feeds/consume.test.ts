@@ -8,11 +8,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import {
-  type Bucket,
   connect,
   type ConsumeOptions,
   type HandledChange,
   json,
+  type LinearizableBucket,
   open,
   type Transaction,
 } from "gramme";
@@ -28,27 +28,22 @@ import { at, freePorts } from "../../support/ports.ts";
 type Handler = (change: HandledChange<number>, tx: Transaction<number>) => unknown;
 
 const JOURNAL = { journal: { retentionMs: 600_000 } };
-const LINEARIZABLE = { mode: "linearizable" } as const;
 
 const db = await open({ memory: true });
 after(() => db.close());
-const records = db.bucket("_consumers", json(), LINEARIZABLE);
+const records = db.bucket("_consumers", json());
 
 /** A bucket with the consumer "worker", and a bucket for the writes of its handler. */
 class Fixture {
-  readonly source: Bucket<number> = db.bucket(randomUUID(), json(v.number()));
-  readonly target: Bucket<number> = db.bucket<number>(randomUUID());
+  readonly source: LinearizableBucket<number> = db.bucket(randomUUID(), json(v.number()));
+  readonly target: LinearizableBucket<number> = db.bucket<number>(randomUUID());
   readonly failures: string[] = [];
   readonly #key: string = `${this.source.name}/worker`;
   #firstState: unknown;
 
-  static async create(
-    mode: "linearizable" | "overwrite" = "linearizable",
-    snapshot = false,
-  ): Promise<Fixture> {
+  static async create(snapshot = false): Promise<Fixture> {
     const fixture = new Fixture();
-    await fixture.source.configure({ mode, ...JOURNAL });
-    await fixture.target.configure(LINEARIZABLE);
+    await fixture.source.configure(JOURNAL);
     using feed = fixture.source.changes({ consumer: "worker", snapshot });
     await feed.start();
     fixture.#firstState = await records.get(fixture.#key);
@@ -82,42 +77,31 @@ function fail(): never {
   throw new Error("the mail server is down");
 }
 
-for (const mode of ["linearizable", "overwrite"] as const) {
-  test(`consume: writes happen once when changes arrive again, in mode ${mode}`, async () => {
-    const it = await Fixture.create(mode);
-    for (const value of [1, 1, 2]) await it.source.put("a", value);
-    await it.source.transaction((tx) => {
-      for (const part of [1, 2]) tx.put(["a", part], 3);
-    });
-    await it.run();
-    await it.rewind();
-    await it.source.put("a", 4);
-    await it.run();
-    assert.deepEqual([await it.copies(), it.failures], [[1, 1, 2, 3, 3, 4], []]);
+test("consume: writes happen once when changes arrive again", async () => {
+  const it = await Fixture.create();
+  for (const value of [1, 1, 2]) await it.source.put("a", value);
+  await it.source.transaction((tx) => {
+    for (const part of [1, 2]) tx.put(["a", part], 3);
   });
+  await it.run();
+  await it.rewind();
+  await it.source.put("a", 4);
+  await it.run();
+  assert.deepEqual([await it.copies(), it.failures], [[1, 1, 2, 3, 3, 4], []]);
+});
 
-  test(`consume: a key that is deleted again counts once, in mode ${mode}`, async () => {
-    const it = await Fixture.create(mode);
-    await it.source.put("a", 1);
-    await it.source.delete("a");
-    await it.source.delete("a");
-    await it.source.transaction((tx) => tx.delete("a"));
-    await it.run(({ value = 0 }, tx) => tx.in(it.target).put(randomUUID(), value));
-    assert.deepEqual(await it.copies(), [0, 1]);
-  });
-}
-
-test("consume: a linearizable source must declare its mode", async () => {
-  const source = db.bucket(randomUUID(), json(), LINEARIZABLE);
-  await source.configure(JOURNAL);
-  await source.put("a", 1);
-  const options = { snapshot: true, untilCaughtUp: true };
-  const consuming = source.consume("worker", (_, tx) => tx.delete("a"), options);
-  await assert.rejects(consuming, /not declared linearizable/);
+test("consume: a key that is deleted again counts once", async () => {
+  const it = await Fixture.create();
+  await it.source.put("a", 1);
+  await it.source.delete("a");
+  await it.source.delete("a");
+  await it.source.transaction((tx) => tx.delete("a"));
+  await it.run(({ value = 0 }, tx) => tx.in(it.target).put(randomUUID(), value));
+  assert.deepEqual(await it.copies(), [0, 1]);
 });
 
 test("consume: a write that replaces a set with a map has two changes", async () => {
-  const it = await Fixture.create("overwrite");
+  const it = await Fixture.create();
   await it.source.memberSet("a").add("member");
   await it.source.transaction((tx) => {
     tx.delete("a");
@@ -162,7 +146,7 @@ test("consume: an owner that has been replaced commits nothing", async () => {
 });
 
 test("consume: a run that stalls before its commit loses to a later run in any partition", async () => {
-  const bucket = db.bucket("_consumers", json<Marker>(), LINEARIZABLE);
+  const bucket = db.bucket("_consumers", json<Marker>());
   const partitioner = new Partitioner(PARTITION_COUNT_DEFAULT);
   const markers = new Markers(bucket, "stalled/", partitioner);
   for (let index = 0; index < 9; index++) {
@@ -242,14 +226,15 @@ for (const valueBytesMax of [1_024, 2 ** 20]) {
   test(`consume: a dead letter can exceed a value limit of ${valueBytesMax} bytes`, async () => {
     const listen = at((await freePorts(1))[0]!);
     await using node = await open({ node: { id: "n0", listen, request: { valueBytesMax } } });
-    await using client = await connect([listen]);
+    await using store = await connect([listen]);
+    const client = store.bucket("jobs");
     await client.configure(JOURNAL);
     const value = "x".repeat(valueBytesMax - 2);
     for (const key of ["a", "b", "c"]) await client.put(key, value);
     const options = { snapshot: true, untilCaughtUp: true, retries: 0, onError: () => {} };
     await client.consume("worker", fail, options);
     const count = (prefix: string): Promise<number> => node.bucket("_consumers").count({ prefix });
-    const stored = await count("default/worker/{dead-letters}");
+    const stored = await count("jobs/worker/{dead-letters}");
     const letters = client.deadLetters("worker");
     const [first, second] = await letters.toArray();
     await letters.replay(first!.id);
@@ -257,9 +242,9 @@ for (const valueBytesMax of [1_024, 2 ** 20]) {
     const replayed: boolean[] = [];
     await client.consume("worker", (change) => replayed.push(change.value === value), options);
     assert.deepEqual([first!.change!.value === value, replayed], [true, [true]]);
-    assert.equal(await count("default/worker/{dead-letters}"), stored / 3);
+    assert.equal(await count("jobs/worker/{dead-letters}"), stored / 3);
     await client.removeConsumer("worker");
-    assert.equal(await count("default/"), 0);
+    assert.equal(await count("jobs/"), 0);
     await assert.rejects(letters.toArray(), /has no consumer worker/);
   });
 }
@@ -276,7 +261,7 @@ test("consume: the retries of processes that stop during the backoff add up", as
 });
 
 test("consume: a write counts once around a snapshot, until the consumer is removed", async () => {
-  const it = await Fixture.create("linearizable", true);
+  const it = await Fixture.create(true);
   for (const value of [1, 2]) await it.source.put("a", value);
   await it.run();
   await it.rewind();
@@ -291,7 +276,7 @@ test("consume: a write counts once around a snapshot, until the consumer is remo
 });
 
 test("consume: a snapshot that starts again skips a key that the journal has brought", async () => {
-  const it = await Fixture.create("linearizable", true);
+  const it = await Fixture.create(true);
   await it.source.put("a", 1);
   const stop = new AbortController();
   const handler: Handler = async (change, tx) => {
@@ -306,7 +291,7 @@ test("consume: a snapshot that starts again skips a key that the journal has bro
 });
 
 test("consume: a replaced owner commits no key that the next snapshot has lacked", async () => {
-  const it = await Fixture.create("linearizable", true);
+  const it = await Fixture.create(true);
   await it.source.put("a", 1);
   const copy: Handler = (change, tx) => change.type === "put" && it.copy(change, tx);
   let takeover: Promise<void> | undefined;
@@ -321,8 +306,36 @@ test("consume: a replaced owner commits no key that the next snapshot has lacked
   assert.deepEqual(await it.copies(), [1]);
 });
 
+test("consume: each member of a large collection counts once, however its snapshot is cut", async () => {
+  const it = await Fixture.create(true);
+  const names = Array.from({ length: 2_500 }, (_, at) => `m${1_000 + at}`);
+  const set = it.source.memberSet("large");
+  await set.add(names);
+  const stop = new AbortController();
+  const count: Handler = (change, tx) => {
+    assert.ok(change.type === "collection");
+    const counts = tx.in(it.target).counter("members");
+    counts.add(change.members.length - change.removed.length);
+  };
+  // The pages are read in batches, so the members change between the first page and the second.
+  let pages = 0;
+  const interrupt: Handler = async (change, tx) => {
+    count(change, tx);
+    if (++pages === 2) return stop.abort();
+    await tx.outside(() => set.add(["m0", "m2500 and more", "z"]));
+    await tx.outside(() => set.delete(["m1001", "m2001"]));
+  };
+  await it.run(interrupt, { signal: stop.signal });
+  await set.add(["m1", "m2501 and more"]);
+  await it.run(count);
+  await it.rewind();
+  await set.delete("m3499");
+  await it.run(count);
+  assert.deepEqual([await it.target.counter("members").value(), it.failures], [2_502, []]);
+});
+
 test("consume: the markers of a snapshot stay until an hour after its end", async () => {
-  const it = await Fixture.create("linearizable", true);
+  const it = await Fixture.create(true);
   await it.source.put("a", 1);
   for (let run = 0; run < 3; run++) await it.run();
   const keysWith = async (text: string): Promise<string[]> => {
@@ -352,13 +365,11 @@ test("consume: a gap becomes a dead letter, unless onError stops the consumer", 
 });
 
 test("consume: invalid options and writes that could repeat are refused", async () => {
-  const it = await Fixture.create("overwrite", true);
+  const it = await Fixture.create(true);
   await it.source.put("a", 1);
-  await assert.rejects(it.run(), /snapshot of bucket .* not declared linearizable/);
-  await assert.rejects(
-    it.run((_, tx) => tx.put("b", 1)),
-    /writes bucket .* not declared linearizable/,
-  );
+  const toDynamo: Handler = (_, tx) => tx.in(db.bucket<number>("default")).put("b", 1);
+  await assert.rejects(it.run(toDynamo), { code: "KIND_MISMATCH" });
+  await assert.rejects(db.bucket("default").consume("worker", fail), { code: "KIND_MISMATCH" });
   for (const name of ["retries", "backoffMs", "onError", "untilCaughtUp", "cursor"]) {
     await assert.rejects(it.run(it.copy, { [name]: -1 }), { code: "INVALID_ARGUMENT" });
   }
@@ -380,8 +391,7 @@ test("consume: with the documented grants, it outlasts an outage without a dead 
   const options = { node: { id: "n0", dataDir: join(dir, "data"), listen, tokens } };
   let node = await open(options);
   t.after(() => node.close().then(() => rmSync(dir, { recursive: true })));
-  await node.bucket("orders").configure({ ...LINEARIZABLE, ...JOURNAL });
-  await node.bucket("totals").configure(LINEARIZABLE);
+  await node.bucket("orders").configure(JOURNAL);
   await node.bucket("orders").put("a", 1);
 
   await using client = await connect([listen], { token });
@@ -408,7 +418,8 @@ test("consume: with the documented grants, it outlasts an outage without a dead 
 });
 
 test("consume: a running handler gets a replay, and closing the store ends it", async () => {
-  await using own = await open({ memory: true });
+  await using store = await open({ memory: true });
+  const own = store.bucket("jobs");
   await own.configure(JOURNAL);
   await own.put("a", 1);
   let runs = 0;
@@ -418,7 +429,7 @@ test("consume: a running handler gets a replay, and closing the store ends it", 
   await eventually("the dead letter", async () => letters.replay((await letters.toArray())[0]!.id));
   await eventually("the replay", async () => assert.deepEqual(await letters.toArray(), []));
   await own.consume("worker", fail, { untilCaughtUp: true, onError: fail });
-  await own.close();
+  await store.close();
   await consuming;
   assert.equal(runs, 2);
 });
@@ -428,7 +439,7 @@ test("consume: a change that keeps ending the process becomes a dead letter", as
   t.after(() => rmSync(dataDir, { recursive: true, force: true }));
   await using store = await open({ dataDir });
   const [jobs, done] = [store.bucket<string>("jobs"), store.bucket<string>("done")];
-  for (const bucket of [jobs, done]) await bucket.configure({ ...LINEARIZABLE, ...JOURNAL });
+  for (const bucket of [jobs, done]) await bucket.configure(JOURNAL);
   await jobs.consume("worker", () => {}, { untilCaughtUp: true });
   for (const job of ["first", "fatal", "last"]) await jobs.put("job", job);
   const program = `
@@ -442,7 +453,7 @@ test("consume: a change that keeps ending the process becomes a dead letter", as
     const worker = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "inherit"] });
     assert.deepEqual(await once(worker, "exit"), [code, null]);
     // This saves the wait for the expiry of the lease.
-    await store.bucket("_consumers", json(), LINEARIZABLE).clear({ prefix: "jobs/worker/held/" });
+    await store.bucket("_consumers", json()).clear({ prefix: "jobs/worker/held/" });
   }
   assert.deepEqual(await done.valueList("all").values(), ["first", "last"]);
   const errors = [];

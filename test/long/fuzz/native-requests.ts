@@ -451,13 +451,6 @@ const BULK_REQUESTS = Object.values({
     isLinearizable: values.flag(),
     limit: values.unsigned(20),
   }),
-  "versions-request": (values) => {
-    return {
-      kind: "versions-request",
-      id: values.unsigned(),
-      keys: values.list(() => keyFor(values)),
-    };
-  },
 } satisfies Generators<BulkRequest, FuzzedNode>);
 
 /** The parameters of the admin methods that have any. */

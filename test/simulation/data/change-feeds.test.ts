@@ -5,11 +5,9 @@ import { Random } from "#src/core/base/random.ts";
 import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import { WallTime } from "#src/core/base/wall-time.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
-import { decodeEntries, NO_STAMP } from "#src/core/replication/journal/entry.ts";
-import { JournalAppender } from "#src/core/replication/journal/appender.ts";
+import { decodeEntries } from "#src/core/replication/journal/entry.ts";
 import type { Step } from "#src/sim/cluster/commands.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
-import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { FeedConsumer, SIMULATED_RETENTION_MS } from "#src/sim/cluster/journal-clients.ts";
 import { storedParts } from "#src/sim/cluster/stored-parts.ts";
 import { Simulation } from "#src/sim/index.ts";
@@ -53,7 +51,7 @@ for (const [name, inMinority, inMajority, expected] of [
     test(`change feeds: ${name} in two rows of a collection are merged, after ${repair}`, () => {
       const sim = start(100, {
         buckets: { default: { journal: { retentionMs: SIMULATED_RETENTION_MS } } },
-        config: { hintedHandoff: repair === "hints" },
+        config: { hintedHandoff: repair === "hints", antiEntropyIntervalMs: 10_000 },
       });
       const consumer = new FeedConsumer(sim, new Random(1), "default");
       sim.runFor(10_000);
@@ -118,32 +116,6 @@ test("change feeds: a new member has no hole, even if it does not know the time 
   assert.deepEqual([result.isKept, result.from], [true, 1]);
 });
 
-test("change feeds: a settled put has a stamp in the journals of a quorum", () => {
-  const buckets = { default: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
-  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets });
-  const query = { journal: "default", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
-  const client = new CommandClient(sim, "default");
-  const [first, second, third] = sim.replicas(client.keyOf("k"));
-  sim.runFor(3_000);
-  dropMessages(sim, ({ kind }, to, from) => {
-    return kind === "write"
-      ? from === first && to === second
-      : kind === "write-ack" && to === first;
-  });
-  sim.after(50, () => sim.node(first!).crash());
-  assert.equal(client.run({ kind: "put", key: "k", value: "1" }, third!)!.status, "ok");
-  for (const node of [second!, third!]) {
-    const read = () =>
-      sim.node(node).readJournal({ ...query, author: "", after: 1, bytesMax: 1e4 });
-    read();
-    sim.runFor(100);
-    assert.ok(
-      decodeEntries(read()!.entries)!.some(({ stamp }) => stamp !== NO_STAMP),
-      node,
-    );
-  }
-});
-
 test("change feeds: an acceptor that has missed commits journals the same rows as its leader", () => {
   const bucket = "linearizable";
   const buckets = { [bucket]: { journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
@@ -184,7 +156,7 @@ test("change feeds: each expiry in a linearizable bucket arrives once, with a po
   const keys = Array.from({ length: 300 }, (_, at) => keyIn(bucket, `{tag}${at}`));
   const [leader, , behind] = sim.replicas(keys[0]!);
   for (const key of keys) {
-    const put = { operation: "put", key, bucket, value: utf8Encode("1"), ttlMs: 3_000 } as const;
+    const put = { operation: "put", key, value: utf8Encode("1"), ttlMs: 3_000 } as const;
     sim.client("c").send(clientRequest(put), leader!);
     sim.runFor(1);
   }
@@ -249,35 +221,4 @@ test("change feeds: a commit from before the start does not arrive with its late
   const consumer = open();
   assert.equal(consumer.record.openedAt, sim.now);
   assert.deepEqual(sequencesOf(sim, consumer), []);
-});
-
-test("change feeds: a settled put is in the journals of a quorum, even if it was replaced", () => {
-  const isInSecondJournal = (): boolean => {
-    const buckets = { default: { journal: { retentionMs: SIMULATED_RETENTION_MS } } };
-    const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, buckets });
-    const query = { journal: "default", prefix: "", leaseMs: 0, consumer: "", consumerTime: 0 };
-    const client = new CommandClient(sim, "default");
-    const [first, second, third] = sim.replicas(client.keyOf("k"));
-    sim.runFor(3_000);
-    dropMessages(sim, ({ kind }, to, from) => {
-      return kind === "write"
-        ? from === first && to === second
-        : kind === "write-ack" && to === first;
-    });
-    sim.after(15, () => client.send({ kind: "put", key: "k", value: "new" }, third!, {}, () => {}));
-    sim.after(50, () => sim.node(first!).crash());
-    assert.equal(client.run({ kind: "put", key: "k", value: "replaced" }, third!)!.status, "ok");
-    const read = () =>
-      sim.node(second!).readJournal({ ...query, author: "", after: 1, bytesMax: 1e4 });
-    read();
-    sim.runFor(100);
-    return Buffer.from(read()!.entries).includes("replaced");
-  };
-  assert.ok(isInSecondJournal());
-  const undo = patchMethod(JournalAppender.prototype, "feedTime", () => () => 0);
-  try {
-    assert.ok(!isInSecondJournal());
-  } finally {
-    undo();
-  }
 });

@@ -242,10 +242,8 @@ for (const [bucket, settings] of [
     }
     assert.ok(sim.runUntil(() => keys.every((key) => isFreed(sim, key)), { within: 10_000 }));
     sim.runFor(60_000);
-    const expired = feed?.record.writes.flatMap(({ changes, isExpiry }) =>
-      changes.flatMap((each) =>
-        each.kind === "removal" && (isExpiry || each.isExpiry) ? each.key : [],
-      ),
+    const expired = feed?.record.writes.flatMap(({ changes }) =>
+      changes.flatMap((each) => (each.kind === "removal" && each.isExpiry ? each.key : [])),
     );
     assert.deepEqual(new Set(expired ?? keys), new Set(keys));
     assert.deepEqual(

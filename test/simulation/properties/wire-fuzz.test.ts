@@ -138,7 +138,6 @@ const REENCODERS: Readonly<Record<string, Reencode>> = {
   indexResponse: bulkReencoder(FRAME_KIND.indexResponse, decodeBulkResponse),
   journalRequest: bulkReencoder(FRAME_KIND.journalRequest, decodeBulkRequest),
   journalResponse: bulkReencoder(FRAME_KIND.journalResponse, decodeBulkResponse),
-  versionsRequest: bulkReencoder(FRAME_KIND.versionsRequest, decodeBulkRequest),
   adminRequest: adminReencoder("adminRequest"),
   adminResponse: adminReencoder("adminResponse"),
 };

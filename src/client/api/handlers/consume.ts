@@ -7,12 +7,21 @@
  */
 import { createHash } from "node:crypto";
 import { inspect } from "node:util";
+import { needsLinearizable } from "../../../core/model/ring/catalogue.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
 import { checkNames, invalidOption } from "../../request/call-options.ts";
 import { type ErrorCode, GrammeError } from "../../request/gramme-error.ts";
 import { toFullKey } from "../../request/user-key.ts";
 import type { ConsumerRecords } from "../consumer-records.ts";
-import type { Change, EncodedChange, Gap, ValueDecoding } from "../change.ts";
+import {
+  type Change,
+  type EncodedChange,
+  type Gap,
+  type SnapshotRead,
+  toChange,
+  type ValueDecoding,
+} from "../change.ts";
 import type { Changes } from "../changes.ts";
 import type { ChangesOptions } from "../feed-contract.ts";
 import { isTemporary, type Lease, type NamedConsumer, pause } from "../named-consumer.ts";
@@ -20,7 +29,7 @@ import type { Transaction } from "../transaction.ts";
 import { encodeChange, LetterRecords, restoreChange, type StoredLetter } from "./dead-letters.ts";
 import type { ConsumeFailure, ConsumeOptions, HandledChange } from "./handler-contract.ts";
 import { type MarkedChange, MarkerConflict, Markers } from "./markers.ts";
-import { IN_SNAPSHOT, SnapshotMarkers } from "./snapshot-markers.ts";
+import { IN_SNAPSHOT, LAST_READ, SnapshotMarkers, withoutIncluded } from "./snapshot-markers.ts";
 
 /** What a handler needs of its bucket and its store. */
 export interface HandlerSource<V> {
@@ -76,8 +85,10 @@ export async function consume<V>(source: HandlerSource<V>, options: ConsumeOptio
   while (!source.isClosed()) {
     let owner: Owner<V> | undefined;
     try {
+      assertLinearizable(source);
       const feed = source.changes({ prefix, signal, snapshot, untilCaughtUp });
       for await (const { changes, lease } of feed.batches()) {
+        assertLinearizable(source);
         if (lease === undefined) continue;
         if (owner?.lease.id !== lease) owner = new Owner(source, options, consumer.lease!);
         await owner.process(changes);
@@ -91,6 +102,12 @@ export async function consume<V>(source: HandlerSource<V>, options: ConsumeOptio
       await pause(consumer.clock, OUTAGE_PAUSE_MS, signal);
     }
   }
+}
+
+function assertLinearizable<V>(source: HandlerSource<V>): void {
+  const { name } = source.bucket;
+  if (source.layout().catalogue.rules(name).isLinearizable) return;
+  throw new GrammeError("KIND_MISMATCH", needsLinearizable(name, "a feed handler"));
 }
 
 /** Its cause is what `onError` has thrown, which must not be taken for an outage. */
@@ -157,17 +174,19 @@ class Owner<V> {
     if (!(await this.lease.confirm())) throw new LeaseEnded();
   }
 
-  async #deliver(change: HandledChange<V>): Promise<void> {
-    const encoded = this.#source.rules.encodings.get(change)!;
+  async #deliver(whole: HandledChange<V>): Promise<void> {
+    const { rules } = this.#source;
+    const original = rules.encodings.get(whole)!;
+    const { endsWrite, isSnapshot, position } = whole;
+    const [encoded, marked] = await this.#unhandled(original, whole);
+    if (encoded === undefined) return;
+    const context = { endsWrite, isSnapshot, position, cursor: () => whole.cursor };
+    const change =
+      encoded === original ? whole : (toChange(encoded, context, rules) as HandledChange<V>);
     const { key } = encoded;
-    const { position } = change;
     // One write can end a collection and start one of another type.
     const kind = encoded.kind === "collection" ? encoded.dataType : encoded.kind;
     const id = idOf(this.lease.prefix, key, kind, change.id, position);
-    if (position !== undefined && position.sequence <= (await this.#readInSnapshotAt(encoded))) {
-      return;
-    }
-    const marked = this.#marked(id, change, encoded);
     const failure = await this.#runWithRetries(id, change, marked);
     if (failure === undefined) return;
     const text = encodeChange(change, encoded);
@@ -181,37 +200,39 @@ class Owner<V> {
     }
   }
 
-  /** Returns the sequence up to which the handler has written for a key in the snapshot, or -1. */
-  async #readInSnapshotAt(encoded: EncodedChange): Promise<number> {
-    if (!this.#snapshotMarkers.areInUse) return -1;
-    const marked = this.#inSnapshot(encoded);
-    const marker = await this.#markers.find(marked);
-    if (marker === undefined) {
-      // The snapshot of another owner may include this change, so it must skip the key.
-      const records = this.#source.records();
-      await records.transaction((tx) => this.#markers.add(tx, marked, marked.partition));
-    }
-    return marker?.readAt ?? -1;
-  }
-
-  #marked(
-    id: string,
-    { position, isSnapshot }: HandledChange<V>,
+  /** Returns the part of a change that no snapshot has given the handler, and its marker. */
+  async #unhandled(
     encoded: EncodedChange,
-  ): MarkedChange {
-    if (position !== undefined) {
-      const { partition, sequence, index } = position;
-      return { name: `partition/${partition}`, partition, position: [sequence, index] };
+    { position }: HandledChange<V>,
+  ): Promise<readonly [EncodedChange | undefined, MarkedChange]> {
+    const { key, read } = encoded;
+    if (read !== undefined) {
+      const reads = await this.#markers.readsOf(this.#inSnapshot(key, []));
+      return [withoutIncluded(encoded, reads), this.#inSnapshot(key, [...reads, read])];
     }
-    if (encoded.readAt !== undefined) return this.#inSnapshot(encoded);
-    const partition = this.#markers.partitionOf(encoded.key);
-    if (isSnapshot) return { name: IN_SNAPSHOT + id, partition };
-    return { name: `change/${id}`, partition, ttlMs: this.#ttlMs };
+    if (position === undefined) {
+      const { bucket, consumer } = this.#source;
+      const problem = `consumer ${consumer.name} has changes from when ${bucket.name} was a Dynamo bucket`;
+      throw new GrammeError("KIND_MISMATCH", `${problem}, which a handler could get twice`, {
+        hint: "Read them with changes(), or remove the consumer and start with a snapshot",
+      });
+    }
+    const { partition, sequence, index } = position;
+    const name = `partition/${partition}`;
+    const marked: MarkedChange = { name, partition, position: [sequence, index] };
+    if (!this.#snapshotMarkers.areInUse) return [encoded, marked];
+    const reads = await this.#markers.readsOf(this.#inSnapshot(key, []));
+    if (!reads.some(({ after, upTo }) => (after ?? upTo) === undefined)) {
+      // The snapshot of another owner may include this change, so it must skip the key.
+      const last = this.#inSnapshot(key, [...reads, LAST_READ]);
+      await this.#source.records().transaction((tx) => this.#markers.add(tx, last, last.partition));
+    }
+    return [withoutIncluded(encoded, reads, sequence), marked];
   }
 
-  /** A snapshot that starts again skips a key even if it has changed, because the log has that. */
-  #inSnapshot({ key, readAt }: EncodedChange): MarkedChange {
-    return { name: IN_SNAPSHOT + idOf(key), partition: this.#markers.partitionOf(key), readAt };
+  #inSnapshot(key: Key, reads: readonly SnapshotRead[]): MarkedChange {
+    const partition = this.#markers.partitionOf(key);
+    return { name: IN_SNAPSHOT + idOf(key), partition, position: [0, reads.length], reads };
   }
 
   get #ttlMs(): number {
@@ -273,7 +294,7 @@ class Owner<V> {
       await this.#confirmLease();
       try {
         await this.#countingCrashes(id, change, () => this.#run(change, marked));
-        break;
+        return undefined;
       } catch (error) {
         if (!isCausedByChange(error)) throw error;
         // A handler may fail because its process is stopping.
@@ -290,6 +311,8 @@ class Owner<V> {
         await this.lease.pause(backoffMs * 2 ** Math.min(attempts - 1, DOUBLINGS_MAX));
       }
     }
+    // The read that another owner has committed in this place may cover other members.
+    if (marked.reads !== undefined) throw new MarkerConflict();
     return undefined;
   }
 

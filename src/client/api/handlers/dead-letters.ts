@@ -40,7 +40,7 @@ export interface StoredLetter extends Omit<DeadLetter<unknown>, "key" | "change"
   readonly change?: string | { readonly digest: string; readonly parts: number } | undefined;
 }
 
-interface StoredChange extends Pick<HandledChange<unknown>, "cursor" | "isSnapshot" | "type"> {
+interface StoredChange extends Pick<HandledChange<unknown>, "cursor" | "isSnapshot"> {
   readonly change: KeyChange;
 }
 
@@ -175,10 +175,10 @@ export class DeadLetters<V, K extends UserKey = UserKey> implements AsyncIterabl
 
 /** Keeps the bytes of the values, because the codec may be what has rejected them. */
 export function encodeChange(
-  { cursor, isSnapshot, type }: HandledChange<unknown>,
+  { cursor, isSnapshot }: HandledChange<unknown>,
   change: KeyChange,
 ): string {
-  const stored: StoredChange = { cursor, isSnapshot, type, change };
+  const stored: StoredChange = { cursor, isSnapshot, change };
   return JSON.stringify(stored, function (this: Record<string, unknown>, name) {
     const value = this[name];
     if (value instanceof Uint8Array) return { bytes: btoa(bytesToBinary(value)) };
@@ -193,7 +193,7 @@ export function restoreChange<V>(text: string, rules: ValueDecoding<V>): Handled
     if (name === "parts") return new Map(value as [string, unknown][]);
     return value.bytes === undefined ? value : binaryToBytes(atob(value.bytes));
   }) as StoredChange;
-  const { cursor, isSnapshot, type, change } = stored;
-  const context = { endsWrite: true, isSnapshot, isExpiry: type === "expire" };
-  return toChange(change, { ...context, cursor: () => cursor }, rules) as HandledChange<V>;
+  const { cursor, isSnapshot, change } = stored;
+  const context = { endsWrite: true, isSnapshot, cursor: () => cursor };
+  return toChange(change, context, rules) as HandledChange<V>;
 }

@@ -15,6 +15,7 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import { type Partitioner, slotOf } from "../../../core/model/ring/slot.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { toFullKey } from "../../request/user-key.ts";
+import type { SnapshotRead } from "../change.ts";
 import type { ConsumerRecords } from "../consumer-records.ts";
 import type { Transaction } from "../transaction.ts";
 import { CONSUMERS_BUCKET } from "../../../core/model/ring/catalogue.ts";
@@ -26,13 +27,12 @@ export interface MarkedChange {
   readonly partition: number;
   /** It is absent if the change has a marker of its own. */
   readonly position?: readonly [sequence: number, index: number] | undefined;
-  /** See `EncodedChange`. */
-  readonly readAt?: number | undefined;
-  readonly ttlMs?: number | undefined;
+  /** For a key of a snapshot, the reads that the handler has got, ending with this one. */
+  readonly reads?: readonly SnapshotRead[] | undefined;
 }
 
 /** All changes before `position` are done. So is the one at it, unless `commitsIn` is set. */
-export interface Marker extends Pick<MarkedChange, "position" | "readAt"> {
+export interface Marker extends Pick<MarkedChange, "position" | "reads"> {
   /** The partition whose marker tells whether the change is done. */
   readonly commitsIn?: number;
 }
@@ -67,13 +67,22 @@ export class Markers {
     return isDone(marker, change) ? marker : undefined;
   }
 
+  /** Returns the reads of a snapshot that have been committed under this marker. */
+  async readsOf(change: MarkedChange): Promise<readonly SnapshotRead[]> {
+    const own = await this.#bucket.get(this.#key(change, change.partition));
+    if (own?.commitsIn === undefined) return own?.reads ?? [];
+    const named = await this.#bucket.get(this.#key(change, own.commitsIn));
+    const isCommitted = isDone(named, { ...change, position: own.position });
+    return (isCommitted ? named!.reads : undefined) ?? own.reads ?? [];
+  }
+
   /** Adds the marker to a transaction that writes this partition, or throws `MarkerConflict`. */
   async add(
     tx: Pick<Transaction<unknown>, "in" | "outside">,
     change: MarkedChange,
     partition: number,
   ): Promise<void> {
-    const { position, readAt, ttlMs } = change;
+    const { position, reads } = change;
     const [markers, key] = [tx.in(this.#bucket), this.#key(change, partition)];
     const marker = await markers.get(key);
     if (isDone(marker, change)) throw new MarkerConflict();
@@ -81,10 +90,10 @@ export class Markers {
       if (partition === change.partition) return this.#fence(marker, change, partition);
       await this.#rewrite(change, change.partition, async (own) => {
         await this.#fence(own, change, partition);
-        return { position, commitsIn: partition };
+        return { position, reads: reads?.slice(0, -1), commitsIn: partition };
       });
     });
-    markers.put(key, { position, readAt }, { ttlMs });
+    markers.put(key, { position, reads });
   }
 
   /** Keeps earlier runs from committing in any partition but `written`. */
@@ -103,7 +112,7 @@ export class Markers {
     const { value, version } = await this.#bucket.getVersioned(key);
     if (isDone(value, change)) throw new MarkerConflict();
     try {
-      await this.#bucket.put(key, await next(value), { ifVersion: version, ttlMs: change.ttlMs });
+      await this.#bucket.put(key, await next(value), { ifVersion: version });
     } catch (error) {
       throw GrammeError.is(error, "CONFLICT") ? new MarkerConflict() : error;
     }

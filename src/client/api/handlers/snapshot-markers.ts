@@ -1,8 +1,11 @@
 /**
- * Decides how long the markers of a consumer's snapshot stay. They cannot have a TTL, because an
- * unfinished snapshot may start again at any time.
+ * The markers of a consumer's snapshot. Each lists the reads of one key for which the handler has
+ * written, so that neither the journal nor a second snapshot repeats what they included. The markers
+ * cannot have a TTL, because an unfinished snapshot may start again at any time.
  */
+import { partPath } from "../../../core/model/crdt/data-type.ts";
 import { US_PER_MS } from "../../../core/replication/journal/cluster-clock.ts";
+import type { EncodedChange, SnapshotRead } from "../change.ts";
 import { isSnapshotCursor, timeOfCursor } from "../change-reader.ts";
 import type { ConsumerRecords } from "../consumer-records.ts";
 import type { Lease } from "../named-consumer.ts";
@@ -19,6 +22,35 @@ export const IN_SNAPSHOT = "snapshot/";
 /** This allows for clocks that differ, and for the last request of an earlier owner. */
 const KEPT_MS = 3_600_000;
 const DELETES_PER_STEP = 256;
+
+/** Covers the rest of a key once the journal has a change of it, and includes no commit. */
+export const LAST_READ: SnapshotRead = { readAt: -1 };
+
+/**
+ * Returns the part of a commit that the reads have not included, or undefined if that is nothing.
+ * Without a sequence, it returns the part of a later snapshot that no read has covered.
+ */
+export function withoutIncluded(
+  change: EncodedChange,
+  all: readonly SnapshotRead[],
+  sequence: number = LAST_READ.readAt,
+): EncodedChange | undefined {
+  const { after: start = "" } = change.read ?? {};
+  const reads = all.filter(({ upTo }) => upTo === undefined || upTo > start);
+  const isIncluded = (path: string): boolean => {
+    const first = reads.find(({ after, upTo = path }) => {
+      return (after === undefined || path > after) && path <= upTo;
+    });
+    return first !== undefined && sequence <= first.readAt;
+  };
+  // The first page of a collection also shows its expiry, and that the key has no value.
+  if (change.kind !== "collection" || change.parts.size === 0) {
+    return isIncluded("") ? undefined : change;
+  }
+  const parts = [...change.parts].filter(([name]) => !isIncluded(partPath(change.dataType, name)));
+  if (parts.length === change.parts.size) return change;
+  return parts.length === 0 ? undefined : { ...change, parts: new Map(parts) };
+}
 
 export class SnapshotMarkers {
   /** Whether a change from the journal may be one that the snapshot includes. */

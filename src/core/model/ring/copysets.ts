@@ -12,7 +12,7 @@ import { type NodeId, nodeOf } from "./node-id.ts";
 export interface Copyset {
   readonly members: readonly NodeId[];
   readonly copies: number;
-  /** Set if that applies only to sloppy quorums. The copyset then has all members. */
+  /** Set for the copyset of sloppy quorums, which has all members. */
   readonly isSloppy: boolean;
 }
 
@@ -27,11 +27,13 @@ export function copysetsOf(
   partition: number | undefined = layout.partitioner.groupPartitionOf(keyspace(bucket, "plain")),
 ): readonly Copyset[] {
   const { catalogue } = layout;
-  const level = catalogue.rules(bucket).isLinearizable ? "quorum" : (catalogue.get(bucket)?.w ?? w);
-  return copysetsAt(layout, level, partition);
+  const { isLinearizable, isSloppy } = catalogue.rules(bucket);
+  const level = isLinearizable ? "quorum" : (catalogue.get(bucket)?.w ?? w);
+  const sets = replicaSets(layout, level, partition);
+  return isSloppy ? withFallbacks(layout, sets) : sets;
 }
 
-function copysetsAt(
+function replicaSets(
   layout: Layout,
   level: DeclaredLevel,
   partition: number | undefined,
@@ -41,7 +43,6 @@ function copysetsAt(
       ? new Set(Array.from(layout.epochs, (_, each) => layout.owners(each)))
       : [layout.owners(partition)];
   const sets = new Map<string, Copyset>();
-  let least = Infinity;
   for (const owners of ownerLists) {
     const groups =
       isLocalLevel(level) && layout.regions.length > 1
@@ -52,11 +53,15 @@ function copysetsAt(
       const majority = levelCount("quorum", members.length)!;
       const copies = Math.min(levelCount(level, members.length) ?? majority, majority);
       sets.set(members.join(), { members, copies, isSloppy: false });
-      least = Math.min(least, copies);
     }
   }
-  const members = layout.nodes.map(({ id }) => id);
-  return [...sets.values(), { members, copies: least, isSloppy: true }];
+  return [...sets.values()];
+}
+
+/** Adds the copyset of sloppy quorums, in which any member can be a fallback. */
+function withFallbacks({ nodes }: Layout, sets: readonly Copyset[]): readonly Copyset[] {
+  const copies = Math.min(...sets.map((set) => set.copies));
+  return [...sets, { members: nodes.map(({ id }) => id), copies, isSloppy: true }];
 }
 
 /** Returns the copysets of all buckets together, which are regional if those of any bucket are. */
@@ -66,11 +71,8 @@ export function copysetsOfAll(layout: Layout, w: DeclaredLevel): readonly Copyse
   });
   const levels = new Set(isLocal && layout.regions.length > 1 ? [w, "local-quorum" as const] : [w]);
   // A linearizable bucket needs a majority, and no level needs more copies than that.
-  const sets = [...levels].flatMap((level) => copysetsAt(layout, level, undefined));
-  const sloppy = sets
-    .filter(({ isSloppy }) => isSloppy)
-    .sort((one, other) => one.copies - other.copies);
-  return [...sets.filter(({ isSloppy }) => !isSloppy), sloppy[0]!];
+  const sets = [...levels].flatMap((level) => replicaSets(layout, level, undefined));
+  return layout.catalogue.hasSloppyBuckets ? withFallbacks(layout, sets) : sets;
 }
 
 /**
@@ -80,7 +82,6 @@ export function copysetsOfAll(layout: Layout, w: DeclaredLevel): readonly Copyse
 export function neededMembers(
   sets: readonly Copyset[],
   missing: readonly NodeId[],
-  hasSloppyWrites: boolean,
   replaced: readonly NodeId[] = [],
 ): readonly NodeId[] {
   // Even a sloppy quorum includes an owner.
@@ -88,9 +89,9 @@ export function neededMembers(
     return !isSloppy && members.some((id) => missing.includes(id));
   });
   if (!lacksOwner && !replaced.some((id) => missing.includes(id))) return [];
-  const needed = sets.flatMap(({ members, copies, isSloppy }) => {
+  const needed = sets.flatMap(({ members, copies }) => {
     const absent = missing.filter((id) => members.includes(id));
-    if (absent.length < copies || (isSloppy && !hasSloppyWrites)) return [];
+    if (absent.length < copies) return [];
     return new Set(absent.map(nodeOf)).size < copies ? [] : absent;
   });
   return missing.filter((id) => needed.includes(id));

@@ -295,14 +295,10 @@ class Assessment {
     const { running, runs } = this.#replicas;
     const missing = layout.nodes.map(({ id }) => id).filter((id) => !runs(id));
     if (missing.length === 0) return;
-    const journals = new Map<string, boolean>();
-    for (const [name, isSloppy] of running.flatMap((each) => each.journals)) {
-      journals.set(name, isSloppy || journals.get(name) === true);
-    }
     const waitFor = (ids: readonly string[]): string =>
       `wait for ${formatNames(ids.toSorted())}, which may have the only copies of a write.`;
     const feeds = new Map<string, readonly string[]>();
-    for (const [name, isSloppy] of journals) {
+    for (const name of new Set(running.flatMap((each) => each.journals))) {
       const sets = levelsOf(running, "w").flatMap((w) => {
         if (name !== ALL_BUCKETS) return copysetsOf(layout, name, w);
         // A base backup reads a majority, so half of an even number of owners is too few.
@@ -313,7 +309,7 @@ class Assessment {
         });
       });
       const replaced = name === ALL_BUCKETS ? replacedMembers(layout) : [];
-      const needed = neededMembers(sets, missing, isSloppy, replaced);
+      const needed = neededMembers(sets, missing, replaced);
       if (needed.length === 0) continue;
       if (name !== ALL_BUCKETS) feeds.set(name, needed);
       else this.#add("backups-waiting", "", needed, `Backups ${waitFor(needed)}`);

@@ -51,9 +51,9 @@ export class JournalActivation {
     if (this.#set.all.size > 0) this.apply();
   }
 
-  /** Lists the journals that are on. */
-  inUse(): readonly (readonly [name: string, hasSloppyWrites: boolean])[] {
-    return [...this.#set.on.keys()].map((name) => [name, this.#hasSloppyWrites(name)]);
+  /** Returns the names of the journals that are on. */
+  inUse(): readonly string[] {
+    return [...this.#set.on.keys()];
   }
 
   onClock(now: Instant, from: NodeId, time: number): void {
@@ -146,21 +146,16 @@ export class JournalActivation {
     const { name, head, history, isOn } = journal;
     // Without an agreed time, a step could be dated before its layout existed.
     if (!isOn || !wall.isAgreed) return;
-    const [{ epoch }, hasSloppyWrites] = [layout(), this.#hasSloppyWrites(name)];
-    const inputs = `${epoch} ${config.w} ${hasSloppyWrites}`;
+    const { epoch } = layout();
+    const inputs = `${epoch} ${config.w}`;
     if (history !== NO_HISTORY && this.#recorded.get(journal) === inputs) return;
     this.#recorded.set(journal, inputs);
-    const step = { time: this.#set.time(), epoch, hasSloppyWrites };
+    const step = { time: this.#set.time(), epoch };
     const sets =
       name === ALL_BUCKETS
         ? copysetsOfAll(layout(), config.w)
         : copysetsOf(layout(), name, config.w);
     journal.history = withCopysets(history, step, sets, head.floor);
     if (journal.history !== history) this.#set.write([journal.historyWrite()]);
-  }
-
-  #hasSloppyWrites(journal: string): boolean {
-    const { catalogue } = this.#deps.layout();
-    return journal === ALL_BUCKETS ? catalogue.hasSloppyBuckets : catalogue.rules(journal).isSloppy;
   }
 }

@@ -10,7 +10,6 @@ import type { RowWrite } from "../../storage/engine.ts";
 import { US_PER_MS } from "./cluster-clock.ts";
 import {
   ALL_BUCKETS,
-  decodeEntries,
   entryBytesMax,
   type JournalEntry,
   type JournalRow,
@@ -76,27 +75,7 @@ export class JournalAppender {
 
   /** Whether the key's bucket has a feed that gets its changes from the commit logs. */
   hasCommitFeed(key: Key): boolean {
-    return this.hasFeed(key) && this.#omitsRepairs(bucketOf(key));
-  }
-
-  /** Returns the time after which the next entry comes, or 0 if no key has a feed. */
-  feedTime(rows: readonly { readonly key: Key }[]): number {
-    for (const { key } of rows) if (this.hasFeed(key)) return this.#set.clock.latest;
-    return 0;
-  }
-
-  /** Returns a function that finds a key in the first entry of its bucket after the time. */
-  recordsAfter(time: number): (key: Key) => Uint8Array | undefined {
-    const found = new Map<string, ReadonlyMap<Key, Uint8Array>>();
-    return (key) => {
-      const bucket = bucketOf(key);
-      if (!found.has(bucket)) {
-        const slice = this.#set.on.get(bucket)?.read(time, this.#set.clock.latest, 1);
-        const rows = slice?.from === time ? decodeEntries(slice.entries)?.[0]?.rows : undefined;
-        found.set(bucket, new Map(rows?.map((row) => [row.key, row.record])));
-      }
-      return found.get(bucket)!.get(key);
-    };
+    return this.hasFeed(key) && this.#isLinearizable(bucketOf(key));
   }
 
   /** Returns the stamp for the messages of a write that has started at `startedAt`. */
@@ -119,8 +98,9 @@ export class JournalAppender {
   ): boolean {
     const time = stamp > OLDEST_STAMP ? this.#set.timeOfWrite() : this.#set.time();
     let selection = this.#select(rows);
-    if (stamp === NO_STAMP && origin !== "expiry") {
-      selection = selection.filter(([{ name }]) => !this.#omitsRepairs(name));
+    if (commit === undefined && stamp === NO_STAMP) {
+      // The commits of a linearizable bucket already show every state that a repair could copy.
+      selection = selection.filter(([{ name }]) => !this.#isLinearizable(name));
     }
     if (selection.length === 0) return writes.length === 0 || effects.persist(writes, token);
     const isCombined = this.#combine(selection, time);
@@ -206,8 +186,7 @@ export class JournalAppender {
     for (const journal of journals) if (journal.hasEmptyTail) this.#set.trim(journal, journal.last);
   }
 
-  /** The commits of a linearizable bucket already show every state that a repair could copy. */
-  #omitsRepairs(journal: string): boolean {
+  #isLinearizable(journal: string): boolean {
     return journal !== ALL_BUCKETS && this.#deps.layout().catalogue.rules(journal).isLinearizable;
   }
 

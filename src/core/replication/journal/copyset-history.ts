@@ -11,7 +11,6 @@ export interface CopysetStep {
   readonly time: number;
   /** The epoch of the member's layout. */
   readonly epoch: number;
-  readonly hasSloppyWrites: boolean;
 }
 
 /** It applies after `from` and up to `until`, which is Infinity for a present one. */
@@ -44,7 +43,7 @@ export function withCopysets(
     return set.until < Infinity || added.delete(nameOf(set)) ? set : { ...set, until: step.time };
   });
   const hasSameSets = added.size === 0 && sets.every((set, at) => set === history.sets[at]);
-  if (hasSameSets && history.steps.at(-1)?.hasSloppyWrites === step.hasSloppyWrites) return history;
+  if (hasSameSets) return history;
   for (const set of added.values()) sets.push({ ...set, from: step.time, until: Infinity });
   const steps = [...history.steps, step].slice(-STEPS_MAX);
   const ends = sets.map(({ until }) => until).filter(Number.isFinite);
@@ -56,28 +55,24 @@ export function withCopysets(
   };
 }
 
-export interface KnownCopysets {
-  readonly sets: readonly Copyset[];
-  readonly hasSloppyWrites: boolean;
-}
-
 /**
- * Returns the copysets of a period, or undefined if no history covers its end. A member that was
+ * Returns the copysets just before a time, or undefined if no history covers it. A member that was
  * down or cut off had an old layout, so the one with the latest layout at that time decides.
  */
-export function copysetsDuring(
+export function copysetsAt(
   histories: readonly CopysetHistory[],
-  start: number,
-  end: number,
-): KnownCopysets | undefined {
+  at: number,
+): readonly Copyset[] | undefined {
   const known = histories.flatMap(({ steps, sets }) => {
-    const step = steps.findLast(({ time }) => time < end);
-    return step === undefined ? [] : { ...step, sets };
+    const step = steps.findLast(({ time }) => time < at);
+    if (step === undefined) return [];
+    return { ...step, sets: sets.filter(({ from, until }) => from < at && until >= at) };
   });
   const [latest] = known.sort((left, right) => right.epoch - left.epoch);
   if (latest === undefined) return undefined;
-  const sets = latest.sets.filter(({ from, until }) => from < end && until >= start);
-  return { sets, hasSloppyWrites: known.some((each) => each.hasSloppyWrites) };
+  // A member that has missed the change to strict quorums still counts its fallbacks.
+  const sloppy = known.flatMap(({ sets }) => sets).find(({ isSloppy }) => isSloppy);
+  return [...latest.sets.filter(({ isSloppy }) => !isSloppy), ...(sloppy ? [sloppy] : [])];
 }
 
 export function encodeHistory({ steps, sets }: CopysetHistory): Uint8Array {
@@ -87,8 +82,9 @@ export function encodeHistory({ steps, sets }: CopysetHistory): Uint8Array {
   writer.varint(ids.length);
   for (const id of ids) writer.binary(id);
   writer.varint(steps.length);
-  for (const { time, epoch, hasSloppyWrites } of steps) {
-    for (const number of [time, epoch, Number(hasSloppyWrites)]) writer.varint(number);
+  for (const { time, epoch } of steps) {
+    writer.varint(time);
+    writer.varint(epoch);
   }
   writer.varint(sets.length);
   for (const { from, until, copies, isSloppy, members } of sets) {
@@ -108,11 +104,7 @@ export function decodeHistory(bytes: Uint8Array): CopysetHistory {
     return items;
   };
   const ids = listOf(() => reader.binary());
-  const steps = listOf(() => ({
-    time: reader.varint(),
-    epoch: reader.varint(),
-    hasSloppyWrites: reader.varint() > 0,
-  }));
+  const steps = listOf(() => ({ time: reader.varint(), epoch: reader.varint() }));
   const sets = listOf(() => ({
     from: reader.varint(),
     until: reader.varint() || Infinity,

@@ -19,7 +19,10 @@ export const ALL_BUCKETS = "*";
 /** The stamp of a record that was copied from elsewhere, and may have been replaced long ago. */
 export const NO_STAMP = 0;
 
-/** Like `NO_STAMP`, for a state that may be in no other entry, such as a restored record. */
+/**
+ * Like `NO_STAMP`, for a state that may be in no other entry, such as a record that is restored into a
+ * Dynamo bucket.
+ */
 export const OLDEST_STAMP = 1;
 
 /**

@@ -25,7 +25,7 @@ const NodeCondition = v.object({
   recoveringLogs: rules.list(v.number()),
   hasLostLogs: v.boolean(),
   hintBacklogs: rules.list(v.strictTuple([v.string(), v.number()])),
-  journals: rules.list(v.strictTuple([v.string(), v.boolean()])),
+  journals: rules.list(v.string()),
   gcDelay: v.string(),
   clockProblem: v.string(),
   replacements: rules.list(v.strictTuple([v.string(), v.string()])),

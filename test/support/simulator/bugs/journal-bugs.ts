@@ -1,7 +1,6 @@
 /** Injected bugs in the journals and their readers. */
-import { ChangeFilter } from "#src/core/feed/change-filter.ts";
 import { CommitSequences } from "#src/core/feed/commit-sequences.ts";
-import { DeliveredStates } from "#src/core/feed/delivered-states.ts";
+import { DynamoFilter, type Verdict } from "#src/core/feed/dynamo-filter.ts";
 import { JournalMerge } from "#src/core/feed/journal-merge.ts";
 import { ClusterClock } from "#src/core/replication/journal/cluster-clock.ts";
 import { NO_STAMP } from "#src/core/replication/journal/entry.ts";
@@ -42,18 +41,19 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
   [
     "feed-trusts-old-entries",
     {
-      description: "a change feed delivers an old entry without asking whether it is current",
+      description: "a change feed delivers an old entry without reading its key afterwards",
       checker: "change-feeds",
-      apply: () => patchMethod(ChangeFilter.prototype, "isCurrent", () => () => true),
+      apply: () => changeVerdicts((verdict) => ({ ...verdict, read: "never" })),
       provoke: onLateWrites,
     },
   ],
   [
-    "feed-repeats-repairs",
+    "feed-drops-late-writes",
     {
-      description: "a change feed delivers a state again when a replica catches up",
+      description: "a change feed reads the key in place of a write that may have been replaced",
       checker: "change-feeds",
-      apply: () => patchMethod(DeliveredStates.prototype, "withoutRepeats", () => (all) => all),
+      apply: () =>
+        changeVerdicts((verdict) => ({ ...verdict, isPassed: verdict.read === "never" })),
       provoke: onLateWrites,
     },
   ],
@@ -142,6 +142,15 @@ function onLateWrites(base: RunOptions): RunOptions {
     nemesis: { partitions: { ...ISOLATION, kinds: ["split"], durationMsMax: 8_000 } },
   });
   return withJournal({ ...run, safetyMs: 25_000 });
+}
+
+function changeVerdicts(change: (verdict: Verdict) => Verdict): Undo {
+  return patchMethod(DynamoFilter.prototype, "judge", (original) => {
+    return function (this: DynamoFilter, entry) {
+      const verdict = original.call(this, entry);
+      return verdict && change(verdict);
+    };
+  });
 }
 
 function omitRepairs(): Undo {

@@ -7,14 +7,10 @@
  *
  *     gaps      there is none, unless nodes that could have formed a write quorum have lost data
  *     writes    every acknowledged put arrives, and so does every value of a linearizable bucket
- *     order     a put arrives after those of its key that were acknowledged before it began,
- *               unless its coordinator has missed them and its cluster time may be behind
- *     rewinds   unless a disk was lost, a key never goes back to a value that was replaced,
- *               except to one that a quorum read returns, to repeat writes after a resume, or to
- *               deliver a write for the first time while the clocks differ
- *     commits   in a linearizable bucket, each value and expiry has a position, the sequences of a
- *               partition rise across all resumes, and a put has its fencing token as its sequence
- *     repeats   no hint or repair gives a running consumer the value that it already has
+ *     commits   in a linearizable bucket, each change has a position, the sequences of a partition
+ *               rise across all resumes, and a put has its fencing token as its sequence
+ *     order     in a linearizable bucket, a put arrives after those of its key that were acknowledged
+ *               before it began, and no key goes back to a value that was replaced
  *     batches   the puts of an acknowledged batch arrive together
  *     state     a plain mirror that applies the changes ends equal to the store
  *
@@ -156,17 +152,6 @@ class StoredEvidence {
     });
   }
 
-  /** Whether the node that first stored the later put had stored the earlier one before. */
-  hasSeen(later: HistoryEntry, earlier: HistoryEntry): boolean {
-    const stored = this.#records.get(later.key) ?? [];
-    const has = (record: CausalRecord, put: HistoryEntry): boolean => {
-      return valueDots(record).some((dot) => valueName(put.key, dot) === putName(put));
-    };
-    const at = stored.findIndex(([, record]) => has(record, later));
-    const before = stored.slice(0, Math.max(0, at));
-    return before.some(([node, record]) => node === stored[at]![0] && has(record, earlier));
-  }
-
   /** The number of nodes that the default write quorum requires, up to a majority. */
   get quorum(): number {
     return Math.min(this.#count(this.#run.config.w), this.#count("quorum"));
@@ -214,7 +199,8 @@ class StoredEvidence {
 
 class FeedChecker extends BaseChecker {
   readonly id = "change-feeds";
-  readonly rule = "A change feed has every acknowledged write in order, and ends with the store.";
+  readonly rule =
+    "A change feed has every acknowledged write, commits in order, and ends with the store.";
   readonly #evidence: StoredEvidence = this.track(new StoredEvidence(this.run));
 
   protected override checkFinalState({ journalHistory }: RunView): void {
@@ -223,8 +209,8 @@ class FeedChecker extends BaseChecker {
       if (feed.gaps === 0) {
         this.#checkWrites(feed);
         this.#checkState(feed);
-        this.#checkRepeats(feed);
-        if (feed.isLinearizable) this.#checkCommits(feed);
+        if (!feed.isLinearizable) continue;
+        this.#checkCommits(feed);
         if (lostNodes.size === 0) this.#checkRewinds(feed);
       } else if (!this.#evidence.hasLostQuorum(feed.bucket)) {
         this.violations.push(`the feed of ${feed.bucket} has a gap after ${lostNodes.size} losses`);
@@ -234,10 +220,6 @@ class FeedChecker extends BaseChecker {
 
   #checkWrites(feed: FeedRecord): void {
     const { bucket, writes, openedAt } = feed;
-    const mayBeBehind = (put: HistoryEntry, earlier: HistoryEntry): boolean => {
-      const isSkewed = this.#isSkewed(feed) || this.#evidence.hasRestarts;
-      return isSkewed && !feed.isLinearizable && !this.#evidence.hasSeen(put, earlier);
-    };
     const arrivals = new Map<string, number[]>();
     for (const [at, { rows }] of writes.entries()) {
       const names = rows.flatMap(({ key, record }) =>
@@ -262,8 +244,7 @@ class FeedChecker extends BaseChecker {
       const [first = Infinity] = arrivalsOf(put);
       const overtaken = puts.find((earlier) => {
         const isBefore = earlier.key === put.key && earlier.completedAt! < put.invokedAt;
-        const isLate = isBefore && (arrivalsOf(earlier)[0] ?? 0) > first;
-        return isLate && this.#isOrdered(earlier, put) && !mayBeBehind(put, earlier);
+        return feed.isLinearizable && isBefore && (arrivalsOf(earlier)[0] ?? 0) > first;
       });
       if (overtaken) this.violations.push(`${putName(put)} arrived before ${putName(overtaken)}`);
       const others = (put.batch ?? []).filter(({ value }) => value !== undefined);
@@ -278,11 +259,9 @@ class FeedChecker extends BaseChecker {
   #checkCommits({ writes, openedAt, bucket }: FeedRecord): void {
     const latest = new Map<number, number>();
     const arrived = new Set<string>();
-    for (const { commit, rows, changes, time, isExpiry } of writes) {
+    for (const { commit, rows, changes, time } of writes) {
       if (commit === undefined) {
-        if (isExpiry) this.violations.push(`an expiry has no position at ${time}`);
-        const put = changes.find(({ kind }) => kind === "value");
-        if (put) this.violations.push(`a value of ${put.key} has no position at ${time}`);
+        this.violations.push(`a change of ${changes[0]?.key} has no position at ${time}`);
         continue;
       }
       const { partition, sequence } = commit;
@@ -304,51 +283,13 @@ class FeedChecker extends BaseChecker {
     }
   }
 
-  #checkRepeats({ writes, resumes, unstamped }: FeedRecord): void {
-    const states = new Map<Key, string>();
-    for (const [at, write] of writes.entries()) {
-      if (resumes.has(at)) states.clear();
-      for (const change of write.changes) {
-        if (change.kind === "collection") continue;
-        const state = JSON.stringify({ ...change, id: undefined });
-        const isRepair = unstamped.has(write) && write.changes.length === 1;
-        if (isRepair && states.get(change.key) === state) {
-          this.violations.push(`a repair has repeated ${change.key} at ${write.time}`);
-        }
-        states.set(change.key, state);
-      }
-    }
-  }
-
-  /** Whether the later put has replaced the earlier one, which a sloppy quorum need not do. */
-  #isOrdered(earlier: HistoryEntry, later: HistoryEntry): boolean {
-    const dots = this.#evidence.dots.get(putName(earlier)) ?? [];
-    const { context, attempts, receipt } = later;
-    const isFirstWrite = attempts.length === 1 && receipt !== undefined;
-    const isOnlyDot = new Set(this.#evidence.dots.get(putName(later))?.map(dotName)).size === 1;
-    return isFirstWrite && isOnlyDot && dots.some((dot) => contains(context ?? [], dot, dot.n));
-  }
-
-  #isSkewed({ hasClockOffsets }: FeedRecord): boolean {
-    return hasClockOffsets || this.run.faultCount("clock-jump") > 0;
-  }
-
-  #checkRewinds(feed: FeedRecord): void {
-    const { writes, repeats, confirmed } = feed;
-    const isSkewed = this.#isSkewed(feed);
+  #checkRewinds({ writes }: FeedRecord): void {
     const delivered = new Map<Key, CausalRecord>();
-    const arrived = new Set<string>();
     for (const { time, rows } of writes) {
-      const states = rows.filter(({ needsRead }) => !needsRead);
-      for (const row of new Map(states.map((each) => [each.key, each])).values()) {
-        const { key, record, isWhole } = row;
+      for (const { key, record } of rows) {
         const before = delivered.get(key);
-        const count = arrived.size;
-        for (const dot of valueDots(record)) arrived.add(valueName(key, dot));
-        const isLate = isSkewed && arrived.size > count;
-        if (isWhole) delivered.set(key, record);
-        if (before === undefined || !isWhole || !before.absorbs(record)) continue;
-        if (isLate || repeats.has(time) || confirmed.has(row)) continue;
+        delivered.set(key, record);
+        if (before === undefined || !before.absorbs(record)) continue;
         const kept = new Set(before.dots.map(dotName));
         const replaced = valueDots(record).find((dot) => !kept.has(dotName(dot)));
         if (replaced === undefined) continue;
@@ -357,11 +298,12 @@ class FeedChecker extends BaseChecker {
     }
   }
 
-  #checkState({ bucket, writes, openedAt }: FeedRecord): void {
+  #checkState({ bucket, writes, readRows, openedAt }: FeedRecord): void {
     const { run } = this;
     const evidence = this.#evidence;
     const mirror = mirrorOf(writes);
-    const mayBeLost = evidence.lostNodes.size > 0 ? writes.flatMap(({ rows }) => rows) : [];
+    const shown = [...writes.flatMap(({ rows }) => rows), ...readRows];
+    const mayBeLost = evidence.lostNodes.size > 0 ? shown : [];
     const lost = mayBeLost.filter(({ key, record }) => !evidence.hasSurvivor(key, record));
     const phantoms = new Set(lost.map(({ key }) => headerKeyOf(key)));
     const isLostPart = (key: Key, path: string): boolean =>
@@ -379,8 +321,8 @@ class FeedChecker extends BaseChecker {
         const values = stored.get(path)?.slice(0, path === "" ? Infinity : 1);
         const [copy, original] = [ours?.get(path), values && valuesText(values)];
         if (copy === original || isLostPart(key, path)) continue;
-        const shown = JSON.stringify([path, copy, original]);
-        this.violations.push(`the mirror of ${key} differs (path, mirror, store): ${shown}`);
+        const text = JSON.stringify([path, copy, original]);
+        this.violations.push(`the mirror of ${key} differs (path, mirror, store): ${text}`);
       }
     }
   }
