@@ -76,7 +76,7 @@ const NUMBERED_ROWS = [{ number: 97, record: BYTES }];
 const COLLECTION_MESSAGES: readonly CollectionMessage[] = [
   { kind: "collection-compare", id: 7, epoch: 300, key: KEY, high: 0x8123_4567, low: 1 },
   { kind: "collection-clock-request" },
-  { kind: "collection-clock", cutoffMs: 7 },
+  { kind: "collection-clock", cutoffMs: 7, hasHints: true },
   { kind: "collection-summary", id: 7, isMatch: false, isDamaged: true, groups: DIGESTS },
   { kind: "collection-pull", id: 7, epoch: 300, key: KEY, group: 0, from: 2, digests: DIGESTS },
   { kind: "collection-rows", id: 7, gcEpoch: 9, hasMore: true, rows: NUMBERED_ROWS },
@@ -86,26 +86,6 @@ const COLLECTION_MESSAGES: readonly CollectionMessage[] = [
 ];
 const ID = 0x1f_ffff_0000_0007;
 const CALL = { timeMs: 8, nonce: 6, isResent: true, ageMs: 0 };
-const OVERWRITE: messages.ProposalTerms = {
-  number: 5,
-  after: [],
-  isOverwrite: true,
-  hasLocalRole: false,
-  call: undefined,
-  ballot: 0,
-  reply: EMPTY_BYTES,
-};
-const WITH_CALL: messages.ProposalTerms = {
-  number: 5,
-  after: [3, 4],
-  isOverwrite: false,
-  hasLocalRole: false,
-  call: CALL,
-  ballot: 300,
-  reply: Uint8Array.of(1, 2),
-};
-const WITH_FOLLOWERS = { ...WITH_CALL, followers: [{ call: CALL, outcome: Uint8Array.of(3) }] };
-const SETTLE_RESPONSE = { kind: "settle-response", id: 7, epoch: 300, formerOwners: [] } as const;
 const RECEIPT: CoreReceipt = {
   coordinator: nodeId("n1"),
   epoch: 300,
@@ -118,35 +98,8 @@ const RECEIPT: CoreReceipt = {
 
 const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ["write", messages.write(ID, 300, 7, 987, KEY, BYTES)],
-  ["write-overwrite", messages.write(ID, 300, 0, 987, KEY, BYTES, messages.NO_ROWS, OVERWRITE)],
-  ["write-call", messages.write(7, 1, 0, 9, keyOf("b", "k"), BYTES, [], WITH_CALL)],
-  ["write-followers", messages.write(7, 1, 0, 9, keyOf("b", "k"), BYTES, [], WITH_FOLLOWERS)],
-  ...messages.REFUSALS.map(
-    (refusal) => [`proposal-${refusal}`, messages.proposalRefused(7, 300, refusal)] as const,
-  ),
-  [
-    "settle-request",
-    {
-      kind: "settle-request",
-      id: 7,
-      epoch: 300,
-      partition: 9,
-      call: CALL,
-      ballot: 2,
-      hasMoved: true,
-    },
-  ],
-  ["settle-fenced", { ...SETTLE_RESPONSE, isFenced: true, promised: 2, write: undefined }],
-  [
-    "settle-chosen",
-    {
-      ...SETTLE_RESPONSE,
-      isFenced: false,
-      promised: 0,
-      write: { reply: BYTES, replicas: 0b101, gcEpoch: 9, rows: MORE_ROWS },
-    },
-  ],
   ["written", messages.writeAck(7)],
+  ["conflict-ack", messages.conflictAck(7)],
   ["read", messages.read(7, 1, 0, KEY, { high: 0x8123_4567, low: 0x0000_0001 })],
   ["same", messages.digestMatch(8)],
   ["held", messages.readResponse(9, BYTES)],
@@ -157,7 +110,6 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ["hint", messages.hint(ID, 300, 0, 987, nodeId("n1"), KEY, BYTES)],
   ["write-rows", messages.write(ID, 300, 0, 987, KEY, BYTES, MORE_ROWS)],
   ["hint-rows", messages.hint(ID, 300, 7, 987, nodeId("n1"), KEY, BYTES, MORE_ROWS)],
-  ["root-read", { kind: "root-read", id: 7, epoch: 1, remainingMs: 9, partition: 3 }],
   [
     "range-read",
     {
@@ -186,7 +138,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
         { key: keyOf("b", "l"), delta: BYTES },
       ]),
       messages.read(7, 1, 0, keyOf("b", "k"), { high: 0x8123_4567, low: 1 }),
-      messages.write(8, 1, 0, 9, keyOf("b", "k"), BYTES, messages.NO_ROWS, OVERWRITE),
+      messages.write(8, 1, 0, 9, keyOf("b", "k"), BYTES),
     ]),
   ],
   ["ack-batch", messages.ackBatch([7, 8, 9, 12], [10])],
@@ -195,10 +147,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     messages.writeRelay(
       nodeId("n1"),
       [nodeId("n5")],
-      [
-        messages.write(7, 1, 0, 9, KEY, BYTES, MORE_ROWS),
-        messages.write(8, 1, 0, 9, KEY, BYTES, messages.NO_ROWS, OVERWRITE),
-      ],
+      [messages.write(7, 1, 0, 9, KEY, BYTES, MORE_ROWS), messages.write(8, 1, 0, 9, KEY, BYTES)],
     ),
   ],
   ["hinted-ask", messages.hintRead(7, 1, 0, nodeId("n1"), KEY)],
@@ -214,7 +163,6 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
         key: KEY,
         value: BYTES,
         context: Uint8Array.of(1, 2, 3),
-        mode: "siblings",
         r: "one",
         w: 2,
         pr: "quorum",
@@ -232,9 +180,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
   ],
   [
     "ask-delete",
-    messages.forwardRequest(
-      clientRequest({ id: 2, operation: "delete", key: KEY, mode: "merge", w: 300 }),
-    ),
+    messages.forwardRequest(clientRequest({ id: 2, operation: "delete", key: KEY, w: 300 })),
   ],
   [
     "ask-session",
@@ -412,15 +358,6 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     }),
   ],
   [
-    "handover-claim",
-    { kind: "handover", payload: { kind: "handover-claim", id: 7, roles: [4, 5] } },
-  ],
-  [
-    "handover-revoke",
-    { kind: "handover", payload: { kind: "handover-revoke", id: 7, roles: [5] } },
-  ],
-  ["handover-grant", { kind: "handover", payload: { kind: "handover-grant", id: 7, roles: [5] } }],
-  [
     "stream-offer",
     {
       kind: "stream",
@@ -496,7 +433,7 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
     },
   ],
   ["journal-part-ack", { kind: "journal-part-ack", id: 7, isStored: true }],
-  ["write-stamped", messages.write(7, 1, 0, 9, KEY, BYTES, [], undefined, 1_800_000_000_000_000)],
+  ["write-stamped", messages.write(7, 1, 0, 9, KEY, BYTES, [], 1_800_000_000_000_000)],
   ["keys-used", sizeLimitEnvelope({ kind: "keys-used", keys: [] })],
   [
     "layout-talk-fence",
@@ -521,7 +458,6 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       kind: "move-report",
       stageAt: 300,
       state: "ready",
-      voteFenceMs: 7,
       logFenceMs: 8,
       absent: [nodeId("n2")],
     }),
@@ -781,6 +717,8 @@ function declaredLayout(): Layout {
     [
       "cache",
       {
+        kind: "dynamo",
+        conflicts: "siblings",
         r: "one",
         w: 2,
         quorums: "sloppy",
@@ -796,7 +734,6 @@ function declaredLayout(): Layout {
     movedAt: 200,
     endedAt: 250,
     partialAt: 6,
-    voteFenceMs: 7,
     logFenceMs: 8,
     move: { partition: 5, group: "shop", stage: "closed", startedAt: 299, stageAt: 300 },
   });

@@ -78,22 +78,6 @@ const receipt = fc.record(
 );
 const sibling = fc.record({ value: bytes, writtenMs: integer }, { noNullPrototype: true });
 
-const u48: fc.Arbitrary<number> = integer.map((value) => value % 2 ** 48);
-const call = plain({ timeMs: u48, nonce: integer, isResent: fc.boolean(), ageMs: fc.nat(1e8) });
-const terms: fc.Arbitrary<messages.ProposalTerms> = fc
-  .tuple(
-    plain({
-      number: u48,
-      after: fc.array(u48),
-      isOverwrite: fc.boolean(),
-      hasLocalRole: fc.boolean(),
-    }),
-    fc.option(plain({ call, ballot: integer, reply: bytes }), {
-      nil: { call: undefined, ballot: 0, reply: EMPTY_BYTES, generation: 300 },
-    }),
-  )
-  .map(([conditions, vote]) => ({ ...conditions, ...vote }));
-
 function plain<T>(fields: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> {
   return fc.record(fields).map((value) => ({ ...value }));
 }
@@ -125,12 +109,7 @@ const request = fc
     key,
     value: bytes,
     context: bytes,
-    mode: fc.constantFrom(
-      "overwrite" as const,
-      "siblings" as const,
-      "lww" as const,
-      "merge" as const,
-    ),
+    isOrdered: fc.boolean(),
     r: level,
     w: level,
     pr: level,
@@ -171,36 +150,11 @@ const layout: fc.Arbitrary<Layout> = fc
 
 const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
   write: fc
-    .tuple(integer, integer, integer, integer, rows, fc.option(terms, { nil: undefined }))
-    .map(([id, epoch, gcEpoch, remainingMs, [first, ...more], proposed]) =>
-      messages.write(id, epoch, gcEpoch, remainingMs, first!.key, first!.delta, more, proposed),
+    .tuple(integer, integer, integer, integer, rows)
+    .map(([id, epoch, gcEpoch, remainingMs, [first, ...more]]) =>
+      messages.write(id, epoch, gcEpoch, remainingMs, first!.key, first!.delta, more),
     ),
   writeAck: integer.map(messages.writeAck),
-  proposalEnvelope: fc.oneof(
-    fc
-      .tuple(integer, integer, fc.constantFrom(...messages.REFUSALS))
-      .map((fields) => messages.proposalRefused(...fields)),
-    plain({
-      kind: fc.constant("settle-request" as const),
-      hasMoved: fc.boolean(),
-      id: integer,
-      epoch: integer,
-      partition: fc.nat({ max: 255 }),
-      call,
-      ballot: integer,
-    }),
-    plain({
-      kind: fc.constant("settle-response" as const),
-      id: integer,
-      epoch: integer,
-      isFenced: fc.boolean(),
-      promised: integer,
-      formerOwners: fc.subarray([nodeId("n1"), nodeId("n2")]),
-      write: fc.option(plain({ reply: bytes, replicas: u32, gcEpoch: u32, rows }), {
-        nil: undefined,
-      }),
-    }),
-  ),
   read: fc
     .tuple(integer, integer, integer, key, fc.record({ high: u32, low: u32 }))
     .map((args) => messages.read(...args)),
@@ -282,7 +236,6 @@ const FRAME_KINDS: Record<string, number> = { ...FRAME_KIND, ...PEER_MESSAGES.co
  */
 for (const kind of [
   "writeAck",
-  "proposalEnvelope",
   "read",
   "digestMatch",
   "rejected",
@@ -415,8 +368,7 @@ test("message codec: decoded byte fields are views of the frame", () => {
 });
 
 test("message codec: the head of a write and its delta make up the whole frame", () => {
-  const [proposed] = fc.sample(terms, { numRuns: 1, seed: 1 });
-  const message = messages.write(1, 1, 2, 1, KEY, new Uint8Array(300), messages.NO_ROWS, proposed);
+  const message = messages.write(1, 1, 2, 1, KEY, new Uint8Array(300));
   const whole = new ByteWriter();
   encodeMessage(whole, message);
   const split = new ByteWriter();

@@ -69,7 +69,7 @@ test("bulk: a stream returns each key once, although responses are lost or corru
   const { host } = cluster.nodes[0]!;
   const names = Array.from({ length: 200 }, (_, i) => `{a}${i}`);
   for (const name of names) await put(host, name, new Uint8Array(10_000));
-  const partition = host.layout().partitioner.of(keyOf("test", "{a}"));
+  const partition = host.layout().partitioner.of(keyOf("default", "{a}"));
   let [count, opens] = [0, 0];
   const lossy = copyBackend(client, async (node, request, timeoutMs) => {
     if (request.kind === "rows-request" && request.message.kind === "stream-open") opens++;
@@ -83,7 +83,7 @@ test("bulk: a stream returns each key once, although responses are lost or corru
     return { ...response, messages };
   });
   const keys = (await partitionRows(lossy, N1, partition)).map(({ key }) => key);
-  assert.deepEqual(keys.sort(), names.map((name) => keyOf("test", name)).sort());
+  assert.deepEqual(keys.sort(), names.map((name) => keyOf("default", name)).sort());
   assert.ok(opens >= 3, `${opens} streams`);
   await client.close();
   await cluster.stop();
@@ -93,7 +93,7 @@ test("bulk: a row larger than a block is returned alone", async () => {
   const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
   const { host } = cluster.nodes[0]!;
   for (const name of ["{a}1", "{a}2", "{a}3"]) await put(host, name, new Uint8Array(2_000_000));
-  const partition = host.layout().partitioner.of(keyOf("test", "{a}1"));
+  const partition = host.layout().partitioner.of(keyOf("default", "{a}1"));
   const sizes = (await partitionBlocks(client, N1, partition)).map(({ length }) => length);
   assert.deepEqual(
     sizes.filter((size) => size > 0),
@@ -108,7 +108,7 @@ test("bulk: the node reads few more rows than it returns, at any row size", asyn
     const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
     const { host } = cluster.nodes[0]!;
     for (let i = 0; i < 60; i++) await put(host, `{same}${i}`, new Uint8Array(valueBytes));
-    const partition = host.layout().partitioner.of(keyOf("test", "{same}0"));
+    const partition = host.layout().partitioner.of(keyOf("default", "{same}0"));
     const engine = host.rows!;
     const scan = engine.scan.bind(engine);
     let readCount = 0;
@@ -194,7 +194,7 @@ test("bulk: a client that sends many requests at once does not block others", as
   const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
   const { host } = cluster.nodes[0]!;
   await put(host, "a", new Uint8Array(1_000));
-  const partition = host.layout().partitioner.of(keyOf("test", "a"));
+  const partition = host.layout().partitioner.of(keyOf("default", "a"));
   const greedy = new RawConnection(cluster.addresses[0]!);
   greedy.sendHandshake();
   const request = { kind: "rows-request", epoch: 1, partition } as const;
@@ -237,7 +237,7 @@ test("bulk: records are merged, each with its own result", async () => {
   const settings = { partitions: 16, replicas: 2 };
   const { cluster, client } = await started({ count: 3, settings });
   const layout = client.layout();
-  const names = Array.from({ length: 100 }, (_, i) => keyOf("test", `key ${i}`));
+  const names = Array.from({ length: 100 }, (_, i) => keyOf("default", `key ${i}`));
   const own = names.find((key) => layout.ownersOf(key).includes(N1))!;
   const foreign = names.find((key) => !layout.ownersOf(key).includes(N1))!;
   const record = encodeRecord(value(1, 1));
@@ -262,7 +262,7 @@ test("bulk: a node that receives an unknown dot of its own allocates a new epoch
   const { cluster, client } = await started({ count: 1 });
   const { host } = cluster.nodes[0]!;
   await put(host, "a", Uint8Array.of(1));
-  const key = keyOf("test", "a");
+  const key = keyOf("default", "a");
   const partition = host.layout().partitioner.of(key);
   const records = await partitionRows(client, N1, partition);
   const before = decodeRecord(records[0]!.record)!;
@@ -284,7 +284,7 @@ test("bulk: a node that receives an unknown dot of its own allocates a new epoch
 test("bulk: a replayed tombstone deletes only the values that it covers", async () => {
   const { cluster, client } = await started({ count: 1 });
   const { host } = cluster.nodes[0]!;
-  const key = keyOf("test", "a");
+  const key = keyOf("default", "a");
   const partition = host.layout().partitioner.of(key);
   await put(host, "a", Uint8Array.of(1));
   const alive = await partitionRows(client, N1, partition);
@@ -303,7 +303,7 @@ test("bulk: every concurrent request is served or rejected as busy", async () =>
   const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
   const { host } = cluster.nodes[0]!;
   await put(host, "a", new Uint8Array(1_000));
-  const partition = host.layout().partitioner.of(keyOf("test", "a"));
+  const partition = host.layout().partitioner.of(keyOf("default", "a"));
   const responses = await Promise.all(
     Array.from({ length: 600 }, () => rows(client, N1, { partition })),
   );

@@ -138,12 +138,12 @@ export async function put(
   name: string,
   value: Uint8Array,
 ): Promise<void> {
-  const outcome = await done(backend, { operation: "put", key: keyOf("test", name), value });
+  const outcome = await done(backend, { operation: "put", key: keyOf("default", name), value });
   assert.equal(outcome.kind, "stored", problemOf(outcome));
 }
 
 export async function get(backend: Pick<Backend, "submit">, name: string): Promise<Uint8Array> {
-  const outcome = await done(backend, { operation: "get", key: keyOf("test", name) });
+  const outcome = await done(backend, { operation: "get", key: keyOf("default", name) });
   assert.equal(outcome.kind, "found", problemOf(outcome));
   return outcome.siblings[0]!.value;
 }
