@@ -125,7 +125,7 @@ export class ValuePlan implements Plan {
     const row = keys.row(item.key);
     if (item.operation === "put" && row === DAMAGED) return damagedRow(env);
     // A former replica still stores every write during the move, so it can complete its own put.
-    const holders = this.#conflicted === undefined ? admitted.replicas : admitted.writeReplicas;
+    const holders = this.#conflict === undefined ? admitted.replicas : admitted.writeReplicas;
     if (!holders.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
     const record = row === DAMAGED ? EMPTY_RECORD : row.record;
     const resolved = this.#conflict && this.#resolveConflict(write, this.#conflict, record);
