@@ -84,7 +84,6 @@ export type ReplicationEvent =
       readonly elapsedMs: number;
     }
   | { readonly kind: "siblings-seen"; readonly key: Key; readonly count: number }
-  /** A batch with checks has replaced the concurrent values of a key in an `overwrite` bucket. */
   /** The host must run the program of a transaction. See `transaction.ts`. */
   | {
       readonly kind: "program-due";

@@ -1,7 +1,7 @@
 /**
  * A poll is a read that serves only to learn, from its receipt, which replicas have the latest row
  * of a key. It also repairs the others. It compares rows and bypasses the commit log, so it has the
- * same form in a bucket of any mode.
+ * same form in a bucket of either kind.
  */
 import { callOf, type CommandCall } from "../commands/command.ts";
 import { POLL } from "../commands/keys.ts";

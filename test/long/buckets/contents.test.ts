@@ -25,16 +25,12 @@ after(async () => {
   rmSync(dir, { recursive: true });
 });
 
-/** Writes a plain key, two tuple keys, a large set and a linearizable key. */
+/** Writes a plain key, two tuple keys, a large set and a key from the CLI. */
 async function fill(name: string): Promise<void> {
   const bucket = db.bucket(name, text);
-  const options = bucket.mode === "linearizable" ? {} : ({ w: "all" } as const);
-  for (const key of ["ada", ["ada", 1], ["bob", 1]]) await bucket.put(key, "1", options);
-  await bucket.memberSet("set").add(
-    Array.from({ length: 200 }, (_, i) => `member ${i}`),
-    options,
-  );
-  await dev.json(["put", "-b", name, "-m", "linearizable", "lock", "1"]);
+  for (const key of ["ada", ["ada", 1], ["bob", 1]]) await bucket.put(key, "1");
+  await bucket.memberSet("set").add(Array.from({ length: 200 }, (_, i) => `member ${i}`));
+  await dev.json(["put", "-b", name, "lock", "1"]);
 }
 
 for (const engine of ["log", "lmdb", "rocksdb"] as const) {
@@ -73,18 +69,15 @@ test("contents: the CLI counts a bucket, and drops its keys and settings once co
   await fill("cli");
   const count = async (...flags: string[]): Promise<unknown> =>
     (await dev.json(["bucket", "count", "cli", ...flags]))["count"];
-  assert.deepEqual(
-    [await count(), await count("--mode", "linearizable"), await count("--prefix", "a")],
-    [5, 5, 1],
-  );
-  await db.bucket("cli", text).configure({ mode: "lww", ttlMs: 60_000 });
+  assert.deepEqual([await count(), await count("--prefix", "a")], [5, 1]);
+  await db.bucket("cli", text).configure({ kind: "dynamo", ttlMs: 60_000 });
   const unconfirmed = await dev.run(["bucket", "drop", "cli"]);
   assert.equal(unconfirmed.code, 2);
   assert.match(unconfirmed.stderr, /would delete 5 keys/);
   assert.equal((await dev.json(["bucket", "drop", "cli", "--yes"]))["deleted"], 5);
   const counted = await dev.run(["bucket", "count", "cli", "--json"]);
   assert.equal((JSON.parse(counted.stdout) as { count: number }).count, 0);
-  assert.deepEqual((await dev.json(["bucket", "show", "cli"]))["settings"], {});
+  assert.deepEqual((await dev.json(["bucket", "show", "cli"]))["settings"], { kind: "dynamo" });
 });
 
 test("contents: HTTP and gRPC count and drop a bucket, and Redis omits tuple keys", async () => {
@@ -96,7 +89,7 @@ test("contents: HTTP and gRPC count and drop a bucket, and Redis omits tuple key
     await redis.send("SELECT 1", "DBSIZE", "KEYS a*"),
     "+OK\r\n:3\r\n*1\r\n$3\r\nada\r\n",
   );
-  assert.deepEqual(await http("db1/count?prefix=a&r=all"), { count: 1 });
+  assert.deepEqual(await http("db1/count?prefix=a"), { count: 1 });
   assert.deepEqual(await http("db1", "DELETE"), { deleted: 5 });
   const catalogue = createClient(
     Catalogue,

@@ -1,4 +1,4 @@
-/** Tests the bucket setting `sharded` on a real cluster. */
+/** Tests groups and declarations on a real cluster. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,7 +12,8 @@ import { type Bucket, connect, json, open } from "#src/index.ts";
 import { Dev } from "../../support/clusters/cli.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
 
-const GROUPED = { sharded: false };
+const GROUPED = { group: "main" };
+const SIBLINGS = { conflicts: "siblings" } as const;
 const KEYS = Array.from({ length: 40 }, (_, index) => `key-${index}`);
 
 const dir = mkdtempSync(join(tmpdir(), "gramme-grouped-"));
@@ -31,22 +32,22 @@ after(async () => {
 });
 
 /** Writes the keys, and returns the number of nodes that have coordinated a write. */
-async function fill(bucket: Bucket<unknown>): Promise<number> {
+async function fill(bucket: Pick<Bucket<unknown>, "put">): Promise<number> {
   const results = await Promise.all(KEYS.map((key) => bucket.put(key, key)));
   return new Set(results.map(({ receipt }) => receipt.coordinator)).size;
 }
 
-test("groups: every interface declares it, and each bucket gets its own coordinator", async () => {
+test("groups: every interface declares it, and each group gets its own coordinator", async () => {
   await using db = await connect(dev.addresses);
-  await db.bucket("by-api").configure(GROUPED);
-  await dev.json(["bucket", "set", "by-cli", "--sharded", "false"]);
+  await db.bucket("by-api").configure({ group: "api" });
+  await dev.json(["bucket", "set", "by-cli", "--group", "cli"]);
   const url = `http://${at(httpPort)}/v1/buckets/by-http/settings`;
   const headers = { "content-type": "application/json" };
-  const response = await fetch(url, { method: "PATCH", headers, body: JSON.stringify(GROUPED) });
-  assert.deepEqual(await response.json(), GROUPED);
+  const response = await fetch(url, { method: "PATCH", headers, body: '{"group":"http"}' });
+  assert.equal(((await response.json()) as { group: string }).group, "http");
   const grpc = createClient(Catalogue, createGrpcTransport({ baseUrl: `http://${at(grpcPort)}` }));
   const { settings } = await grpc.setBucketSettings({ bucket: "by-grpc", settings: GROUPED });
-  assert.equal(settings?.sharded, false);
+  assert.equal(settings?.group, "main");
 
   const coordinators = new Set<string>();
   for (const name of ["by-api", "by-cli", "by-http", "by-grpc"]) {
@@ -67,28 +68,28 @@ test("groups: a bucket with data changes its setting in both directions", async 
   await using db = await connect(dev.addresses);
   for (const sharded of [true, false]) {
     const bucket = db.bucket(`full-${sharded}`);
-    await bucket.configure({ sharded, ttlMs: 3_600_000 });
+    await bucket.configure({ group: !sharded && "main", ttlMs: 3_600_000 });
     await fill(bucket);
-    await bucket.configure({ sharded: !sharded });
+    await bucket.configure({ group: sharded && "main" });
     for (const key of KEYS) assert.equal(await bucket.get(key), key);
     assert.equal(await fill(bucket), sharded ? 1 : 3);
     assert.equal(await bucket.drop(), KEYS.length);
   }
 });
 
-test("groups: a default bucket with data gets a unique index in place", async () => {
+test("groups: a sharded bucket with data gets a unique index in place", async () => {
   await using db = await connect(dev.addresses);
   const users = db.bucket("users", json<{ email: string }>());
   const addIndex = () => users.configureIndexes({ byEmail: { paths: ["email"], unique: true } });
   await Promise.all(KEYS.map((key) => users.put(key, { email: key })));
   await users.put(["twin", 1], { email: KEYS[0]! });
-  await assert.rejects(addIndex(), /set sharded to false/);
+  await assert.rejects(addIndex(), /put it in a group/);
   await users.configure(GROUPED);
   await assert.rejects(addIndex(), { code: "UNIQUE_VIOLATION" });
   await users.delete(["twin", 1]);
   await addIndex();
   await assert.rejects(users.put("new", { email: KEYS[1]! }), { code: "UNIQUE_VIOLATION" });
-  await assert.rejects(users.configure({ sharded: true }), /cannot be unique/);
+  await assert.rejects(users.configure({ group: false }), /cannot be unique/);
 });
 
 test("groups: a write that races with the change succeeds, and stays readable", async () => {
@@ -108,16 +109,34 @@ test("groups: clients that declare a bucket at the same time all succeed", async
   await Promise.all(
     [0, 1, 2, 3].map(async () => {
       await using db = await connect(dev.addresses);
-      await db.bucket("shared").configure(GROUPED);
-      assert.equal(await fill(db.bucket("shared")), 1);
+      const names = ["shared-1", "shared-2", "shared-3"];
+      const buckets = names.map((name) => db.group("shared").bucket(name, json(), SIBLINGS));
+      assert.deepEqual(await Promise.all(buckets.map(fill)), [1, 1, 1]);
+      assert.equal((await buckets[0]!.getSiblings(KEYS[0]!)).values[0], KEYS[0]);
     }),
   );
+  await using db = await connect(dev.addresses);
+  const { values } = await db.bucket("shared-1", json(), SIBLINGS).getSiblings(KEYS[0]!);
+  assert.equal(values.length, 4, "a put has run under the rule newest");
+});
+
+test("groups: a handle moves no bucket that has keys, and shows the command", async () => {
+  await using db = await connect(dev.addresses);
+  await db.bucket("used").put("key", 1);
+  await assert.rejects(db.group("main").bucket("used").put("key", 2), {
+    code: "KIND_MISMATCH",
+    message: /has keys.*gramme bucket set used .*--group main/,
+  });
+  await assert.rejects(db.bucket("used", json(), SIBLINGS).put("key", 2), {
+    code: "KIND_MISMATCH",
+    message: /has keys.*gramme bucket set used --kind dynamo --conflicts siblings/,
+  });
+  assert.equal(await db.bucket("used").get("key"), 1);
 });
 
 test("groups: a restore declares the setting before it writes the keys", async () => {
   const backup = join(dir, "backup");
-  const placement = ["--sharded", "false", "--group", "main"];
-  await dev.json(["bucket", "set", "saved", ...placement, "--max-keys", "100"]);
+  await dev.json(["bucket", "set", "saved", "--group", "main", "--max-keys", "100"]);
   await using db = await connect(dev.addresses);
   await fill(db.bucket("saved"));
   await dev.json(["backup", backup, "--bucket", "saved"]);
@@ -126,7 +145,6 @@ test("groups: a restore declares the setting before it writes the keys", async (
     await other.json(["restore", backup]);
     await using restored = await connect(other.addresses);
     assert.deepEqual(restored.bucket("saved").settings(), {
-      sharded: false,
       group: "main",
       maxKeys: 100,
     });
@@ -167,7 +185,7 @@ test("groups: while a member is down, only an empty bucket moves, and both stay 
   await db.bucket("late").put("key", 0);
   await assert.rejects(db.bucket("late").configure(GROUPED), { code: "QUORUM_NOT_MET" });
   await db.bucket("late").put("key", 1);
-  await db.bucket("brand-new").configure(GROUPED);
-  await db.bucket("brand-new").put("key", 1);
-  assert.equal(await db.bucket("brand-new").get("key"), 1);
+  const created = db.group("main").bucket("brand-new", json(), SIBLINGS);
+  await created.put("key", 1);
+  assert.equal(await created.get("key"), 1);
 });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { GrammeError, json, open } from "gramme";
-import type { Bucket, Store } from "gramme";
+import type { LinearizableBucket, Store } from "gramme";
 import { gramme } from "../../support/clusters/cli.ts";
 import type { Cluster } from "../../support/clusters/api-cluster.ts";
 import { startCluster } from "../../support/clusters/api-cluster.ts";
@@ -25,8 +25,8 @@ after(async () => {
   await cluster.close();
 });
 
-function jobsOf(store: Store): Bucket<Job> {
-  return store.bucket("jobs", json<Job>(), { mode: "linearizable" });
+function jobsOf(store: Store): LinearizableBucket<Job> {
+  return store.bucket("jobs", json<Job>());
 }
 
 async function conflictOf(attempt: Promise<unknown>): Promise<GrammeError> {
@@ -80,15 +80,15 @@ test("linearizable: unsupported options are rejected", async () => {
   const job = { owner: "a", count: 1 };
   await jobs.put("third", job);
   for (const options of [{ w: 1 }, { session: true }]) {
-    await assert.rejects(jobs.put("third", job, options), { code: "INVALID_REQUEST" });
+    await assert.rejects(jobs.put("third", job, options as never), { code: "KIND_MISMATCH" });
   }
   await assert.rejects(jobs.put("third", job, { ifVersion: "abc" }), { code: "INVALID_ARGUMENT" });
   const { context } = await jobs.getSiblings("third");
-  await assert.rejects(jobs.put("third", job, { context }), /use ifVersion/);
+  await assert.rejects(jobs.put("third", job, { context } as never), { code: "KIND_MISMATCH" });
 });
 
 test("linearizable: the CLI supports conditional puts and deletes", async () => {
-  const at = ["--node", cluster.addresses[0]!, "-b", "locks", "--mode", "linearizable"];
+  const at = ["--node", cluster.addresses[0]!, "-b", "locks"];
   const won = await gramme(["put", "lock", "alice", "--if-absent", ...at]);
   assert.equal(won.code, 0, won.stderr);
   const lost = await gramme(["put", "lock", "bob", "--if-absent", ...at]);
@@ -121,10 +121,7 @@ test("linearizable: one of several concurrent compares by value wins", async () 
   assert.equal(await compare("0"), 0);
   const codes = await Promise.all(["1", "2"].map((value) => compare(value, "--expect", "0")));
   assert.deepEqual(new Set(codes), new Set([0, 7]));
-  assert.equal(
-    await client.bucket("bookings", json(), { mode: "linearizable" }).get("4a"),
-    codes.indexOf(0) + 1,
-  );
+  assert.equal(await client.bucket("bookings", json()).get("4a"), codes.indexOf(0) + 1);
   assert.equal(await compare("3"), 7);
 });
 
@@ -138,8 +135,8 @@ test("linearizable: a lease from the CLI expires and has a fencing token", async
   const first = await tokenOf(["compare-and-set", "job", "1", "--ttl", "1ms"]);
   const second = await tokenOf(["compare-and-set", "job", "2", "--ttl", "1h"]);
   assert.ok(first > 0 && second > first);
-  const read = await tokenOf(["get", "job", "-m", "linearizable"]);
-  const leases = client.bucket("leases", json<number>(), { mode: "linearizable" });
+  const read = await tokenOf(["get", "job"]);
+  const leases = client.bucket("leases", json<number>());
   const { fencingToken, version } = await leases.getVersioned("job");
   assert.ok(read >= second && fencingToken! >= read);
   assert.ok((await leases.put("job", 3, { ifVersion: version })).fencingToken > fencingToken!);
@@ -147,7 +144,7 @@ test("linearizable: a lease from the CLI expires and has a fencing token", async
 });
 
 test("linearizable: a node that lost its disk votes again after recovery", async () => {
-  const locks = client.bucket("locks", json<string>(), { mode: "linearizable" });
+  const locks = client.bucket("locks", json<string>());
   await locks.put("kept", "a");
   const peers = cluster.addresses.map((address, index) => ({ id: `n${index + 1}`, address }));
   await cluster.stores[2]!.close();
@@ -160,7 +157,7 @@ test("linearizable: a node that lost its disk votes again after recovery", async
   while (!(await hasLearned())) await setTimeout(20);
   // Only two of three nodes remain, so the recovered node must vote.
   await cluster.stores[1]!.close();
-  const left = again.bucket("locks", json<string>(), { mode: "linearizable" });
+  const left = again.bucket("locks", json<string>());
   assert.equal(await left.get("kept"), "a");
   await left.put("kept", "b");
   assert.equal(await left.get("kept"), "b");

@@ -6,9 +6,10 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { Code, createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
-import { Mode } from "#src/gateway/grpc/generated/gramme/v1/call_pb.ts";
 import {
+  BucketKind,
   Catalogue,
+  ConflictRule,
   LimitPolicy,
   QuorumKind,
 } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
@@ -48,145 +49,163 @@ test("settings: an embedded node validates, merges and stores them", async () =>
     await using db = await open({ dataDir });
     const locks = db.bucket("locks");
     await Promise.all([
-      locks.configure({ mode: "linearizable" }),
+      locks.configure({ kind: "linearizable" }),
       locks.configure({ ttlMs: HOUR_MS }),
     ]);
     const { epoch } = db.layout();
-    assert.deepEqual(await locks.configure({ mode: "linearizable" }), {
-      mode: "linearizable",
+    assert.deepEqual(await locks.configure({ kind: "linearizable" }), {
+      kind: "linearizable",
       ttlMs: HOUR_MS,
     });
     assert.equal(db.layout().epoch, epoch, "a repeated change is not proposed");
     for (const change of [
       { ttlMs: 0 },
       { r: 2 },
-      { mode: "merge" },
+      { conflicts: "merge" },
       { ttl: 5 },
       { quorums: "loose" },
-      { mode: "linearizable", quorums: "sloppy" },
+      { kind: "linearizable" },
       { maxKeys: 1.5 },
     ]) {
       await assert.rejects(db.configure(change as object), { code: "INVALID_ARGUMENT" });
     }
-    await assert.rejects(
-      locks.configure({ w: "all" }),
-      /linearizable bucket always uses a majority/,
-    );
+    await assert.rejects(locks.configure({ w: "all" }), /only a Dynamo bucket can have w/);
   }
   await using db = await open({ dataDir });
   assert.deepEqual(
     [...db.declaredBuckets()],
-    [["locks", { mode: "linearizable", ttlMs: HOUR_MS }]],
+    [["locks", { kind: "linearizable", ttlMs: HOUR_MS }]],
   );
   await db.bucket("locks").put("job", 1, { ifAbsent: true });
-  await assert.rejects(db.bucket("locks", json(), { mode: "lww" }).get("job"), MISMATCH);
+  await assert.rejects(db.bucket("locks", json(), { conflicts: "newest" }).get("job"), MISMATCH);
 });
 
 test("settings: the default TTL applies to new keys, and an update keeps the expiry", async () => {
   await using db = await open({ memory: true });
-  for (const mode of ["overwrite", "linearizable"] as const) {
-    const bucket = db.bucket<number>(mode);
-    await bucket.configure({ mode, ttlMs: HOUR_MS });
+  const merge = resolver<number>("largest", (values) => Math.max(...values));
+  const buckets = [db.bucket("merged", json<number>(), { merge }), db.bucket<number>("exact")];
+  for (const bucket of buckets) {
+    await bucket.configure({ ttlMs: HOUR_MS });
     await bucket.put("put", 1);
     await bucket.update("updated", () => 1);
     for (const key of ["put", "updated"]) {
-      assert.ok(isAboutAnHour(await bucket.ttl(key)), `${mode} ${key}`);
+      assert.ok(isAboutAnHour(await bucket.ttl(key)), `${bucket.name} ${key}`);
     }
     await bucket.touch("put", Infinity);
     await bucket.update("put", () => 2);
-    assert.ok((await bucket.ttl("put"))! > 1_000 * HOUR_MS, mode);
-  }
-  const bucket = db.bucket("overwrite");
-  await bucket.counter("counter").add(1);
-  await bucket.memberSet("set").add("a");
-  for (const key of ["counter", "set"]) assert.ok(isAboutAnHour(await bucket.ttl(key)), key);
-  await bucket.touch("set", Infinity);
-  await bucket.memberSet("set").add("b");
-  assert.equal(await bucket.ttl("set"), Infinity);
-});
-
-test("settings: a change to or from linearizable keeps the keys", async () => {
-  await using db = await connect(dev.addresses);
-  const bucket = db.bucket("switched", text);
-  await bucket.put("k", "0");
-  // Only some reads use the replicas that have the last write in their log and not in their rows.
-  const round = ["linearizable", "lww", "linearizable", null] as const;
-  for (const [step, mode] of [...round, ...round, ...round].entries()) {
-    await bucket.configure({ mode });
-    assert.equal(await bucket.get("k"), `${step}`, `in mode ${mode}`);
-    await bucket.put("k", `${step + 1}`);
+    assert.ok((await bucket.ttl("put"))! > 1_000 * HOUR_MS, bucket.name);
+    await bucket.counter("counter").add(1);
+    await bucket.memberSet("set").add("a");
+    for (const key of ["counter", "set"]) assert.ok(isAboutAnHour(await bucket.ttl(key)), key);
+    await bucket.touch("set", Infinity);
+    await bucket.memberSet("set").add("b");
+    assert.equal(await bucket.ttl("set"), Infinity);
   }
 });
 
-test("settings: a client without a mode follows changes, and none of its requests fails", async () => {
+test("settings: a client follows changes of kind, and each of its writes acts once", async () => {
   await using admin = await connect(dev.addresses);
   await using db = await connect(dev.addresses, { requestTimeoutMs: 10_000 });
   const bucket = db.bucket("followed", text);
+  await bucket.put("k", "0");
   const stop = new AbortController();
   const writers = Array.from({ length: 8 }, async (_, writer) => {
-    for (let i = 0; !stop.signal.aborted; i++) await bucket.put(`${writer}.${i}`, "v");
+    let count = 0;
+    for (; !stop.signal.aborted; count++) await bucket.counter(`n${writer}`).add(1);
+    assert.equal(await bucket.counter(`n${writer}`).value(), count);
   });
-  try {
-    for (const mode of ["lww", "siblings", "overwrite", "siblings"] as const) {
-      await admin.bucket("followed").configure({ mode });
+  const operator = async (): Promise<void> => {
+    const kinds = ["dynamo", "linearizable", "dynamo", null] as const;
+    for (const [step, kind] of kinds.entries()) {
+      await admin.bucket("followed").configure({ kind });
+      assert.equal(await bucket.get("k"), `${step}`, `with the kind ${kind}`);
+      await bucket.put("k", `${step + 1}`);
     }
-  } finally {
-    stop.abort();
-  }
-  await Promise.all(writers);
+    await admin.bucket("followed").configure({ kind: "dynamo", conflicts: "siblings" });
+  };
+  await Promise.all([operator().finally(() => stop.abort()), ...writers]);
   await bucket.put("cart", "book");
   await bucket.put("cart", "pen");
-  assert.equal(bucket.mode, "siblings");
   const merge = resolver<string>("sorted", (values) => values.toSorted().join());
   assert.equal(await admin.bucket("followed", text, { merge }).get("cart"), "book,pen");
+
+  await dev.json(["bucket", "set", "followed", "--kind", "linearizable"]);
+  const { value, version } = await bucket.getVersioned("cart");
+  assert.equal(value, "pen");
+  await bucket.put("cart", "ink", { ifVersion: version });
+  assert.deepEqual((await bucket.getSiblings("cart")).values, ["ink"]);
 });
 
 test("settings: the CLI lists, shows, sets and removes them", async () => {
   const limits = ["--max-bytes", "1GiB", "--max-keys", "5000", "--policy", "lru"];
-  const set = ["bucket", "set", "cache", "--r", "1", "--w", "all", "--ttl", "1h", ...limits];
-  const settings = { r: 1, w: "all", ttlMs: HOUR_MS, maxBytes: 2 ** 30, maxKeys: 5_000 };
+  const set = [
+    "bucket",
+    "set",
+    "cache",
+    "--kind",
+    "dynamo",
+    "--r",
+    "1",
+    "--w",
+    "all",
+    "--ttl",
+    "1h",
+    ...limits,
+  ];
+  const settings = {
+    kind: "dynamo",
+    r: 1,
+    w: "all",
+    ttlMs: HOUR_MS,
+    maxBytes: 2 ** 30,
+    maxKeys: 5_000,
+  };
   assert.deepEqual((await dev.json(set))["settings"], { ...settings, policy: "lru" });
   await dev.json(["bucket", "unset", "cache", "policy"]);
   const shown = await dev.run(["bucket", "show", "cache", "--json"]);
   assert.deepEqual(JSON.parse(shown.stdout), { name: "cache", settings });
-  await dev.json(["bucket", "set", "jobs", "--mode", "linearizable"]);
+  assert.match((await dev.run(["bucket", "show", "jobs"])).stdout, /^kind +linearizable$/m);
+  assert.match((await dev.run(["bucket", "show", "db9"])).stdout, /^group +db9$/m);
+  const sharded = await dev.json(["bucket", "set", "db9", "--no-group"]);
+  assert.deepEqual(sharded["settings"], { kind: "linearizable" });
+  const siblings = await dev.run(["bucket", "set", "jobs", "--conflicts", "siblings"]);
+  assert.match(siblings.stderr, /only a Dynamo bucket can have conflicts/);
   assert.ok("version" in (await dev.json(["put", "-b", "jobs", "k", "v", "--if-absent"])));
   await dev.json(["locate", "-b", "jobs", "k"]);
-  const refused = await dev.run(["get", "-b", "jobs", "-m", "lww", "k"]);
+  const refused = await dev.run(["get", "-b", "jobs", "-r", "1", "k"]);
   assert.equal(refused.code, 2);
-  assert.match(refused.stderr, /bucket jobs has mode linearizable, but the request has mode lww/);
+  assert.match(refused.stderr, /gramme bucket set jobs --kind dynamo/);
   await dev.json(["put", "-b", "undeclared", "k", "v"]);
   const { stdout } = await dev.run(["bucket", "list"]);
-  assert.match(stdout, /^cache +- +- +- +1 +all +- +1 h +1 GiB +5000 +- +- +- +- +~?\d+ +\d/m);
+  assert.match(stdout, /^cache +dynamo +- +- +1 +all +- +1 h +1 GiB +5000 +- +- +- +- +~?\d+ +\d/m);
   const { buckets } = await dev.json(["bucket", "list"]);
   assert.ok((buckets as { name: string }[]).some(({ name }) => name === "undeclared"));
   const journaled = ["bucket", "set", "orders", "--journal", "1h", "--journal-max-bytes", "1GiB"];
   const journal = { retentionMs: HOUR_MS, maxBytes: 2 ** 30 };
-  assert.deepEqual((await dev.json(journaled))["settings"], { journal });
+  assert.deepEqual((await dev.json(journaled))["settings"], { kind: "linearizable", journal });
   await dev.json(["bucket", "unset", "orders", "journal"]);
-  assert.match(stdout, /^undeclared +- .* ~?1 +-$/m);
+  assert.match(stdout, /^undeclared +linearizable .* ~?1 +-$/m);
 });
 
-test("settings: HTTP, gRPC and Redis clients use the declared mode", async () => {
+test("settings: HTTP, gRPC and Redis clients follow them", async () => {
   const http = (path: string, init?: RequestInit): Promise<Response> => {
     return fetch(`http://${at(httpPort)}/v1/${path}`, init);
   };
-  const headers = { "content-type": "application/json" };
-  const patch = { method: "PATCH", headers, body: '{"mode":"linearizable"}' };
-  assert.deepEqual(await (await http("buckets/db1/settings", patch)).json(), {
-    mode: "linearizable",
-  });
+  const settingsOf = async (bucket: string): Promise<unknown> => {
+    return (await http(`buckets/${bucket}/settings`)).json();
+  };
+  const patch = { method: "PATCH", headers: { "content-type": "application/json" } };
   const put = await http("kv/db1/n", { method: "PUT", body: "1" });
   assert.ok(put.headers.has("etag"));
-  assert.equal((await http("kv/db1/n?mode=overwrite")).status, 409);
+  assert.equal((await http("kv/db1/n?r=1")).status, 409);
 
-  await http("buckets/db3/settings", { ...patch, body: '{"mode":"linearizable"}' });
   await http("kv/db3/n", { method: "PUT", body: "1" });
+  await http("buckets/db3/settings", { ...patch, body: '{"kind":"dynamo"}' });
+  assert.equal((await http("kv/db3/n?r=1")).status, 200);
   using redis = new RawRedisClient(redisPort + 1);
   assert.equal(await redis.send("SELECT 3", "INCR n", "KEYS *"), "+OK\r\n:2\r\n*1\r\n$1\r\nn\r\n");
-  assert.match(await redis.send("GRAMME.OPTIONS mode lww", "GET n"), /-KIND_MISMATCH /);
   await http("buckets/db2/settings", { ...patch, body: `{"ttlMs":${HOUR_MS}}` });
-  await redis.send("GRAMME.OPTIONS mode default", "SELECT 2", "SET d 1 EX 9", "SET d 2 XX GET");
+  await redis.send("SELECT 2", "SET d 1 EX 9", "SET d 2 XX GET");
   await redis.send("SET a 1", "SET b 1 NX", "RPUSH c 1", "INCR e", "APPEND f 1");
   for (const name of "abcdef") assert.match(await redis.send(`TTL ${name}`), /^:3[56]\d\d/, name);
 
@@ -194,34 +213,33 @@ test("settings: HTTP, gRPC and Redis clients use the declared mode", async () =>
   const [catalogue, kv] = [createClient(Catalogue, transport), createClient(KV, transport)];
   const key = { bucket: "db1", key: Buffer.from("n") };
   assert.equal(Buffer.from((await kv.get(key)).values[0]!).toString(), "1");
-  const stated = kv.get({ ...key, options: { mode: Mode.OVERWRITE } });
-  await assert.rejects(stated, { code: Code.FailedPrecondition });
-  const settings = { mode: Mode.SIBLINGS, w: { kind: { case: "count", value: 3 } } } as const;
+  const w = { kind: { case: "count", value: 3 } } as const;
+  await assert.rejects(kv.get({ ...key, options: { r: w } }), { code: Code.FailedPrecondition });
+  const settings = { kind: BucketKind.DYNAMO, conflicts: ConflictRule.SIBLINGS, group: "shop", w };
+  const kept = { kind: "dynamo", conflicts: "siblings", group: "shop" };
   await catalogue.setBucketSettings({ bucket: "carts", settings });
-  assert.deepEqual(await (await http("buckets/carts/settings")).json(), { mode: "siblings", w: 3 });
-  assert.equal((await catalogue.listDeclaredBuckets({})).buckets["db1"]?.mode, Mode.LINEARIZABLE);
+  assert.deepEqual(await settingsOf("carts"), { ...kept, w: 3 });
+  assert.equal((await catalogue.listDeclaredBuckets({})).buckets["db3"]?.kind, BucketKind.DYNAMO);
   const strict = {
     bucket: "carts",
     settings: { quorums: QuorumKind.STRICT, policy: LimitPolicy.LRU },
   };
   assert.equal((await catalogue.setBucketSettings(strict)).settings?.quorums, QuorumKind.STRICT);
-  assert.deepEqual(await (await http("buckets/carts/settings")).json(), {
-    quorums: "strict",
-    policy: "lru",
-  });
+  assert.deepEqual(await settingsOf("carts"), { ...kept, quorums: "strict", policy: "lru" });
   const journaled = { bucket: "carts", settings: { journal: { retentionMs: 60_000n } } };
   const { settings: set } = await catalogue.setBucketSettings(journaled);
   assert.deepEqual([set?.journal?.retentionMs, set?.journal?.maxBytes], [60_000n, 0n]);
   await catalogue.setBucketSettings({ bucket: "carts" });
-  const removed = await catalogue.getBucketSettings({ bucket: "carts" });
-  assert.equal(removed.settings?.mode, Mode.UNSPECIFIED);
+  await http("buckets/carts/settings", { method: "DELETE" });
+  await catalogue.dropBucket({ bucket: "carts" });
+  assert.deepEqual(await settingsOf("carts"), kept);
 });
 
 test("settings: a restore brings them back, and keeps changed ones by default", async () => {
   await using db = await connect(dev.addresses);
-  const saved = db.bucket("saved");
-  await saved.configure({ mode: "lww", ttlMs: HOUR_MS });
-  await saved.put("k", 1, { w: "all" });
+  const saved = db.bucket("saved", json(), { w: "all" });
+  await saved.configure({ ttlMs: HOUR_MS });
+  await saved.put("k", 1);
   const backup = join(dir, "backup");
   await dev.json(["backup", backup]);
   const restore = ["restore", backup, "--bucket", "saved"];
@@ -229,10 +247,10 @@ test("settings: a restore brings them back, and keeps changed ones by default", 
   const kept = await dev.run(restore);
   assert.equal(kept.code, 7, kept.stderr);
   assert.match(kept.stdout, /1 already present.*settings of bucket saved skipped/s);
-  await saved.configure({ mode: null, ttlMs: null });
+  await saved.configure({ w: null, ttlMs: null });
   assert.deepEqual((await dev.json(restore))["settings"], [
     { bucket: "saved", result: "restored" },
   ]);
   const { settings } = await dev.json(["bucket", "show", "saved"]);
-  assert.deepEqual(settings, { mode: "lww", ttlMs: HOUR_MS });
+  assert.deepEqual(settings, { kind: "dynamo", w: "all", ttlMs: HOUR_MS });
 });

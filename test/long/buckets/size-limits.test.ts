@@ -25,7 +25,7 @@ async function usageOf(
 }
 
 test("size limit: the status has the size of a bucket and its evictions", async () => {
-  const pages = db.bucket("pages", text);
+  const pages = db.bucket("pages", text, { conflicts: "newest" });
   await pages.configure({ maxKeys: 50, policy: "lru" });
   for (const round of numbers(15)) {
     await Promise.all(numbers(20).map((index) => pages.put(`k${round}-${index}`, "v")));
@@ -76,7 +76,7 @@ test("size limit: a large collection counts with all of its bytes, and is evicte
 });
 
 test("size limit: a full bucket fails with BUCKET_FULL until its limit is removed", async () => {
-  const quota = db.bucket("quota", text);
+  const quota = db.bucket("quota", text, { conflicts: "newest" });
   await quota.configure({ maxBytes: 1_000 });
   await quota.put("a", "x".repeat(600), { consistency: "all" });
   const put = (): Promise<unknown> => quota.put("b", "x".repeat(600));

@@ -8,13 +8,13 @@ import { DurableCluster, SMALL_RESERVE } from "../../support/clusters/durable-cl
 import { eventually } from "../../support/eventually.ts";
 import { at, freePorts } from "../../support/ports.ts";
 
-const NAMES_SETTING = /QUORUM_NOT_MET.*quorums: sloppy/s;
+const REFUSED = /QUORUM_NOT_MET/;
 
-async function start(t: TestContext, args: readonly string[] = []) {
+async function start(t: TestContext) {
   const ports = await freePorts(5);
   const cluster = await DurableCluster.start({
     count: 5,
-    args: [...SMALL_RESERVE, ...args],
+    args: SMALL_RESERVE,
     ownArgs: (index) => ["--redis", at(ports[index]!)],
   });
   t.after(() => cluster.end());
@@ -42,16 +42,23 @@ async function start(t: TestContext, args: readonly string[] = []) {
   return { cluster, ports, run, replicasOf, withOneReplica };
 }
 
-test("default quorums: no write is acknowledged that the returning replicas could miss", async (t) => {
+test("strict quorums: no write is acknowledged that the returning replicas could miss", async (t) => {
   const { cluster, ports, run, replicasOf, withOneReplica } = await start(t);
-  await run("bucket", "set", "db1", "--mode", "overwrite");
+  for (const bucket of ["users", "db1"]) {
+    await run("bucket", "set", bucket, "--kind", "dynamo", "--quorums", "strict");
+  }
 
   await t.test("a bucket of the TypeScript API", async () => {
     const replicas = await replicasOf("users");
     await using store = await cluster.connect([replicas[2]!]);
-    const users = store.bucket("users", text);
+    const users = store.bucket("users", text, { quorums: "strict" });
     await users.put("key", "before", { timeoutMs: 10_000 });
-    await withOneReplica(replicas, () => assert.rejects(users.put("key", "during"), NAMES_SETTING));
+    await withOneReplica(replicas, async () => {
+      await assert.rejects(users.put("key", "during"), REFUSED);
+      // The bucket `default` has the same replicas for this key, and sloppy quorums.
+      const { receipt } = await store.put("key", 1, { timeoutMs: 10_000 });
+      assert.ok(receipt.stored === 1 && receipt.hinted > 0);
+    });
     assert.equal(await users.get("key", { timeoutMs: 10_000 }), "before");
     assert.equal(await users.delete("key", { timeoutMs: 10_000 }), true);
     assert.equal(await users.get("key", { r: "all", timeoutMs: 10_000 }), undefined);
@@ -59,7 +66,7 @@ test("default quorums: no write is acknowledged that the returning replicas coul
 
   for (const db of [0, 1]) {
     await t.test(
-      `a Redis database ${db === 0 ? "without settings" : "in the mode overwrite"}`,
+      `a Redis database ${db === 0 ? "without settings" : "of the kind dynamo"}`,
       async (sub) => {
         await cluster.startAll();
         const replicas = await replicasOf(`db${db}`);
@@ -68,8 +75,8 @@ test("default quorums: no write is acknowledged that the returning replicas coul
         await redis.call("GRAMME.OPTIONS", "timeoutMs", "10000");
         await redis.multi().set("key", "before").sadd("set", "before").exec();
         await withOneReplica(replicas, async () => {
-          await assert.rejects(redis.set("key", "during"), NAMES_SETTING);
-          await assert.rejects(redis.sadd("set", "during"), NAMES_SETTING);
+          await assert.rejects(redis.set("key", "during"), REFUSED);
+          await assert.rejects(redis.sadd("set", "during"), REFUSED);
         });
         const read = async (): Promise<unknown> =>
           (await redis.multi().get("key").smembers("set").exec())!.map(([, reply]) => reply);
@@ -79,16 +86,4 @@ test("default quorums: no write is acknowledged that the returning replicas coul
       },
     );
   }
-});
-
-test("--sloppy-quorums: fallbacks count, except in a bucket with strict quorums", async (t) => {
-  const { cluster, run, replicasOf, withOneReplica } = await start(t, ["--sloppy-quorums"]);
-  await run("bucket", "set", "accounts", "--quorums", "strict");
-  const replicas = await replicasOf("users");
-  await using store = await cluster.connect([replicas[2]!]);
-  await withOneReplica(replicas, async () => {
-    const { receipt } = await store.bucket("users").put("key", 1, { timeoutMs: 10_000 });
-    assert.ok(receipt.stored === 1 && receipt.hinted > 0);
-    await assert.rejects(store.bucket("accounts").put("key", 1), NAMES_SETTING);
-  });
 });

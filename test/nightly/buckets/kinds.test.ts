@@ -1,8 +1,8 @@
-/** Runs every operation in the four kinds of bucket of docs/reference/choose-a-bucket.md. */
+/** Runs every operation in both kinds of bucket, with and without a group. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Bucket, type Changes, connect, json } from "#src/index.ts";
+import { type Bucket, type Changes, connect, json, type LinearizableBucket } from "#src/index.ts";
 import { Dev } from "../../support/clusters/cli.ts";
 
 const dev = await Dev.start(["--memory"]);
@@ -12,15 +12,10 @@ after(async () => {
   await dev.stop();
 });
 
-interface Kind {
-  readonly mode: "overwrite" | "linearizable";
-  readonly sharded: boolean;
-}
-
 /** `rival` is the same bucket, through another client. */
-type Check = (bucket: Bucket<unknown>, kind: Kind, rival: Bucket<unknown>) => Promise<void>;
+type Check<Handle> = (bucket: Handle, rival: Handle, sharded: boolean) => Promise<void>;
 
-const CHECKS: Record<string, Check> = {
+const CHECKS: Record<string, Check<Bucket<unknown>>> = {
   async values(bucket) {
     await bucket.put("a", 1);
     await bucket.batch([{ type: "put", key: "b", value: 2 }]);
@@ -28,27 +23,6 @@ const CHECKS: Record<string, Check> = {
     assert.deepEqual((await bucket.getSiblings("a")).values, [1]);
     assert.equal(await bucket.has("a"), true);
     assert.deepEqual([await bucket.delete("a"), await bucket.delete("a")], [true, false]);
-  },
-
-  async conditions(bucket, { mode }) {
-    const first = await bucket.put("lock", "a", { ifAbsent: true });
-    await assert.rejects(bucket.put("lock", "b", { ifAbsent: true }), {
-      code: "CONFLICT",
-      message: /put failed, the key already exists/,
-    });
-    assert.equal((await bucket.getVersioned("lock")).version, first.version);
-    const second = await bucket.put("lock", "c", { ifVersion: first.version! });
-    await assert.rejects(bucket.delete("lock", { ifVersion: first.version! }), {
-      code: "CONFLICT",
-    });
-    if (mode === "linearizable") assert.ok(second.fencingToken! > first.fencingToken!);
-    else assert.equal(second.fencingToken, undefined);
-  },
-
-  async updates(bucket, _kind, rival) {
-    const increment = (count: unknown): number => Number(count ?? 0) + 1;
-    await Promise.all([bucket, rival, bucket, rival].map((each) => each.update("n", increment)));
-    assert.equal(await bucket.get("n"), 4);
   },
 
   async expiry(bucket) {
@@ -95,25 +69,6 @@ const CHECKS: Record<string, Check> = {
     assert.deepEqual(await valuesOf({ reverse: true, limit: 2 }), [29, 28]);
   },
 
-  async transactions(bucket, { sharded }, rival) {
-    const take = (from: Bucket<unknown>, place: number): Promise<boolean> =>
-      from.transaction(async (tx) => {
-        if ((await tx.range({ prefix: ["hall", "seat"] }).toArray()).length >= 2) return false;
-        tx.put(["hall", "seat", place], "taken");
-        tx.counter(["hall", "sold"]).add(1);
-        return true;
-      });
-    const taken = await Promise.all([bucket, rival, bucket, rival].map(take));
-    assert.equal(taken.filter(Boolean).length, 2);
-    assert.equal(await bucket.counter(["hall", "sold"]).value(), 2);
-
-    const anyKeys = bucket.transaction((tx) => {
-      for (const key of ["alice", "bob", "carol"]) tx.put(key, 1);
-    });
-    await (sharded ? assert.rejects(anyKeys, { code: "CROSS_PARTITION" }) : anyKeys);
-    assert.equal(await bucket.get("bob"), sharded ? undefined : 1);
-  },
-
   async scans(bucket) {
     for (const key of ["a1", "a2", "b1"]) await bucket.put(key, key);
     assert.equal(await bucket.count(), 3);
@@ -158,7 +113,7 @@ const CHECKS: Record<string, Check> = {
     assert.equal(await bucket.clear({ all: true }), 2);
   },
 
-  async watches(bucket, _kind, rival) {
+  async watches(bucket, rival) {
     using watch = await bucket.watch();
     await rival.put("seen", 1);
     for await (const event of watch) {
@@ -177,16 +132,62 @@ const CHECKS: Record<string, Check> = {
   },
 };
 
-for (const mode of ["overwrite", "linearizable"] as const) {
-  for (const sharded of [true, false]) {
-    for (const [name, check] of Object.entries(CHECKS)) {
-      const placement = sharded ? "sharded" : "grouped";
-      test(`bucket kinds: ${name} in a bucket that is ${placement} and ${mode}`, async () => {
-        const bucketName = `${name}-${placement}-${mode}`;
-        const bucket = db.bucket(bucketName, json());
-        await bucket.configure({ mode, ...(!sharded && { group: bucketName }) });
-        await check(bucket, { mode, sharded }, other.bucket(bucketName, json()));
+const LINEARIZABLE_CHECKS: Record<string, Check<LinearizableBucket<unknown>>> = {
+  async conditions(bucket) {
+    const first = await bucket.put("lock", "a", { ifAbsent: true });
+    await assert.rejects(bucket.put("lock", "b", { ifAbsent: true }), {
+      code: "CONFLICT",
+      message: /put failed, the key already exists/,
+    });
+    assert.equal((await bucket.getVersioned("lock")).version, first.version);
+    const second = await bucket.put("lock", "c", { ifVersion: first.version! });
+    await assert.rejects(bucket.delete("lock", { ifVersion: first.version! }), {
+      code: "CONFLICT",
+    });
+    assert.ok(second.fencingToken! > first.fencingToken!);
+  },
+
+  async updates(bucket, rival) {
+    const increment = (count: unknown): number => Number(count ?? 0) + 1;
+    await Promise.all([bucket, rival, bucket, rival].map((each) => each.update("n", increment)));
+    assert.equal(await bucket.get("n"), 4);
+  },
+
+  async transactions(bucket, rival, sharded) {
+    const take = (from: LinearizableBucket<unknown>, place: number): Promise<boolean> =>
+      from.transaction(async (tx) => {
+        if ((await tx.range({ prefix: ["hall", "seat"] }).toArray()).length >= 2) return false;
+        tx.put(["hall", "seat", place], "taken");
+        tx.counter(["hall", "sold"]).add(1);
+        return true;
       });
-    }
+    const taken = await Promise.all([bucket, rival, bucket, rival].map(take));
+    assert.equal(taken.filter(Boolean).length, 2);
+    assert.equal(await bucket.counter(["hall", "sold"]).value(), 2);
+
+    const anyKeys = bucket.transaction((tx) => {
+      for (const key of ["alice", "bob", "carol"]) tx.put(key, 1);
+    });
+    await (sharded ? assert.rejects(anyKeys, { code: "CROSS_PARTITION" }) : anyKeys);
+    assert.equal(await bucket.get("bob"), sharded ? undefined : 1);
+  },
+};
+
+for (const sharded of [true, false]) {
+  const placement = sharded ? "sharded" : "grouped";
+  const openers = (name: string) => [db, other].map((each) => (sharded ? each : each.group(name)));
+  for (const [name, check] of Object.entries(CHECKS)) {
+    test(`bucket kinds: ${name} in a ${placement} Dynamo bucket`, async () => {
+      const id = `${name}-${placement}-dynamo`;
+      const handles = openers(id).map((each) => each.bucket(id, json(), { conflicts: "newest" }));
+      await check(handles[0]!, handles[1]!, sharded);
+    });
+  }
+  for (const [name, check] of Object.entries({ ...CHECKS, ...LINEARIZABLE_CHECKS })) {
+    test(`bucket kinds: ${name} in a ${placement} linearizable bucket`, async () => {
+      const id = `${name}-${placement}-linearizable`;
+      const handles = openers(id).map((each) => each.bucket(id, json()));
+      await check(handles[0]!, handles[1]!, sharded);
+    });
   }
 }

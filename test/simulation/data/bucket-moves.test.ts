@@ -19,6 +19,7 @@ class Counters {
   readonly client: CommandClient;
   readonly #bucket: string;
   readonly #counts = KEYS.map(() => 0);
+  readonly #unknown = KEYS.map(() => 0);
   readonly #failures: string[] = [];
   #running = KEYS.length;
   #isStopped = false;
@@ -57,13 +58,19 @@ class Counters {
     this.until(() => this.#running === 0);
   }
 
-  check(): void {
+  /** A write to a Dynamo bucket has an unknown outcome if its coordinator dies. */
+  check(hasLostNode = false): void {
     const { sim, client } = this;
     sim.runFor(500);
     this.stop();
     assert.deepEqual(this.#failures, []);
+    const unknownMax = hasLostNode && this.#bucket === "strict" ? 1 : 0;
     const stored = KEYS.map((key) => Number(client.run({ kind: "get", key }, "n5")!.reply!.values));
-    assert.deepEqual(stored, this.#counts);
+    for (const [at, count] of this.#counts.entries()) {
+      const unknown = this.#unknown[at]!;
+      assert.ok(unknown <= unknownMax, `${unknown} outcomes of key ${at} are unknown`);
+      assert.ok(stored[at]! >= count && stored[at]! <= count + unknown, `${stored[at]}, ${count}`);
+    }
     this.until(() => sim.isRebalanced);
   }
 
@@ -71,7 +78,8 @@ class Counters {
     if (this.#isStopped) return void this.#running--;
     const command = { kind: "mutate", key: KEYS[at]!, type: "text", steps: [STEP] } as const;
     this.client.send(command, "n5", {}, ({ reply, call }) => {
-      if (reply === undefined) this.#failures.push(call.code!);
+      if (call.code === "OUTCOME_UNKNOWN") this.#unknown[at]!++;
+      else if (reply === undefined) this.#failures.push(call.code!);
       else this.#counts[at]!++;
       this.longestMs = Math.max(this.longestMs, this.sim.now - call.invokedAt);
       this.sim.after(200, () => this.#increment(at));
@@ -92,7 +100,7 @@ for (const bucket of ["strict", "linearizable"] as const) {
   });
 
   for (const stage of MOVE_STAGES) {
-    test(`bucket move, ${bucket}: the death of its leader in stage ${stage} fails no write`, () => {
+    test(`bucket move, ${bucket}: the death of its leader in stage ${stage} loses no write`, () => {
       const counters = new Counters(bucket);
       const leader = counters.sim.node("n1");
       counters.moveUntil(stage);
@@ -102,7 +110,7 @@ for (const bucket of ["strict", "linearizable"] as const) {
       leader.restart("new-identity");
       counters.moveUntil("copying");
       assert.notEqual(counters.awaitEnd().partition, undefined);
-      counters.check();
+      counters.check(true);
     });
   }
 }
@@ -216,13 +224,14 @@ for (const meanwhile of ["nothing", "two more moves", "a layout change"]) {
       sim,
       ({ kind }, _to, from) => from === node && /^(write|hint|anti)/.test(kind),
     );
-    for (const name of names) done(sim, sim.client("c").put(name, "v", { node, w: "one" }));
+    for (const name of names)
+      done(sim, sim.client("c").put(name, "v", { bucket: "strict", node, w: "one" }));
     sim.node(node).crash();
     heal();
     for (const sharded of meanwhile === "two more moves" ? [false, true, false] : [false]) {
       assert.equal(move(sim, "strict", sharded), undefined);
     }
-    done(sim, sim.client("c").put("new", "v", { node: "n1" }));
+    done(sim, sim.client("c").put("new", "v", { bucket: "strict", node: "n1" }));
     if (meanwhile === "a layout change") {
       sim.changeMembers(sim.members.slice(1), "n2", () => {});
       sim.runFor(5_000);
@@ -261,7 +270,7 @@ test("bucket move: a log entry that only an absent member has is never chosen", 
 });
 
 test("bucket move: an empty bucket needs the members that could have a write at its level", () => {
-  const sim = startIdle({ buckets: { weak: { w: "one" } } });
+  const sim = startIdle({ buckets: { weak: { kind: "dynamo", w: "one" } } });
   sim.node("n5").crash();
   assert.equal(move(sim, "weak"), "down");
   sim.node("n4").crash();

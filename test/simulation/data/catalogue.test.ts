@@ -55,8 +55,7 @@ test("catalogue: settings reach a node that was down or lost its disk, and survi
   const sim = new Simulation({ seed: 3, nodes: 5 });
   sim.runFor(3_000);
   sim.node("n5").crash();
-  // The simulated bucket `overwrite` is only ever written in that mode.
-  sim.changeBucket("default", { kind: "dynamo", conflicts: "newest" }, "n1");
+  sim.declareBucket("carts", { kind: "dynamo" }, "n1");
   sim.runFor(1_000);
   sim.node("n4").crash();
   sim.node("n4").restart("lost");
@@ -66,7 +65,7 @@ test("catalogue: settings reach a node that was down or lost its disk, and survi
   for (const node of sim.nodes) {
     sim.node(node).restart("unclean");
     sim.runFor(100);
-    assert.equal(finish(sim, sim.client("c1").put("k", "v", { node })).code, "KIND_MISMATCH", node);
+    assert.equal(sim.layoutOf(node).catalogue.kindOf("carts"), "dynamo", node);
   }
 });
 

@@ -189,7 +189,10 @@ function writeAlone(sim: Simulation, whileDown: () => void): number {
   whileDown();
   sim.node("n1").restart();
   sim.runFor(15_000);
-  done(sim, sim.client("c").put("alone", "v", { node: "n1", r: "one", w: "one" }));
+  done(
+    sim,
+    sim.client("c").put("alone", "v", { bucket: "strict", node: "n1", r: "one", w: "one" }),
+  );
   return journals(sim)[0]!.at(-1)!.time / 1_000 - EPOCH_WALL_MS;
 }
 

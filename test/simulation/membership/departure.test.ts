@@ -107,14 +107,14 @@ test("departure: sent bytes count as progress", () => {
 
 test("departure: a bucket that needs three replicas keeps no node from leaving", () => {
   const sim = start(3);
-  sim.changeBucket("orders", { w: 3 }, "n1");
+  sim.changeBucket("strict", { w: 3 }, "n1");
   sim.runFor(1_000);
   const lowered = { ...targetLayoutOf(sim.layout), replicas: 2, isForced: true };
   assert.ok("problem" in planChange(sim.layout, lowered));
   assert.deepEqual(stop(sim, ["n3"], 10_000), []);
-  sim.changeBucket("carts", { w: 2 }, "n1");
+  sim.changeBucket("default", { w: 2 }, "n1");
   verify(sim, "n1");
-  assert.deepEqual(sim.layout.catalogue.get("carts"), { w: 2 });
+  assert.deepEqual(sim.layout.catalogue.get("default"), { w: 2 });
 });
 
 test("departure: a node that another member reaches is not replaced", () => {

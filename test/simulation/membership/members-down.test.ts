@@ -21,6 +21,11 @@ import { KEY as MAP, start as startWithMap } from "../../support/scenarios/large
 
 const journal = { retentionMs: SIMULATED_RETENTION_MS };
 const KEY = keyIn("default", "k");
+/** Any member can have a write of a sloppy bucket, so some tests need a cluster without one. */
+const ALL_STRICT = {
+  declaresClientBuckets: false,
+  buckets: { default: { quorums: "strict" } },
+} as const;
 
 function start(options: Partial<SimulationOptions>): Simulation {
   const rebalance = { downTimeoutMs: 2_000 };
@@ -94,7 +99,7 @@ function waitProblems(sim: Simulation): readonly string[] {
 }
 
 test("members down: readers go on and start without two nodes that share no partition", () => {
-  const sim = start({ buckets: { linearizable: { kind: "linearizable" } } });
+  const sim = start(ALL_STRICT);
   const names = ["default", "linearizable", ALL_BUCKETS];
   const readers = names.map((name) => follow(sim, name));
   const behind = follow(sim, "default");
@@ -111,26 +116,15 @@ test("members down: readers go on and start without two nodes that share no part
   for (const read of [behind, ...readers]) assert.deepEqual(read(), CURRENT);
 });
 
-for (const [name, settings] of [
-  ["declares sloppy quorums", { quorums: "sloppy" }],
-  ["gets writes in the bucket siblings", {}],
-] as const) {
-  test(`members down: readers wait, and status says so, if a bucket ${name}`, () => {
-    const sim = start({ buckets: { siblings: { ...settings, journal } } });
-    const [strict, ...sloppy] = ["strict", "siblings", ALL_BUCKETS].map((each) =>
-      follow(sim, each),
-    );
-    const waitsFor = unrelated(sim);
-    const node = sim.members.find((id) => !waitsFor.includes(id))!;
-    if (!("quorums" in settings)) {
-      done(sim, sim.client("c").put("k", "v", { bucket: "siblings", node }));
-    }
-    for (const id of waitsFor) sim.node(id).crash();
-    assert.deepEqual(strict!(), CURRENT);
-    for (const read of sloppy) assert.deepEqual(read(), { ...CURRENT, isCurrent: false, waitsFor });
-    assert.deepEqual(waitProblems(sim), ["feeds-waiting", "backups-waiting"]);
-  });
-}
+test("members down: readers of a sloppy bucket wait, and status says so", () => {
+  const sim = start({ buckets: { siblings: { journal } } });
+  const [strict, ...sloppy] = ["strict", "siblings", ALL_BUCKETS].map((each) => follow(sim, each));
+  const waitsFor = unrelated(sim);
+  for (const id of waitsFor) sim.node(id).crash();
+  assert.deepEqual(strict!(), CURRENT);
+  for (const read of sloppy) assert.deepEqual(read(), { ...CURRENT, isCurrent: false, waitsFor });
+  assert.deepEqual(waitProblems(sim), ["feeds-waiting", "backups-waiting"]);
+});
 
 test("members down: backups wait for one of three regions only if writes are local", () => {
   const w = "local-quorum";
@@ -157,7 +151,7 @@ test("members down: status reports that half of the replicas are too few for a b
 });
 
 test("members down: a reader that is behind waits for the owners of an earlier layout", () => {
-  const sim = start({ buckets: { default: { journal } } });
+  const sim = start({ buckets: { default: { journal, quorums: "strict" } } });
   const behind = follow(sim, "default");
   const before = sim.layout;
   sim.runFor(1_000);
@@ -188,7 +182,7 @@ test("members down: dead members that are removed in turn cause a gap only befor
 });
 
 test("members down: a reader can be behind the removal of one node and the death of another", () => {
-  const sim = start({});
+  const sim = start(ALL_STRICT);
   const read = follow(sim, "default");
   const [first, second] = unrelated(sim);
   sim.node(first!).crash();
@@ -221,8 +215,7 @@ function isFreed(sim: Simulation, key: Key): boolean {
 for (const [bucket, settings] of [
   ["default", { journal }],
   ["siblings", { kind: "dynamo", conflicts: "siblings", journal }],
-  ["linearizable", { kind: "linearizable", journal }],
-  ["linearizable", { kind: "linearizable" }],
+  ["linearizable", { journal }],
   ["linearizable", {}],
 ] satisfies ["default" | "siblings" | "linearizable", BucketSettings][]) {
   const name = `${bucket} (${Object.keys(settings).join()})`;
@@ -277,7 +270,7 @@ for (const w of ["quorum", "one"] as const) {
     const client = sim.client("c", { node: node! });
     done(sim, client.expire("map", 3_000, { w: "all" }));
     const missed: readonly string[] = w === "one" ? others : others.slice(0, 1);
-    dropMessages(sim, ({ kind }, to) => /^(write|propos)/.test(kind) && missed.includes(to));
+    dropMessages(sim, ({ kind }, to) => kind.startsWith("write") && missed.includes(to));
     done(sim, client.expire("map", 600_000));
     sim.node(node!).crash();
     sim.runFor(20_000);
@@ -290,7 +283,7 @@ for (const [w, options] of [
   ["local-quorum", { nodes: 9, regions: ["eu", "us", "ap"].flatMap((each) => [each, each, each]) }],
 ] as const) {
   test(`members down: a TTL with w ${w} is acknowledged only where expiry will see it`, () => {
-    const sim = startWithMap(3, { partitions: 16, ...options });
+    const sim = startWithMap(3, { ...ALL_STRICT, partitions: 16, ...options });
     const node = sim.replicas(MAP)[0]!;
     const others: readonly string[] = sim.members.filter((id) => {
       return w === "one" ? id !== node : sim.regionOf(id) !== sim.regionOf(node);
@@ -298,7 +291,7 @@ for (const [w, options] of [
     const client = sim.client("c", { node, r: w, w });
     const extend = () => answered(sim, client.expire("map", 600_000, { retries: 0 })).entry.code;
     done(sim, client.expire("map", 60_000));
-    dropMessages(sim, ({ kind }, to) => /^(write|propos)/.test(kind) && others.includes(to));
+    dropMessages(sim, ({ kind }, to) => kind.startsWith("write") && others.includes(to));
     assert.equal(extend(), "OUTCOME_UNKNOWN");
     const resent = client.expire("map", 600_000, { retries: 2, timeoutMs: 500 });
     assert.equal(answered(sim, resent).entry.code, "OUTCOME_UNKNOWN");

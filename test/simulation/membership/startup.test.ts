@@ -119,30 +119,6 @@ test("startup: the coordinator applies a TTL that the forwarder does not know", 
   assert.deepEqual(valuesAfterTtl(sim), []);
 });
 
-test("startup: a forwarder with an old mode is refused, and fetches the layout", () => {
-  const { sim, forwarder } = withForwarder();
-  const deliver = dropLayouts(sim, forwarder);
-  sim.changeBucket("default", { kind: "linearizable" }, "n1");
-  sim.runFor(500);
-  deliver();
-  const put = sim.client("c1").put("k", "v", { node: forwarder });
-  assert.equal(finish(sim, put).code, "KIND_MISMATCH");
-  assert.equal(sim.node(forwarder).layoutEpoch, sim.layout.epoch);
-});
-
-test("startup: a coordinator with an old mode gets the layout, and runs the request", () => {
-  const { sim, forwarder, replicas } = withForwarder();
-  sim.changeBucket("default", { kind: "dynamo", conflicts: "newest" }, forwarder);
-  sim.runFor(2_000);
-  const deliver = dropMessages(sim, ({ kind }, to) => {
-    return kind === "layout-response" && replicas.includes(to);
-  });
-  sim.changeBucket("default", { kind: "dynamo", conflicts: "newest" }, forwarder);
-  sim.runFor(500);
-  deliver();
-  assert.equal(finish(sim, sim.client("c1").put("k", "v", { node: forwarder })).status, "ok");
-});
-
 const AUTO_JOIN = { isJoining: true, autoJoin: true };
 
 test("startup: the initial members bootstrap only together, and the others join", () => {

@@ -39,26 +39,3 @@ test("epoch lease: throws on a lease that could repeat an epoch", () => {
   assert.throws(() => lease.extend(5), /cannot go from 5 to 5/);
   assert.throws(() => lease.extend(EPOCH_MAX + 1), /cannot go/);
 });
-
-test("epoch lease: retiring an epoch leaves the others in use", () => {
-  const lease = new EpochLease({ next: 4, end: 8, bootFloor: 0 });
-  assert.equal(lease.hasRetired, false);
-  lease.retire(2);
-  assert.deepEqual(
-    [1, 2, 3].filter((epoch) => lease.isRetired(epoch)),
-    [2],
-  );
-  assert.equal(lease.hasRetired, true);
-});
-
-test("epoch lease: retiring too many epochs retires all that were issued, but no later one", () => {
-  const lease = new EpochLease({ next: 1, end: LEASE_BLOCK, bootFloor: 0 });
-  const bystander = lease.take()!;
-  for (let count = 0; count < 10_000; count++) lease.retire(lease.take()!);
-  assert.equal(lease.isRetired(bystander), false);
-  const last = lease.take()!;
-  lease.retire(last);
-  for (let epoch = bystander; epoch <= last; epoch++) assert.ok(lease.isRetired(epoch));
-  assert.equal(lease.isRetired(lease.take()!), false);
-  assert.equal(lease.hasRetired, true);
-});

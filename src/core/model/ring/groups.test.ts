@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "./placement/balanced-placement.ts";
 import { startChange, withBucketSettings } from "./changes/change-steps.ts";
+import { removalOf } from "./catalogue.ts";
 import { chunkKeyOf, keyOf } from "./key.ts";
 import type { Layout } from "./layout.ts";
 import { nodeId } from "./node-id.ts";
@@ -70,7 +71,37 @@ test("groups: a move survives other settings, and the current placement cancels 
   assert.equal(withBucketSettings(moving, "b", GROUPED), moving);
   assert.equal(valid(withBucketSettings(moving, "b", { ttlMs: 1 })).catalogue.moves.size, 1);
   assert.equal(valid(withBucketSettings(moving, "b", { group: null })).catalogue.moves.size, 0);
-  assert.ok("problem" in withBucketSettings(startChange(open, plan(4, open)), "b", GROUPED));
+});
+
+test("groups: during a layout change, only an empty linearizable bucket can move", () => {
+  const changing = startChange(plan(3), plan(4, plan(3)));
+  assert.ok(valid(withBucketSettings(changing, "b", GROUPED)).catalogue.moves.get("b")!.ifEmpty);
+  assert.ok("problem" in withBucketSettings(changing, "default", GROUPED));
+});
+
+test("kinds: the settings of the new kind apply with the switch, and no others", () => {
+  const siblings = { kind: "dynamo", conflicts: "siblings", w: 1 } as const;
+  const moving = valid(withBucketSettings(plan(3), "b", { ...siblings, ttlMs: 1 }));
+  assert.equal(moving.catalogue.get("b"), undefined);
+  assert.equal(valid(withBucketSettings(moving, "b", { kind: null })).catalogue.moves.size, 0);
+  assert.equal(withBucketSettings(moving, "b", GROUPED), moving, "another move waits");
+  const switched = withMoveSwitched(moving, "b", { logFenceMs: 0 });
+  assert.deepEqual(switched.catalogue.get("b"), siblings);
+  const refused = withBucketSettings(switched, "b", { kind: "linearizable" });
+  assert.match("problem" in refused ? refused.problem : "", /only a Dynamo .* conflicts, w,/);
+  const removed = valid(withBucketSettings(switched, "b", removalOf("b", siblings)));
+  assert.deepEqual(removed.catalogue.get("b"), { kind: "dynamo", conflicts: "siblings" });
+});
+
+test("kinds: a declaration replaces no stated setting, and cancels no move", () => {
+  const dynamo = { kind: "dynamo" } as const;
+  const stated = valid(withBucketSettings(plan(3), "b", { kind: "linearizable" }));
+  assert.ok("problem" in withBucketSettings(stated, "b", dynamo, true));
+  const declaring = valid(withBucketSettings(plan(3), "b", dynamo, true));
+  assert.equal(withBucketSettings(declaring, "b", { kind: "linearizable" }, true), declaring);
+  const explicit = valid(withBucketSettings(declaring, "b", dynamo));
+  assert.equal(explicit.catalogue.moves.get("b")!.ifEmpty, false);
+  assert.equal(withBucketSettings(explicit, "b", dynamo, true), explicit);
 });
 
 test("groups: a declaration without a group does not cancel a move into one", () => {
