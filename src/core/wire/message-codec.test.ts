@@ -3,6 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { LAYOUT_REQUEST, layoutResponse } from "../cluster/rebalance/messages.ts";
+import { createEntry } from "../model/causality/context.ts";
 import { type Key, keyOf } from "../model/ring/key.ts";
 import { Layout, LAYOUT_NODES_MAX, REPLICAS_MAX, WEIGHT_MAX } from "../model/ring/layout.ts";
 import { type NodeId, nodeId } from "../model/ring/node-id.ts";
@@ -155,6 +156,9 @@ const BY_KIND: Readonly<Record<string, fc.Arbitrary<Message>>> = {
       messages.write(id, epoch, gcEpoch, remainingMs, first!.key, first!.delta, more),
     ),
   writeAck: integer.map(messages.writeAck),
+  "conflict-ack": fc
+    .tuple(integer, fc.integer({ min: 1 }))
+    .map(([id, n]) => messages.conflictAck(id, [createEntry({ high: 1, low: 2, epoch: 3 }, n)])),
   read: fc
     .tuple(integer, integer, integer, key, fc.record({ high: u32, low: u32 }))
     .map((args) => messages.read(...args)),

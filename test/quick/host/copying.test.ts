@@ -133,10 +133,11 @@ test("bulk: the node reads few more rows than it returns, at any row size", asyn
 test("bulk: a listing or backup of one bucket reads no other rows", async () => {
   const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
   const { host } = cluster.nodes[0]!;
-  for (let i = 0; i < 60; i++) await put(host, `{same}${i}`, EMPTY_BYTES);
+  for (let i = 0; i < 60; i++)
+    await done(host, { operation: "put", key: keyOf("other", `{same}${i}`) });
   const { epoch, partitioner } = host.layout();
-  const plain = keyOf("small", "same");
-  const keys = [chunkKeyOf(plain, "1"), tupleKeyOf("small", ["same", 1]), plain];
+  const plain = keyOf("default", "same");
+  const keys = [chunkKeyOf(plain, "1"), tupleKeyOf("default", ["same", 1]), plain];
   const partition = partitioner.of(plain);
   const { record } = (await partitionRows(client, N1, partition))[0]!;
   const records = keys.map((key) => ({ key, record }));
@@ -174,13 +175,13 @@ test("bulk: a listing or backup of one bucket reads no other rows", async () => 
     partitions: [partition],
     limit: 1,
   };
-  const streamed = await partitionRows(client, N1, partition, "small");
+  const streamed = await partitionRows(client, N1, partition, "default");
   assert.deepEqual(
     streamed.map(({ key }) => key),
     keys,
   );
   assert.deepEqual(await read({ ...listing, prefix: "small/sa" }), [plain]);
-  assert.deepEqual(await read({ ...listing, prefix: tupleKeyOf("small", ["same"]) }), [keys[1]]);
+  assert.deepEqual(await read({ ...listing, prefix: tupleKeyOf("default", ["same"]) }), [keys[1]]);
   assert.deepEqual(await read({ ...listing, prefix: "small/x" }), []);
   assert.deepEqual(await read({ ...listing, prefix: "sm" }), keys.slice(1));
   assert.deepEqual(await read({ ...listing, prefix: "small/", withTuples: false }), [plain]);
