@@ -711,6 +711,7 @@ export abstract class Subsystems {
       ...this.#backgroundDeps(),
       self: deps.id,
       replica: this.replica,
+      hasLaterLayout: () => this.layouts.isBehind,
       storeDirect: (...commit) => this.replica.storeDirect(...commit),
       pending: this.#pending,
       completions: this.completions,

@@ -245,16 +245,6 @@ test("rule L17: a batch waits for the pending changes that its outcome rests on"
   check();
 });
 
-test("rule L17: a read does not show a proposal of another mode", () => {
-  const { first, newCall, send, ask, hold, check } = callCluster();
-  assert.equal(ask(first, "incr"), 1);
-  assert.equal(ask(first, "incr", { bucket: "strict", call: newCall() }), 2);
-  hold({ kind: "write" });
-  send(first, "incr", { bucket: "strict", call: newCall() });
-  assert.equal(ask(first, "get"), "OVERLOADED");
-  check();
-});
-
 test("rule L17: a plan does not see the changes that an earlier term has left undecided", () => {
   const { first, second, send, ask, hold, lead, check } = callCluster();
   assert.equal(ask(first, "incr"), 1);

@@ -1,6 +1,7 @@
 /** The rules by which a leader trusts its own rows. See docs/internals/safety-rules.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { DIRECT_TOKENS } from "#src/core/replication/coordinator/log/direct-commits.ts";
 import { Replica } from "#src/core/replication/replica/replica.ts";
 import { KEY, logCluster } from "../../support/scenarios/log-cluster.ts";
 import { trustOwnClocks } from "../../support/scenarios/own-clocks.ts";
@@ -220,6 +221,7 @@ test("rule L20: tokens increase under a leader whose clock is behind", (t) => {
   const tokens = [tokenOfPut(first)];
   sim.node(first).crash();
   tokens.push(tokenOfPut(second), tokenOfPut(second));
-  assert.deepEqual(tokens, [tokens[0]!, tokens[0]! + 1, tokens[0]! + 2]);
+  const skipped = tokens[0]! + DIRECT_TOKENS;
+  assert.deepEqual(tokens, [tokens[0]!, skipped + 1, skipped + 2]);
   check();
 });

@@ -206,7 +206,7 @@ test("rule L24: a call does not run again after every node has forgotten its rep
   const { addAll } = ReplyStore.prototype as { addAll: (...all: unknown[]) => void };
   t.mock.method(
     ReplyStore.prototype,
-    "addAll",
+    "add",
     function (this: ReplyStore, now: number, ...rest: unknown[]) {
       addAll.call(this, now + RETENTION_MS, ...rest);
     },

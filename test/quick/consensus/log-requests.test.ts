@@ -19,9 +19,9 @@ test("log requests: options that would weaken a request are refused", () => {
   const { context } = outcome;
   const options = [{ r: 1 }, { w: 1 }, { pr: 1 }, { pw: 1 }, { session: true }, { context }];
   for (const fields of options) {
-    assert.equal(ask(first, "", { operation: "put", ...fields }), "INVALID_REQUEST");
+    assert.equal(ask(first, "", { operation: "put", ...fields }), "KIND_MISMATCH");
   }
-  assert.equal(ask(first, "", { operation: "delete", context }), "deleted");
+  assert.equal(ask(first, "", { operation: "delete", context }), "KIND_MISMATCH");
 });
 
 test("log requests: a receipt names the replicas that have voted", () => {

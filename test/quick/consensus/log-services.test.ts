@@ -1,6 +1,7 @@
 /** What the commit logs tell scans, change feeds, bucket moves and the coordinator. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { DIRECT_TOKENS } from "#src/core/replication/coordinator/log/direct-commits.ts";
 import { MERGE_WAIT_MS_MAX } from "#src/core/replication/coordinator/log/commit-logs.ts";
 import { userKeyOf } from "#src/core/model/ring/key.ts";
 import {
@@ -64,7 +65,7 @@ test("commit logs: a bucket that moves gets a fence after all tokens and calls i
   assert.equal(b.logs.latestMs, 0);
   a.write("x");
   const term = a.logs.termOf(PARTITION)!;
-  assert.equal(b.logs.latestMs, Math.ceil((term.token + 1) / 1_000));
+  assert.equal(b.logs.latestMs, Math.ceil((term.token + 1 + DIRECT_TOKENS) / 1_000));
   const call = { timeMs: 2 * b.logs.latestMs, nonce: 1, isResent: false, ageMs: 0 };
   a.write("y", [{ call, outcome: new Uint8Array(1) }]);
   assert.equal(b.logs.latestMs, call.timeMs);

@@ -1,9 +1,6 @@
 /** The situations in which equal roots replace quorum reads, and those in which they must not. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { utf8Encode } from "#src/core/base/utf8.ts";
-import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
-import { clientRequest } from "#src/core/protocol/requests.ts";
 import { keyHash, leafOf } from "#src/core/storage/merkle-tree.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { SimulatedCommand, Reply } from "#src/sim/cluster/commands.ts";
@@ -18,12 +15,12 @@ const tuple = (index: number): string => `["a",${index}]`;
 const put = (key: string, value: string) => ({ kind: "put", key, value }) as const;
 
 /** Three nodes without hints, in the order in which they coordinate the keys of slot `a`. */
-function started(bucket: SimulatedBucket) {
+function started() {
   const config = { hintedHandoff: false };
   const network = { ...RELIABLE_NETWORK, inOrder: true };
   const sim = new Simulation({ seed: 7, nodes: 3, network, config });
   sim.runFor(1_000);
-  const client = new CommandClient(sim, bucket);
+  const client = new CommandClient(sim, "linearizable");
   const [first, second] = sim.replicas(client.keyOf(tuple(0)));
   const sent: string[] = [];
   sim.observe({ onSend: (_from, _to, { kind }) => void sent.push(kind) });
@@ -37,8 +34,6 @@ function started(bucket: SimulatedBucket) {
     sim,
     client,
     first: first!,
-    second: second!,
-    sent,
     run,
     writeForever: write,
     values: () => run(RANGE).parts!.map(([, value]) => value),
@@ -63,7 +58,7 @@ function scriptOf(...names: readonly string[]): SimulatedCommand {
 }
 
 test("agreement: a busy leader reads no new key, range or large collection from a quorum", () => {
-  const { sim, run, values, writeForever, takeReads } = started("linearizable");
+  const { sim, run, values, writeForever, takeReads } = started();
   for (const name of ["x", "y", "z"]) writeForever(`{a}${name}`);
   sim.runFor(100);
   assert.ok(takeReads() > 0);
@@ -78,7 +73,7 @@ test("agreement: a busy leader reads no new key, range or large collection from 
 });
 
 test("agreement: a leader that only reads gets one too", () => {
-  const { values, takeReads } = started("linearizable");
+  const { values, takeReads } = started();
   values();
   assert.ok(takeReads() > 0);
   values();
@@ -86,7 +81,7 @@ test("agreement: a leader that only reads gets one too", () => {
 });
 
 test("agreement: a leader that has missed a write gets one by a repair of a busy leaf", () => {
-  const { sim, client, run, missWrites, takeReads } = started("linearizable");
+  const { sim, client, run, missWrites, takeReads } = started();
   const leaf = (name: string): number => leafOf(keyHash(client.keyOf(name)));
   let neighbor = 0;
   while (leaf(`{a}${neighbor}`) !== leaf("{a}missed")) neighbor++;
@@ -105,71 +100,20 @@ test("agreement: a leader that has missed a write gets one by a repair of a busy
 });
 
 test("agreement: a leader repairs a row that is damaged afterwards", () => {
-  const { sim, client, first, run, values } = started("linearizable");
+  const { sim, client, first, run, values } = started();
   for (const index of [0, 1]) run(put(tuple(index), `v${index}`));
   sim.runFor(1_000);
   sim.node(first).damage(client.keyOf(tuple(1)));
   assert.deepEqual(values(), ["v0", "v1"]);
 });
 
-for (const bucket of ["linearizable", "strict"] as const) {
-  test(`agreement (${bucket}): a coordinator that has missed writes returns them`, () => {
-    const { sim, run, values, missWrites } = started(bucket);
-    run(put(tuple(0), "old"));
-    assert.deepEqual(values(), ["old"]);
-    missWrites([put(tuple(0), "new"), put(tuple(1), "added"), put("{a}x", "added")]);
-    run(put("{a}other", "1"));
-    assert.deepEqual(values(), ["new", "added"]);
-    sim.runFor(100);
-    assert.deepEqual(run(scriptOf("x", "y", "z")).replies![0]!.values, ["added"]);
-  });
-}
-
-for (const bucket of ["linearizable", "strict"] as const) {
-  test(`agreement (${bucket}): none covers the available writes that a cut-off node has missed`, () => {
-    const { sim, client, first, second, run } = started(bucket);
-    for (const name of ["a", "b"]) run(scriptOf(name, "y", "z"));
-    dropMessages(sim, ({ kind }) => kind === "anti-entropy");
-    sim.network.partition([first]);
-    sim.runFor(20_000);
-    const key = client.keyOf("{a}x");
-    const request = clientRequest({ operation: "put", key, value: utf8Encode("added") });
-    const { entry } = sim.client("c1").send(request, second);
-    sim.runFor(2_000);
-    assert.equal(entry.status, "ok");
-    sim.network.heal();
-    sim.runFor(20_000);
-    assert.equal(sim.row(first, key), undefined);
-    assert.deepEqual(run(scriptOf("x", "y", "z")).replies![0]!.values, ["added"]);
-  });
-}
-
-test("agreement: ranges and scripts of a busy available partition read no other replica", () => {
-  const { sim, run, values, writeForever, takeReads } = started("strict");
-  run(put(tuple(0), "v"));
-  for (const index of [1, 2, 3]) writeForever(tuple(index));
+test("agreement: a leader that has missed writes returns them", () => {
+  const { sim, run, values, missWrites } = started();
+  run(put(tuple(0), "old"));
+  assert.deepEqual(values(), ["old"]);
+  missWrites([put(tuple(0), "new"), put(tuple(1), "added"), put("{a}x", "added")]);
+  run(put("{a}other", "1"));
+  assert.deepEqual(values(), ["new", "added"]);
   sim.runFor(100);
-  takeReads();
-  for (let count = 0; count < 10; count++) {
-    assert.deepEqual(values(), ["v", "busy", "busy"]);
-    run(scriptOf("x", "y", "z"));
-  }
-  assert.equal(takeReads(), 0);
-});
-
-test("agreement: different roots are rarely compared again", () => {
-  const { sent, values, missWrites } = started("strict");
-  missWrites([put("{a}missed", "1")]);
-  for (let count = 0; count < 100; count++) values();
-  const { length } = sent.filter((kind) => kind === "root-read");
-  assert.ok(length > 0 && length < 10, `${length} comparisons`);
-});
-
-test("agreement: requests succeed if no root arrives", () => {
-  const { sim, run, values } = started("strict");
-  run(put(tuple(0), "v"));
-  dropMessages(sim, ({ kind }) => kind === "root-read");
-  assert.deepEqual(values(), ["v"]);
-  sim.runFor(100);
-  run(scriptOf("x", "y", "z"));
+  assert.deepEqual(run(scriptOf("x", "y", "z")).replies![0]!.values, ["added"]);
 });

@@ -325,6 +325,7 @@ export class SteppedNode {
         storeChosen: (_, changes) => store(changes),
         skippedChanges: 0,
       },
+      hasLaterLayout: () => false,
       storeDirect: () => "refused",
       effects: {
         send: (to, envelope) => cluster.send(this.id, to, envelope),

@@ -49,7 +49,7 @@ export interface InheritedJournal {
 /** How far one member knows the commit log of a partition to be chosen. */
 export interface LogProgress {
   readonly partition: number;
-  /** Every commit up to this fencing token is chosen, and the member has merged no later one. */
+  /** Every commit up to this fencing token is chosen, and the member has merged no later entry. */
   readonly sequence: number;
   /** Whether the log still has rows of the bucket in question. */
   readonly isActive: boolean;

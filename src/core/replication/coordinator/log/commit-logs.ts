@@ -1,11 +1,33 @@
 /**
- * Orders the commits of linearizable buckets, with one Multi-Paxos log for each partition. This is
- * the entry point of the module. See docs/internals/commit-log.md. The comments that start with a
- * rule refer to docs/internals/safety-rules.md.
+ * The commit logs, which make a linearizable bucket act as one server. Read this file first. Each
+ * partition has one Multi-Paxos log, whose acceptors are the holders of the partition.
  *
- *     coordinator ──▶ leader.ts, term.ts ──▶ acceptor.ts ──▶ log-store.ts
- *                                               │     ▲
- *                                     the rows ◀┘     └── recovery.ts
+ *     elect     A node that has a request gets a majority to promise a new ballot. It proposes the
+ *               latest entry of that majority again, and then it is the leader.
+ *     write     The leader plans a commit from its rows, and sends it in the next entry. It merges
+ *               the entry into its rows and responds once a majority has stored it.
+ *     forget    One entry is in flight at a time. An acceptor merges the previous one into its rows
+ *               before it stores the next, so a log needs only two entries and no snapshots.
+ *     read      The leader reads its rows, and responds once a majority has confirmed its ballot.
+ *     recover   A node that has lost its disk refills its rows, and adopts the highest promise and
+ *               the latest entries of all other holders, before it votes again.
+ *
+ * This is safe because any two majorities share a node, and a vote is durable before it counts:
+ *
+ * - No acknowledged write is lost. It is either in the last two entries, which every election
+ *   finds, or in the rows of a majority, which a new leader reads before it trusts its own.
+ * - No read is stale. A newer leader needs the promises of a majority, and one of those nodes would
+ *   refuse the confirmation.
+ * - No write acts twice. An entry holds the replies of its calls, and a leader looks for the reply
+ *   before it runs a plan.
+ *
+ * Clocks play no part in this. While a partition moves, a majority means one of the old owners and
+ * one of the new. docs/internals/commit-log.md has the details. A comment that starts with a rule
+ * refers to docs/internals/safety-rules.md.
+ *
+ *     linearizable.ts ──▶ leader.ts, term.ts ──▶ acceptor.ts ──▶ log-store.ts
+ *      (one request)            │                   │     ▲
+ *                        direct-commits.ts ──▶ the rows   └── recovery.ts
  *
  * This file routes the messages, and combines those of one tick for each peer. It also completes
  * logs that their leader has abandoned, so that their entries reach the rows without a request.
@@ -62,6 +84,7 @@ export interface CommitLogsDeps {
   readonly replyStore: ReplyStore;
   readonly rows: RowReader;
   readonly replica: ChosenRows;
+  readonly hasLaterLayout: DirectDeps["hasLaterLayout"];
   readonly storeDirect: DirectDeps["store"];
   readonly effects: Pick<Effects<LogEnvelope, LogReset>, "send" | "persist" | "emit">;
   readonly pending: PendingRows;
@@ -111,7 +134,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     this.#deps = deps;
     this.direct = new DirectCommits({
       layout,
-      mayBeBehind: () => deps.refill.mayBeBehind(),
+      hasLaterLayout: deps.hasLaterLayout,
       isFull: (now) => now < this.#fullUntil,
       store: deps.storeDirect,
     });
@@ -212,6 +235,10 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
 
   shouldLead(now: Instant, partition: number): boolean {
     return now >= this.#fullUntil && this.#canVote(partition);
+  }
+
+  isContested(now: Instant, partition: number): boolean {
+    return now < (this.#leaders.get(partition)?.contestedUntil ?? now);
   }
 
   isFull(now: Instant, partition: number): boolean {

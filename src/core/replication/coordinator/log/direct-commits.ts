@@ -48,7 +48,7 @@ export class DirectWrite {
 export interface DirectDeps {
   readonly layout: () => Layout;
   /** Whether this node knows of a later layout, which it may be storing. */
-  readonly mayBeBehind: () => boolean;
+  readonly hasLaterLayout: () => boolean;
   /** Whether the disk has just had no space. */
   readonly isFull: (now: Instant) => boolean;
   /** Stores the rows and their journal entry with one atomic write. */
@@ -75,10 +75,10 @@ export class DirectCommits {
 
   /** On a full disk, only an entry can use the reserve. */
   isAllowed(now: Instant): boolean {
-    const { layout, mayBeBehind, isFull } = this.#deps;
+    const { layout, hasLaterLayout, isFull } = this.#deps;
     // Rule L37: Another member could copy a row that a crash then undoes. No direct commit follows
     // the write of the next layout, so all of them are durable when this node adopts it.
-    return layout().nodes.length === 1 && !mayBeBehind() && !isFull(now);
+    return layout().nodes.length === 1 && !hasLaterLayout() && !isFull(now);
   }
 
   /** Call this for each row that the write has stored. */

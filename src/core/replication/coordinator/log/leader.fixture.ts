@@ -15,7 +15,7 @@ import { ReplyStore } from "./reply-store.ts";
 import type { RowWrite } from "../../../storage/engine.ts";
 import { type ChosenRows, LogAcceptor } from "./acceptor.ts";
 import { CurrentKeys } from "./current-keys.ts";
-import { DirectCommits } from "./direct-commits.ts";
+import { DIRECT_TOKENS, DirectCommits } from "./direct-commits.ts";
 import type { LogEnv } from "./env.ts";
 import { Leader } from "./leader.ts";
 import { LogStore } from "./log-store.ts";
@@ -30,6 +30,9 @@ export interface ProposalOptions extends Partial<LogProposal> {
 
 /** The first entry of a new log has this sequence, because the wall clock stands at 1 ms. */
 export const FIRST = 1_000;
+
+/** The token of the first term. The events of the proposals count from it. */
+export const FIRST_TOKEN: number = FIRST + DIRECT_TOKENS;
 
 /** The leader is node a, and its peers are b, c and so on. */
 export class ScriptedLeader {
@@ -93,7 +96,7 @@ export class ScriptedLeader {
       acceptor,
       direct: new DirectCommits({
         layout,
-        mayBeBehind: () => false,
+        hasLaterLayout: () => false,
         isFull: () => false,
         store: () => "refused",
       }),
@@ -204,7 +207,7 @@ export class ScriptedLeader {
       deadlineAt: Infinity,
       onSend: () => true,
       done: (_now, fate, token) => {
-        this.events.push(`${fate} [${keys}]${fate === "chosen" ? ` ${token - FIRST}` : ""}`);
+        this.events.push(`${fate} [${keys}]${fate === "chosen" ? ` ${token - FIRST_TOKEN}` : ""}`);
       },
       ...options,
     });

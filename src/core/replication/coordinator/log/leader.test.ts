@@ -143,3 +143,13 @@ test("leader: the backoff follows the round trips, and not an election that a fa
   assert.equal(backoffMsAfter(200, ["near", "far"]), 400);
   assert.equal(backoffMsAfter(900, ["near"]), 8);
 });
+
+test("leader: without a request, it gives up once another node has a higher ballot", () => {
+  const node = new ScriptedLeader();
+  node.leader.awaitTerm(node.now, Infinity);
+  node.takeSent();
+  node.reject("b", "preempted", { counter: 5, proposer: 2 });
+  assert.ok(node.leader.contestedUntil > node.now);
+  node.advance(1_000);
+  assert.deepEqual([node.takeSent(), node.leader.contestedUntil > node.now], [[], false]);
+});

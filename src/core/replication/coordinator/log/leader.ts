@@ -59,6 +59,7 @@ export class Leader implements TermOwner, DeadlineTarget {
   readonly partition: number;
   readonly currentKeys: CurrentKeys;
   quorumFullUntil: Instant = Number.NEGATIVE_INFINITY;
+  contestedUntil: Instant = Number.NEGATIVE_INFINITY;
   readonly #env: LogEnv;
   readonly #deadline: Deadline = new Deadline(this);
   #election: Election | undefined = undefined;
@@ -131,6 +132,9 @@ export class Leader implements TermOwner, DeadlineTarget {
     const own = this.#election?.request.ballot ?? this.#term?.ballot;
     if (own === undefined || !isHigherBallot(promised, own)) return;
     this.#highestSeen = higherBallot(this.#highestSeen, promised);
+    this.contestedUntil = now + CONTENTION_MS;
+    // The other node completes the log. A further attempt without a request would only disturb it.
+    this.#waiters = this.#waiters.filter(({ resume }) => resume !== undefined);
     this.resign(now);
   }
 

@@ -56,6 +56,8 @@ import { reachableNodes } from "../fallback-selector.ts";
 const REROUTE_MS = 500;
 /** How long a read of only some replicas waits before it looks for further voters. */
 const VOTERS_MS = 50;
+/** The part of its timeout for which a new write waits to be sent. */
+const REFUSAL_RATIO = 3 / 4;
 /** An expiry that has passed by every clock. */
 const LONG_AGO_MS = 1;
 
@@ -95,7 +97,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   start(now: Instant): void {
     if (this.#tryDirectPut(now)) return;
     const { env, admitted } = this;
-    const { deadlineAt, rowId, writeNeeded: needed } = admitted;
+    const { rowId, writeNeeded: needed } = admitted;
+    const deadlineAt = this.#deadlineAt;
     const got = reachableNodes(env, admitted);
     if (got < needed) {
       const detail = "fewer than a majority of the replicas are reachable; nothing was written";
@@ -112,6 +115,16 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       this.#begin(at, term);
     };
     lead(now);
+  }
+
+  /**
+   * A new write that has not been sent fails before its timeout. The refusal then reaches a
+   * forwarder or a client in time, whose own timeout would leave the outcome unknown.
+   */
+  get #deadlineAt(): Instant {
+    const { request, runsAt, deadlineAt } = this.admitted;
+    const isNew = request.call?.isResent === false && !this.#mayHaveWritten;
+    return isNew ? runsAt + (deadlineAt - runsAt) * REFUSAL_RATIO : deadlineAt;
   }
 
   /** Stores a plain put at once and without its plan, if it can be the next direct commit. */
@@ -159,7 +172,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const { call, timeoutMs } = admitted.request;
     this.#isDirect = true;
     if (call !== undefined && timeoutMs === 0) env.deadlines.cancel(deadline);
-    else env.deadlines.set(deadline, admitted.deadlineAt);
+    else env.deadlines.set(deadline, this.#deadlineAt);
   }
 
   /**
@@ -175,7 +188,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   proceed(now: Instant): void {
     if (this.hasResponded || this.#phase !== "preparing") return;
     // After a pause, a response can arrive before the timer. The client may have moved on by then.
-    if (now >= this.admitted.deadlineAt) return this.expire(now);
+    if (now >= this.#deadlineAt) return this.expire(now);
     this.admitted.timer.begin(now, "queue");
     const { plan, keys } = this;
     const term = this.#term!;
@@ -258,7 +271,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   onLost(): void {}
 
   onDeadline(now: Instant): void {
-    const { id, deadlineAt } = this.admitted;
+    const { id } = this.admitted;
+    const deadlineAt = this.#deadlineAt;
     if (now >= deadlineAt) return this.expire(now);
     if (this.#term === undefined) return this.env.restart(now, id);
     const isReading = this.keys.isReading && !this.#hasCommitted;
@@ -312,7 +326,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const mask = (this.#readable = term.responders & all);
     const needed = term.ownersNeeded;
     if (bitCount(mask) < needed) {
-      return term.confirm(admitted.deadlineAt, (at) => this.#begin(at, term));
+      return term.confirm(this.#deadlineAt, (at) => this.#begin(at, term));
     }
     const isUsual = mask === all && needed === admitted.readNeeded;
     const reading = isUsual ? admitted : withReadQuorum(admitted, mask, needed);
@@ -322,7 +336,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     };
     // Across regions, every read takes longer, and a second one would not fit into the timeout.
     if (mask !== all && admitted.regions === undefined) {
-      env.deadlines.set(this.deadline, Math.min(now + VOTERS_MS, admitted.deadlineAt));
+      env.deadlines.set(this.deadline, Math.min(now + VOTERS_MS, this.#deadlineAt));
     }
     this.#term = term;
     this.keys = new PreparedKeys(env, reading, onReady, term);
@@ -338,7 +352,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     if (this.#readable === all) return this.#finish(now, failure);
     this.#phase = "waiting";
     this.keys.close(now);
-    term.confirm(this.admitted.deadlineAt, (at) => {
+    term.confirm(this.#deadlineAt, (at) => {
       if (this.hasResponded) return;
       if (term.isOver || this.#hasNewVoters) this.#startOver(at);
       else this.#finish(at, failure);
@@ -484,7 +498,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       onlyDeletes,
       // Rule L17: The deltas and the reply are wrong without the changes that the plan has seen.
       isDependent: this.keys.hasPending,
-      deadlineAt: admitted.deadlineAt,
+      deadlineAt: this.#deadlineAt,
       onSend: () => {
         // Rule L21: The request has failed definitely, or has started again elsewhere.
         if (this.hasResponded) return false;
@@ -552,7 +566,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const onDirect = reply ? undefined : () => {};
     const replies = reply ? [reply] : NO_REPLIES;
     const empty = { changes: [], rows: [], replies, onlyDeletes: true, isDependent: true };
-    const { deadlineAt } = this.admitted;
+    const deadlineAt = this.#deadlineAt;
     this.#term!.propose({ ...empty, deadlineAt, onSend: () => true, onDirect, done });
   }
 
@@ -561,7 +575,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const term = this.#term!;
     assert(this.#phase === "preparing" && !this.hasResponded, "a plan has run out of turn");
     if (this.#hasCommitted) return this.#finish(now, outcome);
-    const { deadlineAt, timer, request } = this.admitted;
+    const { timer, request } = this.admitted;
     // Rule L25: The first request of the call may still arrive, and must then find this reply.
     const reply = this.mustStoreReply()
       ? encodeReply(request, outcome, entryBytesMax(this.env))
@@ -586,7 +600,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
         done(at, term.isOver ? "dropped" : "chosen", token, responders);
       };
       const isOneKey = request.operation === "get" || request.operation === "query";
-      if (!term.isSoleVoter) term.confirm(deadlineAt, onConfirmed);
+      if (!term.isSoleVoter) term.confirm(this.#deadlineAt, onConfirmed);
       // Rule L38: No other node can lead, but a crash could undo a direct commit that the plan saw.
       else if (
         !this.env.logs.direct.awaitDurable(isOneKey ? request.key : undefined, onConfirmed)

@@ -93,6 +93,8 @@ export interface LocalLogs {
   awaitTerm(now: Instant, partition: number, until: Instant, resume: (now: Instant) => void): void;
   /** False if another replica is a better leader, because this node has no vote or no space. */
   shouldLead(now: Instant, partition: number): boolean;
+  /** Whether another node has just taken the ballot from this one. */
+  isContested(now: Instant, partition: number): boolean;
   /** Whether this node, or too many other holders, have just had no space for an entry. */
   isFull(now: Instant, partition: number): boolean;
 }

@@ -1,6 +1,6 @@
 /**
  * The digest of all rows that a replica has of a partition. If a read quorum has equal roots, a
- * quorum read of any key would add nothing to the local rows. See docs/internals/agreement.md.
+ * quorum read of any key would add nothing to the local rows. See `term-agreement.ts`.
  */
 import type { RecordDigest } from "../../../model/causality/record-codec.ts";
 import type { IndexReader } from "../../../storage/engine.ts";

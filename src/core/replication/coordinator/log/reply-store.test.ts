@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { ByteWriter } from "../../../base/bytes.ts";
 import { Random } from "../../../base/random.ts";
 import { type CallId, writeCallId } from "../../../protocol/call-id.ts";
-import { REPLY_HEAD_BYTES, ReplyStore, repliesBytes, RETENTION_MS, VOTES } from "./reply-store.ts";
+import { REPLY_HEAD_BYTES, ReplyStore, repliesBytes, RETENTION_MS } from "./reply-store.ts";
 
 function callAt(timeMs: number, nonce = 0, isResent = true): CallId {
   return { timeMs, nonce, isResent, ageMs: 0 };
@@ -20,22 +20,22 @@ function encode(replies: readonly (readonly [CallId, number])[], bytes = 3): Uin
   return writer.finish();
 }
 
-function tokensOf(store: ReplyStore, source: number, call: CallId): readonly number[] {
-  return store.find(source, call).map(({ token, payload }) => {
+function tokensOf(store: ReplyStore, partition: number, call: CallId): readonly number[] {
+  return store.find(partition, call).map(({ token, payload }) => {
     assert.ok(payload.length > 0 && payload.every((byte) => byte === token % 256));
     return token;
   });
 }
 
-test("reply store: finds the replies of a call in its source, oldest first", () => {
+test("reply store: finds the replies of a call in its partition, oldest first", () => {
   const store = new ReplyStore();
   const calls = [callAt(20), callAt(30), callAt(10), callAt(20, 1), callAt(20)];
   const encoded = encode(calls.map((call, at) => [call, at + 1]));
-  store.addAll(0, 0, encoded);
+  store.add(0, 0, encoded);
   encoded.fill(0);
-  store.add(0, VOTES, callAt(20), 6, 2).raw(Uint8Array.of(6, 6));
-  store.addAll(RETENTION_MS / 2, 0, encode([[callAt(20), 7]]));
-  for (const [source, call, tokens] of [
+  store.add(0, 2, encode([[callAt(20), 6]]));
+  store.add(RETENTION_MS / 2, 0, encode([[callAt(20), 7]]));
+  for (const [partition, call, tokens] of [
     [0, callAt(20), [1, 5, 7]],
     [0, callAt(30), [2]],
     [0, callAt(10), [3]],
@@ -43,16 +43,16 @@ test("reply store: finds the replies of a call in its source, oldest first", () 
     [0, callAt(30, 1), []],
     [0, callAt(25), []],
     [1, callAt(20), []],
-    [VOTES, callAt(20), [6]],
+    [2, callAt(20), [6]],
   ] as const) {
-    assert.deepEqual(tokensOf(store, source, call), tokens);
+    assert.deepEqual(tokensOf(store, partition, call), tokens);
   }
 });
 
 test("reply store: a first request finds the reply of a resent one, and the reverse", () => {
   const store = new ReplyStore();
   const calls = [callAt(20), callAt(10), callAt(30, 0, false)];
-  store.addAll(0, 0, encode(calls.map((call, at) => [call, at + 1])));
+  store.add(0, 0, encode(calls.map((call, at) => [call, at + 1])));
   const others = calls.map((call) => ({ ...call, isResent: !call.isResent, ageMs: 500 }));
   assert.deepEqual(
     others.map((call) => tokensOf(store, 0, call)),
@@ -62,13 +62,13 @@ test("reply store: a first request finds the reply of a resent one, and the reve
 
 test("reply store: keeps a reply for most of a minute, and then reports its time as forgotten", () => {
   const store = new ReplyStore();
-  const add = (now: number, source: number, timeMs: number): void => {
-    store.addAll(now, source, encode([[callAt(timeMs), 1]]));
+  const add = (now: number, partition: number, timeMs: number): void => {
+    store.add(now, partition, encode([[callAt(timeMs), 1]]));
   };
-  const forgotten = (source: number): readonly number[] => {
-    return [10, 20, 21].filter((timeMs) => store.mayHaveForgotten(source, callAt(timeMs)));
+  const forgotten = (partition: number): readonly number[] => {
+    return [10, 20, 21].filter((timeMs) => store.mayHaveForgotten(partition, callAt(timeMs)));
   };
-  store.addAll(0, 0, encode([5, 20, 6].map((timeMs) => [callAt(timeMs), 255])));
+  store.add(0, 0, encode([5, 20, 6].map((timeMs) => [callAt(timeMs), 255])));
   add(RETENTION_MS / 4, 0, 10);
   add(RETENTION_MS - 1, 1, 10);
   assert.deepEqual(forgotten(0), []);
@@ -84,17 +84,18 @@ test("reply store: stays within its budget, and reports each reply that it has e
   const store = new ReplyStore(bytesMax);
   const random = new Random(1);
   const added = Array.from({ length: 1_500 }, (_, token) => {
-    // One source is busy, and the times of the calls are not in order.
-    const source = token % 10 === 0 ? random.integer(3) : VOTES;
+    // One partition is busy, and the times of the calls are not in order.
+    const partition = token % 10 === 0 ? random.integer(3) : 3;
     const call = callAt(1 + token + random.integer(100), token);
-    const payload = new Uint8Array(replyBytes).fill(token);
-    if (source !== VOTES) store.addAll(token, source, encode([[call, token]], replyBytes));
-    else store.add(token, source, call, token, replyBytes).raw(payload);
-    return { source, call, token };
+    store.add(token, partition, encode([[call, token]], replyBytes));
+    return { partition, call, token };
   });
-  const kept = added.filter(({ source, call, token }) => {
-    const tokens = tokensOf(store, source, call);
-    assert.deepEqual(tokens, store.mayHaveForgotten(source, call) ? tokens.slice(0, 1) : [token]);
+  const kept = added.filter(({ partition, call, token }) => {
+    const tokens = tokensOf(store, partition, call);
+    assert.deepEqual(
+      tokens,
+      store.mayHaveForgotten(partition, call) ? tokens.slice(0, 1) : [token],
+    );
     return tokens.length > 0;
   });
   const share = (kept.length * replyBytes) / bytesMax;
@@ -108,7 +109,7 @@ test("reply store: malformed replies end a search", () => {
     [callAt(10), 1],
     [callAt(20), 2],
   ]);
-  store.addAll(0, 0, encoded.subarray(0, -20));
+  store.add(0, 0, encoded.subarray(0, -20));
   assert.deepEqual(tokensOf(store, 0, callAt(10)), [1]);
 });
 

@@ -9,13 +9,7 @@
 import { assert } from "../../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
-import {
-  type CallId,
-  isSameCall,
-  readCallId,
-  writeCallId,
-  type CallReply,
-} from "../../../protocol/call-id.ts";
+import { type CallId, isSameCall, readCallId, type CallReply } from "../../../protocol/call-id.ts";
 
 export const RETENTION_MS = 60_000;
 /** The most bytes that a reply needs beside its payload. */
@@ -55,25 +49,8 @@ export class ReplyStore {
     this.#bytesMax = Math.min(bytesMax, BYTES_MAX);
   }
 
-  /** Starts a reply, and returns the writer to which the caller must append its payload. */
-  add(
-    now: Instant,
-    partition: number,
-    call: CallId,
-    token: number,
-    payloadBytes: number,
-  ): ByteWriter {
-    const block = this.#blockFor(now, partition, REPLY_HEAD_BYTES + payloadBytes);
-    const { writer } = block;
-    noteCall(block, call);
-    writeCallId(writer, call);
-    writer.u64(token);
-    writer.varint(payloadBytes);
-    return writer;
-  }
-
-  /** Adds replies that are encoded already. */
-  addAll(now: Instant, partition: number, replies: Uint8Array): void {
+  /** Adds the encoded replies of a chosen entry. */
+  add(now: Instant, partition: number, replies: Uint8Array): void {
     const block = this.#blockFor(now, partition, replies.length);
     block.writer.raw(replies);
     for (const reader = new ByteReader(replies); reader.remaining > 0;) {

@@ -67,7 +67,7 @@ export class StoredReplies {
       return this.add(now, partition, sequence, entry);
     }
     if (entry.replies.length === 0) return;
-    this.#env.replyStore.addAll(now, partition, entry.replies);
+    this.#env.replyStore.add(now, partition, entry.replies);
   }
 
   /** Returns the reply if this node has it. A call of several commits has one for each. */

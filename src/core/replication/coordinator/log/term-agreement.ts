@@ -52,9 +52,4 @@ export class TermAgreement {
     else this.#hasDiffered ||= theirs !== undefined;
     this.#lastRoot = own;
   }
-
-  /** Writes in other modes can pass the leader by while it is cut off. */
-  onVoterLost(voter: number): void {
-    this.#matched &= ~voter;
-  }
 }

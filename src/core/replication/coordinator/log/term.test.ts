@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { Key } from "../../../model/ring/key.ts";
 import { nodeId } from "../../../model/ring/node-id.ts";
 import type { CallId } from "../../../protocol/call-id.ts";
-import { FIRST, ScriptedLeader, tailOf } from "./leader.fixture.ts";
+import { FIRST, FIRST_TOKEN, ScriptedLeader, tailOf } from "./leader.fixture.ts";
 import { positionAt } from "./term.ts";
 
 const X = "x" as Key;
@@ -31,7 +31,7 @@ test("rule L5: an inherited entry may use the reserve, and reaches the rows only
   assert.equal(node.leader.term, undefined);
   node.accept("b");
   assert.deepEqual(node.takeEvents(), ["merged y as news", "leading"]);
-  assert.deepEqual([node.term.token, node.term.responders], [FIRST + 5, 0b11]);
+  assert.deepEqual([node.term.token, node.term.responders], [FIRST_TOKEN + 5, 0b11]);
 });
 
 test("term: a leader counts itself as a responder before its own disk has answered", () => {
@@ -65,8 +65,8 @@ test("term: commits that wait share an entry, and only independent ones share a 
 
 test("term: tokens follow the clock, and stay above the fence of a bucket move", () => {
   const node = new ScriptedLeader().lead();
-  node.wallMs = 2;
-  node.layout.fenceMs = 5;
+  node.wallMs = 12;
+  node.layout.fenceMs = 15;
   for (const key of ["x", "y"]) {
     node.propose(key);
     node.accept("b");
@@ -428,8 +428,9 @@ test("term agreement: it needs a quorum whose roots the leader has had since it 
   node.root = TWO;
   node.confirm("c", 0, ONE);
   assert.deepEqual([agreement.isReached(), agreement.needsRepair], [true, false]);
+  // The rows of the leader lose nothing with those of a voter.
   node.leader.onPeerLost(nodeId("c"));
-  assert.equal(agreement.isReached(), false);
+  assert.equal(agreement.isReached(), true);
 });
 
 test("term agreement: a leader without a root has none, and no match outlasts its layout", () => {

@@ -235,7 +235,6 @@ export class Term implements LogTerm, DeadlineTarget {
   onPeerLost(peer: NodeId): void {
     this.responders &= ~this.voters.bitOf(peer);
     this.#sentTo &= ~this.voters.bitOf(peer);
-    this.agreement.onVoterLost(this.voters.bitOf(peer));
   }
 
   onVoteLost(now: Instant, peer: NodeId): void {

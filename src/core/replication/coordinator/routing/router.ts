@@ -115,7 +115,7 @@ export class RequestRouter {
       return new ForwardOperation(env, admitted, "declines");
     }
     if (!this.#isFirstResponsive(admitted)) return new ForwardOperation(env, admitted);
-    if (!this.needsSecondView(admitted)) return undefined;
+    if (!this.needsSecondView(now, admitted)) return undefined;
     return new ForwardOperation(env, admitted, "second-view");
   }
 
@@ -154,12 +154,14 @@ export class RequestRouter {
    * Whether this node would take the log from an earlier replica that others may still reach. The
    * request then goes to a later replica, which relays it to that one, or sends it back.
    */
-  needsSecondView(admitted: AdmittedRequest): boolean {
+  needsSecondView(now: Instant, admitted: AdmittedRequest): boolean {
     const { request, forwarder, rowId } = admitted;
     const replicas = coordinatorsOf(admitted);
     const own = replicas.indexOf(this.#env.self);
     if (own <= 0 || replicas.indexOf(forwarder!) > own) return false;
     if (this.#env.logs.termOf(rowId.partition) !== undefined) return false;
+    // A replica that has returned takes the ballot before gossip tells this node of its return.
+    if (this.#env.logs.isContested(now, rowId.partition)) return true;
     return replicas.slice(0, own).some((node) => {
       const hasDeclined = (request.declined & (1 << admitted.replicas.indexOf(node))) !== 0;
       return (

@@ -3,6 +3,9 @@
  * has either the chosen reply of the request's call, or the votes of a quorum on something that it
  * sent after the request had arrived. No call is committed twice. A response without that evidence
  * counts as a violation even if its value happens to be right.
+ *
+ * A direct commit has no chosen reply. It needs a local call on the only member, and a token that
+ * a durable entry has reserved.
  */
 import type { LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
@@ -10,6 +13,7 @@ import type { CallId } from "#src/core/protocol/call-id.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import { decodeReply, STORED_IN_PART } from "#src/core/replication/coordinator/log/calls.ts";
+import { DIRECT_TOKENS } from "#src/core/replication/coordinator/log/direct-commits.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import { LogChecker } from "./log-checker.ts";
 import {
@@ -52,6 +56,8 @@ class LogResponsesChecker extends LogChecker implements LogListener {
   readonly #tokens: Map<number, number> = new Map();
   /** The last chosen reply of each call, and the name of its entry. */
   readonly #replies: Map<string, ChosenReply & { readonly entry: string }> = new Map();
+  /** The calls that have been answered without a chosen reply. */
+  readonly #localCalls: Set<string> = new Set();
   readonly #chosenNames: Set<string> = new Set();
 
   constructor(run: RunView) {
@@ -104,6 +110,9 @@ class LogResponsesChecker extends LogChecker implements LogListener {
     for (const reply of repliesOf(entry)) {
       const earlier = this.#replies.get(nameOfCall(reply.call));
       this.#replies.set(nameOfCall(reply.call), { ...reply, entry: name });
+      this.expect(!this.#localCalls.has(nameOfCall(reply.call)), "L40", partition, () => {
+        return `a call of ${name} has been answered without an entry already`;
+      });
       if (!this.counts(!this.logs.resets.has(partition))) continue;
       this.expect(earlier === undefined || isPartial(earlier), "L22", partition, () => {
         return `a call of ${name} has been committed in ${earlier?.entry} already`;
@@ -134,8 +143,11 @@ class LogResponsesChecker extends LogChecker implements LogListener {
     const reply = request.call && this.#replies.get(nameOfCall(request.call));
     if (reply?.token === token) return;
     const what = `${node} answered a ${request.operation} of ${request.key}`;
+    const isLocal = request.call?.isLocal === true && layout.nodes.length === 1;
+    if (isLocal) this.#localCalls.add(nameOfCall(request.call));
+    if (layout.nodes.length === 1) this.#checkReserved(node, partition, token);
     const needsReply =
-      request.call?.isResent === true || (request.call && outcome.kind === "stored");
+      request.call?.isResent === true || (request.call && !isLocal && outcome.kind === "stored");
     this.expect(needsReply !== true, "L22 or L25", partition, () => {
       return `${what}, but no chosen entry has that reply`;
     });
@@ -149,6 +161,20 @@ class LogResponsesChecker extends LogChecker implements LogListener {
     this.expect(token >= arrival.token, "L20", partition, () => {
       return `${what} with the token ${token}, after ${arrival.token} had been returned`;
     });
+  }
+
+  #checkReserved(node: NodeId, partition: number, token: number): void {
+    const { tail, isDamaged } = this.logs.durableLog(node, partition);
+    const floor = 1_000 * this.run.layoutOf(node).catalogue.logFenceMs;
+    const next = tail === undefined ? 0 : tail.entry.token + tail.entry.groupSizes.length;
+    this.expect(
+      isDamaged || token <= floor || token < next + DIRECT_TOKENS,
+      "L39",
+      partition,
+      () => {
+        return `${node} returned the token ${token}, which its log has not reserved`;
+      },
+    );
   }
 }
 

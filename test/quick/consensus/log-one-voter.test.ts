@@ -1,0 +1,303 @@
+/** The direct commits and the reads of a cluster with one member. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
+import { Random } from "#src/core/base/random.ts";
+import { scaled } from "#src/core/base/sweep-size.fixture.ts";
+import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
+import { decodeRecord } from "#src/core/model/causality/record-codec.ts";
+import { asLocal } from "#src/core/protocol/call-id.ts";
+import { RANGE_END } from "#src/core/protocol/range.ts";
+import { DIRECT_TOKENS } from "#src/core/replication/coordinator/log/direct-commits.ts";
+import { LOG_PARTITION, readLog } from "#src/core/replication/coordinator/log/log-store.ts";
+import { decodeEntries } from "#src/core/replication/journal/entry.ts";
+import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
+import {
+  callCluster,
+  type OpenRequest,
+  type RequestFields,
+  resent,
+} from "../../support/scenarios/log-calls.ts";
+import {
+  checkLinearizability,
+  type RegisterEvent,
+} from "../../support/simulator/checks/linearizability.ts";
+import { recordOf } from "../../support/simulator/checks/storage/stored-records.ts";
+
+const NODE = "n1";
+const PLAIN_GET: RequestFields = { operation: "get", ignoresContext: true };
+const POWER_CUT = { crashScope: "machine" } as const;
+
+function putOf(value: string): RequestFields {
+  return { operation: "put", value: utf8Encode(value), ignoresContext: true };
+}
+
+function valueOf({ outcome, result }: OpenRequest): unknown {
+  return outcome?.kind === "found" ? utf8Decode(outcome.siblings[0]!.value) : result;
+}
+
+/** The first commit of a term takes an entry, so the key has the value 0 and the log is idle. */
+function oneMember(options: Partial<SimulationOptions> = {}) {
+  const cluster = callCluster({ nodes: 1, replicas: 1, ...options });
+  const { sim, send, newCall, logOf, first } = cluster;
+  const local = (line: string, fields: RequestFields = {}, forMs?: number): OpenRequest =>
+    send(NODE, line, { call: asLocal(newCall()), ...fields }, forMs);
+  assert.equal(local("", putOf("0"), 1_000).result, "stored");
+  const { sequence } = logOf(first).tail!;
+  const batchOf = (value: string, ...names: readonly string[]): RequestFields => {
+    const fields = { value: utf8Encode(value), ttlMs: 0, context: EMPTY_BYTES };
+    const items = names.map((name) => {
+      return { operation: "put", key: cluster.client.keyOf(name), ...fields } as const;
+    });
+    return { operation: "batch", key: items[0]!.key, body: { checks: [], items } };
+  };
+  const entryCount = (): number => logOf(first).tail!.sequence - sequence;
+  return { ...cluster, node: sim.node(NODE), local, batchOf, entryCount };
+}
+
+test("one voter: no write of a local caller and no read takes an entry", () => {
+  const { local, send, batchOf, entryCount, client, check } = oneMember();
+  const requests = [
+    local("", putOf("1")),
+    local("incr"),
+    local("", { operation: "delete" }),
+    local("", { ...putOf("5"), ignoresContext: false }),
+    local("", batchOf("1", "{0}b", "{0}c")),
+    local("", { ...putOf("1"), key: client.keyOf("{0}new") }),
+  ];
+  const results = ["stored", 2, "deleted", "stored", "result", "stored"];
+  assert.deepEqual(requests.map(valueOf), results);
+  const { outcome } = requests[3]!;
+  assert.ok(outcome?.kind === "stored" && outcome.version && outcome.context.length > 0);
+  const tokens = requests.map(({ token }) => token! - requests[0]!.token!);
+  assert.deepEqual(tokens, [0, 1, 2, 3, 4, 5]);
+  const absent = { ...PLAIN_GET, key: client.keyOf("{0}absent") };
+  const reads = [PLAIN_GET, { operation: "get" } as const, absent].map((get) =>
+    send(NODE, "", get),
+  );
+  assert.deepEqual(reads.map(valueOf), ["5", "5", "not-found"]);
+  assert.deepEqual(new Set(reads.map(({ token }) => token)), new Set([requests[5]!.token]));
+  assert.equal(entryCount(), 0);
+  check();
+});
+
+test("one voter: a put does not overtake an earlier write of its key or an entry in flight", () => {
+  const { sim, node, local, send, newCall, client, entryCount, check } = oneMember();
+  const writes = [local("incr", {}, 0), local("", putOf("5"), 0), local("incr", {}, 0)];
+  const read = send(NODE, "", PLAIN_GET);
+  assert.deepEqual([...writes, read].map(valueOf), [1, "stored", 6, "6"]);
+  assert.equal(entryCount(), 0);
+  node.slowDisk(30);
+  const other = { ...putOf("1"), key: client.keyOf("{0}b") };
+  const [remote, next] = [send(NODE, "incr", { call: newCall() }, 5), local("", other, 70)];
+  assert.equal(entryCount(), 1);
+  sim.runFor(100);
+  assert.equal(next.token, remote.token! + 1);
+  check();
+});
+
+test("one voter: an expiry is final, and a put still has the checks of its bucket", () => {
+  const { sim, node, local, send, client, check } = oneMember({
+    config: { recordBytesMax: 4_096, valueBytesMax: 4_096 },
+  });
+  assert.equal(local("", putOf("x".repeat(3_000))).result, "VALUE_TOO_LARGE");
+  assert.equal(local("", { ...putOf("1"), ttlMs: 50 }, 60).result, "stored");
+  assert.equal(send(NODE, "", PLAIN_GET).result, "not-found");
+  node.jumpClock(-60_000);
+  assert.equal(send(NODE, "", PLAIN_GET).result, "not-found");
+  sim.changeBucket("linearizable", { maxKeys: 1 }, NODE);
+  sim.runFor(3_000);
+  const puts = ["b", "c", "d"].map((name) => {
+    return local("", { ...putOf("1"), key: client.keyOf(`{0}${name}`) }).result;
+  });
+  assert.deepEqual(puts, ["stored", "BUCKET_FULL", "BUCKET_FULL"]);
+  check();
+});
+
+test("one voter: the journal has each direct commit, with its token as its position", () => {
+  const { node, partition, local, batchOf, entryCount, sim, check } = oneMember();
+  const query = { journal: "linearizable", author: "", prefix: "", consumer: "" } as const;
+  const read = (after: number) =>
+    node.readJournal({ ...query, after, bytesMax: 1e6, leaseMs: 60_000, consumerTime: 0 })!;
+  const { time } = read(0);
+  sim.runFor(100);
+  const writes = [local("", putOf("1")), local("incr"), local("", batchOf("1", "{0}b", "{0}c"))];
+  assert.deepEqual(
+    decodeEntries(read(time).entries)!.map(({ commit, rows }) => [commit, rows.length]),
+    writes.map(({ token }, at) => [{ partition, sequence: token }, at === 2 ? 2 : 1]),
+  );
+  assert.equal(entryCount(), 0);
+  check();
+});
+
+test("one voter: a full disk refuses a write definitely, and a delete uses the reserve", () => {
+  for (const line of ["", "append 12345678"]) {
+    const { sim, node, local, send, check } = oneMember();
+    node.fillDisk();
+    assert.equal(local(line, line === "" ? putOf("12345678") : {}).result, "OVERLOADED");
+    assert.equal(valueOf(send(NODE, "", PLAIN_GET)), "0");
+    assert.equal(local("", { operation: "delete" }).result, "deleted");
+    node.freeDisk();
+    sim.runFor(2_000);
+    assert.equal(local("incr").result, 1);
+    check();
+  }
+});
+
+test("rule L37: all direct commits are durable when the member adopts a layout with another", () => {
+  const cluster = oneMember({ nodes: 3, members: 1, replicas: 3 });
+  const { sim, node, first, key, partition, local, send, check } = cluster;
+  node.slowDisk(20);
+  const writes: OpenRequest[] = [];
+  sim.changeMembers(sim.nodes, NODE, () => {});
+  while (node.layout.nodes.length === 1) writes.push(local("incr", {}, 1));
+  // A row may also be ahead of the disk by a chosen entry, which the log would merge again.
+  const { tail } = readLog(partition, (row) => sim.durableStoredRow(first, LOG_PARTITION, row));
+  const durable = [...tail!.previous.rows, ...tail!.entry.rows].reduce(
+    (record, { delta }) => record.join(decodeRecord(delta)!),
+    recordOf(sim.durableStoredRow(first, partition, key))!,
+  );
+  assert.ok(durable.absorbs(recordOf(sim.storedRow(first, partition, key))!));
+  node.resetDiskSpeed();
+  assert.ok(sim.runUntil(() => sim.members.length === 3 && sim.isRebalanced, { within: 60_000 }));
+  const sums = writes.map(({ result }) => result as number).sort((one, other) => one - other);
+  assert.deepEqual(
+    sums,
+    [...writes.keys()].map((at) => at + 1),
+  );
+  node.crash();
+  const read = send("n2", "get", {}, 2_000);
+  assert.equal(read.result, `${writes.length}`);
+  assert.ok(writes.every(({ token }) => token! <= read.token!));
+  check();
+});
+
+test("rule L38: no response shows a direct commit that is not durable", () => {
+  for (const line of ["", "incr"]) {
+    const { sim, node, local, send, batchOf, client, check } = oneMember();
+    const prefix = client.keyOf('["0"]');
+    const body = { from: "", to: RANGE_END, reverse: false, limit: 9 };
+    node.slowDisk(200);
+    const write = local(line, line === "" ? putOf("1") : {}, 0);
+    const sameTick = send(NODE, "get");
+    const tuple = local("", batchOf("1", '["0",1]'));
+    const reads = [
+      send(NODE, "", PLAIN_GET),
+      send(NODE, "get"),
+      local("setnx 2"),
+      send(NODE, "", { operation: "range", key: prefix, body }),
+    ];
+    const all = [write, sameTick, tuple, ...reads];
+    assert.deepEqual(new Set(all.map(valueOf)), new Set([undefined]));
+    assert.equal(send(NODE, "get", { key: client.keyOf("{0}other") }).result, null);
+    sim.runFor(2_000);
+    assert.deepEqual([sameTick, ...reads].map(valueOf), ["1", "1", "1", 0, "result"]);
+    check();
+  }
+});
+
+test("rule L39: tokens increase through a crash, although the clock has gone back", () => {
+  const { sim, node, local, send, entryCount, check } = oneMember();
+  const puts = Array.from({ length: DIRECT_TOKENS + 10 }, () => local("", putOf("1"), 0.5));
+  sim.runFor(50);
+  assert.equal(entryCount(), 1);
+  const last = local("", putOf("2")).token!;
+  assert.ok(puts.every(({ token }, at) => token! < (puts[at + 1]?.token ?? last)));
+  node.crash(POWER_CUT);
+  node.jumpClock(-60_000);
+  node.restart();
+  sim.runFor(1_000);
+  assert.ok(send(NODE, "", putOf("3")).token! > last);
+  check();
+});
+
+test("rule L40: a call of another process takes an entry, and finds its reply after a crash", () => {
+  const { sim, node, local, send, newCall, entryCount, check } = oneMember();
+  const calls = [newCall(), newCall()];
+  assert.equal(send(NODE, "", { ...putOf("1"), call: calls[0] }).result, "stored");
+  assert.equal(send(NODE, "incr", { call: calls[1] }).result, 2);
+  assert.equal(local("incr").result, 3);
+  assert.equal(entryCount(), 2);
+  node.crash(POWER_CUT);
+  node.restart();
+  sim.runFor(20);
+  assert.equal(send(NODE, "", { ...putOf("1"), call: resent(calls[0]!) }).result, "stored");
+  assert.equal(send(NODE, "incr", { call: resent(calls[1]!) }).result, 2);
+  assert.equal(send(NODE, "get").result, "3");
+  check();
+});
+
+test("rule L40: a direct commit waits for a slow disk, and its timeout allows no resend", () => {
+  for (const line of ["", "incr"]) {
+    const { sim, node, local, check } = oneMember();
+    const fields = line === "" ? putOf("1") : {};
+    node.slowDisk(2_000);
+    const { outcome } = local(line, { ...fields, timeoutMs: 100 }, 200);
+    assert.ok(
+      outcome?.kind === "failed" && outcome.code === "OUTCOME_UNKNOWN" && outcome.isSettled,
+    );
+    const patient = local(line, fields);
+    sim.runFor(10_000);
+    assert.equal(patient.result, line === "" ? "stored" : 2);
+    check();
+  }
+});
+
+test("rule L40: commands that share a write take an entry, which has the reply of each", () => {
+  const { sim, local, entryCount, check } = oneMember({ turnMsMax: 1 });
+  const commands = [local("incr", {}, 0), local("incr", {}, 0)];
+  sim.runFor(20);
+  assert.deepEqual([...commands.map(valueOf), entryCount()], [1, 2, 1]);
+  check();
+});
+
+test("one voter: both sorts of commit stay linearizable and atomic through power cuts", () => {
+  for (let seed = 0; seed < scaled(40); seed++) {
+    const cluster = oneMember({ seed, turnMsMax: seed % 2 });
+    const { sim, node, key, local, send, newCall, batchOf, client, check } = cluster;
+    const random = new Random(seed);
+    const history: RegisterEvent[] = [{ kind: "write", value: "0", invokedAt: 0, completedAt: 0 }];
+    let open: { request: OpenRequest; value: string | undefined; invokedAt: number }[] = [];
+    const collect = (hasCrashed: boolean): void => {
+      open = open.filter(({ request, value, invokedAt }) => {
+        const isDone = request.token !== undefined;
+        const times = { invokedAt, completedAt: isDone ? sim.now : undefined };
+        if (!isDone && !hasCrashed) return true;
+        if (value !== undefined) history.push({ kind: "write", value, ...times });
+        else if (isDone) history.push({ kind: "read", value: `${valueOf(request)}`, ...times });
+        return false;
+      });
+    };
+    node.slowDisk(4);
+    for (let step = 1; step <= 300; step++) {
+      const [value, choice] = [`${step}`, random.integer(10)];
+      const request =
+        choice < 4
+          ? send(NODE, "", PLAIN_GET, 0)
+          : choice < 7
+            ? local("", putOf(value), 0)
+            : local(
+                "",
+                {
+                  ...batchOf(value, "{0}a", "{0}b", "{0}c"),
+                  ...(choice === 9 && { call: newCall() }),
+                },
+                0,
+              );
+      open.push({ request, value: choice < 4 ? undefined : value, invokedAt: sim.now });
+      sim.runFor(random.integer(5));
+      collect(step % 30 === 0);
+      if (step % 30 !== 0) continue;
+      node.crash(POWER_CUT);
+      node.restart();
+      sim.runFor(100);
+      send(NODE, "", { operation: "get", key }, 100);
+      const [one, other] = ["{0}b", "{0}c"].map((name) => {
+        return valueOf(send(NODE, "", { ...PLAIN_GET, key: client.keyOf(name) }));
+      });
+      assert.equal(one, other, `seed ${seed}`);
+    }
+    assert.equal(checkLinearizability(history, 1_000_000), "linearizable", `seed ${seed}`);
+    check();
+  }
+});
