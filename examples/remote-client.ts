@@ -19,11 +19,11 @@ console.log(`${nodes.length} nodes, ${replicas} replicas per key`);
 
 // The option makes it a Dynamo bucket, in which each call can choose its consistency level.
 const readings = db.bucket("readings", json<Reading>(), { conflicts: "newest" });
-const { receipt } = await readings.put("kitchen", { celsius: 21.5 }, { w: "all", timeoutMs: 500 });
+const { receipt } = await readings.put("kitchen", { celsius: 21.5 }, { w: "all" });
 console.log(`${receipt.stored} replicas stored the write`);
 
 // Read the same key at the weakest and the strongest consistency level.
-console.log(await readings.get("kitchen", { consistency: "one" }));
+console.log(await readings.get("kitchen", { consistency: "one", timeoutMs: 500 }));
 console.log(await readings.get("kitchen", { consistency: "all" }));
 
 // An AbortSignal cancels a call.

@@ -31,7 +31,9 @@ export async function shrinkPlan<State>(
       }
     }
     for (const [at, { afterMs, ...sequential }] of steps().entries()) {
-      if (afterMs !== undefined) await attempt(steps().with(at, sequential));
+      if (afterMs === undefined || (await attempt(steps().with(at, sequential)))) continue;
+      // Steps that start together still overlap after the removal of others has made them faster.
+      if (afterMs > 0) await attempt(steps().with(at, { ...sequential, afterMs: 0 }));
     }
   }
   return smallest;

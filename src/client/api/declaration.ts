@@ -15,7 +15,7 @@ import {
   type Catalogue,
   DEFAULT_BUCKET,
 } from "../../core/model/ring/catalogue.ts";
-import { DEADLINE_MS_DEFAULT } from "../../core/retry/retries.ts";
+import { DEADLINE_MS_DEFAULT, lastStartMs } from "../../core/retry/retries.ts";
 import type { RequestBackend } from "../request/backend.ts";
 import { aborted } from "../request/call.ts";
 import type { CallOptions } from "../request/call-options.ts";
@@ -118,8 +118,11 @@ export class Declaration {
     const clock = this.store.backend.clock ?? SYSTEM_CLOCK;
     return new Promise((resolve, reject) => {
       const onAbort = (): void => reject(aborted(signal!));
+      // A write that started with too little time left could end with an unknown outcome.
       const cancelTimeout =
-        timeoutMs === undefined ? undefined : clock.after(timeoutMs, () => reject(timedOut()));
+        timeoutMs === undefined
+          ? undefined
+          : clock.after(lastStartMs(timeoutMs), () => reject(timedOut()));
       signal?.addEventListener("abort", onAbort, { once: true });
       void this.#confirm()
         .then(resolve, reject)

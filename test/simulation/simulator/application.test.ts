@@ -31,13 +31,15 @@ function visits(
       return { confirmed: 0 };
     },
     operations: {
-      async visit({ db, state }) {
+      async visit({ db, state, sleep }) {
         const next = (count = 0): number => count + 1;
         if (kind === "linearizable") await linearizable(db).update("home", next);
         else if (kind === "counter") await dynamo(db).counter("home").add();
         else if (kind === "update") await dynamo(db).update("home", next, { consistency: "one" });
         else await dynamo(db).put("home", next(await dynamo(db).get("home")));
         state.confirmed++;
+        // Without a fault, all replicas have the update before its client reads again.
+        if (kind === "update") await sleep(100);
       },
     },
     invariant: async ({ db, state }) => ((await bucketOf(db).get("home")) ?? 0) >= state.confirmed,
