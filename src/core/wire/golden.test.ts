@@ -86,7 +86,6 @@ const COLLECTION_MESSAGES: readonly CollectionMessage[] = [
   { kind: "collection-rejected", id: 7, epoch: 300 },
 ];
 const ID = 0x1f_ffff_0000_0007;
-const CALL = { timeMs: 8, nonce: 6, isResent: true, ageMs: 0 };
 const RECEIPT: CoreReceipt = {
   coordinator: nodeId("n1"),
   epoch: 300,
@@ -736,7 +735,15 @@ function declaredLayout(): Layout {
     endedAt: 250,
     partialAt: 6,
     logFenceMs: 8,
-    move: { partition: 5, group: "shop", stage: "closed", startedAt: 299, stageAt: 300 },
+    move: {
+      partition: 5,
+      group: "shop",
+      newKind: { kind: "dynamo", conflicts: "siblings" },
+      ifEmpty: true,
+      stage: "closed",
+      startedAt: 299,
+      stageAt: 300,
+    },
   });
   return new Layout({ ...smallLayout().data, catalogue });
 }

@@ -79,10 +79,6 @@ const receipt = fc.record(
 );
 const sibling = fc.record({ value: bytes, writtenMs: integer }, { noNullPrototype: true });
 
-function plain<T>(fields: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> {
-  return fc.record(fields).map((value) => ({ ...value }));
-}
-
 const outcome: fc.Arbitrary<Outcome> = fc.oneof(
   fc
     .tuple(fc.array(sibling, { maxLength: 5 }), bytes, receipt)

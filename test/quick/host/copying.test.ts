@@ -180,11 +180,11 @@ test("bulk: a listing or backup of one bucket reads no other rows", async () => 
     streamed.map(({ key }) => key),
     keys,
   );
-  assert.deepEqual(await read({ ...listing, prefix: "small/sa" }), [plain]);
+  assert.deepEqual(await read({ ...listing, prefix: "default/sa" }), [plain]);
   assert.deepEqual(await read({ ...listing, prefix: tupleKeyOf("default", ["same"]) }), [keys[1]]);
-  assert.deepEqual(await read({ ...listing, prefix: "small/x" }), []);
-  assert.deepEqual(await read({ ...listing, prefix: "sm" }), keys.slice(1));
-  assert.deepEqual(await read({ ...listing, prefix: "small/", withTuples: false }), [plain]);
+  assert.deepEqual(await read({ ...listing, prefix: "default/x" }), []);
+  assert.deepEqual(await read({ ...listing, prefix: "de" }), keys.slice(1));
+  assert.deepEqual(await read({ ...listing, prefix: "default/", withTuples: false }), [plain]);
   assert.deepEqual(await read({ ...listing, prefix: chunkPrefix(plain) }), keys.slice(0, 1));
   assert.ok(readCount < 30, `${readCount} rows are read`);
   await client.close();

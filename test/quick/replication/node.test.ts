@@ -5,6 +5,8 @@ import { contextOf, createEntry } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { CausalRecord, REGISTER, deleteDelta } from "#src/core/model/causality/record.ts";
 import { registerPayload } from "#src/core/model/causality/register.ts";
+import { Catalogue } from "#src/core/model/ring/catalogue.ts";
+import { Layout } from "#src/core/model/ring/layout.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { NO_BALLOT } from "#src/core/protocol/ballot.ts";
 import { GOODBYE, hello, read, readRepair, write } from "#src/core/protocol/messages.ts";
@@ -32,6 +34,30 @@ test("node: a write rejected for a stale epoch continues once the coordinator ha
   for (const name of ["a", "b", "c"]) assert.equal(cluster.at(name).node.layout.epoch, 2, name);
   assert.deepEqual(valuesOf(cluster.get("c")), ["w"]);
   cluster.finish();
+});
+
+test("node: a put completes its second commit while its bucket closes for a move", () => {
+  const cluster = new SmallCluster();
+  cluster.putWithoutA("missed");
+  const id = cluster.submit("a", { operation: "put", value: bytesOf("new"), w: "all" });
+  const catalogue = Catalogue.EMPTY.withPlacement("default", {
+    move: {
+      partition: 5,
+      group: "main",
+      newKind: undefined,
+      ifEmpty: false,
+      stage: "closed",
+      startedAt: 2,
+      stageAt: 2,
+    },
+  });
+  const { data } = cluster.layout(2, ["a", "b", "c"], 3);
+  cluster.receive("c", "a", layoutResponse(new Layout({ ...data, catalogue })));
+  cluster.complete();
+  cluster.run();
+  assert.equal(kindOrCode(cluster.reply(id)), "stored");
+  assert.deepEqual(cluster.at("b").values(), ["new"]);
+  assert.equal(kindOrCode(cluster.put("a", "later")), "OVERLOADED");
 });
 
 test("node: a get fails if a merged row has more siblings than a response can hold", () => {

@@ -488,7 +488,8 @@ export class Replica {
   ): "stored" | "refused" | "full" {
     const merged = this.#mergeRows(commit.partition, changes);
     if (typeof merged === "string") return "refused";
-    // The replacement of an unreadable row ends the term, which must know the commit's fate by then.
+    // The replacement of an unreadable row ends the term, which must know the commit's fate by
+    // then.
     if (merged.some(({ before }) => before === DAMAGED)) return "refused";
     this.#persistRows(commit.partition, merged, waiter, this.#entryOfCommit(commit, rows, stamp));
     if (this.wasRejected) return "full";
@@ -811,7 +812,9 @@ export class Replica {
     return { key, before, row, dot, delta, isReplaced: encoded?.isDelta ?? joined === delta };
   }
 
-  /** Returns the row's context if the delta writes a value, and leaves other live dots beside it. */
+  /**
+   * Returns the row's context if the delta writes a value, and leaves other live dots beside it.
+   */
   #conflictOf({ partition, key }: RowId, delta: CausalRecord): CausalContext | undefined {
     if (!delta.dots.some((dot) => isValue(dot, ""))) return undefined;
     const row = this.load(partition, key);

@@ -76,7 +76,9 @@ export interface Acknowledgments {
   readonly admitted: AdmittedRequest;
   /** A bitmask of the write replicas that will not store the rows. */
   readonly failed: number;
-  /** If replicas have kept other data beside the value of a put, all that they had seen before it. */
+  /**
+   * If replicas have kept other data beside the value of a put, all that they had seen before it.
+   */
   readonly conflict?: CausalContext | undefined;
 }
 

@@ -8,8 +8,8 @@
  * second time before it responds. With strict quorums, every acknowledged value is on one of the
  * replicas that acknowledge the put, so none survives to show again when the new one expires.
  *
- * The second commit usually writes the value again, under a new dot and with a later time. It cannot
- * just remove the missed values, because two concurrent puts would then remove each other.
+ * The second commit usually writes the value again, under a new dot and with a later time. It
+ * cannot just remove the missed values, because two concurrent puts would then remove each other.
  * `#resolveConflict` has the exceptions.
  */
 import type { Instant } from "../../../base/instant.ts";
@@ -78,12 +78,16 @@ type Put = Pick<ClientRequest, "key" | "value" | "ttlMs">;
 /** The first commit of a put, which a replica has acknowledged with a conflict. */
 interface Conflict {
   readonly delta: CausalRecord;
-  /** It covers every write that was acknowledged before the put began, and that the put has missed. */
+  /**
+   * It covers every write that was acknowledged before the put began, and that the put has missed.
+   */
   readonly seen: CausalContext;
   waitsLeft: number;
 }
 
-/** The number of reads for which a put waits for a later one to replace the data that both missed. */
+/**
+ * The number of reads for which a put waits for a later one to replace the data that both missed.
+ */
 const WAITS_MAX = 3;
 
 export class ValuePlan implements Plan {
@@ -166,11 +170,11 @@ export class ValuePlan implements Plan {
    * of a read quorum.
    *
    * If another write has followed the first commit, writing again would undo it, so the put only
-   * removes the missed values that are older than one which stays. That rule always keeps the newest
-   * value. It does not reach a value from a faster clock, a counter or a collection. The put then
-   * writes again after all, which is allowed because it has not responded. But if this node has
-   * replaced it with a later value, the two may be a pipeline, whose order must hold. The later put
-   * has missed the same data, so this one waits for it.
+   * removes the missed values that are older than one which stays. That rule always keeps the
+   * newest value. It does not reach a value from a faster clock, a counter or a collection. The put
+   * then writes again after all, which is allowed because it has not responded. But if this node
+   * has replaced it with a later value, the two may be a pipeline, whose order must hold. The later
+   * put has missed the same data, so this one waits for it.
    */
   #resolveConflict(
     write: PlannedWrite,
