@@ -1,7 +1,6 @@
 /** The descriptions of concurrent writes that commands of several data types share. */
 
-export const DECIDED =
-  "Decided by the key's coordinator. A failure can produce two coordinators.";
+export const DECIDED = "Decided by the key's coordinator. A failure can produce two coordinators.";
 export const WHOLE_VALUE =
   "Decided by the key's coordinator. If there were two, the newer whole value wins.";
 export const ADDED: string =

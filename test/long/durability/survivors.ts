@@ -37,10 +37,7 @@ export function write(cluster: DurableCluster): Promise<void> {
 export function verify(cluster: DurableCluster): Promise<void> {
   return forEachKey(cluster, async (store, key) => {
     assert.equal(await store.get(key, PATIENT), key);
-    assert.equal(
-      await store.bucket("locks", text).get(key, PATIENT),
-      key,
-    );
+    assert.equal(await store.bucket("locks", text).get(key, PATIENT), key);
   });
 }
 

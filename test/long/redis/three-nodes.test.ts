@@ -172,31 +172,31 @@ test("three nodes: a connection can set request options and read siblings and re
 });
 
 for (const bucket of ["ids", "default"]) {
-test(`three nodes: conditional commands have one winner in the bucket ${bucket}`, async () => {
-  const all = [0, 1, 2].map((node) => cluster.connect(node));
-  for (const client of all) await client.call("GRAMME.BUCKET", bucket);
-  const [client] = all as [Redis];
-  assertEachOnce(await onAllClients(async (each) => (await each.incr("next")) - 1, all));
-  const add = "local n = redis.call('GET', KEYS[1]) or 0 redis.call('SET', KEYS[1], n + 1) return n";
-  assertEachOnce(await onAllClients((each) => each.eval(add, 1, "sum"), all));
-  const won = await onAllClients((each, number) => each.set("lock", number, "NX"), all);
-  assert.equal(won.filter(Boolean).length, 1);
-  assert.equal(await client.getset("lock", "a"), `${won.indexOf("OK")}`);
-  assert.equal(await client.append("lock", "b"), 2);
-  assert.equal(await client.getdel("lock"), "ab");
-  assert.equal(await client.set("lock", "c", "XX"), null);
-  assert.equal(await client.set("lock", "1", "EX", 500, "NX"), "OK");
-  const expiresAt = await client.pexpiretime("lock");
-  assert.ok(expiresAt > Date.now());
-  assert.equal(await client.incr("lock"), 2);
-  assert.equal(await client.pexpiretime("lock"), expiresAt);
-  assert.equal(await client.persist("lock"), 1);
-  assert.equal(await client.ttl("lock"), -1);
-  assert.equal(await client.pexpire("lock", 1), 1);
-  while ((await client.set("lock", "next", "NX")) === null);
-  assert.equal(await client.ttl("lock"), -1);
-});
-
+  test(`three nodes: conditional commands have one winner in the bucket ${bucket}`, async () => {
+    const all = [0, 1, 2].map((node) => cluster.connect(node));
+    for (const client of all) await client.call("GRAMME.BUCKET", bucket);
+    const [client] = all as [Redis];
+    assertEachOnce(await onAllClients(async (each) => (await each.incr("next")) - 1, all));
+    const add =
+      "local n = redis.call('GET', KEYS[1]) or 0 redis.call('SET', KEYS[1], n + 1) return n";
+    assertEachOnce(await onAllClients((each) => each.eval(add, 1, "sum"), all));
+    const won = await onAllClients((each, number) => each.set("lock", number, "NX"), all);
+    assert.equal(won.filter(Boolean).length, 1);
+    assert.equal(await client.getset("lock", "a"), `${won.indexOf("OK")}`);
+    assert.equal(await client.append("lock", "b"), 2);
+    assert.equal(await client.getdel("lock"), "ab");
+    assert.equal(await client.set("lock", "c", "XX"), null);
+    assert.equal(await client.set("lock", "1", "EX", 500, "NX"), "OK");
+    const expiresAt = await client.pexpiretime("lock");
+    assert.ok(expiresAt > Date.now());
+    assert.equal(await client.incr("lock"), 2);
+    assert.equal(await client.pexpiretime("lock"), expiresAt);
+    assert.equal(await client.persist("lock"), 1);
+    assert.equal(await client.ttl("lock"), -1);
+    assert.equal(await client.pexpire("lock", 1), 1);
+    while ((await client.set("lock", "next", "NX")) === null);
+    assert.equal(await client.ttl("lock"), -1);
+  });
 }
 
 test("three nodes: every replica receives a large value intact between small ones", async () => {
@@ -210,21 +210,21 @@ test("three nodes: every replica receives a large value intact between small one
 });
 
 for (const bucket of ["db-cluster", "default"]) {
-test(`three nodes: WAIT counts the replicas in the bucket ${bucket}, and waits for more`, async () => {
-  const client = cluster.connect(0);
-  await client.call("GRAMME.BUCKET", bucket);
-  await client.set("a", "1");
-  assert.equal(await client.wait(2, 0), 2);
-  // A write to a Dynamo bucket has an unknown outcome if its coordinator is the one that stops.
-  const receipt = (await client.call("GRAMME.RECEIPT")) as string[];
-  const stopped = cluster.nodes[receipt.includes("n2") ? 1 : 2]!;
-  stopped.kill("SIGSTOP");
-  await client.set("a", "2");
-  assert.equal(await client.wait(2, 100), 1);
-  const waiting = client.wait(2, 0);
-  stopped.kill("SIGCONT");
-  assert.equal(await waiting, 2);
-});
+  test(`three nodes: WAIT counts the replicas in the bucket ${bucket}, and waits for more`, async () => {
+    const client = cluster.connect(0);
+    await client.call("GRAMME.BUCKET", bucket);
+    await client.set("a", "1");
+    assert.equal(await client.wait(2, 0), 2);
+    // A write to a Dynamo bucket has an unknown outcome if its coordinator is the one that stops.
+    const receipt = (await client.call("GRAMME.RECEIPT")) as string[];
+    const stopped = cluster.nodes[receipt.includes("n2") ? 1 : 2]!;
+    stopped.kill("SIGSTOP");
+    await client.set("a", "2");
+    assert.equal(await client.wait(2, 100), 1);
+    const waiting = client.wait(2, 0);
+    stopped.kill("SIGCONT");
+    assert.equal(await waiting, 2);
+  });
 }
 
 test("three nodes: a Dynamo bucket has one coordinator per key, whose failure is reported promptly", async () => {

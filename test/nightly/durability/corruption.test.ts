@@ -54,7 +54,9 @@ test(
       assert.deepEqual((await cluster.status(0)).damagedKeys, ["b/hidden"]);
     });
     await using store = await cluster.connect();
-    await assert.rejects(store.bucket("b", text, { quorums: "strict" }).get("hidden"), { code: "DAMAGED" });
+    await assert.rejects(store.bucket("b", text, { quorums: "strict" }).get("hidden"), {
+      code: "DAMAGED",
+    });
   },
 );
 
@@ -80,7 +82,10 @@ for (const engine of ["lmdb", "rocksdb"]) {
       await cluster.kill(1, 2);
       await using store = await cluster.connect([0]);
       for (const [index, value] of VALUES.entries()) {
-        assert.equal(await store.bucket("b", text, { quorums: "strict" }).get(["p", index], { r: 1, pr: 1 }), value);
+        assert.equal(
+          await store.bucket("b", text, { quorums: "strict" }).get(["p", index], { r: 1, pr: 1 }),
+          value,
+        );
       }
     },
   );

@@ -33,9 +33,7 @@ async function sendEarly(port: number, commands: readonly string[]): Promise<rea
 test("durable: an empty node serves with the cluster's settings, or not at all", async (t) => {
   const { cluster, ports, connect: connectRedis } = await startDurableRedis(t);
   const store = await cluster.connect([0]);
-  await retry(() =>
-    store.bucket("db0", text).configure({ ttlMs: 3_600_000 }),
-  );
+  await retry(() => store.bucket("db0", text).configure({ ttlMs: 3_600_000 }));
   await store.close();
   const redis = connectRedis(0);
   const counts = new Map<string, number>();

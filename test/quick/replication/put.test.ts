@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { callOf } from "#src/core/commands/command.ts";
+import { commandNamed } from "#src/core/commands/table.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { CONFLICT_RULES } from "#src/core/model/ring/catalogue.ts";
 import {
@@ -61,6 +63,21 @@ test("put: a replica that misses blind puts holds at most one value per coordina
     for (const name of "abc") assert.ok(cluster.at(name).values().length <= 3);
   }
   assert.ok(valuesOf(cluster.get("a", { r: "all" })).includes("99"));
+  cluster.finish();
+});
+
+test("put: the second commit of a put keeps an increment that has seen its value", () => {
+  const cluster = new SmallCluster();
+  cluster.putWithoutA("100");
+  const put = cluster.submit("a", { operation: "put", value: bytesOf("5"), w: 3, wallMs: 1e6 });
+  const held = cluster.drop({ kind: "write", to: "c" });
+  const body = callOf(commandNamed("incr")!, []);
+  assert.equal(kindOrCode(cluster.do("a", { operation: "mutate", body })), "reply");
+  assert.ok(!cluster.replies.has(put));
+  cluster.transit.push(...held);
+  cluster.run();
+  assert.equal(kindOrCode(cluster.reply(put)), "stored");
+  assert.deepEqual(valuesOf(cluster.get("b")), ["6"]);
   cluster.finish();
 });
 

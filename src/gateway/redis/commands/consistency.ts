@@ -15,7 +15,11 @@ import { clientRequest, type ClientRequest } from "../../../core/protocol/reques
 import type { Key } from "../../../core/model/ring/key.ts";
 import { bitCount } from "../../../core/base/bit-count.ts";
 import { parseCount, parseInteger, parseOption, textOf } from "../../../core/commands/arguments.ts";
-import { arityError, CommandFailure, SYNTAX_ERROR } from "../../../core/commands/command-failure.ts";
+import {
+  arityError,
+  CommandFailure,
+  SYNTAX_ERROR,
+} from "../../../core/commands/command-failure.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import { StoreCall } from "../session/command-spec.ts";

@@ -190,7 +190,8 @@ async function listing(
   const { catalogue, regions } = session.server.layout();
   assertOptionsFit(catalogue, bucket, session.options);
   const { r } = session.options;
-  const level = r === "default" ? (catalogue.get(bucket)?.r ?? session.server.settings.config.r) : r;
+  const level =
+    r === "default" ? (catalogue.get(bucket)?.r ?? session.server.settings.config.r) : r;
   const isLocal =
     regions.length > 1 && !catalogue.rules(bucket).isLinearizable && isLocalLevel(level);
   return {

@@ -73,7 +73,8 @@ export const TRANSACTION_COMMANDS: readonly GatewayCommand[] = [
     flags: ["fast", "no_multi"],
     keys: ALL_KEYS,
     summary: "Makes the next EXEC abort if any of the keys has changed.",
-    concurrencyNote: "Of two conflicting blocks, only one runs while the keys have one coordinator.",
+    concurrencyNote:
+      "Of two conflicting blocks, only one runs while the keys have one coordinator.",
     isExclusive: true,
     run: watch,
   },

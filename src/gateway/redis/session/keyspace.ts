@@ -233,7 +233,14 @@ function requestOf(key: Key, call: CommandCall): ClientRequest {
     return clientRequest({ operation: operationOf(call), key, body: call, isOrdered: true });
   }
   const { value, ttlMs } = put;
-  return clientRequest({ operation: "put", key, value, ttlMs, ignoresContext: true, isOrdered: true });
+  return clientRequest({
+    operation: "put",
+    key,
+    value,
+    ttlMs,
+    ignoresContext: true,
+    isOrdered: true,
+  });
 }
 
 /** Sends a request unchanged, ignoring the connection's request options. */
