@@ -150,7 +150,7 @@ class UniqueWrites {
 }
 
 /** Returns a Dynamo bucket and a linearizable one. */
-function bucketsOf(store: Store): readonly Bucket[] {
+function bucketsOf(store: Store): readonly Bucket<unknown>[] {
   return [store, store.bucket("upgrade")];
 }
 

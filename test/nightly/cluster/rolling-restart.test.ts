@@ -33,7 +33,7 @@ test("cluster: no operation fails in either kind of bucket during a rolling rest
     rmSync(directory, { recursive: true, force: true });
   });
   const store = await connect(ports.map(at), { requestTimeoutMs: TIMEOUT_MS });
-  const buckets: readonly Bucket[] = [store, store.bucket("rolling")];
+  const buckets: readonly Bucket<unknown>[] = [store, store.bucket("rolling")];
   const failures: string[] = [];
   const open = new Set<Promise<void>>();
   let count = 0;

@@ -168,7 +168,7 @@ for (const returning of ["replica", "fallback"] as const) {
     const [after, silent] = [sim.layout, [replica, fallback]];
     assert.ok(after.epochs.every((_, at) => !silent.some((id) => after.isOwner(id, at))));
     const sets = copysetsOf(after, "siblings", "quorum");
-    assert.deepEqual(neededMembers(sets, silent, true, replacedMembers(after)), silent);
+    assert.deepEqual(neededMembers(sets, silent, replacedMembers(after)), silent);
     assert.ok(!hasReadQuorum(after, after.owners(0), silent, undefined));
     // A healthy node can still leave.
     const live = members.filter((id) => sim.isUp(id));
