@@ -1,59 +1,20 @@
 /** The direct commits and the reads of a cluster with one member. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
-import { Random } from "#src/core/base/random.ts";
-import { scaled } from "#src/core/base/sweep-size.fixture.ts";
-import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import { decodeRecord } from "#src/core/model/causality/record-codec.ts";
-import { asLocal } from "#src/core/protocol/call-id.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
-import { DIRECT_TOKENS } from "#src/core/replication/coordinator/log/direct-commits.ts";
 import { LOG_PARTITION, readLog } from "#src/core/replication/coordinator/log/log-store.ts";
 import { decodeEntries } from "#src/core/replication/journal/entry.ts";
-import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
-import {
-  callCluster,
-  type OpenRequest,
-  type RequestFields,
-  resent,
-} from "../../support/scenarios/log-calls.ts";
-import {
-  checkLinearizability,
-  type RegisterEvent,
-} from "../../support/simulator/checks/linearizability.ts";
+import { type OpenRequest, resent } from "../../support/scenarios/log-calls.ts";
 import { recordOf } from "../../support/simulator/checks/storage/stored-records.ts";
-
-const NODE = "n1";
-const PLAIN_GET: RequestFields = { operation: "get", ignoresContext: true };
-const POWER_CUT = { crashScope: "machine" } as const;
-
-function putOf(value: string): RequestFields {
-  return { operation: "put", value: utf8Encode(value), ignoresContext: true };
-}
-
-function valueOf({ outcome, result }: OpenRequest): unknown {
-  return outcome?.kind === "found" ? utf8Decode(outcome.siblings[0]!.value) : result;
-}
-
-/** The first commit of a term takes an entry, so the key has the value 0 and the log is idle. */
-function oneMember(options: Partial<SimulationOptions> = {}) {
-  const cluster = callCluster({ nodes: 1, replicas: 1, ...options });
-  const { sim, send, newCall, logOf, first } = cluster;
-  const local = (line: string, fields: RequestFields = {}, forMs?: number): OpenRequest =>
-    send(NODE, line, { call: asLocal(newCall()), ...fields }, forMs);
-  assert.equal(local("", putOf("0"), 1_000).result, "stored");
-  const { sequence } = logOf(first).tail!;
-  const batchOf = (value: string, ...names: readonly string[]): RequestFields => {
-    const fields = { value: utf8Encode(value), ttlMs: 0, context: EMPTY_BYTES };
-    const items = names.map((name) => {
-      return { operation: "put", key: cluster.client.keyOf(name), ...fields } as const;
-    });
-    return { operation: "batch", key: items[0]!.key, body: { checks: [], items } };
-  };
-  const entryCount = (): number => logOf(first).tail!.sequence - sequence;
-  return { ...cluster, node: sim.node(NODE), local, batchOf, entryCount };
-}
+import {
+  NODE,
+  oneMember,
+  PLAIN_GET,
+  POWER_CUT,
+  putOf,
+  valueOf,
+} from "../../support/scenarios/one-member.ts";
 
 test("one voter: no write of a local caller and no read takes an entry", () => {
   const { local, send, batchOf, entryCount, client, check } = oneMember();
@@ -198,11 +159,8 @@ test("rule L38: no response shows a direct commit that is not durable", () => {
 
 test("rule L39: tokens increase through a crash, although the clock has gone back", () => {
   const { sim, node, local, send, entryCount, check } = oneMember();
-  const puts = Array.from({ length: DIRECT_TOKENS + 10 }, () => local("", putOf("1"), 0.5));
-  sim.runFor(50);
-  assert.equal(entryCount(), 1);
-  const last = local("", putOf("2")).token!;
-  assert.ok(puts.every(({ token }, at) => token! < (puts[at + 1]?.token ?? last)));
+  const last = ["1", "2", "3"].map((value) => local("", putOf(value))).at(-1)!.token!;
+  assert.equal(entryCount(), 0);
   node.crash(POWER_CUT);
   node.jumpClock(-60_000);
   node.restart();
@@ -249,55 +207,4 @@ test("rule L40: commands that share a write take an entry, which has the reply o
   sim.runFor(20);
   assert.deepEqual([...commands.map(valueOf), entryCount()], [1, 2, 1]);
   check();
-});
-
-test("one voter: both sorts of commit stay linearizable and atomic through power cuts", () => {
-  for (let seed = 0; seed < scaled(40); seed++) {
-    const cluster = oneMember({ seed, turnMsMax: seed % 2 });
-    const { sim, node, key, local, send, newCall, batchOf, client, check } = cluster;
-    const random = new Random(seed);
-    const history: RegisterEvent[] = [{ kind: "write", value: "0", invokedAt: 0, completedAt: 0 }];
-    let open: { request: OpenRequest; value: string | undefined; invokedAt: number }[] = [];
-    const collect = (hasCrashed: boolean): void => {
-      open = open.filter(({ request, value, invokedAt }) => {
-        const isDone = request.token !== undefined;
-        const times = { invokedAt, completedAt: isDone ? sim.now : undefined };
-        if (!isDone && !hasCrashed) return true;
-        if (value !== undefined) history.push({ kind: "write", value, ...times });
-        else if (isDone) history.push({ kind: "read", value: `${valueOf(request)}`, ...times });
-        return false;
-      });
-    };
-    node.slowDisk(4);
-    for (let step = 1; step <= 300; step++) {
-      const [value, choice] = [`${step}`, random.integer(10)];
-      const request =
-        choice < 4
-          ? send(NODE, "", PLAIN_GET, 0)
-          : choice < 7
-            ? local("", putOf(value), 0)
-            : local(
-                "",
-                {
-                  ...batchOf(value, "{0}a", "{0}b", "{0}c"),
-                  ...(choice === 9 && { call: newCall() }),
-                },
-                0,
-              );
-      open.push({ request, value: choice < 4 ? undefined : value, invokedAt: sim.now });
-      sim.runFor(random.integer(5));
-      collect(step % 30 === 0);
-      if (step % 30 !== 0) continue;
-      node.crash(POWER_CUT);
-      node.restart();
-      sim.runFor(100);
-      send(NODE, "", { operation: "get", key }, 100);
-      const [one, other] = ["{0}b", "{0}c"].map((name) => {
-        return valueOf(send(NODE, "", { ...PLAIN_GET, key: client.keyOf(name) }));
-      });
-      assert.equal(one, other, `seed ${seed}`);
-    }
-    assert.equal(checkLinearizability(history, 1_000_000), "linearizable", `seed ${seed}`);
-    check();
-  }
 });

@@ -203,12 +203,12 @@ test("rule L24: a call does not run again after every node has forgotten its rep
   assert.equal(send(first, "incr", { call }).result, 1);
   send(first, "incr");
   // For the stores of replies, a minute passes.
-  const { addAll } = ReplyStore.prototype as { addAll: (...all: unknown[]) => void };
+  const { add } = ReplyStore.prototype as { add: (...all: unknown[]) => void };
   t.mock.method(
     ReplyStore.prototype,
     "add",
     function (this: ReplyStore, now: number, ...rest: unknown[]) {
-      addAll.call(this, now + RETENTION_MS, ...rest);
+      add.call(this, now + RETENTION_MS, ...rest);
     },
   );
   assert.equal(ask(first, "incr", { call: newCall() }), 3);

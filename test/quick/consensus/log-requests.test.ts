@@ -240,3 +240,18 @@ test("log requests: an entry marks an expiry for a change feed, and omits a row 
   sim.runFor(20);
   assert.equal(resultAfter("hlen")?.isExpiry, true);
 });
+
+test("log requests: only the entry in flight is unknown after a majority has gone silent", () => {
+  const cluster = callCluster({ nodes: 4 });
+  const { sim, key, first, second, third, send, ask, resultOf, newCall, check } = cluster;
+  const outsider = sim.nodes.find((node) => !sim.replicas(key).includes(node))!;
+  assert.equal(ask(first, "incr"), 1);
+  for (const node of [second, third]) sim.node(node).pause();
+  const nodes = [first, first, outsider];
+  const writes = nodes.map((node) => send(node, "incr", { call: newCall() }));
+  assert.deepEqual(writes.map(resultOf), ["OUTCOME_UNKNOWN", "QUORUM_NOT_MET", "QUORUM_NOT_MET"]);
+  for (const node of [second, third]) sim.node(node).resume();
+  sim.runFor(1_000);
+  assert.equal(ask(first, "get"), "2");
+  check();
+});

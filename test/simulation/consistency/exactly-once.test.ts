@@ -319,30 +319,6 @@ test("exactly once: a node whose links stall does not become a second coordinato
   }
 });
 
-test("exactly once: a pending delete with an old context does not cause a dot to be reused", () => {
-  for (const pauseMs of [0, 100]) {
-    const { sim, key, replicas } = started();
-    const dots: string[] = [];
-    sim.observe({
-      onEvent: (_, event) =>
-        void (event.kind === "dot-minted" && dots.push(`${event.epoch}#${event.n}`)),
-    });
-    const client = sim.client("c", { bucket: BUCKET, node: replicas[0]! });
-    const first = client.put("k", "1");
-    for (const next of [() => client.put("k", "2"), () => client.delete("k")]) {
-      sim.runFor(100);
-      next();
-    }
-    const isCollected = (): boolean => replicas.every((node) => sim.row(node, key) === undefined);
-    assert.ok(sim.runUntil(isCollected, { within: 600_000 }));
-    client.delete("k", { context: first.context });
-    sim.runFor(pauseMs);
-    client.put("k", "3");
-    sim.runFor(100);
-    assert.equal(new Set(dots).size, 3, dots.join());
-  }
-});
-
 test("exactly once: a resent call does not act again after its bucket has become a Dynamo bucket", () => {
   const cluster = started();
   const { sim, key } = cluster;

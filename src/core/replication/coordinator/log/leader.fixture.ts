@@ -15,7 +15,7 @@ import { ReplyStore } from "./reply-store.ts";
 import type { RowWrite } from "../../../storage/engine.ts";
 import { type ChosenRows, LogAcceptor } from "./acceptor.ts";
 import { CurrentKeys } from "./current-keys.ts";
-import { DIRECT_TOKENS, DirectCommits } from "./direct-commits.ts";
+import { DIRECT_TOKENS, DirectCommits, type DirectResult } from "./direct-commits.ts";
 import type { LogEnv } from "./env.ts";
 import { Leader } from "./leader.ts";
 import { LogStore } from "./log-store.ts";
@@ -45,6 +45,7 @@ export class ScriptedLeader {
   logSpace: "free" | "reserve" | "none" = "free";
   rowSpace: "free" | "reserve" | "none" = "free";
   journalSpace: "free" | "reserve" | "none" = "free";
+  directResult: DirectResult = "stored";
   /** What has happened to the rows, the hints and the proposals, in order. */
   readonly events: string[] = [];
   readonly down: Set<string> = new Set();
@@ -69,7 +70,8 @@ export class ScriptedLeader {
       const { epoch, partitionEpoch, regions, fenceMs: logFenceMs } = this.layout;
       const holders = () => ({ owners, coOwners: [], all: owners });
       const methods = { holders, epochOf: () => partitionEpoch, hasShrunk: () => false };
-      return { epoch, regions, catalogue: { logFenceMs }, ...methods } as unknown as Layout;
+      const fields = { epoch, regions, nodes: owners, catalogue: { logFenceMs } };
+      return { ...fields, ...methods } as unknown as Layout;
     };
     const persist = (writes: readonly RowWrite[], token: number): boolean => {
       const fits = writes.every(({ canUseReserve }) => hasSpace(this.logSpace, canUseReserve));
@@ -98,7 +100,15 @@ export class ScriptedLeader {
         layout,
         hasLaterLayout: () => false,
         isFull: () => false,
-        store: () => "refused",
+        store: (_commit, changes, _rows, _stamp, write) => {
+          if (this.directResult !== "stored") return this.directResult;
+          this.events.push(
+            `direct ${keysOf(changes)}${this.env.pending.isMerging ? "" : " as news"}`,
+          );
+          const onCompleted = (now: number): void => write.onDurable(now);
+          this.#tokens.push(this.#completions.tokenFor({ onCompleted }));
+          return "stored";
+        },
       }),
       proposer: 1,
       isVolatile: false,

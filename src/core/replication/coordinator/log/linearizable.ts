@@ -1,7 +1,6 @@
 /**
  * Coordinates every request to a linearizable bucket. It runs the same plans as a Dynamo bucket, on
- * the leader of the partition's commit log. See docs/internals/commit-log.md. The comments that
- * start with a rule refer to docs/internals/safety-rules.md.
+ * the leader of the partition's commit log. See `commit-logs.ts`.
  *
  *     lead ──▶ prepare ──▶ plan ──changes──▶ propose ──chosen──▶ respond
  *       ▲                   └─ no changes ─▶ confirm the term ─▶ respond

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
-import { callCluster } from "../../support/scenarios/log-calls.ts";
 import { KEY, logCluster } from "../../support/scenarios/log-cluster.ts";
 
 for (const [survivor, lost, absent] of [
@@ -10,7 +9,7 @@ for (const [survivor, lost, absent] of [
   [1, 0, 2],
   [2, 1, 0],
 ] as const) {
-  test(`log refusals: replica ${lost} has lost its disk, and waits for replica ${absent}`, () => {
+  test(`without a majority: replica ${lost} has lost its disk, and waits for replica ${absent}`, () => {
     const { sim, key, first, put, get, check } = logCluster({ nodes: 4 });
     const owners = sim.replicas(key);
     assert.equal(put(first, "1"), "ok");
@@ -33,18 +32,3 @@ for (const [survivor, lost, absent] of [
     check();
   });
 }
-
-test("log refusals: only the entry in flight is unknown after a majority has gone silent", () => {
-  const cluster = callCluster({ nodes: 4 });
-  const { sim, key, first, second, third, send, ask, resultOf, newCall, check } = cluster;
-  const outsider = sim.nodes.find((node) => !sim.replicas(key).includes(node))!;
-  assert.equal(ask(first, "incr"), 1);
-  for (const node of [second, third]) sim.node(node).pause();
-  const nodes = [first, first, outsider];
-  const writes = nodes.map((node) => send(node, "incr", { call: newCall() }));
-  assert.deepEqual(writes.map(resultOf), ["OUTCOME_UNKNOWN", "QUORUM_NOT_MET", "QUORUM_NOT_MET"]);
-  for (const node of [second, third]) sim.node(node).resume();
-  sim.runFor(1_000);
-  assert.equal(ask(first, "get"), "2");
-  check();
-});
