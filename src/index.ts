@@ -72,8 +72,8 @@ export * from "./client/index.ts";
  * ```
  */
 export async function open(options: OpenOptions): Promise<Store> {
-  const modes = [options?.memory, options?.dataDir, options?.node, options?.cluster];
-  if (modes.filter((mode) => mode !== undefined).length !== 1) {
+  const targets = [options?.memory, options?.dataDir, options?.node, options?.cluster];
+  if (targets.filter((target) => target !== undefined).length !== 1) {
     const hint = "Pass { memory: true }, { dataDir: … }, { node: { … } } or { cluster: [ … ] }";
     throw new GrammeError(
       "INVALID_ARGUMENT",

@@ -1,5 +1,6 @@
 /** The store that `connectKademlia` returns: a client that finds the nodes of a key by lookups. */
-import { BUCKET_DEFAULT, Buckets } from "../client/api/buckets.ts";
+import { Buckets } from "../client/api/buckets.ts";
+import { DEFAULT_BUCKET } from "../core/model/ring/catalogue.ts";
 import { connectFailure, checkAddresses } from "../client/connect.ts";
 import { ConnectError } from "../client/remote/connect-error.ts";
 import { clientSocketEnv } from "../client/remote/remote-client.ts";
@@ -87,7 +88,7 @@ export class KademliaStore extends Buckets {
   }
 
   /** Looks up the nodes closest to a key, and returns the steps of the lookup. */
-  async lookup(key: UserKey, bucket: string = BUCKET_DEFAULT): Promise<KeyLookup> {
+  async lookup(key: UserKey, bucket: string = DEFAULT_BUCKET): Promise<KeyLookup> {
     this.assertOpen();
     const partition = this.#client.partitioner.of(toFullKey(bucket, key));
     const target = overlayIdOfPartition(partition, this.#client.partitioner.count);

@@ -75,7 +75,6 @@ import type { ChangesOptions, WatchOptions } from "./feed-contract.ts";
 import { WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
 import { singleOutcomeOf, versionIn, withCondition } from "../request/key-version.ts";
 import { runAudited } from "./audited-operation.ts";
-
 import { type BucketAccess, unexpectedOutcome } from "./bucket-access.ts";
 import { BucketFeeds } from "./bucket-feeds.ts";
 

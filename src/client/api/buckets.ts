@@ -22,8 +22,6 @@ import { startTransaction } from "./run-transaction.ts";
 import type { StoreScope } from "./store-scope.ts";
 import { type StoreTransaction, Transaction } from "./transaction.ts";
 
-export const BUCKET_DEFAULT: string = DEFAULT_BUCKET;
-
 /**
  * The operations common to `Store` and `KademliaStore`. A store is itself the Dynamo bucket
  * `default`, which has JSON values of type `unknown`, and it opens all other buckets.

@@ -1,4 +1,4 @@
-/** The `Transaction` class, through which the callback of `LinearizableBucket.transaction` reads and writes. */
+/** The `Transaction` class, through which the callback of a transaction reads and writes. */
 import type { DataType } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { checkNames, checkTtl, invalidOption } from "../request/call-options.ts";
@@ -50,7 +50,7 @@ export type StoreTransaction = Pick<Transaction<unknown>, "in" | "outside">;
 const PUT_OPTIONS: ReadonlySet<string> = new Set<keyof TransactionPutOptions>(["ttlMs", "keepTtl"]);
 
 /**
- * The reads and writes of one run of a {@link LinearizableBucket.transaction}. Reads return promises, and see
+ * The reads and writes of one run of a transaction. Reads return promises, and see
  * the earlier writes of the transaction. Writes return nothing, and are sent when the callback
  * ends.
  */

@@ -4,7 +4,7 @@
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
-import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
+import { DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { PartitionBlocks } from "../../client/scan/partition-blocks.ts";
@@ -33,7 +33,7 @@ export function replica(backend: GatewayBackend): ServiceImpl<typeof Replica> {
     get: ({ bucket, key: userKey }) => {
       const { host } = backend.node;
       const layout = host.layout();
-      const key = toFullKey(bucket || BUCKET_DEFAULT, userKey);
+      const key = toFullKey(bucket || DEFAULT_BUCKET, userKey);
       const partition = layout.partitioner.of(key);
       return { ...toRowDetails(host.row(key)), partition, replicas: [...layout.owners(partition)] };
     },
@@ -159,7 +159,7 @@ function toRawRow(key: Key, record: Uint8Array): RawRow {
 }
 
 function keyOfRow(row: RawRow): Key {
-  const bucket = row.bucket || BUCKET_DEFAULT;
+  const bucket = row.bucket || DEFAULT_BUCKET;
   const kind = KEY_KINDS.find((each) => KIND_CODES[each] === row.kind);
   if (kind === "plain") return toFullKey(bucket, row.key);
   const key = kind === undefined ? "" : keyspace(bucket, kind) + bytesToBinary(row.key);

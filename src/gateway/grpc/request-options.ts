@@ -5,7 +5,7 @@
 import { setMaxListeners } from "node:events";
 import type { HandlerContext } from "@connectrpc/connect";
 import type { AnyBucket } from "../../client/api/any-bucket.ts";
-import { BUCKET_DEFAULT } from "../../client/api/buckets.ts";
+import { DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
 import type {
   CallOptions,
   DeleteOptions,
@@ -46,7 +46,7 @@ export function bucketFor(
   { bucket }: { readonly bucket: string },
   scope: GrpcCallContext,
 ): AnyBucket {
-  return backend.bucket(bucket || BUCKET_DEFAULT, guardOf(scope));
+  return backend.bucket(bucket || DEFAULT_BUCKET, guardOf(scope));
 }
 
 /**

@@ -1,5 +1,5 @@
 /**
- * Implements `Bucket.consume`, which passes the changes of a named consumer to a handler.
+ * Implements `consume`, which passes the changes of a named consumer to a handler.
  *
  *     change ─▶ has a marker? ── no ─▶ handler ── returns ─▶ commit its writes with the marker
  *                    ▲                    │ throws

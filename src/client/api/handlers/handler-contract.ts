@@ -3,10 +3,10 @@ import type { UserKey } from "../../request/user-key.ts";
 import type { Change, Gap } from "../change.ts";
 import type { ChangesOptions } from "../feed-contract.ts";
 
-/** What the handler of {@link Bucket.consume} receives. A gap becomes a dead letter instead. */
+/** What the handler of `consume` receives. A gap becomes a dead letter instead. */
 export type HandledChange<V, K extends UserKey = UserKey> = Exclude<Change<V, K>, Gap>;
 
-/** Options for {@link Bucket.consume}. */
+/** Options for `consume`. */
 export interface ConsumeOptions<K extends UserKey = UserKey> extends Pick<
   ChangesOptions<K>,
   "prefix" | "signal" | "snapshot" | "untilCaughtUp"

@@ -3,7 +3,7 @@
  * a cluster-aware client find the preferred coordinator of each key and send commands directly to
  * it, which saves a forwarding hop.
  */
-import { BUCKET_DEFAULT } from "../../../client/api/buckets.ts";
+import { DEFAULT_BUCKET } from "../../../core/model/ring/catalogue.ts";
 import { redisKey } from "../session/redis-key.ts";
 import { sha256 } from "../../../core/base/hashes/sha256.ts";
 import type { NodeId } from "../../../core/model/ring/node-id.ts";
@@ -34,7 +34,7 @@ export const CLUSTER_COMMANDS: readonly GatewayCommand[] = [
     idOf(server.nodeId),
   ),
   cluster("keyslot", 3, "Returns the hash slot of a key.", (_session, args) =>
-    slotOf(redisKey(BUCKET_DEFAULT, args[2]!)),
+    slotOf(redisKey(DEFAULT_BUCKET, args[2]!)),
   ),
   ...["readonly", "readwrite", "asking"].map((name): GatewayCommand => ({
     name,
