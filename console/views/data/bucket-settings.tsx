@@ -80,7 +80,7 @@ export function SettingsPanel(props: SettingsProps & { readonly onDropped: () =>
       <BucketIndexes {...props} />
       {can("write", `${bucket}/`) && (
         <section class="data-heading">
-          <p class="muted">Dropping the bucket deletes all of its keys and settings.</p>
+          <p class="muted">Dropping the bucket deletes all of its keys.</p>
           <Button variant="danger" disabled={isRunning} onClick={() => setConfirming(true)}>
             {isRunning ? "Dropping…" : "Drop bucket"}
           </Button>
@@ -94,7 +94,8 @@ export function SettingsPanel(props: SettingsProps & { readonly onDropped: () =>
           onConfirm={() => run(() => dropBucket(bucket).then(onDropped))}
           onClose={() => setConfirming(false)}
         >
-          All keys and settings of this bucket are deleted. Keep this page open until it is done.
+          All keys of this bucket are deleted, and all settings except its kind, conflict rule and
+          group. Keep this page open until it is done.
         </ConfirmDialog>
       )}
     </SidePanel>

@@ -13,6 +13,7 @@ import {
   Catalogue,
   type CatalogueEntry,
   changedSettings,
+  removalOf,
   replacementBy,
 } from "../../core/model/ring/catalogue.ts";
 import { movesKeys } from "../../core/model/ring/groups.ts";
@@ -100,7 +101,9 @@ async function restoreBucket(
   const { catalogue } = client.layout();
   const current = catalogue.get(bucket);
   if (isSame(current ?? {}, saved)) return { bucket, result: "present" };
-  const hasOthers = current !== undefined && !isSame(current, neededByKeys(saved));
+  // Neither `restoreKinds` nor a drop of the bucket leaves settings that differ from the backup.
+  const remains = [neededByKeys(saved), changedSettings(saved, removalOf(bucket, saved))];
+  const hasOthers = current !== undefined && !remains.some((each) => isSame(current, each));
   if (hasOthers && !overwrite) return { bucket, result: "changed" };
   try {
     const target = bucketOf(client, { bucket });

@@ -71,7 +71,7 @@ export function defineBucket(command: Command): void {
   defineSet(addSubcommand(command, "set", "Change the settings of a bucket"));
   defineUnset(addSubcommand(command, "unset", "Remove settings of a bucket, and keep its keys"));
   defineCount(addSubcommand(command, "count", "Count the keys of a bucket"));
-  defineDrop(addSubcommand(command, "drop", "Delete all keys and settings of a bucket"));
+  defineDrop(addSubcommand(command, "drop", "Delete all keys of a bucket, and unset its settings"));
   addExamples(command, [
     ["gramme bucket", "list the buckets"],
     ["gramme bucket set carts --kind dynamo", "the bucket stays writable without a majority"],

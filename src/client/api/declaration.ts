@@ -7,7 +7,7 @@
  *                                     └──▶ it lacks the handle's settings ─▶ declare them
  *
  * Later calls keep working through a change of kind or group. Only if the settings were removed,
- * as by `drop`, does the handle declare them again.
+ * as by `gramme bucket unset`, does the handle declare them again.
  */
 import {
   type BucketKind,

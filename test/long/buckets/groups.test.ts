@@ -107,16 +107,16 @@ test("groups: a write that races with the change succeeds, and stays readable", 
 
 test("groups: clients that declare a bucket at the same time all succeed", async () => {
   await Promise.all(
-    [0, 1, 2, 3].map(async () => {
+    [0, 1, 2, 3].map(async (index) => {
       await using db = await connect(dev.addresses);
       const names = ["shared-1", "shared-2", "shared-3"];
       const buckets = names.map((name) => db.group("shared").bucket(name, json(), SIBLINGS));
-      assert.deepEqual(await Promise.all(buckets.map(fill)), [1, 1, 1]);
-      assert.equal((await buckets[0]!.getSiblings(KEYS[0]!)).values[0], KEYS[0]);
+      await Promise.all(buckets.map((bucket) => bucket.put("cart", index)));
+      assert.equal(await fill(buckets[2]!), 1);
     }),
   );
   await using db = await connect(dev.addresses);
-  const { values } = await db.bucket("shared-1", json(), SIBLINGS).getSiblings(KEYS[0]!);
+  const { values } = await db.bucket("shared-1", json(), SIBLINGS).getSiblings("cart");
   assert.equal(values.length, 4, "a put has run under the rule newest");
 });
 

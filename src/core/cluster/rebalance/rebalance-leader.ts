@@ -227,6 +227,10 @@ export class RebalanceLeader {
     this.#throttledUntil = now + this.#deps.config.stepEveryMs;
     this.#at = this.#throttledUntil;
     this.#lacksVotes = agreement.kind !== "agreed";
-    if (agreement.kind === "agreed") this.#deps.onAgreed(now, agreement.layout);
+    if (agreement.kind !== "agreed") return;
+    // If another proposal has won, the reports for its layout may have arrived already.
+    const { epoch, catalogue } = this.#deps.layout();
+    if (epoch >= agreement.layout.epoch && catalogue.moves.size > 0) this.#at = now;
+    this.#deps.onAgreed(now, agreement.layout);
   }
 }

@@ -474,12 +474,12 @@ export function replacementBy(settings: BucketSettings): BucketSettingsChange {
  * clients of the bucket rely. It removes those too if they only state the default.
  */
 export function removalOf(bucket: string, settings: BucketSettings): BucketSettingsChange {
-  const rules = rulesFor(bucket, settings);
+  const { kind, group = false } = withDefaults(bucket, {});
   return {
     ...replacementBy({}),
-    kind: rules.isLinearizable === rulesFor(bucket, {}).isLinearizable ? null : undefined,
-    conflicts: rules.keepsSiblings ? undefined : null,
-    group: groupFor(bucket, settings.group) === groupFor(bucket, null) ? null : undefined,
+    kind: settings.kind === kind ? null : undefined,
+    conflicts: settings.conflicts === "newest" ? null : undefined,
+    group: settings.group === group ? null : undefined,
   };
 }
 

@@ -85,6 +85,7 @@ test("kinds: the settings of the new kind apply with the switch, and no others",
   assert.equal(moving.catalogue.get("b"), undefined);
   assert.equal(valid(withBucketSettings(moving, "b", { kind: null })).catalogue.moves.size, 0);
   assert.equal(withBucketSettings(moving, "b", GROUPED), moving, "another move waits");
+  assert.equal(withBucketSettings(moving, "b", removalOf("b", {})), moving);
   const switched = withMoveSwitched(moving, "b", { logFenceMs: 0 });
   assert.deepEqual(switched.catalogue.get("b"), siblings);
   const refused = withBucketSettings(switched, "b", { kind: "linearizable" });
