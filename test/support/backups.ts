@@ -15,7 +15,11 @@ import { Snapshot, type SnapshotOptions } from "#src/backup/archive/snapshot.ts"
 import { takeBackup } from "#src/backup/archive/take-backup.ts";
 import { verifyBackup } from "#src/backup/archive/verify-backup.ts";
 import { DirectoryStore } from "#src/backup/storage/directory-store.ts";
+import { bucketOf } from "#src/cli/kv/scan.ts";
+import type { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
+import type { ConflictRule } from "#src/core/model/ring/catalogue.ts";
+import { until } from "./clusters/local-cluster.ts";
 
 export interface TakenBackup {
   readonly dir: string;
@@ -33,6 +37,16 @@ let made = 0;
 /** Returns a path that does not exist yet, and that is removed after the tests. */
 export function newDirectory(): string {
   return join(root, String(made++));
+}
+
+/** Declares a Dynamo bucket, because `restore` below restores no settings. */
+export async function declareDynamo(
+  client: RemoteClient,
+  bucket: string,
+  conflicts: ConflictRule = "newest",
+): Promise<void> {
+  await bucketOf(client, { bucket }).configure({ kind: "dynamo", conflicts });
+  await until("the client has the kind", () => !client.layout().catalogue.rules(bucket).isLinearizable);
 }
 
 export async function backUp(
