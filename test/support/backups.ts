@@ -46,7 +46,10 @@ export async function declareDynamo(
   conflicts: ConflictRule = "newest",
 ): Promise<void> {
   await bucketOf(client, { bucket }).configure({ kind: "dynamo", conflicts });
-  await until("the client has the kind", () => !client.layout().catalogue.rules(bucket).isLinearizable);
+  await until(
+    "the client has the kind",
+    () => !client.layout().catalogue.rules(bucket).isLinearizable,
+  );
 }
 
 export async function backUp(

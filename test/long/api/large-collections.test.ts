@@ -8,7 +8,12 @@ import { callOf } from "#src/core/commands/command.ts";
 import { HSET } from "#src/core/commands/hashes.ts";
 import { SUMMARY } from "#src/core/commands/keys.ts";
 import { replyOf } from "#src/core/protocol/outcomes.ts";
-import { backUp, newDirectory, restore as restoreFrom } from "../../support/backups.ts";
+import {
+  backUp,
+  declareDynamo,
+  newDirectory,
+  restore as restoreFrom,
+} from "../../support/backups.ts";
 import { copyBackend } from "../../support/copy-backend.ts";
 import { done, LocalCluster } from "../../support/clusters/local-cluster.ts";
 
@@ -82,11 +87,12 @@ test("large collections: a restore treats the header and its chunks as one key",
 test("large collections: a restore fails the key once if its chunks are not stored", async () => {
   const client = clients[0]!;
   const header = keyOf("copy", "large");
+  await declareDynamo(client, "copy");
   const full = copyBackend(client, async (node, request, ms) => {
     if (request.kind !== "merge-request") return client.copy(node, request, ms);
     const results = request.records.map(({ key }) => (key === header ? "held" : "full"));
     return { kind: "merge-response", id: 0, results };
   });
-  const { keys } = await restoreFrom(full, dir, { bucket: "maps", as: "copy" });
+  const { keys } = await restoreFrom(full, dir, { bucket: "default", as: "copy" });
   assert.deepEqual([keys.restored, [...keys.failures]], [0, [["full", 1]]]);
 });

@@ -300,7 +300,7 @@ test("untrusted input: a restored record that no coordinator could write is malf
   const { cluster } = await lone();
   t.after(() => cluster.stop());
   const node = cluster.nodes[0]!;
-  const key = keyOf("test", "scores");
+  const key = keyOf("default", "scores");
   const valid = { high: 1, low: 2, epoch: 3, n: 1, kind: REGISTER, path: "sa", payload: BYTES };
   const records = [
     valid,

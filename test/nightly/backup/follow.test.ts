@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { randomInt } from "node:crypto";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Bucket, connect } from "gramme/client";
+import { type LinearizableBucket, connect } from "gramme/client";
 import { newDirectory } from "../../support/backups.ts";
 import { Dev } from "../../support/clusters/cli.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -40,7 +40,7 @@ class Loop {
   }
 }
 
-function transfer(bank: Bucket<number>, teller: string, number: number): Promise<void> {
+function transfer(bank: LinearizableBucket<number>, teller: string, number: number): Promise<void> {
   const first = randomInt(ACCOUNTS.length - 1);
   const [from, to, amount] = [ACCOUNTS[first]!, ACCOUNTS[first + 1]!, randomInt(-9, 10)];
   return bank.transaction(async (tx) => {

@@ -9,7 +9,6 @@ import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { connect, text } from "gramme/client";
 import { backUp, restore, type TakenBackup } from "../../support/backups.ts";
 import { CLI, Dev } from "../../support/clusters/cli.ts";
-import { copyBackend } from "../../support/copy-backend.ts";
 import {
   done,
   get,
@@ -38,7 +37,7 @@ async function withCluster<T>(
 
 type Submitter = Pick<Backend, "submit">;
 
-const LOCK = { mode: "linearizable", timeoutMs: 10_000 } as const;
+const LOCK = { timeoutMs: 10_000 } as const;
 
 async function lock(gateway: Submitter, name: string, owner: string): Promise<void> {
   const request = { ...LOCK, key: keyOf("locks", name), value: Buffer.from(owner) };
@@ -100,7 +99,6 @@ test("backup: linearizable keys are backed up and restored when nodes have a low
   const limits = { timeoutMs: 500, timeoutMsMax: 2_000 };
   await withCluster({ settings: { partitions: 16, request: limits } }, async (client) => {
     const request = {
-      mode: "linearizable",
       key: keyOf("locks", "a"),
       value: Buffer.from("x"),
     } as const;
@@ -182,7 +180,7 @@ test("backup: a scan or backup directly after a put has it, even if its leader i
   const locks = db.bucket("locks", text);
   await locks.configure({ group: locks.name });
   await until(
-    "the client has the mode",
+    "the client has the group",
     () => client.layout().catalogue.get("locks") !== undefined,
   );
   const [leader, other] = client.layout().ownersOf(keyOf("locks", "a"));
@@ -206,36 +204,4 @@ test("backup: a scan or backup directly after a put has it, even if its leader i
   assert.deepEqual(new Set(keys), new Set(["a", "b"]));
   assert.equal(taken.keys, 2);
   assert.ok(taken.manifest.partitions[partition]!.read.includes(other!));
-});
-
-test("backup: a restored key is readable through a leader that has already used it", async () => {
-  const options = { settings: { partitions: 16 } };
-  const { dir, names } = await withCluster(options, async (client) => {
-    const locks = await lockMany(client, 30);
-    return { ...(await backUp(client)), names: locks };
-  });
-  await withCluster(options, async (client, cluster) => {
-    await using db = await connect(cluster.addresses);
-    await db.bucket("locks").configure({ mode: "linearizable" });
-    await until(
-      "the client has the mode",
-      () => client.layout().catalogue.get("locks") !== undefined,
-    );
-    for (const name of names) assert.equal(await ownerOf(client, name), undefined);
-    // A majority stores every key, but that does not help where n1 is the leader.
-    const withoutFirst = copyBackend(client, async (node, request, timeoutMs) => {
-      if (node !== "n1" || request.kind !== "merge-request") {
-        return client.copy(node, request, timeoutMs);
-      }
-      return { kind: "merge-response", id: 0, results: request.records.map(() => "full" as const) };
-    });
-    const { failedKeys } = (await restore(withoutFirst, dir)).keys;
-    const ledByFirst = names.filter(
-      (name) => client.layout().ownersOf(keyOf("locks", name))[0] === "n1",
-    );
-    assert.ok(ledByFirst.length > 0);
-    assert.deepEqual(new Set(failedKeys.map(({ key }) => key)), new Set(ledByFirst));
-    assert.equal((await restore(client, dir)).keys.counts.failed, 0);
-    for (const name of names) assert.equal(await ownerOf(client, name), `owner of ${name}`);
-  });
 });

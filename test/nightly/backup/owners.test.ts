@@ -10,7 +10,7 @@ import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { putDelta, REGISTER } from "#src/core/model/causality/record.ts";
 import { keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
-import { backUp, newDirectory, restore } from "../../support/backups.ts";
+import { backUp, declareDynamo, newDirectory, restore } from "../../support/backups.ts";
 import { copyBackend } from "../../support/copy-backend.ts";
 import {
   done,
@@ -27,7 +27,7 @@ const TIMEOUT_MS = 2_000;
 test("backup: includes a record that only one replica has, unless it reads a single replica", async () => {
   const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
-  const key = keyOf("test", "lonely");
+  const key = keyOf("default", "lonely");
   const last = client.layout().ownersOf(key)[2]!;
   const dot = { high: 9, low: 9, epoch: 1, n: 1, kind: REGISTER, path: "" };
   const record = encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, payload: Uint8Array.of(0, 5) }));
@@ -104,11 +104,12 @@ test("backup: siblings too large for one request are restored in fragments", asy
   const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
   const { host } = cluster.nodes[0]!;
+  await declareDynamo(client, "test", "siblings");
   const key = keyOf("test", "long");
   const value = new Uint8Array(9 * 1024 * 1024);
   for (let i = 0; i < 3; i++) {
     value[0] = i;
-    const request = { operation: "put", mode: "siblings", key, value: value.slice() } as const;
+    const request = { operation: "put", key, value: value.slice() } as const;
     assert.equal((await done(host, request)).kind, "stored");
   }
   await put(host, "short", Uint8Array.of(1));
@@ -116,6 +117,7 @@ test("backup: siblings too large for one request are restored in fragments", asy
   assert.equal(sumOf(manifest, "keys"), 2);
   const other = await LocalCluster.start({ count: 1 });
   const restored = await RemoteClient.connect(other.addresses);
+  await declareDynamo(restored, "test", "siblings");
   assert.deepEqual((await restore(restored, dir)).byReplicaCount, [0, 2]);
   const found = await done(restored, { operation: "get", key, timeoutMs: 30_000 });
   assert.equal(found.kind === "found" ? found.siblings.length : found, 3);
@@ -127,6 +129,7 @@ test("backup: siblings too large for one request are restored in fragments", asy
 test("backup: lost rows are listed even when the list of unreadable rows is full", async () => {
   const cluster = await LocalCluster.start({ count: 2, settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
+  await declareDynamo(client, "test");
   const layout = client.layout();
   const keys = Array.from({ length: 2_000 }, (_, i) => keyOf("test", `key ${i}`));
   for (let i = 0; i < keys.length; i++) await put(client, `key ${i}`, Uint8Array.of(1));
@@ -174,6 +177,7 @@ test("backup: a value too large for the target cluster does not affect other rec
   const { dir } = await backUp(gateway, "one");
   const to = await LocalCluster.start({ count: 2 });
   const target = await RemoteClient.connect(to.addresses);
+  await declareDynamo(target, "test");
   const report = await restore(target, dir);
   assert.deepEqual(report.byReplicaCount, [1, 0, 500]);
   for (const problem of report.unresponsive.values()) {
@@ -190,6 +194,7 @@ test("backup: a value too large for the target cluster does not affect other rec
 test("backup: no key is lost when partitions move during backup and restore", async () => {
   const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
+  await declareDynamo(client, "test");
   const gateway = cluster.nodes[0]!.host;
   const keys = Array.from({ length: 300 }, (_, number) => `key ${number}`);
   for (const key of keys) await put(gateway, key, Uint8Array.from(Buffer.from(key)));

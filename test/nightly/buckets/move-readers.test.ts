@@ -15,7 +15,7 @@ import type { BulkRequestBody } from "#src/core/wire/bulk-codec.ts";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 import { ScanCursors } from "#src/gateway/redis/session/scan-cursors.ts";
 import { type Bucket, connect, json } from "#src/index.ts";
-import { backUp, newDirectory, restore } from "../../support/backups.ts";
+import { backUp, declareDynamo, newDirectory, restore } from "../../support/backups.ts";
 import { Dev, SMALL_RING } from "../../support/clusters/cli.ts";
 import { copyBackend } from "../../support/copy-backend.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -115,6 +115,7 @@ test("bucket move: a node hides misplaced rows, and delays a restore while close
   const store = await connect(cluster.addresses);
   const rows = await connectToCluster(cluster.addresses, undefined);
   t.after(() => Promise.all([store.close(), rows.close()]).then(() => cluster.stop()));
+  await declareDynamo(rows, "copy");
   const { host } = cluster.nodes[0]!;
   const { partitioner, catalogue } = host.layout();
   await Promise.all(["kept", "old"].map((key) => store.put(key, 1)));
@@ -151,6 +152,7 @@ test("bucket move: a backup or an exact restore that spans the switch is complet
       movingAt(bucket, (request) => request.kind === "rows-request" && request.partition >= 14),
     );
     assert.ok(manifest.end !== undefined);
+    await declareDynamo(client, as);
     await restore(client, dir, { bucket: "saved", as });
     assert.deepEqual(await keysOf(as), KEYS);
   }
@@ -187,6 +189,7 @@ test("bucket move: a continuous backup restores the moments before and after it"
   stop.abort();
   await following;
   assert.equal(bases, 1);
+  await declareDynamo(client, "newest");
   await restore(client, dir, { bucket: "followed", as: "newest" });
   assert.deepEqual(await keysOf("newest"), [...KEYS.slice(2), "later"]);
 

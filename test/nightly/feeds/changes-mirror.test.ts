@@ -9,7 +9,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Bucket, connect, GrammeError, text } from "gramme/client";
+import { connect, type DynamoBucket, GrammeError, text } from "gramme/client";
 import { GrowingCluster, output } from "../../support/clusters/growing-cluster.ts";
 import { HAS_SQLITE, MIRROR_PROGRAM, openMirror } from "../../support/sqlite-mirror.ts";
 
@@ -20,7 +20,7 @@ const CATCH_UP_WITHIN_MS = 60_000 + WRITES / 5;
 const skip = !HAS_SQLITE && "node:sqlite needs Node.js 24";
 
 /** Puts, deletes and atomic batches on random keys. Returns how many were acknowledged. */
-async function write(bucket: Bucket<string>, count: number): Promise<number> {
+async function write(bucket: DynamoBucket<string>, count: number): Promise<number> {
   let acknowledged = 0;
   const work = async (): Promise<void> => {
     while (acknowledged < count) {
@@ -65,7 +65,7 @@ test(
       await cluster.end();
     });
     await using store = await connect(cluster.addresses.slice(0, 3));
-    const bucket = store.bucket("mirrored", text);
+    const bucket = store.bucket("mirrored", text, { conflicts: "newest" });
     await bucket.configure({ journal: { retentionMs: 3_600_000, maxBytes: 2 ** 31 } });
     const restart = async (index: number, isWiped = false): Promise<void> => {
       await cluster.running(index).stop("SIGKILL");

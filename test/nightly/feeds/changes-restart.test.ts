@@ -1,17 +1,18 @@
-/** A node that restarts and catches up causes no repeated changes. */
+/** A node that restarts and catches up repeats no commit, and leaves a Dynamo feed with the store. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { type Change, connect, type Gap } from "gramme";
+import { type Change, connect, type Gap, json } from "gramme";
 import { parseCursor } from "#src/client/journal/journal-reader.ts";
 import { LocalCluster, until } from "../../support/clusters/local-cluster.ts";
 
 const COUNT = 300;
+const WINDOW_US = 7_000_000;
 const WITHIN_MS = 60_000;
 
-test("changes: a clean restart of a node repeats nothing", async (t) => {
+test("changes: a clean restart of a node repeats no commit, and leaves a copy right", async (t) => {
   const root = mkdtempSync(join(tmpdir(), "gramme-changes-"));
   const cluster = await LocalCluster.start({ dataRoot: root });
   t.after(async () => {
@@ -20,9 +21,12 @@ test("changes: a clean restart of a node repeats nothing", async (t) => {
   });
   await using db = await connect(cluster.addresses);
 
-  const follow = async (mode: "overwrite" | "linearizable") => {
-    const bucket = db.bucket<number>(mode);
-    await bucket.configure({ mode, journal: { retentionMs: 600_000 } });
+  const follow = async (kind: "dynamo" | "linearizable") => {
+    const bucket =
+      kind === "dynamo"
+        ? db.bucket(kind, json<number>(), { conflicts: "newest" })
+        : db.bucket<number>(kind);
+    await bucket.configure({ journal: { retentionMs: 600_000 } });
     const feed = bucket.changes();
     const state = { bucket, cursor: await feed.start(), changes: [] as KeyChange[] };
     const read = async (): Promise<void> => {
@@ -35,10 +39,10 @@ test("changes: a clean restart of a node repeats nothing", async (t) => {
         }
       }
     };
-    return Object.assign(state, { done: read(), at: () => parseCursor(state.cursor, mode) });
+    return Object.assign(state, { done: read(), at: () => parseCursor(state.cursor, kind) });
   };
-  const [available, linearizable] = [await follow("overwrite"), await follow("linearizable")];
-  const feeds = [available, linearizable];
+  const [dynamo, linearizable] = [await follow("dynamo"), await follow("linearizable")];
+  const feeds = [dynamo, linearizable];
 
   await cluster.nodes[2]!.stop();
   for (const { bucket } of feeds) {
@@ -54,7 +58,7 @@ test("changes: a clean restart of a node repeats nothing", async (t) => {
   for (const { changes, at } of feeds) {
     await until("the writes arrive", () => changes.length >= COUNT, WITHIN_MS);
     const { time } = parseCursor(changes.at(-1)!.cursor, at().journal);
-    await until("the window has moved on", () => at().horizon > time, WITHIN_MS);
+    await until("the window has moved on", () => at().time > time + WINDOW_US, WITHIN_MS);
   }
   const { cursor } = linearizable;
   await cluster.startNode(2);
@@ -67,8 +71,12 @@ test("changes: a clean restart of a node repeats nothing", async (t) => {
     await bucket.put("end", 0);
     await done;
   }
-  assert.deepEqual([available.changes.length, linearizable.changes.length], [COUNT, COUNT]);
-  assert.ok(available.changes.every(({ position }) => position === undefined));
+  assert.equal(linearizable.changes.length, COUNT);
+  const copy = new Map(dynamo.changes.map(({ key, value }) => [key, value]));
+  copy.delete("map");
+  assert.equal(copy.size, COUNT / 3 + 7);
+  for (const [key, value] of copy) assert.equal(value, await dynamo.bucket.get(key));
+  assert.ok(dynamo.changes.every(({ position }) => position === undefined));
 
   const latest = new Map<number, readonly [number, number]>();
   for (const { position } of linearizable.changes) {

@@ -247,10 +247,11 @@ test("bulk: records are merged, each with its own result", async () => {
     { key: foreign, record },
     { key: own, record: Uint8Array.of(1, 2, 3) },
     { key: own, record: encodeRecord(value(2, 1)) },
+    { key: keyOf("orders", "17"), record },
   ]);
   assert.equal(response.kind, "merge-response");
   const results = response.kind === "merge-response" ? response.results : [];
-  assert.deepEqual(results, ["held", "not-owner", "malformed", "held"]);
+  assert.deepEqual(results, ["held", "not-owner", "malformed", "held", "linearizable"]);
   const partition = layout.partitioner.of(own);
   const records = await partitionRows(client, N1, partition);
   const held = records.find(({ key }) => key === own)!;

@@ -14,16 +14,16 @@ import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchGetter, patchMethod, type Undo } from "./patch.ts";
 import { withOwnClocks } from "./own-clocks.ts";
 import { onMovingRows } from "./rebalance-bugs.ts";
-import { onStaleReplicas, targetedRun } from "./targeted-run.ts";
+import { targetedRun } from "./targeted-run.ts";
 
 export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
     "feed-skips-any-members",
     {
-      description: "a change feed goes on however many members are unreachable",
+      description: "a change feed goes on without a gap, however many journals it lacks",
       checker: "change-feeds",
       apply: () => patchMethod(JournalMerge.prototype, "needed", () => () => []),
-      provoke: onPausedMembers,
+      provoke: onLostQuorums,
     },
   ],
   [
@@ -111,15 +111,15 @@ function withIsolation(base: RunOptions): RunOptions {
   return withJournal({ ...base, nemesis: { ...base.nemesis, partitions: ISOLATION } });
 }
 
-/** Often all members that have some write are paused before one of four feeds has read it. */
-function onPausedMembers(base: RunOptions): RunOptions {
-  const buckets = ["strict", "strict", "siblings", "siblings"] as const;
-  const run = onStaleReplicas(base, {
-    simulation: { nodes: 5, network: { lossRate: 0.2 } },
-    workload: { buckets, keys: 12, gets: 0, deletes: 0, contextRate: 1, thinkMsMean: 100 },
-    nemesis: { pauses: { intervalMsMean: 2_000, durationMsMax: 15_000 } },
+/** Often both members that have some write lose their disks before the feeds have read it. */
+function onLostQuorums(base: RunOptions): RunOptions {
+  const diskSwaps = { intervalMsMean: 1_500, durationMsMax: 500, kinds: ["lost"] } as const;
+  const run = targetedRun(base, {
+    simulation: { nodes: 3, network: { lossRate: 0.2 } },
+    workload: { buckets: ["default", "strict", "siblings"], keys: 2, gets: 0, thinkMsMean: 50 },
+    nemesis: { diskSwaps, dataLossNodes: 2 },
   });
-  return withJournal({ ...run, safetyMs: 25_000 });
+  return withJournal({ ...run, safetyMs: 5_000 });
 }
 
 /** Two nodes lose their disks together. Among so many, they often share no partition. */

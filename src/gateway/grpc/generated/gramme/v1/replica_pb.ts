@@ -539,7 +539,7 @@ export const Replica: GenService<{
   /**
    * Merges a record into the local row as if another replica had sent it, and returns when it is
    * durable. Anti-entropy copies it to the other replicas. A record older than a garbage-collected
-   * tombstone resurrects the deleted value.
+   * tombstone resurrects the deleted value. A linearizable bucket refuses it.
    *
    * @generated from rpc gramme.v1.Replica.Put
    */
