@@ -133,8 +133,9 @@ test("bulk: the node reads few more rows than it returns, at any row size", asyn
 test("bulk: a listing or backup of one bucket reads no other rows", async () => {
   const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
   const { host } = cluster.nodes[0]!;
-  for (let i = 0; i < 60; i++)
+  for (let i = 0; i < 60; i++) {
     await done(host, { operation: "put", key: keyOf("other", `{same}${i}`) });
+  }
   const { epoch, partitioner } = host.layout();
   const plain = keyOf("default", "same");
   const keys = [chunkKeyOf(plain, "1"), tupleKeyOf("default", ["same", 1]), plain];

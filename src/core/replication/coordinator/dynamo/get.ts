@@ -11,7 +11,6 @@
  * replicas agree.
  */
 import type { Instant } from "../../../base/instant.ts";
-import { encodeRecord } from "../../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../../model/causality/record.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import { hintRead } from "../../../protocol/messages.ts";
@@ -20,7 +19,7 @@ import { FallbackSelector } from "../fallback-selector.ts";
 import { type AdmittedRequest, remainingMs } from "../operation.ts";
 import { valueOutcome } from "../reads/read-outcomes.ts";
 import { RecordRead, type StartedRead } from "../reads/record-read.ts";
-import { SessionRead, type UnstoredResult } from "./session-read.ts";
+import { SessionRead } from "./session-read.ts";
 
 export class DynamoRead extends RecordRead {
   #fallbacks: FallbackSelector | undefined = undefined;
@@ -93,7 +92,8 @@ export class DynamoRead extends RecordRead {
   }
 }
 
-export class GetOperation extends SessionRead<CausalRecord> {
+/** With the option `session`, the base class first has a majority store the merged record. */
+export class GetOperation extends SessionRead {
   declare protected readonly quorumRead: DynamoRead;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
@@ -112,11 +112,6 @@ export class GetOperation extends SessionRead<CausalRecord> {
     // Step 4: Each replica that has returned less gets the merged record, even if it responds late.
     // A repair creates no version, so it is safe to lose, delay or repeat it.
     quorumRead.startReadRepair(now, 0);
-  }
-
-  /** With the option `session`, a majority must store the result before the client sees it. */
-  protected unstored(result: CausalRecord): UnstoredResult<CausalRecord> {
-    return { result, rows: [{ key: this.admitted.rowId.key, delta: encodeRecord(result) }] };
   }
 
   /** Continues a get that the fast path has started. */

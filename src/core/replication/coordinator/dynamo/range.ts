@@ -3,18 +3,14 @@
  * one record (`protocol/range-page.ts`). Fallbacks are not queried, because hints are not ordered.
  */
 import type { Instant } from "../../../base/instant.ts";
-import { encodeRecord } from "../../../model/causality/record-codec.ts";
-import type { Key } from "../../../model/ring/key.ts";
-import { ATOMIC_ITEMS_MAX } from "../../../protocol/atomic-batch.ts";
-import { type RowDelta } from "../../../protocol/messages.ts";
 import { RangePage } from "../../../protocol/range-page.ts";
-import { RANGE_BYTES_MAX, type RangeQuery, type RangeResult } from "../../../protocol/range.ts";
+import { type RangeQuery, type RangeResult } from "../../../protocol/range.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { type AdmittedRequest } from "../operation.ts";
-import { SessionRead, type UnstoredResult } from "./session-read.ts";
 import { PageRead, rangeOutcome, rangeResultOf } from "../reads/range.ts";
+import { ReadOperation } from "../reads/read-operation.ts";
 
-export class RangeOperation extends SessionRead<RangePage> {
+export class RangeOperation extends ReadOperation<RangePage> {
   readonly #limit: number;
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
@@ -23,29 +19,8 @@ export class RangeOperation extends SessionRead<RangePage> {
     this.#limit = query.limit;
   }
 
-  /** The page ends early if its write-back would not fit into one write. */
-  protected unstored(page: RangePage): UnstoredResult<RangePage> {
-    const missing = new Set(this.quorumRead.responses().flatMap((each) => each.missingFrom(page)));
-    const rows: RowDelta[] = [];
-    let bytesLeft = Math.min(RANGE_BYTES_MAX, this.env.config.recordBytesMax / 2);
-    for (const [at, row] of page.rows.entries()) {
-      if (row.isDamaged || !missing.has(row)) continue;
-      const [key, delta] = [
-        (this.admitted.rowId.key + row.suffix) as Key,
-        encodeRecord(row.record),
-      ];
-      bytesLeft -= key.length + delta.length;
-      if (rows.length === ATOMIC_ITEMS_MAX || (bytesLeft < 0 && rows.length > 0)) {
-        return { result: new RangePage(page.reverse, page.rows.slice(0, at), true), rows };
-      }
-      rows.push({ key, delta });
-    }
-    return { result: page, rows };
-  }
-
   protected succeed(now: Instant, page: RangePage, stored: number): void {
-    const all = this.receipt(this.quorumRead.tracker, stored, 0);
-    const receipt = { ...all, answered: all.answered & this.sources };
+    const receipt = this.receipt(this.quorumRead.tracker, stored, 0);
     const { env, admitted } = this;
     this.respond(now, rangeOutcome(now, env, admitted.rowId.key, this.resultOf(page), receipt));
     this.quorumRead.startReadRepair(now, 0);

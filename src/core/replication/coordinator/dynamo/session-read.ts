@@ -16,30 +16,21 @@
  * lose it. Records that are written back are durable.
  */
 import type { Instant } from "../../../base/instant.ts";
-import { write, type RejectReason, type RowDelta } from "../../../protocol/messages.ts";
+import { write, type RejectReason } from "../../../protocol/messages.ts";
 import { failed, type FailureCode } from "../../../protocol/outcomes.ts";
 import type { CoordinatorEnv } from "../env.ts";
-import type { Mergeable } from "../reads/quorum-read.ts";
 import { ReadOperation } from "../reads/read-operation.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "../operation.ts";
 import { bitCount } from "../../../base/bit-count.ts";
 import { type QuorumTracker } from "../quorum.ts";
+import { CausalRecord } from "../../../model/causality/record.ts";
+import { encodeRecord } from "../../../model/causality/record-codec.ts";
 
-/** The result of a read, and those of its rows that a replica may lack. */
-export interface UnstoredResult<T> {
-  readonly result: T;
-  readonly rows: readonly RowDelta[];
-}
-
-/** The base of gets and ranges. It skips the write-back for a request that needs none. */
-export abstract class SessionRead<T extends Mergeable<T>> extends ReadOperation<T> {
+/** The base of gets and queries. It skips the write-back for a request that needs none. */
+export abstract class SessionRead extends ReadOperation<CausalRecord> {
   #writeBack: WriteBack | undefined = undefined;
   /** Responses that arrive during the write-back do not change it. */
-  #result: T | undefined = undefined;
-  /** The replicas whose responses are in the result of a write-back. */
-  protected sources: number = -1;
-
-  protected abstract unstored(merged: T): UnstoredResult<T>;
+  #result: CausalRecord | undefined = undefined;
 
   override onWriteAck(now: Instant, replica: number): void {
     this.#writeBack?.onWriteAck(now, replica);
@@ -107,14 +98,12 @@ export abstract class SessionRead<T extends Mergeable<T>> extends ReadOperation<
         ? bitCount(stored) >= writeNeeded
         : regions !== undefined &&
           quorumSets.every(({ mask, needed }) => bitCount(stored & mask) >= needed);
-    const unstored = isStored ? undefined : this.unstored(merged);
-    if (unstored === undefined || unstored.rows.length === 0) {
+    if (isStored) {
       this.succeed(now, merged, stored);
       return undefined;
     }
-    this.#result = unstored.result;
-    this.sources = quorumRead.tracker.acked;
-    const writeBack = new WriteBack(env, admitted, unstored.rows, now);
+    this.#result = merged;
+    const writeBack = new WriteBack(env, admitted, encodeRecord(merged), now);
     const { fallbackDelayMs } = env.config;
     env.deadlines.set(this.deadline, Math.min(now + fallbackDelayMs, admitted.deadlineAt));
     writeBack.start(now, stored, quorumRead.tracker.acked);
@@ -142,17 +131,12 @@ export class WriteBack {
   readonly tracker: QuorumTracker;
   readonly #env: CoordinatorEnv;
   readonly #admitted: AdmittedRequest;
-  readonly #rows: readonly RowDelta[];
+  readonly #record: Uint8Array;
   readonly #startedAt: Instant;
   /** A bitmask of the replicas to which the record was sent. */
   #sent = 0;
 
-  constructor(
-    env: CoordinatorEnv,
-    admitted: AdmittedRequest,
-    rows: readonly RowDelta[],
-    now: Instant,
-  ) {
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest, record: Uint8Array, now: Instant) {
     // Every acknowledgment must come from a primary replica.
     const quorumSets = admitted.quorumSets?.map((quorumSet) => ({
       ...quorumSet,
@@ -161,7 +145,7 @@ export class WriteBack {
     this.tracker = writeTracker({ ...admitted, quorumSets, writePrimaries: admitted.writeNeeded });
     this.#env = env;
     this.#admitted = admitted;
-    this.#rows = rows;
+    this.#record = record;
     this.#startedAt = now;
   }
 
@@ -223,14 +207,14 @@ export class WriteBack {
     this.#sent |= 1 << replica;
     effects.emit({ kind: "read-written-back", key: rowId.key, target });
     if (target === self) {
-      const rejection = localReplica.receiveRows(rowId.partition, this.#rows, { to: self, id });
+      const rows = [{ key: rowId.key, delta: this.#record }];
+      const rejection = localReplica.receiveRows(rowId.partition, rows, { to: self, id });
       if (rejection !== undefined) this.onLost(now, replica);
       return;
     }
     liveness.onRequestSent(target);
     const left = remainingMs(this.#admitted, now);
-    const { key, delta } = this.#rows[0]!;
-    effects.send(target, write(id, epoch, gcEpoch, left, key, delta, this.#rows.slice(1)));
+    effects.send(target, write(id, epoch, gcEpoch, left, rowId.key, this.#record));
   }
 
   #onReply(now: Instant, replica: number): void {

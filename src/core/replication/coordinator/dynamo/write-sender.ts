@@ -183,8 +183,9 @@ export class WriteSender {
 
   /** The other replicas of a lost relay's region get the write directly. */
   onLost(now: Instant, replica: number): void {
-    if ((this.#relays & (1 << replica)) !== 0)
+    if ((this.#relays & (1 << replica)) !== 0) {
       this.#bypassRelay(now, this.#remoteRegionOf(replica));
+    }
   }
 
   hasFallback(node: NodeId): boolean {

@@ -302,8 +302,9 @@ export abstract class DynamoWrite extends CoordinatorOperation implements Planne
   /** The steps of a large removal count no fallbacks (`plans/command-plan.ts`). */
   #checkRemoval({ isPartial }: Commit): Failed | undefined {
     const { env, admitted } = this;
-    if (isPartial !== true || isReadable(admitted, connectedReplicas(env, admitted)))
+    if (isPartial !== true || isReadable(admitted, connectedReplicas(env, admitted))) {
       return undefined;
+    }
     const detail =
       "too few replicas are reachable to remove a large collection; nothing was written";
     return failed("QUORUM_NOT_MET", detail, { needed: admitted.readNeeded });

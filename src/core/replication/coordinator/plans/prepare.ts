@@ -38,7 +38,7 @@ import type { LocalRow, LocalCollection, CoordinatorEnv } from "../env.ts";
 import { isLarge, loadRow } from "./local-rows.ts";
 import { HoldersRead } from "../reads/holders-read.ts";
 import { entryId, type OpenEntry, type OpenKey, OpenRange } from "./open-keys.ts";
-import { type AdmittedRequest, writeTracker, CoordinatorOperation } from "../operation.ts";
+import { type AdmittedRequest, type CoordinatorOperation, writeTracker } from "../operation.ts";
 import {
   type DeclaredRange,
   PreparedRange,

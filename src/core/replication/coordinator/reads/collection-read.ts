@@ -6,8 +6,8 @@
  *     queued ──index loaded──▶ reading ──R replicas──▶ queued ──▶ respond
  *
  * A connected fallback counts in place of an unreachable replica, as for a get. It is not queried,
- * because it has hints only for single rows. A session read synchronizes
- * once more after it has computed its result, so that a majority stores that result.
+ * because it has hints only for single rows. A session read synchronizes once more after it has
+ * computed its result, so that a majority stores that result.
  */
 import type { Instant } from "../../../base/instant.ts";
 import type { Collection } from "../../../model/crdt/collection.ts";
@@ -154,8 +154,9 @@ export class CollectionRead extends CoordinatorOperation {
     for (let replica = 0; replica < tracker.replicaCount; replica++) {
       const bit = (1 << replica) & ~reachable & tracker.lacking(reachable & ~tracker.acked);
       const wanted = tracker.hinted | bit;
-      if (bit === 0 || FallbackSelector.available(env, admitted, wanted) < bitCount(wanted))
+      if (bit === 0 || FallbackSelector.available(env, admitted, wanted) < bitCount(wanted)) {
         continue;
+      }
       tracker.acceptFallback(replica);
     }
   }

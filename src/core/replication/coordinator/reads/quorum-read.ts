@@ -242,11 +242,6 @@ export abstract class QuorumRead<T extends Mergeable<T>> {
     return merged;
   }
 
-  /** Returns the local copy, and the responses that differ from it. */
-  responses(): readonly T[] {
-    return [this.#local, ...(this.#others ?? []).filter((other) => other !== undefined)];
-  }
-
   /** Returns a bitmask of the replicas that store exactly the merged record. */
   upToDateMask(): number {
     const merged = this.merged();

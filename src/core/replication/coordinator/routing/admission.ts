@@ -9,7 +9,7 @@ import type { CausalContext } from "../../../model/causality/context.ts";
 import { CONTEXT_ENTRIES_MAX, openContext } from "../../../model/causality/sealed-context.ts";
 import { type BucketRules, needsLinearizable, TTL_MS_MAX } from "../../../model/ring/catalogue.ts";
 import { bucketOf, isKeyspace, type Key, kindOf } from "../../../model/ring/key.ts";
-import { Layout } from "../../../model/ring/layout.ts";
+import type { Layout } from "../../../model/ring/layout.ts";
 import { NAMED_LEVELS_TEXT } from "../../../model/ring/level.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import type { ForwarderDigest } from "../../../protocol/messages.ts";
@@ -25,7 +25,7 @@ import type { AdmittedRequest } from "../operation.ts";
 import { closedBucket, type ReplicaSet, resolveReplicaSet } from "../replica-set.ts";
 import { timeoutMsOf } from "../request-timeout.ts";
 import { RequestTimer } from "../request-timer.ts";
-import { Capacity } from "./capacity.ts";
+import type { Capacity } from "./capacity.ts";
 
 export interface AdmissionEnv extends CoordinatorEnv {
   readonly capacity: Capacity;

@@ -31,7 +31,7 @@ import type { CoordinatorEnv, RequestSpan } from "../env.ts";
 import { type AdmittedRequest, requiredReplicas, CoordinatorOperation } from "../operation.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
 import { needsCoordinator } from "../replica-set.ts";
-import { type SilenceWaiter, SilentPeers } from "./silence.ts";
+import type { SilenceWaiter, SilentPeers } from "./silence.ts";
 
 /** A replica that was confirmed alive within this time is not pinged first. */
 const RECENTLY_SEEN_MS = 1_000;

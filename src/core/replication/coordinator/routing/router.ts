@@ -5,7 +5,7 @@
  *     Dynamo         any replica; the first responsive one if the request `needsCoordinator`
  *     linearizable   the first responsive replica that can lead the partition's log
  */
-import { BackgroundScheduler } from "../../../base/background-scheduler.ts";
+import type { BackgroundScheduler } from "../../../base/background-scheduler.ts";
 import type { Instant } from "../../../base/instant.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import { type Failed, failed } from "../../../protocol/outcomes.ts";
@@ -16,9 +16,9 @@ import { PutOperation } from "../dynamo/put.ts";
 import { QueryOperation } from "../dynamo/query.ts";
 import { RangeOperation } from "../dynamo/range.ts";
 import { type LinearizableEnv, LinearizableOperation } from "../log/linearizable.ts";
-import { type AdmittedRequest, CoordinatorOperation } from "../operation.ts";
+import type { AdmittedRequest, CoordinatorOperation } from "../operation.ts";
 import { BatchPlan } from "../plans/batch-plan.ts";
-import { CommandGroups } from "../plans/command-group.ts";
+import type { CommandGroups } from "../plans/command-group.ts";
 import { CommandPlan } from "../plans/command-plan.ts";
 import { isCollectionQuery, isLarge } from "../plans/local-rows.ts";
 import type { Plan } from "../plans/plan.ts";
