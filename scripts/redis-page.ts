@@ -19,8 +19,8 @@ Every command of Redis 7.2 is either served, or refused with an error that gives
 const CONCURRENT_WRITES = `
 ### Concurrent writes
 
-The remarks on merges and network partitions apply only to
-[available databases](#available-databases).
+The remarks on merges and on two coordinators apply only to
+[active-active databases](#active-active-databases).
 
 | Commands | When other clients write the same key |
 |---|---|`;
