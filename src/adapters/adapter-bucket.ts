@@ -1,5 +1,5 @@
 /** The parts that all adapters share: selecting their bucket, reading, and converting TTLs. */
-import type { Bucket } from "../client/api/bucket.ts";
+import type { Bucket } from "../client/api/buckets/bucket.ts";
 import type { Buckets } from "../client/api/buckets.ts";
 import { invalidOption } from "../client/request/call-options.ts";
 import { GrammeError } from "../client/request/gramme-error.ts";
@@ -16,7 +16,7 @@ export function selectBucket<V>(
   }
   if ("bucket" in target) return openDefault(target);
   if (!target["~keepsSiblings"]) return target;
-  const problem = `a put does not replace the old value in bucket ${target.name}, which keeps siblings`;
+  const problem = `bucket ${target.name} keeps siblings, so a put does not replace the old value`;
   const hint = 'Pass a linearizable bucket, or one with { conflicts: "newest" }, to the adapter';
   throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
 }

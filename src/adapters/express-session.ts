@@ -9,7 +9,7 @@
  */
 import type { Buckets } from "../client/api/buckets.ts";
 import { KeyQueue } from "../client/api/key-queue.ts";
-import type { LinearizableBucket } from "../client/api/linearizable-bucket.ts";
+import type { LinearizableBucket } from "../client/api/buckets/linearizable-bucket.ts";
 import { DELETE, type Updater } from "../client/api/update.ts";
 import { checkNames, checkTtl } from "../client/request/call-options.ts";
 import { GrammeError, kindMismatch } from "../client/request/gramme-error.ts";

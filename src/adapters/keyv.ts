@@ -1,6 +1,6 @@
 /** The `gramme/keyv` entry point: a storage adapter for Keyv. See docs/how-to/use-adapters.md. */
 import { EventEmitter } from "node:events";
-import type { Bucket } from "../client/api/bucket.ts";
+import type { Bucket } from "../client/api/buckets/bucket.ts";
 import type { Buckets } from "../client/api/buckets.ts";
 import { text } from "../client/request/codec.ts";
 import { mapConcurrent } from "../client/request/map-concurrent.ts";

@@ -1,5 +1,5 @@
 /** The `gramme/unstorage` entry point: a driver for unstorage. See docs/how-to/use-adapters.md. */
-import type { Bucket } from "../client/api/bucket.ts";
+import type { Bucket } from "../client/api/buckets/bucket.ts";
 import type { Buckets } from "../client/api/buckets.ts";
 import { checkNames, invalidOption } from "../client/request/call-options.ts";
 import { bytes, encodeWith, text } from "../client/request/codec.ts";

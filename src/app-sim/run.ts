@@ -3,7 +3,7 @@
  *
  *     setup ─▶ the steps ─▶ heal and restart ─▶ operations end ─▶ replicas agree ─▶ invariant
  */
-import { type Confirm, confirmInCatalogue } from "../client/api/declaration.ts";
+import { type Confirm, confirmInCatalogue } from "../client/api/buckets/declaration.ts";
 import { Store } from "../client/api/store.ts";
 import { sleep } from "../client/request/clock.ts";
 import { type ErrorCode, GrammeError } from "../client/request/gramme-error.ts";

@@ -1,6 +1,6 @@
 /** Connects the client API to a simulated cluster. A client can reach every running node. */
 import type { Backend, OutcomeCallback } from "../client/request/backend.ts";
-import type { Declarer } from "../client/api/declaration.ts";
+import type { Declarer } from "../client/api/buckets/declaration.ts";
 import { sleep } from "../client/request/clock.ts";
 import { GrammeError } from "../client/request/gramme-error.ts";
 import type { BucketSettings } from "../core/model/ring/catalogue.ts";

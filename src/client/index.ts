@@ -46,16 +46,16 @@ export type {
   EntriesOptions,
   ScanEntry,
   TypedEntry,
-} from "./api/bucket.ts";
-export type { DynamoBucket, MergingBucket } from "./api/dynamo-bucket.ts";
-export type { LinearizableBucket } from "./api/linearizable-bucket.ts";
+} from "./api/buckets/bucket.ts";
+export type { DynamoBucket, MergingBucket } from "./api/buckets/dynamo-bucket.ts";
+export type { LinearizableBucket } from "./api/buckets/linearizable-bucket.ts";
 export type {
   BucketGroup,
   DynamoOptions,
   MergeOptions,
   OpenBucket,
   QuorumOptions,
-} from "./api/bucket-group.ts";
+} from "./api/buckets/bucket-group.ts";
 export type {
   KeyPrefix,
   NoConditions,

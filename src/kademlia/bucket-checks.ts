@@ -8,7 +8,7 @@ import {
   confirmInCatalogue,
   otherKind,
   type StatedSettings,
-} from "../client/api/declaration.ts";
+} from "../client/api/buckets/declaration.ts";
 import { RemoteClient } from "../client/remote/remote-client.ts";
 import { GrammeError } from "../client/request/gramme-error.ts";
 import { toFullKey } from "../client/request/user-key.ts";

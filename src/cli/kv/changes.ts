@@ -5,7 +5,7 @@
  *     {"type":"put",…}            with --json, which also has the cursor
  */
 import { type Command, Option } from "commander";
-import type { AnyBucket } from "../../client/api/any-bucket.ts";
+import type { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import type { Change } from "../../client/api/change.ts";
 import type { Changes } from "../../client/api/changes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";

@@ -1,5 +1,5 @@
 /** Changes the settings of a bucket, and shows the progress of a bucket move. */
-import type { Bucket } from "../../client/api/bucket.ts";
+import type { Bucket } from "../../client/api/buckets/bucket.ts";
 import type { BucketSettings, BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
 import { Progress } from "../shared/progress.ts";
 

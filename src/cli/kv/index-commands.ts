@@ -1,6 +1,6 @@
 /** `gramme index`: adds, removes and queries the secondary indexes of a bucket. */
 import type { Command } from "commander";
-import type { AnyBucket } from "../../client/api/any-bucket.ts";
+import type { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import type { IndexRangeOptions } from "../../client/api/indexes/index-contract.ts";
 import type { ConsistencyLevel } from "../../client/request/call-options.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";

@@ -8,7 +8,7 @@
  */
 import { once } from "node:events";
 import type { Command } from "commander";
-import { AnyBucket } from "../../client/api/any-bucket.ts";
+import { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import type { ConsistencyLevel } from "../../client/request/call-options.ts";
 import { bytes } from "../../client/request/codec.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";

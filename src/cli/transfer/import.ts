@@ -6,7 +6,7 @@
  */
 import { createReadStream, statSync } from "node:fs";
 import { type Command, InvalidArgumentError } from "commander";
-import type { AnyBucket } from "../../client/api/any-bucket.ts";
+import type { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import { OpenStoreScope } from "../../client/api/buckets.ts";
 import { requestHandle } from "../../client/api/collections/collection-handle.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";

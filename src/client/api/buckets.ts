@@ -11,12 +11,12 @@ import { invalidOption, type TransactionOptions } from "../request/call-options.
 import type { RequestBackend } from "../request/backend.ts";
 import { CallQueue } from "../request/call-queue.ts";
 import { JSON_OR_TEXT } from "../request/json-codec.ts";
-import { BucketAccess } from "./bucket-access.ts";
-import { type BucketGroup, BucketOpener, type OpenBucket } from "./bucket-group.ts";
-import { type Confirm, confirmInCatalogue, Declarations } from "./declaration.ts";
-import { DynamoBucket } from "./dynamo-bucket.ts";
+import { BucketAccess } from "./buckets/bucket-access.ts";
+import { type BucketGroup, BucketOpener, type OpenBucket } from "./buckets/bucket-group.ts";
+import { type Confirm, confirmInCatalogue, Declarations } from "./buckets/declaration.ts";
+import { DynamoBucket } from "./buckets/dynamo-bucket.ts";
 import { KeyQueue } from "./key-queue.ts";
-import { consumerRecords } from "./linearizable-bucket.ts";
+import { consumerRecords } from "./buckets/linearizable-bucket.ts";
 import { OpenFeeds } from "./open-feeds.ts";
 import { startTransaction } from "./run-transaction.ts";
 import type { StoreScope } from "./store-scope.ts";

@@ -17,7 +17,7 @@ import {
 } from "../request/call-options.ts";
 import { Call, type CallScope, type ResultHandler, type SuccessOutcome } from "../request/call.ts";
 import { contextBytes } from "../request/context.ts";
-import type { Declaration } from "./declaration.ts";
+import type { Declaration } from "./buckets/declaration.ts";
 
 export interface BucketRef {
   readonly scope: CallScope;

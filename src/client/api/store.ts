@@ -7,7 +7,7 @@ import type { RowBackend } from "../scan/row-backend.ts";
 import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
 import type { AdminBackend } from "./catalogue-client.ts";
 import { Buckets } from "./buckets.ts";
-import type { Confirm } from "./declaration.ts";
+import type { Confirm } from "./buckets/declaration.ts";
 import type { Backend } from "../request/backend.ts";
 import type { LayoutView } from "./layout-view.ts";
 import { layoutView } from "./layout-view.ts";

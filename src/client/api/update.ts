@@ -21,7 +21,7 @@ import { GrammeError, kindMismatch } from "../request/gramme-error.ts";
 import { refuseInCallback, runUpdateCallback } from "../request/running-callback.ts";
 import { TimeBudget } from "../request/time-budget.ts";
 import type { UserKey } from "../request/user-key.ts";
-import { type BucketAccess, unexpectedOutcome } from "./bucket-access.ts";
+import { type BucketAccess, unexpectedOutcome } from "./buckets/bucket-access.ts";
 import { type KeyRef, sendRequest } from "./key-request.ts";
 import { readExpiry } from "./key-ttl.ts";
 import { runTransaction } from "./run-transaction.ts";
@@ -97,8 +97,9 @@ async function updateWithContext<V>(job: UpdateJob<V>): Promise<V | undefined> {
   const value = changedValue(job, read.values);
   if (value === undefined) return undefined;
   const writeOptions = budget.withRemaining({ ...shared, w, pw, context: read.context });
-  if (value === DELETE)
+  if (value === DELETE) {
     return sendRequest(ref, { operation: "delete" }, writeOptions, () => undefined);
+  }
   const remainingMs =
     job.ttlMs ?? (read.expiresAtMs && read.expiresAtMs - wallMsOf(ref.scope.backend));
   const ttlMs =

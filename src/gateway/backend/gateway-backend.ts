@@ -5,7 +5,7 @@
  * from a dead one. Until then, calls that need the node fail with UNAVAILABLE and the reason.
  */
 import type { ScopeGuard } from "../auth/authenticator.ts";
-import { AnyBucket } from "../../client/api/any-bucket.ts";
+import { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import type { StoreScope } from "../../client/api/store-scope.ts";
 import { bytes, type Codec } from "../../client/request/codec.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";

@@ -1,6 +1,6 @@
 /** The services for counters and collections. Each call maps to one client library call. */
 import type { ServiceImpl } from "@connectrpc/connect";
-import type { AnyBucket } from "../../client/api/any-bucket.ts";
+import type { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";

@@ -8,7 +8,7 @@ import type {
 } from "../../client/api/atomic-batch.ts";
 import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
 import type { ScanOptions } from "../../client/api/scan.ts";
-import type { AnyBucket } from "../../client/api/any-bucket.ts";
+import type { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import type { WatchOptions } from "../../client/api/feed-contract.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Scan } from "../../client/api/scan.ts";

@@ -4,7 +4,7 @@
  */
 import { setMaxListeners } from "node:events";
 import type { HandlerContext } from "@connectrpc/connect";
-import type { AnyBucket } from "../../client/api/any-bucket.ts";
+import type { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import { DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
 import type {
   CallOptions,

@@ -1,6 +1,6 @@
 /** The routes that count the keys of a bucket, and that drop it. */
 import { setMaxListeners } from "node:events";
-import type { CountOptions } from "../../client/api/bucket.ts";
+import type { CountOptions } from "../../client/api/buckets/bucket.ts";
 import {
   BUCKET,
   bucketParam,

@@ -3,7 +3,7 @@
  * document and the documentation tests all read these definitions.
  */
 import type { JsonSchema } from "@valibot/to-json-schema";
-import type { AnyBucket } from "../../client/api/any-bucket.ts";
+import type { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import type { StoreScope } from "../../client/api/store-scope.ts";
 import type { BucketListing } from "../../client/api/key-counts.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";

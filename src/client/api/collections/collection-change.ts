@@ -1,7 +1,7 @@
 /** The changes to a collection as plain data, which the HTTP API and the CLI both accept. */
 import type { ChangeOptions } from "../../request/call-options.ts";
 import type { UserKey } from "../../request/user-key.ts";
-import type { AnyBucket } from "../any-bucket.ts";
+import type { AnyBucket } from "../buckets/any-bucket.ts";
 
 /** `op` names the collection and the method of the TypeScript API. */
 export type CollectionChange =

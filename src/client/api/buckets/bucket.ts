@@ -1,16 +1,16 @@
 /**
- * The `Bucket` class, which has the operations that both kinds of bucket share. Each method validates
- * its options, builds a request, runs it as a `Call`, and decodes the outcome.
+ * The `Bucket` class, which has the operations that both kinds of bucket share. Each method
+ * validates its options, builds a request, runs it as a `Call`, and decodes the outcome.
  */
-import type { DataType, KeyType } from "../../core/model/crdt/data-type.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { DataType, KeyType } from "../../../core/model/crdt/data-type.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
 import {
   type BucketSettings,
   type BucketSettingsChange,
   removalOf,
   type BucketKind,
-} from "../../core/model/ring/catalogue.ts";
-import { declaredSettings } from "../request/declared-settings.ts";
+} from "../../../core/model/ring/catalogue.ts";
+import { declaredSettings } from "../../request/declared-settings.ts";
 import {
   type AtomicBatchItem,
   type AtomicBatchResult,
@@ -18,7 +18,7 @@ import {
   sendAtomicBatch,
   toAtomicBatch,
   readAtomicResults,
-} from "./atomic-batch.ts";
+} from "../atomic-batch.ts";
 import type {
   NoConditions,
   NoLevels,
@@ -28,53 +28,53 @@ import type {
   RangeKey,
   RangePrefix,
   WithPrefix,
-} from "./type-parameters.ts";
-import type { BatchItem, BatchResult, BatchSuccess } from "./batch.ts";
-import { runBatch } from "./batch.ts";
-import type { SuccessOutcome } from "../request/call.ts";
-import { clockOf, closed } from "../request/call.ts";
+} from "../type-parameters.ts";
+import type { BatchItem, BatchResult, BatchSuccess } from "../batch.ts";
+import { runBatch } from "../batch.ts";
+import type { SuccessOutcome } from "../../request/call.ts";
+import { clockOf, closed } from "../../request/call.ts";
 import type {
   BatchOptions,
   ReadWriteOptions,
   DeleteOptions,
   GetOptions,
   PutOptions,
-} from "../request/call-options.ts";
-import { checkNames, checkOptions, invalidOption } from "../request/call-options.ts";
-import { counterTotalOf, encodeWith } from "../request/codec.ts";
-import { Counter } from "./collections/counter.ts";
-import { FieldMap } from "./collections/field-map.ts";
-import { MemberSet } from "./collections/member-set.ts";
-import { type CollectionHandle, requestHandle } from "./collections/collection-handle.ts";
-import { CollectionReader } from "./collections/collection-reader.ts";
-import { ValueList } from "./collections/value-list.ts";
-import { Stream } from "./collections/stream.ts";
-import { SortedSet } from "./collections/sorted-set.ts";
-import { Context } from "../request/context.ts";
-import { GrammeError } from "../request/gramme-error.ts";
-import { mapConcurrent } from "../request/map-concurrent.ts";
-import { withValue } from "./listed-entry.ts";
-import { fencingTokenOf, receiptOf } from "../request/receipt.ts";
-import { GONE, Scan, type ScanOptions } from "./scan.ts";
-import type { Siblings, PutResult, Versioned } from "./single-key.ts";
-import { TimeBudget } from "../request/time-budget.ts";
-import { hasKey, readTtl, touchKey } from "./key-ttl.ts";
-import { keyRequest, startCall } from "./key-request.ts";
-import type { UserKey } from "../request/user-key.ts";
-import { readRangePage, KeyRange, type RangeOptions } from "./range.ts";
-import { toFullKey, toFullPrefix, toUserKey } from "../request/user-key.ts";
+} from "../../request/call-options.ts";
+import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";
+import { counterTotalOf, encodeWith } from "../../request/codec.ts";
+import { Counter } from "../collections/counter.ts";
+import { FieldMap } from "../collections/field-map.ts";
+import { MemberSet } from "../collections/member-set.ts";
+import { type CollectionHandle, requestHandle } from "../collections/collection-handle.ts";
+import { CollectionReader } from "../collections/collection-reader.ts";
+import { ValueList } from "../collections/value-list.ts";
+import { Stream } from "../collections/stream.ts";
+import { SortedSet } from "../collections/sorted-set.ts";
+import { Context } from "../../request/context.ts";
+import { GrammeError } from "../../request/gramme-error.ts";
+import { mapConcurrent } from "../../request/map-concurrent.ts";
+import { withValue } from "../listed-entry.ts";
+import { fencingTokenOf, receiptOf } from "../../request/receipt.ts";
+import { GONE, type Scan, type ScanOptions } from "../scan.ts";
+import type { Siblings, PutResult, Versioned } from "../single-key.ts";
+import { TimeBudget } from "../../request/time-budget.ts";
+import { hasKey, readTtl, touchKey } from "../key-ttl.ts";
+import { keyRequest, startCall } from "../key-request.ts";
+import type { UserKey } from "../../request/user-key.ts";
+import { readRangePage, KeyRange, type RangeOptions } from "../range.ts";
+import { toFullKey, toFullPrefix, toUserKey } from "../../request/user-key.ts";
 import type {
   IndexDefinitionsOf,
   IndexReadyOptions,
   IndexValue,
   IndexValues,
-} from "./indexes/index-contract.ts";
-import { SecondaryIndex } from "./indexes/secondary-index.ts";
-import { Changes } from "./changes.ts";
-import type { ChangesOptions, WatchOptions } from "./feed-contract.ts";
-import { WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
-import { singleOutcomeOf, versionIn, withCondition } from "../request/key-version.ts";
-import { runAudited } from "./audited-operation.ts";
+} from "../indexes/index-contract.ts";
+import { SecondaryIndex } from "../indexes/secondary-index.ts";
+import type { Changes } from "../changes.ts";
+import type { ChangesOptions, WatchOptions } from "../feed-contract.ts";
+import { WATCH_LEASE_MS } from "../../../core/replication/journal/reads.ts";
+import { singleOutcomeOf, versionIn, withCondition } from "../../request/key-version.ts";
+import { runAudited } from "../audited-operation.ts";
 import { type BucketAccess, unexpectedOutcome } from "./bucket-access.ts";
 import { BucketFeeds } from "./bucket-feeds.ts";
 
@@ -252,7 +252,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     const apply = (each: BucketSettingsChange): Promise<BucketSettings> =>
       catalogue.change(this.name, each, client, onMoveProgress);
     if (!change?.indexes) return apply(change);
-    const { configureIndexes } = await import("./indexes/configure-indexes.ts");
+    const { configureIndexes } = await import("../indexes/configure-indexes.ts");
     return configureIndexes(this.#access.indexSource(), change, apply, options);
   }
 
@@ -286,7 +286,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   }> {
     if (!indexes) throw invalidOption("indexes", "an object", indexes);
     await this.#access.ready(options);
-    const { hasIndexes } = await import("./indexes/configure-indexes.ts");
+    const { hasIndexes } = await import("../indexes/configure-indexes.ts");
     const source = { ...this.#access.indexSource(), declared: indexes };
     if (!hasIndexes(source)) await this.#configure({ indexes }, options);
     const handles = Object.keys(indexes).map(
@@ -487,8 +487,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
    * all items or none. If the call fails with `OUTCOME_UNKNOWN` or `ABORTED`, the whole batch may
    * still have been stored.
    *
-   * With `checks`, it is the commit of a {@link LinearizableBucket.transaction} whose reads you have
-   * made yourself.
+   * With `checks`, it is the commit of a {@link LinearizableBucket.transaction} whose reads you
+   * have made yourself.
    *
    * @example
    * ```ts
@@ -741,9 +741,10 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
 
   /**
    * Follows the changes of a bucket that has the setting `journal`. A linearizable bucket delivers
-   * each write once, in commit order. A Dynamo bucket delivers each acknowledged write at least once,
-   * in no promised order. A consumer that applies the changes ends with the state of the store. If
-   * it stores the cursor of each change, it can resume from there within the journal's retention.
+   * each write once, in commit order. A Dynamo bucket delivers each acknowledged write at least
+   * once, in no promised order. A consumer that applies the changes ends with the state of the
+   * store. If it stores the cursor of each change, it can resume from there within the journal's
+   * retention.
    *
    * @example
    * ```ts
@@ -776,7 +777,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
    */
   async commitCursor(consumer: string, lease: string, cursor: string): Promise<void> {
     if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
-    (await import("./change-reader.ts")).timeOfCursor(cursor, this.name);
+    (await import("../change-reader.ts")).timeOfCursor(cursor, this.name);
     return new BucketFeeds(this.#access).consumer(consumer).commit(lease, cursor);
   }
 

@@ -1,24 +1,24 @@
 /** The `LinearizableBucket` class, which adds transactions and feed handlers to `Bucket`. */
-import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
-import type { NoLevels } from "./type-parameters.ts";
-import type { PutOptions, UpdateOptions } from "../request/call-options.ts";
-import type { PutResult } from "./single-key.ts";
-import type { Updater } from "./update.ts";
-import { runUpdate } from "./update.ts";
-import type { UserKey } from "../request/user-key.ts";
-import type { ConsumerRecords } from "./consumer-records.ts";
-import { DeadLetters } from "./handlers/dead-letters.ts";
-import type { ConsumeOptions, HandledChange } from "./handlers/handler-contract.ts";
-import { json } from "../request/json-codec.ts";
-import type { TransactionOptions } from "../request/call-options.ts";
-import { startTransaction } from "./run-transaction.ts";
-import type { TransactionAttempt } from "./transaction-attempt.ts";
-import { Transaction } from "./transaction.ts";
+import { CONSUMERS_BUCKET } from "../../../core/model/ring/catalogue.ts";
+import type { NoLevels } from "../type-parameters.ts";
+import type { PutOptions, UpdateOptions } from "../../request/call-options.ts";
+import type { PutResult } from "../single-key.ts";
+import type { Updater } from "../update.ts";
+import { runUpdate } from "../update.ts";
+import type { UserKey } from "../../request/user-key.ts";
+import type { ConsumerRecords } from "../consumer-records.ts";
+import type { DeadLetters } from "../handlers/dead-letters.ts";
+import type { ConsumeOptions, HandledChange } from "../handlers/handler-contract.ts";
+import { json } from "../../request/json-codec.ts";
+import type { TransactionOptions } from "../../request/call-options.ts";
+import { startTransaction } from "../run-transaction.ts";
+import type { TransactionAttempt } from "../transaction-attempt.ts";
+import { Transaction } from "../transaction.ts";
 
 import { Bucket } from "./bucket.ts";
 import { BucketAccess } from "./bucket-access.ts";
 import { BucketFeeds } from "./bucket-feeds.ts";
-import type { StoreScope } from "./store-scope.ts";
+import type { StoreScope } from "../store-scope.ts";
 
 /**
  * A bucket that acts as one server: a majority of its replicas orders all requests, so a key never
@@ -132,7 +132,7 @@ export class LinearizableBucket<V, K extends UserKey = UserKey, Input = V> exten
     const [access, feeds] = [this.#access, new BucketFeeds(this.#access)];
     const [consumer, { rows }] = [feeds.consumer(name), access.journals()];
     const rules = { ...feeds.decoding, encodings: new WeakMap() };
-    const { consume } = await import("./handlers/consume.ts");
+    const { consume } = await import("../handlers/consume.ts");
     return consume<V>(
       {
         bucket: this as unknown as LinearizableBucket<V>,

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { utf8Encode } from "../../core/base/utf8.ts";
-import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
+import { utf8Encode } from "../../../core/base/utf8.ts";
+import { failed, type Outcome } from "../../../core/protocol/outcomes.ts";
 import { type Confirm, confirmInCatalogue } from "./declaration.ts";
-import { Store } from "./store.ts";
-import { text } from "../request/codec.ts";
-import { Context } from "../request/context.ts";
-import { DELETE } from "./update.ts";
-import { CONCURRENCY_MAX } from "../request/map-concurrent.ts";
-import { type Resolver, resolver } from "../request/resolver.ts";
+import { Store } from "../store.ts";
+import { text } from "../../request/codec.ts";
+import { Context } from "../../request/context.ts";
+import { DELETE } from "../update.ts";
+import { CONCURRENCY_MAX } from "../../request/map-concurrent.ts";
+import { type Resolver, resolver } from "../../request/resolver.ts";
 import {
   type Script,
   deleted,
@@ -19,10 +19,10 @@ import {
   ScriptedBackend,
   STORED,
   UNKNOWN,
-} from "../request/scripted-backend.fixture.ts";
-import { type CommandCall, callOf } from "../../core/commands/command.ts";
-import { REPLACE_SIGNATURE, CLEAR_SIGNATURE } from "../../core/commands/signatures.ts";
-import { DEADLINE_MS_DEFAULT } from "../../core/retry/retries.ts";
+} from "../../request/scripted-backend.fixture.ts";
+import { type CommandCall, callOf } from "../../../core/commands/command.ts";
+import { REPLACE_SIGNATURE, CLEAR_SIGNATURE } from "../../../core/commands/signatures.ts";
+import { DEADLINE_MS_DEFAULT } from "../../../core/retry/retries.ts";
 
 const JOINED = resolver<string>("joined", (siblings) => siblings.toSorted().join("+"));
 

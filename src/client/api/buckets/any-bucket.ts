@@ -3,14 +3,14 @@
  * follows the kind in the catalogue and declares nothing. Its type accepts the options of both
  * kinds, and the nodes refuse those that do not apply.
  */
-import type { Codec } from "../request/codec.ts";
-import type { UserKey } from "../request/user-key.ts";
+import type { Codec } from "../../request/codec.ts";
+import type { UserKey } from "../../request/user-key.ts";
 import { Bucket } from "./bucket.ts";
 import { BucketAccess } from "./bucket-access.ts";
 import { BucketFeeds } from "./bucket-feeds.ts";
-import type { DeadLetters } from "./handlers/dead-letters.ts";
+import type { DeadLetters } from "../handlers/dead-letters.ts";
 import { consumerRecords } from "./linearizable-bucket.ts";
-import type { StoreScope } from "./store-scope.ts";
+import type { StoreScope } from "../store-scope.ts";
 
 export class AnyBucket<V = Uint8Array> extends Bucket<V, UserKey, V, unknown> {
   readonly #access: BucketAccess<V>;

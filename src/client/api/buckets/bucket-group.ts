@@ -5,18 +5,18 @@ import {
   type DeclaredLevel,
   DEFAULT_BUCKET,
   type QuorumKind,
-} from "../../core/model/ring/catalogue.ts";
-import { checkNames, invalidOption } from "../request/call-options.ts";
-import { type Codec, withReadBack } from "../request/codec.ts";
-import { GrammeError } from "../request/gramme-error.ts";
-import { json, JSON_OR_TEXT } from "../request/json-codec.ts";
-import type { Resolver } from "../request/resolver.ts";
-import { toFullKey, type UserKey } from "../request/user-key.ts";
+} from "../../../core/model/ring/catalogue.ts";
+import { checkNames, invalidOption } from "../../request/call-options.ts";
+import { type Codec, withReadBack } from "../../request/codec.ts";
+import { GrammeError } from "../../request/gramme-error.ts";
+import { json, JSON_OR_TEXT } from "../../request/json-codec.ts";
+import type { Resolver } from "../../request/resolver.ts";
+import { toFullKey, type UserKey } from "../../request/user-key.ts";
 import { BucketAccess } from "./bucket-access.ts";
 import { Declaration, type Declarations, type StatedSettings } from "./declaration.ts";
 import { DynamoBucket, MergingBucket } from "./dynamo-bucket.ts";
 import { consumerRecords, LinearizableBucket } from "./linearizable-bucket.ts";
-import type { StoreScope } from "./store-scope.ts";
+import type { StoreScope } from "../store-scope.ts";
 
 /** The settings that both {@link DynamoOptions} and {@link MergeOptions} can declare. */
 export interface QuorumOptions {

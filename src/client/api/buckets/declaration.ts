@@ -14,15 +14,15 @@ import {
   type BucketSettings,
   type Catalogue,
   DEFAULT_BUCKET,
-} from "../../core/model/ring/catalogue.ts";
-import { DEADLINE_MS_DEFAULT, lastStartMs } from "../../core/retry/retries.ts";
-import type { RequestBackend } from "../request/backend.ts";
-import { aborted } from "../request/call.ts";
-import type { CallOptions } from "../request/call-options.ts";
-import { sleep, SYSTEM_CLOCK } from "../request/clock.ts";
-import { GrammeError } from "../request/gramme-error.ts";
-import { outsideCallback } from "../request/running-callback.ts";
-import { timedOut } from "../request/time-budget.ts";
+} from "../../../core/model/ring/catalogue.ts";
+import { DEADLINE_MS_DEFAULT, lastStartMs } from "../../../core/retry/retries.ts";
+import type { RequestBackend } from "../../request/backend.ts";
+import { aborted } from "../../request/call.ts";
+import type { CallOptions } from "../../request/call-options.ts";
+import { sleep, SYSTEM_CLOCK } from "../../request/clock.ts";
+import { GrammeError } from "../../request/gramme-error.ts";
+import { outsideCallback } from "../../request/running-callback.ts";
+import { timedOut } from "../../request/time-budget.ts";
 
 /** The settings that a handle can state. A linearizable handle states at most a group. */
 export interface StatedSettings extends Pick<BucketSettings, "conflicts" | "r" | "w" | "quorums"> {
@@ -162,8 +162,9 @@ export async function confirmInCatalogue(
     await backend.refreshLayout?.();
     const { catalogue } = backend.layout!()!;
     if (isDeclared || agrees(catalogue, bucket, stated)) return;
-    if ((catalogue.get(bucket)?.kind ?? stated.kind) !== stated.kind)
+    if ((catalogue.get(bucket)?.kind ?? stated.kind) !== stated.kind) {
       throw otherKind(bucket, stated);
+    }
     try {
       await declarer.declare(bucket, settingsToDeclare(bucket, stated));
       isDeclared = true;
@@ -195,8 +196,9 @@ function agrees(catalogue: Catalogue, bucket: string, stated: StatedSettings): b
 /** Whether settings are missing, although nobody has given the bucket another kind. */
 function wasRemoved(catalogue: Catalogue, bucket: string, stated: StatedSettings): boolean {
   const current = catalogue.get(bucket) ?? {};
-  if ((current.kind ?? stated.kind) !== stated.kind || agrees(catalogue, bucket, stated))
+  if ((current.kind ?? stated.kind) !== stated.kind || agrees(catalogue, bucket, stated)) {
     return false;
+  }
   return Object.keys(settingsToDeclare(bucket, stated)).some((name) => !(name in current));
 }
 

@@ -1,24 +1,24 @@
 /** Opens the change feeds and the named consumers of one bucket. */
-import { clockOf } from "../request/call.ts";
-import type { CommandCall } from "../../core/commands/command.ts";
-import { needsLinearizable } from "../../core/model/ring/catalogue.ts";
-import type { Key } from "../../core/model/ring/key.ts";
-import { replyOf } from "../../core/protocol/outcomes.ts";
-import { type GetOptions, invalidOption } from "../request/call-options.ts";
-import { GrammeError } from "../request/gramme-error.ts";
-import { RECORD_QUERY } from "./collections/collection-handle.ts";
-import type { KeyQuery } from "./snapshot.ts";
-import { fencingTokenOf } from "../request/receipt.ts";
-import { checkScanOptions } from "./scan.ts";
-import { sendRequest } from "./key-request.ts";
-import type { UserKey } from "../request/user-key.ts";
-import { toUserKey } from "../request/user-key.ts";
-import type { KeyChange } from "../../core/feed/key-changes.ts";
-import type { ValueDecoding } from "./change.ts";
-import { DeadLetters } from "./handlers/dead-letters.ts";
-import { Changes } from "./changes.ts";
-import type { ChangesOptions, ChangesSource } from "./feed-contract.ts";
-import { type ConsumerState, NamedConsumer } from "./named-consumer.ts";
+import { clockOf } from "../../request/call.ts";
+import type { CommandCall } from "../../../core/commands/command.ts";
+import { needsLinearizable } from "../../../core/model/ring/catalogue.ts";
+import type { Key } from "../../../core/model/ring/key.ts";
+import { replyOf } from "../../../core/protocol/outcomes.ts";
+import { type GetOptions, invalidOption } from "../../request/call-options.ts";
+import { GrammeError } from "../../request/gramme-error.ts";
+import { RECORD_QUERY } from "../collections/collection-handle.ts";
+import type { KeyQuery } from "../snapshot.ts";
+import { fencingTokenOf } from "../../request/receipt.ts";
+import { checkScanOptions } from "../scan.ts";
+import { sendRequest } from "../key-request.ts";
+import type { UserKey } from "../../request/user-key.ts";
+import { toUserKey } from "../../request/user-key.ts";
+import type { KeyChange } from "../../../core/feed/key-changes.ts";
+import type { ValueDecoding } from "../change.ts";
+import { DeadLetters } from "../handlers/dead-letters.ts";
+import { Changes } from "../changes.ts";
+import type { ChangesOptions, ChangesSource } from "../feed-contract.ts";
+import { type ConsumerState, NamedConsumer } from "../named-consumer.ts";
 
 import type { BucketAccess } from "./bucket-access.ts";
 
@@ -67,7 +67,7 @@ export class BucketFeeds<V> {
       return this.#contents(selected);
     };
     const read: ChangesSource<V>["read"] = async (wanted, signal) => {
-      const { readKey } = await import("./snapshot.ts");
+      const { readKey } = await import("../snapshot.ts");
       // Without a session, a read could show what only a fallback node or a lost write has.
       const session = this.#access.isLinearizable ? undefined : true;
       return readKey(wanted, this.#queryOf(wanted.key, { signal, session }));
@@ -78,7 +78,7 @@ export class BucketFeeds<V> {
   }
 
   async *#contents({ prefix, signal }: ChangesOptions): AsyncGenerator<readonly KeyChange[]> {
-    const { snapshotOf } = await import("./snapshot.ts");
+    const { snapshotOf } = await import("../snapshot.ts");
     const listed = this.#access.scan({ prefix, signal }, async (key) => {
       const query = this.#queryOf(key, { signal });
       return { key, query, header: await query(RECORD_QUERY) };

@@ -1,12 +1,12 @@
 /** The `DynamoBucket` class, and its subclass for a bucket that has a resolver. */
-import type { UpdateOptions } from "../request/call-options.ts";
-import { kindMismatch } from "../request/gramme-error.ts";
-import type { UserKey } from "../request/user-key.ts";
+import type { UpdateOptions } from "../../request/call-options.ts";
+import { kindMismatch } from "../../request/gramme-error.ts";
+import type { UserKey } from "../../request/user-key.ts";
 import { Bucket } from "./bucket.ts";
 import type { BucketAccess } from "./bucket-access.ts";
-import type { TransactionAttempt } from "./transaction-attempt.ts";
-import type { NoConditions } from "./type-parameters.ts";
-import { runUpdate, type Updater } from "./update.ts";
+import type { TransactionAttempt } from "../transaction-attempt.ts";
+import type { NoConditions } from "../type-parameters.ts";
+import { runUpdate, type Updater } from "../update.ts";
 
 /**
  * A bucket that stays writable while `w` nodes are reachable. Each call can choose its consistency
