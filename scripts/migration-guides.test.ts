@@ -38,8 +38,8 @@ test("every command in the migration guides exists and has the flags shown", asy
   }
 });
 
-test("every other flag in the migration guides is a node setting or a flag of import", async () => {
-  const stdout = await fullHelp(["import"]);
+test("every other flag in the migration guides is a setting or a flag of import", async () => {
+  const stdout = (await fullHelp(["import"])) + (await fullHelp(["bucket", "set"]));
   const known = matches([stdout, ...SETTINGS.map(({ flag }) => flag)].join("\n"), FLAG);
   assertAllExist(/^--[a-z][\w-]*/gm, known);
 });
@@ -59,6 +59,7 @@ test("every call in the migration guides exists", async () => {
     api,
     api.Context,
     db,
+    db.bucket("named"),
     db.counter("key"),
     db.memberSet("key"),
     db.fieldMap("key"),

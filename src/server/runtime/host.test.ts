@@ -31,7 +31,7 @@ import { REPLACE } from "../../core/commands/keys.ts";
 
 const HASH_SECRET = { high: 1, low: 2 };
 const N2 = nodeId("n2");
-const KEY = keyOf("test", "a");
+const KEY = keyOf("default", "a");
 const VALUE = new Uint8Array([1, 2, 3]);
 
 class RecordingTransport implements Transport {
@@ -75,7 +75,7 @@ function hostOf(
 ): { readonly host: Host; readonly transport: RecordingTransport; readonly events: NodeEvent[] } {
   const peers = [{ id: "n2", address: "127.0.0.1:2" }].slice(0, members - 1);
   const settings = resolveSettings({ id: "n1", listen: "127.0.0.1:1", peers });
-  const layout = withBucketPlaced(initialLayout(settings), "test", bucket);
+  const layout = withBucketPlaced(initialLayout(settings), "default", bucket);
   assert.ok(!("problem" in layout));
   const host = new Host({
     log: new NodeLog("n0"),

@@ -43,7 +43,7 @@ import type { Command, CommandCall, RedisCommand } from "#src/core/commands/comm
 import { SET_TTL } from "#src/core/commands/keys.ts";
 import { CLAIM } from "#src/core/commands/list-claims.ts";
 import { IMPORT_COUNTER } from "#src/core/commands/numbers.ts";
-import { READ_RANGE, READ_RANK, READ_ROWS } from "#src/core/commands/parts.ts";
+import { READ_RANGE, READ_RANK, READ_ROWS, RESTORE } from "#src/core/commands/parts.ts";
 import { ALL_COMMANDS } from "#src/core/commands/table.ts";
 import { writeBody, writeRequest } from "#src/core/wire/request-codec.ts";
 import { readRequest } from "#src/core/wire/request-decoder.ts";
@@ -158,7 +158,10 @@ const FIELDS: Record<string, (values: FieldValues, command: Command) => unknown>
   amount: (values) => values.number(),
   ttlMs: (values, command) =>
     command === SET_TTL || values.flag() ? timeFor(values, 2 ** 30) : undefined,
-  expiresAtMs: optionally((values) => timeFor(values, 2 ** 42)),
+  expiresAtMs: (values, command) => {
+    if (values.oneIn(4)) return timeFor(values, 2 ** 42);
+    return command === RESTORE ? Infinity : undefined;
+  },
   value: valueFor,
   total: valueFor,
   ifValue: optionally(valueFor),
@@ -173,7 +176,7 @@ const FIELDS: Record<string, (values: FieldValues, command: Command) => unknown>
 for (const name of ["cursor", "count", "offset", "claimMs", "maxLength"]) {
   FIELDS[name] = (values) => values.unsigned();
 }
-for (const name of ["onlyExpires", "isDelivered", "isNoAck"]) {
+for (const name of ["onlyExpires", "isDelivered", "isNoAck", "isCounter", "ifAbsent"]) {
   FIELDS[name] = (values) => values.flag();
 }
 

@@ -229,7 +229,7 @@ test("untrusted input: responses beyond the outbound limit are replaced by OVERL
   await put(cluster.nodes[0]!.host, "large", new Uint8Array(256 * 1024));
   // A replica knows the size of the row and stops reading requests in time. Another node does not.
   const { host, address } = cluster.nodes.find(
-    (node) => node.host.row(keyOf("test", "large")) === undefined,
+    (node) => node.host.row(keyOf("default", "large")) === undefined,
   )!;
   const raw = new RawConnection(address);
   t.after(() => raw.close());
@@ -246,7 +246,7 @@ test("untrusted input: responses beyond the outbound limit are replaced by OVERL
   assert.deepEqual(new Set(outcomesOf(raw)), new Set(["found", "OVERLOADED"]));
 });
 
-const LIST = keyOf("test", "list");
+const LIST = keyOf("default", "list");
 const POP_ITEM = commandItem(LIST, callOf(POP, { dataType: "list", from: 1, count: 1 }));
 
 function push(count: number): ClientRequest {
@@ -291,7 +291,7 @@ test("untrusted input: a query that names more than 65,536 members is rejected",
   const { cluster } = await lone();
   t.after(() => cluster.stop());
   const body = callOf(READ_PARTS, { dataType: "set", names: Array<string>(65_537).fill("a") });
-  const key = keyOf("test", "set");
+  const key = keyOf("default", "set");
   const outcome = await done(cluster.nodes[0]!.host, { operation: "query", key, body });
   assert.equal(outcome.kind === "failed" && outcome.code, "INVALID_REQUEST");
 });
@@ -319,7 +319,7 @@ test("untrusted input: a restored record that no coordinator could write is malf
 });
 
 function getOf(name: string, id: number): Message {
-  return forwardRequest(clientRequest({ operation: "get", key: keyOf("test", name), id }));
+  return forwardRequest(clientRequest({ operation: "get", key: keyOf("default", name), id }));
 }
 
 /** Returns the outcome kind or error code of each response received. */
@@ -348,7 +348,7 @@ test("untrusted input: the node stops reading from a client with too many open r
   const { host } = cluster.nodes[0]!;
   let highest = 0;
   for (let id = 0; id < 50; id++) {
-    const key = keyOf("test", `k${id}`);
+    const key = keyOf("default", `k${id}`);
     // The first requests must stay open until the limit is reached.
     const timeoutMs = id < 10 ? 3_000 : 150;
     const request = clientRequest({ operation: "put", key, value: BYTES, id, timeoutMs });
@@ -390,7 +390,7 @@ test("untrusted input: queued requests are rejected if expired and started other
   raw.send((writer) => {
     for (let id = 0; id < 20; id++) {
       const timeoutMs = id < 5 ? 400 : id < 15 ? 0 : 1_500;
-      const key = keyOf("test", "a");
+      const key = keyOf("default", "a");
       encodeMessage(
         writer,
         forwardRequest(clientRequest({ operation: "get", key, id, timeoutMs })),
@@ -425,7 +425,7 @@ test("untrusted input: frames are decoded regardless of packet boundaries", asyn
   const { cluster, address } = await lone();
   const raw = new RawConnection(address);
   raw.socket.setNoDelay(true);
-  const key = keyOf("test", "a");
+  const key = keyOf("default", "a");
   const bytes = encodeFrame((writer) => {
     encodeHandshake(writer, CLIENT);
     encodeMessage(
