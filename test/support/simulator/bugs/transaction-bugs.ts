@@ -2,10 +2,9 @@
 import { PreparedKeys } from "#src/core/replication/coordinator/plans/prepare.ts";
 import { Draft } from "#src/core/replication/coordinator/plans/draft.ts";
 import type { InjectedBug } from "./injected-bug.ts";
-import { onHealthyCluster, onLaggingCoordinators } from "./write-path-bugs.ts";
+import { onHealthyCluster } from "./write-path-bugs.ts";
 import { patchMethod } from "./patch.ts";
 import { BatchPlan } from "#src/core/replication/coordinator/plans/batch-plan.ts";
-import { PreparedRange } from "#src/core/replication/coordinator/plans/prepared-range.ts";
 import { bucketOf } from "#src/core/model/ring/key.ts";
 import { IndexChecks } from "#src/core/replication/coordinator/plans/index-checks.ts";
 import { JournalAppender } from "#src/core/replication/journal/appender.ts";
@@ -34,19 +33,20 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
     },
   ],
   [
-    "range-check-trusts-local-rows",
+    "batch-ignores-range-checks",
     {
-      description: "a range is checked against the rows of the coordinator alone",
+      description: "an atomic batch commits although a range that it checks has changed",
       checker: "serializability",
       apply: () =>
-        patchMethod(PreparedRange.prototype, "records", (original) => {
-          return function (this: PreparedRange, partition) {
-            this.open.known.clear();
-            return original.call(this, partition);
+        patchMethod(BatchPlan.prototype, "check", (original) => {
+          return function (this: BatchPlan, write, views) {
+            const failure = original.call(this, write, views);
+            return failure?.detail.startsWith("the range") === true ? undefined : failure;
           };
         }),
-      provoke: (base) =>
-        withCommands(withLinearizable(onLaggingCoordinators(base)), { shapes: ["tuples"] }),
+      provoke: (base) => {
+        return withCommands(withLinearizable(onHealthyCluster(base)), { shapes: ["tuples"] });
+      },
     },
   ],
   [
