@@ -204,7 +204,11 @@ test("restore: it finishes a large linearizable collection, and overwrites no cl
   await store.bucket("jobs").valueList("queue").pushAll(numbers);
   const { dir } = await backUp(client);
   /** Restores a copy, and runs `before` ahead of each command with this name. */
-  const copyAs = async (as: string, name = "", before = async (): Promise<unknown> => {}) => {
+  const copyAs = async (
+    as: string,
+    name = "",
+    before = async (): Promise<unknown> => undefined,
+  ) => {
     const submit: typeof client.submit = (request, settle) => {
       const isNamed = request.operation === "mutate" && request.body.command.name === name;
       if (!isNamed) return client.submit(request, settle);

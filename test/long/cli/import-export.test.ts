@@ -146,7 +146,10 @@ for (const [format, kind] of [
   ["csv", "linearizable"],
 ] as const) {
   test(`export: ${format} restores counters and collections in a ${kind} bucket`, async () => {
-    const [source, copy] = [db.bucket(`all-${format}`), db.bucket(`copy-${format}`)];
+    const open = (name: string) => {
+      return kind === "dynamo" ? db.bucket(name, json(), { conflicts: "newest" }) : db.bucket(name);
+    };
+    const [source, copy] = [open(`all-${format}`), open(`copy-${format}`)];
     for (const bucket of [source, copy]) await bucket.configure({ kind });
     const numbers = Array.from({ length: 2_100 }, (_, n) => n);
     const entries = [

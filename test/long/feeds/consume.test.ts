@@ -367,9 +367,11 @@ test("consume: a gap becomes a dead letter, unless onError stops the consumer", 
 test("consume: invalid options and writes that could repeat are refused", async () => {
   const it = await Fixture.create(true);
   await it.source.put("a", 1);
-  const toDynamo: Handler = (_, tx) => tx.in(db.bucket<number>("default")).put("b", 1);
+  // The compiler cannot know the kind of a bucket whose name is computed.
+  const dynamo = db.bucket<number>(String("default"));
+  const toDynamo: Handler = (_, tx) => tx.in(dynamo).put("b", 1);
   await assert.rejects(it.run(toDynamo), { code: "KIND_MISMATCH" });
-  await assert.rejects(db.bucket("default").consume("worker", fail), { code: "KIND_MISMATCH" });
+  await assert.rejects(dynamo.consume("worker", fail), { code: "KIND_MISMATCH" });
   for (const name of ["retries", "backoffMs", "onError", "untilCaughtUp", "cursor"]) {
     await assert.rejects(it.run(it.copy, { [name]: -1 }), { code: "INVALID_ARGUMENT" });
   }
