@@ -1,5 +1,6 @@
 /**
- * Decides how to restore a key of a Dynamo bucket, from its record in the backup and in the cluster.
+ * Decides how to restore a key of a Dynamo bucket, from its record in the backup and in the
+ * cluster.
  *
  *     in the cluster    default                 with overwrite
  *     no record         the backup's record     a new write

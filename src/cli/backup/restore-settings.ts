@@ -1,8 +1,8 @@
 /**
  * Restores the bucket settings of a backup. The kind, the conflict rule, the quorums and the group
  * come before the keys, because they decide how and where those are written. The other settings
- * follow the keys, so that a size limit or an index does not hold them up. A bucket that already has
- * keys changes its kind or its group only with `overwrite`.
+ * follow the keys, so that a size limit or an index does not hold them up. A bucket that already
+ * has keys changes its kind or its group only with `overwrite`.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { BackupError } from "../../backup/storage/backup-error.ts";
@@ -53,7 +53,11 @@ export async function restoreKinds(
     const indexes = kind === "linearizable" ? current.indexes : undefined;
     const kept = { journal, ttlMs, maxBytes, maxKeys, policy, database, indexes };
     const entry = [bucket, changedSettings(first, kept)] as const;
-    const { result, problem } = await restoreBucket(client, entry, options);
+    const { result, problem = "no node has confirmed it" } = await restoreBucket(
+      client,
+      entry,
+      options,
+    );
     // The keys follow the kind in this client's layout, which a node sends after the change.
     const hasKind = (): boolean => client.layout().catalogue.kindOf(bucket) === kind;
     for (let waits = 0; result === "restored" && !hasKind() && waits < LAYOUT_WAITS_MAX; waits++) {
@@ -62,7 +66,7 @@ export async function restoreKinds(
     if (result === "changed" || hasKind()) continue;
     throw new BackupError(
       "unavailable",
-      `cannot give bucket ${bucket} the kind ${kind}, so no key was restored: ${problem ?? "no node has confirmed it"}`,
+      `cannot give bucket ${bucket} the kind ${kind}, so no key was restored: ${problem}`,
       "check gramme status, then try again",
     );
   }

@@ -6,7 +6,7 @@
  * A feed with `snapshot` takes its position first, and then reads the bucket. Its cursors carry a
  * mark until that is done, so that a consumer that resumes from one reads the bucket again.
  */
-import { FeedFilter, type FeedWrite, type KeyRead } from "../../core/feed/feed-filter.ts";
+import { FeedFilter, type FeedWrite, type FeedRead } from "../../core/feed/feed-filter.ts";
 import type { KeyChange } from "../../core/feed/key-changes.ts";
 import {
   formatCursor,
@@ -144,7 +144,7 @@ export class ChangeReader<V> {
     const before = batch.positionAt(0, filter.state);
     const round = filter.begin(batch);
     filter.delivered.limit(feeds.resize(this.#entry, filter.bytes));
-    const results = new Map<KeyRead, KeyChange>();
+    const results = new Map<FeedRead, KeyChange>();
     for (let left = round.reads; left.length > 0;) {
       await this.#read(left, results);
       left = left.filter((read) => !results.has(read));
@@ -161,9 +161,9 @@ export class ChangeReader<V> {
   }
 
   /** Stops at the first read that has to be repeated later. */
-  async #read(reads: readonly KeyRead[], results: Map<KeyRead, KeyChange>): Promise<void> {
+  async #read(reads: readonly FeedRead[], results: Map<FeedRead, KeyChange>): Promise<void> {
     let hasFailed = false;
-    const readOne = async (read: KeyRead): Promise<void> => {
+    const readOne = async (read: FeedRead): Promise<void> => {
       try {
         if (!hasFailed) results.set(read, await this.#source.read(read, this.#options.signal));
       } catch (error) {

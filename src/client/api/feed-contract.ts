@@ -1,6 +1,6 @@
 /** The options, the source and the results of a change feed. */
 import type { KeyChange } from "../../core/feed/key-changes.ts";
-import type { KeyRead } from "../../core/feed/feed-filter.ts";
+import type { FeedRead } from "../../core/feed/feed-filter.ts";
 import type { UserKey } from "../request/user-key.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import type { Change, ValueDecoding } from "./change.ts";
@@ -68,5 +68,5 @@ export interface ChangesSource<V> {
   /** Yields the selected keys as changes, a few at a time. */
   contents(options: ChangesOptions): AsyncIterable<readonly KeyChange[]>;
   /** Reads a key of a Dynamo bucket from a majority of its replicas. */
-  readonly read: (read: KeyRead, signal: AbortSignal) => Promise<KeyChange>;
+  readonly read: (read: FeedRead, signal: AbortSignal) => Promise<KeyChange>;
 }

@@ -1,11 +1,11 @@
-/** Reads the present state of a key for a change feed: for its snapshot, or after a doubtful entry. */
+/** Reads the present state of a key for a change feed: for its snapshot, or to check an entry. */
 import { callOf, type CommandCall } from "../../core/commands/command.ts";
 import {
   READ_PARTS_SIGNATURE,
   READ_RANGE_SIGNATURE,
   READ_RECORD_SIGNATURE,
 } from "../../core/commands/signatures.ts";
-import type { KeyRead } from "../../core/feed/feed-filter.ts";
+import type { FeedRead } from "../../core/feed/feed-filter.ts";
 import { type KeyChange, keyChangesOf, valueOf } from "../../core/feed/key-changes.ts";
 import { decodeRecord, digestOf } from "../../core/model/causality/record-codec.ts";
 import { dataTypeOf, hasMarker, partPath } from "../../core/model/crdt/data-type.ts";
@@ -14,14 +14,14 @@ import type { Key } from "../../core/model/ring/key.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { EncodedChange } from "./change.ts";
 
-export interface QueryResult<Reply> {
+export interface ReadReply<Reply> {
   readonly reply: Reply;
   /** The fencing token of the read. A Dynamo bucket has none. */
   readonly readAt: number | undefined;
 }
 
 /** Sends a command that reads one key. */
-export type KeyQuery = <Reply>(call: CommandCall<Reply>) => Promise<QueryResult<Reply>>;
+export type SendQuery = <Reply>(call: CommandCall<Reply>) => Promise<ReadReply<Reply>>;
 
 /** A large collection arrives in changes with at most this many members. */
 const MEMBERS_PER_CHANGE = 1_000;
@@ -30,8 +30,8 @@ const NO_ID = { high: 0, low: 0 };
 /** `header` has the encoded live record of the key's own row. */
 export async function* snapshotOf(
   key: Key,
-  header: QueryResult<Uint8Array>,
-  query: KeyQuery,
+  header: ReadReply<Uint8Array>,
+  query: SendQuery,
 ): AsyncGenerator<readonly EncodedChange[], void> {
   const record = decodeRecord(header.reply)!;
   const dataType = dataTypeOf(record, NO_EXPIRY_CHECK);
@@ -66,7 +66,7 @@ export async function* snapshotOf(
 }
 
 /** Returns what the store has now for the value or the parts that `read` names. */
-export async function readKey(read: KeyRead, query: KeyQuery): Promise<KeyChange> {
+export async function readKey(read: FeedRead, query: SendQuery): Promise<KeyChange> {
   const { key, dataType } = read;
   if (dataType === "text") {
     const { reply } = await query(callOf(READ_RECORD_SIGNATURE, undefined));
@@ -81,8 +81,9 @@ export async function readKey(read: KeyRead, query: KeyQuery): Promise<KeyChange
       const call = callOf(READ_PARTS_SIGNATURE, { dataType, names });
       const { reply } = (await query(call).catch(ifReplaced)) ?? {};
       for (const [name, value] of reply?.parts ?? []) parts.set(name, value);
-      if (read.expiresMs !== undefined)
+      if (read.expiresMs !== undefined) {
         expiresMs = reply?.summary.dataType && reply.summary.expiresAtMs;
+      }
       from += count;
     } catch (error) {
       if (!GrammeError.is(error, "VALUE_TOO_LARGE") || names.length < 2) throw error;

@@ -1,14 +1,14 @@
 /**
- * Decides what the journal entries of a Dynamo bucket mean for a consumer. Each replica has an entry
- * for each write, and a replica that was behind has entries with old states. The feed promises no
- * order, so two rules are enough:
+ * Decides what the journal entries of a Dynamo bucket mean for a consumer. Each replica has an
+ * entry for each write, and a replica that was behind has entries with old states. The feed
+ * promises no order, so two rules are enough:
  *
  * 1. The first entry of a write is passed on, however old it is. No write is ever missed.
- * 2. If the consumer may then have another state than the store, the feed reads the key. Such a read
- *    can miss a write, but its replicas journal that write later, which causes another read.
+ * 2. If the consumer may then have another state than the store, the feed reads the key. Such a
+ *    read can miss a write, but its replicas journal that write later, which causes another read.
  *
- * The filter remembers the rows of the last few seconds, its window, so that the writes of a healthy
- * cluster cause neither repeats nor reads. See docs/internals/journal.md.
+ * The filter remembers the rows of the last few seconds, its window, so that the writes of a
+ * healthy cluster cause neither repeats nor reads. See docs/internals/journal.md.
  */
 import { bytesEqual, retainable } from "../base/bytes.ts";
 import { digestOf } from "../model/causality/record-codec.ts";

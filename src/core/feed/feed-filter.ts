@@ -1,6 +1,6 @@
 /**
- * Turns the merged entries of a bucket's journals into the writes that a consumer gets. Commits pass
- * once and in order (`commit-sequences.ts`). Any other entry is that of a Dynamo bucket
+ * Turns the merged entries of a bucket's journals into the writes that a consumer gets. Commits
+ * pass once and in order (`commit-sequences.ts`). Any other entry is that of a Dynamo bucket
  * (`dynamo-filter.ts`). Where the entries change from one kind to the other, the feed has a gap.
  */
 import { hash64 } from "../base/hashes/hash.ts";
@@ -28,7 +28,7 @@ export interface FeedWrite {
 }
 
 /** Asks for the present value of a key, or for some parts and the expiry of its collection. */
-export interface KeyRead {
+export interface FeedRead {
   readonly key: Key;
   readonly dataType: DataType;
   readonly names: Set<string>;
@@ -38,9 +38,9 @@ export interface KeyRead {
 
 export interface FeedRound {
   /** The caller reads these from a majority of the replicas. */
-  readonly reads: readonly KeyRead[];
+  readonly reads: readonly FeedRead[];
   /** Takes the result of each read, and returns what the caller must deliver. */
-  finish(results: readonly KeyChange[], wallMs: number): readonly FeedWrite[];
+  readonly finish: (results: readonly KeyChange[], wallMs: number) => readonly FeedWrite[];
 }
 
 interface Doubt extends Verdict {
@@ -147,8 +147,8 @@ export class FeedFilter {
   }
 
   /** The entries of one round share a single read of each value and each collection. */
-  #readsFor(doubts: readonly Doubt[]): readonly KeyRead[] {
-    const reads = new Map<string, KeyRead>();
+  #readsFor(doubts: readonly Doubt[]): readonly FeedRead[] {
+    const reads = new Map<string, FeedRead>();
     for (const { rows, read: when } of doubts) {
       for (const shown of keyChangesOf(rows)) {
         const change = when === "always" ? shown : this.delivered.newsOf(shown);
@@ -167,7 +167,7 @@ export class FeedFilter {
     return [...reads.values()];
   }
 
-  #newsOf(result: KeyChange, read: KeyRead, time: number, wallMs: number): KeyChange | undefined {
+  #newsOf(result: KeyChange, read: FeedRead, time: number, wallMs: number): KeyChange | undefined {
     const news = this.delivered.newsOf(result);
     if (news === undefined) return undefined;
     this.delivered.add(news);

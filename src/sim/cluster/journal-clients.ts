@@ -7,7 +7,7 @@
  */
 import type { Random } from "../../core/base/random.ts";
 import { decodePosition, encodePosition, type FeedPosition } from "../../core/feed/cursor.ts";
-import { FeedFilter, type FeedWrite, type KeyRead } from "../../core/feed/feed-filter.ts";
+import { FeedFilter, type FeedWrite, type FeedRead } from "../../core/feed/feed-filter.ts";
 import {
   JournalMerge,
   type MergedEntries,
@@ -186,7 +186,7 @@ export class FeedConsumer extends JournalClient {
   }
 
   /** Stands in for a read from any majority of the replicas. Returns undefined if it would fail. */
-  #readKey({ key, dataType, names }: KeyRead): KeyChange | undefined {
+  #readKey({ key, dataType, names }: FeedRead): KeyChange | undefined {
     const { sim, random } = this;
     const nodes = sim.replicas(key).filter((node) => sim.isUp(node) && !sim.isRefilling(node, key));
     if (2 * nodes.length <= sim.layout.ownersEach) return undefined;

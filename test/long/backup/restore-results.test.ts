@@ -224,7 +224,7 @@ test("restore: it finishes a large linearizable collection, and overwrites no cl
     return Object.keys(counts).filter((result) => counts[result as "failed"] > 0);
   };
   const queue = store.bucket<number>("copy").valueList("queue");
-  assert.deepEqual(await copyAs("copy", "internal|store", () => Promise.reject()), ["failed"]);
+  assert.deepEqual(await copyAs("copy", "internal|store", async () => assert.fail()), ["failed"]);
   assert.deepEqual([await copyAs("copy"), await copyAs("copy")], [["created"], ["present"]]);
   assert.deepEqual(await queue.values(), numbers);
   await queue.pop();

@@ -308,7 +308,7 @@ test("consume: a replaced owner commits no key that the next snapshot has lacked
 
 test("consume: each member of a large collection counts once, however its snapshot is cut", async () => {
   const it = await Fixture.create(true);
-  const names = Array.from({ length: 2_500 }, (_, at) => `m${1_000 + at}`);
+  const names = Array.from({ length: 2_500 }, (_, index) => `m${1_000 + index}`);
   const set = it.source.memberSet("large");
   await set.add(names);
   const stop = new AbortController();
@@ -317,7 +317,7 @@ test("consume: each member of a large collection counts once, however its snapsh
     const counts = tx.in(it.target).counter("members");
     counts.add(change.members.length - change.removed.length);
   };
-  // The pages are read in batches, so the members change between the first page and the second.
+  // The members change after the first page, and the handler stops at the second.
   let pages = 0;
   const interrupt: Handler = async (change, tx) => {
     count(change, tx);

@@ -1,4 +1,4 @@
-/** A node that restarts and catches up repeats no commit, and leaves a Dynamo feed with the store. */
+/** A node that restarts and catches up repeats no commit, and leaves a Dynamo copy right. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

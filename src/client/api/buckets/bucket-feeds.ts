@@ -7,7 +7,7 @@ import { replyOf } from "../../../core/protocol/outcomes.ts";
 import { type GetOptions, invalidOption } from "../../request/call-options.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { RECORD_QUERY } from "../collections/collection-handle.ts";
-import type { KeyQuery } from "../snapshot.ts";
+import type { SendQuery } from "../snapshot.ts";
 import { fencingTokenOf } from "../../request/receipt.ts";
 import { checkScanOptions } from "../scan.ts";
 import { sendRequest } from "../key-request.ts";
@@ -86,7 +86,7 @@ export class BucketFeeds<V> {
     for await (const { key, query, header } of listed) yield* snapshotOf(key, header, query);
   }
 
-  #queryOf(key: Key, options: GetOptions): KeyQuery {
+  #queryOf(key: Key, options: GetOptions): SendQuery {
     const ref = this.#access.ref(toUserKey(key));
     return <Reply>(body: CommandCall<Reply>) => {
       return sendRequest(ref, { operation: "query", body }, options, (done) => {

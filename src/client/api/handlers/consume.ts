@@ -212,8 +212,10 @@ class Owner<V> {
     }
     if (position === undefined) {
       const { bucket, consumer } = this.#source;
-      const problem = `consumer ${consumer.name} has changes from when ${bucket.name} was a Dynamo bucket`;
-      throw new GrammeError("KIND_MISMATCH", `${problem}, which a handler could get twice`, {
+      const problem =
+        `consumer ${consumer.name} has changes from when ${bucket.name} was a Dynamo bucket, ` +
+        "which a handler could get twice";
+      throw new GrammeError("KIND_MISMATCH", problem, {
         hint: "Read them with changes(), or remove the consumer and start with a snapshot",
       });
     }

@@ -1,7 +1,7 @@
 /**
  * The markers of a consumer's snapshot. Each lists the reads of one key for which the handler has
- * written, so that neither the journal nor a second snapshot repeats what they included. The markers
- * cannot have a TTL, because an unfinished snapshot may start again at any time.
+ * written, so that neither the journal nor a second snapshot repeats what they included. The
+ * markers cannot have a TTL, because an unfinished snapshot may start again at any time.
  */
 import { partPath } from "../../../core/model/crdt/data-type.ts";
 import { US_PER_MS } from "../../../core/replication/journal/cluster-clock.ts";

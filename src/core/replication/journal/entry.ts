@@ -20,8 +20,8 @@ export const ALL_BUCKETS = "*";
 export const NO_STAMP = 0;
 
 /**
- * Like `NO_STAMP`, for a state that may be in no other entry, such as a record that is restored into a
- * Dynamo bucket.
+ * Like `NO_STAMP`, for a state that may be in no other entry, such as a record that is restored
+ * into a Dynamo bucket.
  */
 export const OLDEST_STAMP = 1;
 

@@ -9,8 +9,8 @@
  *     writes    every acknowledged put arrives, and so does every value of a linearizable bucket
  *     commits   in a linearizable bucket, each change has a position, the sequences of a partition
  *               rise across all resumes, and a put has its fencing token as its sequence
- *     order     in a linearizable bucket, a put arrives after those of its key that were acknowledged
- *               before it began, and no key goes back to a value that was replaced
+ *     order     in a linearizable bucket, a put arrives after those of its key that were
+ *               acknowledged before it began, and no key goes back to a value that was replaced
  *     batches   the puts of an acknowledged batch arrive together
  *     state     a plain mirror that applies the changes ends equal to the store
  *
