@@ -13,6 +13,7 @@ import { keyOf } from "#src/core/model/ring/key.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import { parseKey } from "#src/server/disk/engines/database-keys.ts";
 import { fileEngine } from "../../../examples/file-engine.ts";
+import { bucketOfKind, KINDS } from "../../support/bucket-kinds.ts";
 import { modifiedEngine } from "./broken-engines.ts";
 
 /** Returns the URL of a module as a string literal. */
@@ -77,7 +78,7 @@ test("a new store can declare a bucket although its first write is slow", async 
     engine,
     onEvent: () => void (delay ??= sleep(2_500)),
   });
-  await db.bucket("jobs").configure({ mode: "linearizable" });
+  await db.bucket("jobs").configure({ kind: "linearizable" });
 });
 
 test("a directory cannot change its engine", async () => {
@@ -136,7 +137,8 @@ test("a failed write is not acknowledged, and stops the node with an exception",
   const dataDir = temporaryDirectory();
   const program = `
     import { open } from ${urlOf("gramme")};
-    import { modifiedEngine } from ${urlOf("./broken-engines.js")};
+    import { bucketOfKind, KINDS } from "../../support/bucket-kinds.ts";
+import { modifiedEngine } from ${urlOf("./broken-engines.js")};
     let isFailing = false;
     const engine = modifiedEngine((database) => ({
       write(changes) {
@@ -200,8 +202,8 @@ function failingEngine(method: "entries" | "write", shouldFail: () => boolean): 
   }));
 }
 
-for (const mode of ["overwrite", "linearizable"] as const) {
-  test(`${mode}: clear fails and the node stops if the keys are unreadable`, async () => {
+for (const kind of KINDS) {
+  test(`${kind}: clear fails and the node stops if the keys are unreadable`, async () => {
     let isFailing = false;
     let onFatal!: (error: Error) => void;
     const failure = new Promise<Error>((resolve) => (onFatal = resolve));
@@ -210,7 +212,7 @@ for (const mode of ["overwrite", "linearizable"] as const) {
       engine: failingEngine("entries", () => isFailing),
       onFatal,
     });
-    const bucket = db.bucket("b", json(), { mode });
+    const bucket = bucketOfKind(db, kind, "b", json());
     await bucket.put("k", 1);
     // The row of a linearizable put is read from memory until the next write has been stored.
     await db.put("other", "v");
