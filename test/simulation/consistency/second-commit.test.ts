@@ -73,7 +73,7 @@ class StaleCoordinator {
     assert.equal(new CommandClient(sim, "strict").run(missed, "n2")?.status, "ok");
     sim.node("n1").restart();
     sim.runFor(50);
-    assert.equal(sim.row("n1", keyIn("strict", key)), undefined);
+    assert.equal(sim.row(sim.nodes[0]!, keyIn("strict", key)), undefined);
   }
 
   get client() {
