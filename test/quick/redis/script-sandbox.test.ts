@@ -113,7 +113,10 @@ test("scripts: other work runs between the compilations of a pipeline or a block
 });
 
 /** No resend follows this failure, as when the retries of a call have run out. */
-const STAYS_UNKNOWN = { ...failed("OUTCOME_UNKNOWN", "the response was lost"), isSettled: true } as const;
+const STAYS_UNKNOWN = {
+  ...failed("OUTCOME_UNKNOWN", "the response was lost"),
+  isSettled: true,
+} as const;
 
 test("scripts: unknown outcomes close the connection, unless another command has run", async (t) => {
   // Only in a sharded bucket does a plain command run alongside a script.
