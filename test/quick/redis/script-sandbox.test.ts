@@ -7,9 +7,11 @@ import { test } from "node:test";
 import { failed } from "#src/core/protocol/outcomes.ts";
 import { loadLuaEngine } from "#src/gateway/redis/lua/lua-engine.ts";
 import { isSliceOver } from "#src/gateway/redis/lua/time-slice.ts";
+import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import type { Grant } from "#src/net/auth/grant.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
+import { LocalCluster } from "../../support/clusters/local-cluster.ts";
 import { RawRedisClient, redisNode, shardDatabase } from "../../support/redis/raw-redis-client.ts";
 
 declare const WebAssembly: { Module: () => object };
@@ -140,8 +142,14 @@ test("scripts: unknown outcomes close the connection, unless another command has
 });
 
 test("scripts: a lost response repeats neither a write nor a message", async (t) => {
-  await using node = await redisNode();
-  const { backend } = node.server.scope;
+  // The only member of a cluster cannot lose a response to its own port, and so stores no replies.
+  const cluster = await LocalCluster.start({ count: 2, settings: { replicas: 1, partitions: 16 } });
+  const server = await RespServer.start(cluster.nodes[0]!, { listen: "127.0.0.1:0" });
+  t.after(async () => {
+    await server.close();
+    await cluster.stop();
+  });
+  const { backend } = server.scope;
   const submit = backend.submit.bind(backend);
   let lost = 0;
   t.mock.method(backend, "submit", (...[request, settle]: Parameters<typeof submit>) => {
@@ -149,10 +157,10 @@ test("scripts: a lost response repeats neither a write nor a message", async (t)
     lost++;
     return submit(request, () => settle(failed("OUTCOME_UNKNOWN", "the response was lost")));
   });
-  using subscriber = new RawRedisClient(node.port);
+  using subscriber = new RawRedisClient(server.port);
   await subscriber.send("HELLO 3", "SUBSCRIBE news");
-  const publish = t.mock.method(node.server.channels, "publish");
-  using client = new RawRedisClient(node.port);
+  const publish = t.mock.method(server.channels, "publish");
+  using client = new RawRedisClient(server.port);
   const script = `EVAL "redis.call('PUBLISH', 'news', 'a') return redis.call('INCR', KEYS[1])" 1 n`;
   const replies = await client.send("INCR n", script, "MULTI", "INCR n", "EXEC", "GET n");
   assert.equal(replies, ":1\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:3\r\n$1\r\n3\r\n");
