@@ -277,7 +277,10 @@ export class Catalogue {
 
   /** Like `rules`, for the key's bucket. */
   rulesOf(key: Key): BucketRules {
-    if (this.entries.length === 0 && key.startsWith(DEFAULT_PREFIX)) return DYNAMO;
+    if (this.entries.length === 0) {
+      if (!key.startsWith(DEFAULT_BUCKET)) return LINEARIZABLE;
+      if (key.startsWith(DEFAULT_PREFIX)) return DYNAMO;
+    }
     return this.rules(bucketOf(key));
   }
 

@@ -83,8 +83,8 @@ test("rule L38: a key is durable only once the last of its direct commits is", (
   const { direct } = new ScriptedLeader(1).env;
   const events: string[] = [];
   const writes = [X, X, Y].map((key, at) => {
-    const write = new DirectWrite(direct, () => events.push(`write ${at}`));
-    direct.onStored(write, key);
+    const write = new DirectWrite(direct, [{ key }], () => events.push(`write ${at}`));
+    direct.onStored(write);
     return write;
   });
   writes[0]!.onDurable(0);

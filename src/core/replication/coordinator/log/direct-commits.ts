@@ -30,14 +30,18 @@ export type DirectResult = "stored" | "refused" | "full";
 
 /** The write of a direct commit. */
 export class DirectWrite {
-  readonly keys: Key[] = [];
-  /** The commit's own request, followed by the requests that have seen its rows. */
-  readonly waiters: Callback[];
+  readonly rows: readonly { readonly key: Key }[];
+  readonly done: Callback;
+  /** The requests that have seen its rows. */
+  readers: Callback[] | undefined = undefined;
+  /** The following write. */
+  next: DirectWrite | undefined = undefined;
   readonly #owner: DirectCommits;
 
-  constructor(owner: DirectCommits, done: Callback) {
+  constructor(owner: DirectCommits, rows: DirectWrite["rows"], done: Callback) {
     this.#owner = owner;
-    this.waiters = [done];
+    this.rows = rows;
+    this.done = done;
   }
 
   onDurable(now: Instant): void {
@@ -67,6 +71,8 @@ export class DirectCommits {
   /** The latest write that is not durable yet, of each key and of all keys. */
   readonly #unsynced: Map<Key, DirectWrite> = new Map();
   #last: DirectWrite | undefined = undefined;
+  /** This write and the following ones enter `#unsynced` only when a read needs them. */
+  #firstUnlisted: DirectWrite | undefined = undefined;
 
   constructor(deps: DirectDeps) {
     this.#deps = deps;
@@ -81,22 +87,27 @@ export class DirectCommits {
     return layout().nodes.length === 1 && !hasLaterLayout() && !isFull(now);
   }
 
-  /** Call this for each row that the write has stored. */
-  onStored(write: DirectWrite, row: Key): void {
-    const key = headerKeyOf(row);
-    write.keys.push(key);
-    this.#unsynced.set(key, (this.#last = write));
+  onStored(write: DirectWrite): void {
+    if (this.#last !== undefined) this.#last.next = write;
+    this.#last = write;
+    this.#firstUnlisted ??= write;
   }
 
   onDurable(now: Instant, write: DirectWrite): void {
-    assert(write.keys.length > 0, "a direct commit is durable before it is stored");
-    for (const key of write.keys) if (this.#unsynced.get(key) === write) this.#unsynced.delete(key);
+    assert(this.#last !== undefined, "a direct commit is durable before it is stored");
     if (this.#last === write) this.#last = undefined;
-    for (const done of write.waiters) done(now);
+    if (this.#firstUnlisted === write) this.#firstUnlisted = write.next;
+    else {
+      for (const key of write.rows.map((row) => headerKeyOf(row.key))) {
+        if (this.#unsynced.get(key) === write) this.#unsynced.delete(key);
+      }
+    }
+    write.done(now);
+    for (const resume of write.readers ?? []) resume(now);
   }
 
   isDurable(key: Key): boolean {
-    return this.#last === undefined || !this.#unsynced.has(key);
+    return this.#last === undefined || this.#latestOf(key) === undefined;
   }
 
   /**
@@ -104,8 +115,16 @@ export class DirectCommits {
    * given. `resume` is then called once that commit is durable.
    */
   awaitDurable(key: Key | undefined, resume: Callback): boolean {
-    const write = key === undefined ? this.#last : this.#unsynced.get(key);
-    write?.waiters.push(resume);
+    const write = key === undefined ? this.#last : this.#latestOf(key);
+    if (write !== undefined) (write.readers ??= []).push(resume);
     return write !== undefined;
+  }
+
+  #latestOf(key: Key): DirectWrite | undefined {
+    for (let write = this.#firstUnlisted; write !== undefined; write = write.next) {
+      for (const row of write.rows) this.#unsynced.set(headerKeyOf(row.key), write);
+    }
+    this.#firstUnlisted = undefined;
+    return this.#unsynced.get(key);
   }
 }

@@ -133,7 +133,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const term = request.operation === "put" ? env.logs.termOf(rowId.partition) : undefined;
     if (term?.acceptsDirect(now) !== true || !this.#mayBeDirect) return false;
     if (!isPlainPut(env, admitted)) return false;
-    const write = new DirectWrite(env.logs.direct, (at) => {
+    const write = new DirectWrite(env.logs.direct, [rowId], (at) => {
       if (this.hasResponded) return;
       const receipt = this.#receiptOf(token, 1, 1);
       this.#finish(
@@ -147,7 +147,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     // After a rejection by a full disk, the plan finds out why the put must fail.
     if (delta === undefined || env.localReplica.wasRejected) return false;
     const token = term.takeDirectToken();
-    env.logs.direct.onStored(write, rowId.key);
+    env.logs.direct.onStored(write);
     admitted.timer.begin(now, "replicas");
     this.#phase = "sent";
     this.#mayHaveWritten = true;

@@ -338,14 +338,14 @@ export class Term implements LogTerm, DeadlineTarget {
       if (!direct.awaitDurable(undefined, done)) defer(done);
       return "stored";
     }
-    const write = new DirectWrite(direct, done);
+    const write = new DirectWrite(direct, changes, done);
     const commit = { partition: this.#owner.partition, sequence: token };
     pending.isMerging = true;
     const result = direct.store(commit, changes, rows, stamp(now), write);
     pending.isMerging = false;
     if (result !== "stored") return result;
     this.takeDirectToken();
-    for (const { key } of changes) direct.onStored(write, key);
+    direct.onStored(write);
     pending.remove(changes);
     return result;
   }

@@ -1,5 +1,7 @@
 /** Answers a get without options from the local row, with no admission and no operation. */
 import type { Instant } from "../../../base/instant.ts";
+import { decodeRecord } from "../../../model/causality/record-codec.ts";
+import { EMPTY_RECORD } from "../../../model/causality/record.ts";
 import type { Sibling } from "../../../model/causality/register.ts";
 import { onlyValueOf } from "../../../model/causality/simple-overwrite.ts";
 import type { CoordinatorEnv, RowId } from "../env.ts";
@@ -7,9 +9,8 @@ import type { RouterEnv } from "./router.ts";
 import type { ClientRequest } from "../../../protocol/requests.ts";
 import { rulesOf } from "../bucket-rules.ts";
 import { checkKind } from "./admission.ts";
-import type { Outcome } from "../../../protocol/outcomes.ts";
-import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import { NO_WAITS } from "../../../protocol/request-timing.ts";
+import { valueOutcome } from "../reads/read-outcomes.ts";
 
 /**
  * Returns the value, null if there is no row, or undefined if the get needs an operation. The
@@ -46,8 +47,8 @@ export function isFinal(env: RouterEnv, { partition, key }: RowId): boolean {
 
 /** Like `getLocally`, for a submitted get of a linearizable bucket. Returns whether it responds. */
 export function respondLocally(now: Instant, env: RouterEnv, request: ClientRequest): boolean {
-  const { operation, ignoresContext, timeoutMs, traceparent, key } = request;
-  if (operation !== "get" || !ignoresContext || timeoutMs !== 0 || traceparent !== "") return false;
+  const { operation, timeoutMs, traceparent, key } = request;
+  if (operation !== "get" || timeoutMs !== 0 || traceparent !== "") return false;
   const layout = env.layout();
   if (layout.ownersEach > 1) return false;
   const rules = rulesOf(layout, request);
@@ -65,10 +66,9 @@ export function respondLocally(now: Instant, env: RouterEnv, request: ClientRequ
     siblings: value === null ? 0 : 1,
     sequence: env.logs.termOf(rowId.partition)!.token,
   };
-  const outcome: Outcome =
-    value === null
-      ? { kind: "not-found", context: EMPTY_BYTES, receipt }
-      : { kind: "found", siblings: [value], context: EMPTY_BYTES, receipt };
+  const bytes = env.localReplica.recordBytes(rowId.partition, key);
+  const record = typeof bytes === "object" ? decodeRecord(bytes)! : EMPTY_RECORD;
+  const outcome = valueOutcome(env, { request, rules }, record, receipt);
   env.effects.reply(request.id, outcome, NO_WAITS);
   return true;
 }
