@@ -28,7 +28,7 @@ const LIKELY_SEEDS: Readonly<Record<string, number>> = {
   "counter-overwrites-siblings": 3,
   "cursor-lacks-sequences": 12,
   "feed-ignores-copysets": 6,
-  "feed-skips-any-members": 7,
+  "feed-skips-any-members": 14,
   "feed-trusts-old-entries": 3,
   "journal-splits-buckets": 3,
   "last-copy-replaced": 2,
