@@ -20,7 +20,7 @@ type Change = Partial<Record<Name, Value>>;
 interface SettingField {
   readonly name: Name;
   readonly label: string;
-  /** Apart from the group, a field without choices is a number, which is shown in multiples of `unit`. */
+  /** A field without choices, except the group, is a number in multiples of `unit`. */
   readonly choices?: readonly string[];
   readonly unit?: number;
   readonly needsDynamo?: true;

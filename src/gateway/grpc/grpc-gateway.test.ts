@@ -137,8 +137,8 @@ test("grpc: the bucket default has quorums, batches, and siblings with contexts"
 test("grpc: under the rule siblings, a get returns all of them", async () => {
   const [kv, catalogue] = [createClient(KV, grpc), createClient(Catalogue, grpc)];
   const [bucket, key] = ["carts", text("ada")];
-  const before = await catalogue.getBucketSettings({ bucket });
-  assert.equal(before.settings?.kind, BucketKind.LINEARIZABLE);
+  const undeclared = await catalogue.getBucketSettings({ bucket });
+  assert.equal(undeclared.settings?.kind, BucketKind.LINEARIZABLE);
   const declared = { kind: BucketKind.DYNAMO, conflicts: ConflictRule.SIBLINGS, group: "main" };
   await catalogue.setBucketSettings({ bucket, settings: declared });
   const { settings } = await catalogue.setBucketSettings({ bucket, settings: { maxKeys: 9n } });

@@ -91,8 +91,8 @@ for (const other of ["lmdb", "rocksdb"] as const) {
       await until("the hints are counted", () => node.status().hints >= hints);
       await until("n2 is connected", () => node.host.condition().disconnected.length === 1);
       await using store = await connect([node.address], { requestTimeoutMs: 10_000 });
-      for (const key of KEYS)
-        assert.deepEqual(await store.bucket("b", undefined, NEWEST).get(key, { r: 1 }), key);
+      const bucket = store.bucket("b", undefined, NEWEST);
+      for (const key of KEYS) assert.deepEqual(await bucket.get(key, { r: 1 }), key);
       assert.equal(await store.bucket("locks", text).get("lock"), "ada");
     }
   });
