@@ -172,31 +172,33 @@ function defineSet(command: Command): void {
     ["gramme bucket set db0 --no-group", "shard Redis database 0"],
     ["gramme bucket set sessions --ttl 30m", "other settings stay as they are"],
   ]);
-  command.action(async (bucket: string, flags: SetFlags) => {
-    const { kind, conflicts, group, r, w, quorums, ttl: ttlMs, maxBytes, maxKeys, policy } = flags;
-    const change = {
-      kind,
-      conflicts,
-      group,
-      r,
-      w,
-      quorums,
-      ttlMs,
-      maxBytes,
-      maxKeys,
-      policy,
-      journal: journalOf(flags),
-      database: flags.database,
-    };
-    if (Object.values(change).every((value) => value === undefined)) {
-      const hint = "pass a setting, such as --kind or --ttl; see gramme bucket set --help";
-      throw new CommandError(EXIT.usage, "there is nothing to set", hint);
-    }
-    // The command has no other way to remove the settings of a Dynamo bucket in the same change.
-    const removed = kind === "linearizable" ? KIND_SETTINGS.filter((name) => !change[name]) : [];
-    const removals = Object.fromEntries(removed.map((name) => [name, null]));
-    await changeSettings(bucket, () => ({ ...change, ...removals }), flags);
-  });
+  command.action(setBucket);
+}
+
+async function setBucket(bucket: string, flags: SetFlags): Promise<void> {
+  const { kind, conflicts, group, r, w, quorums, ttl: ttlMs, maxBytes, maxKeys, policy } = flags;
+  const change = {
+    kind,
+    conflicts,
+    group,
+    r,
+    w,
+    quorums,
+    ttlMs,
+    maxBytes,
+    maxKeys,
+    policy,
+    journal: journalOf(flags),
+    database: flags.database,
+  };
+  if (Object.values(change).every((value) => value === undefined)) {
+    const hint = "pass a setting, such as --kind or --ttl; see gramme bucket set --help";
+    throw new CommandError(EXIT.usage, "there is nothing to set", hint);
+  }
+  // The command has no other way to remove the settings of a Dynamo bucket in the same change.
+  const removed = kind === "linearizable" ? KIND_SETTINGS.filter((name) => !change[name]) : [];
+  const removals = Object.fromEntries(removed.map((name) => [name, null]));
+  await changeSettings(bucket, () => ({ ...change, ...removals }), flags);
 }
 
 function journalOf({ journal, journalMaxBytes }: SetFlags): JournalSettings | undefined {

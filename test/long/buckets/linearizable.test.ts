@@ -54,13 +54,13 @@ test("linearizable: one concurrent create wins, and a conflict reports the winni
 test("linearizable: a version is valid for only one change", async () => {
   const jobs = jobsOf(client);
   const { version } = await jobs.put("second", { owner: "a", count: 1 });
-  const next = await jobs.put("second", { owner: "b", count: 2 }, { ifVersion: version! });
+  const next = await jobs.put("second", { owner: "b", count: 2 }, { ifVersion: version });
   const conflict = await conflictOf(
-    jobs.put("second", { owner: "c", count: 3 }, { ifVersion: version! }),
+    jobs.put("second", { owner: "c", count: 3 }, { ifVersion: version }),
   );
   assert.equal(conflict.version, next.version);
-  await conflictOf(jobs.delete("second", { ifVersion: version! }));
-  assert.equal(await jobs.delete("second", { ifVersion: next.version! }), true);
+  await conflictOf(jobs.delete("second", { ifVersion: version }));
+  assert.equal(await jobs.delete("second", { ifVersion: next.version }), true);
   assert.equal(await jobs.get("second"), undefined);
   assert.equal(await jobs.delete("second"), false);
 });

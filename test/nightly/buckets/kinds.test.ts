@@ -140,11 +140,11 @@ const LINEARIZABLE_CHECKS: Record<string, Check<LinearizableBucket<unknown>>> = 
       message: /put failed, the key already exists/,
     });
     assert.equal((await bucket.getVersioned("lock")).version, first.version);
-    const second = await bucket.put("lock", "c", { ifVersion: first.version! });
-    await assert.rejects(bucket.delete("lock", { ifVersion: first.version! }), {
+    const second = await bucket.put("lock", "c", { ifVersion: first.version });
+    await assert.rejects(bucket.delete("lock", { ifVersion: first.version }), {
       code: "CONFLICT",
     });
-    assert.ok(second.fencingToken! > first.fencingToken!);
+    assert.ok(second.fencingToken > first.fencingToken);
   },
 
   async updates(bucket, rival) {

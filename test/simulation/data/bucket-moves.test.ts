@@ -224,8 +224,9 @@ for (const meanwhile of ["nothing", "two more moves", "a layout change"]) {
       sim,
       ({ kind }, _to, from) => from === node && /^(write|hint|anti)/.test(kind),
     );
-    for (const name of names)
+    for (const name of names) {
       done(sim, sim.client("c").put(name, "v", { bucket: "strict", node, w: "one" }));
+    }
     sim.node(node).crash();
     heal();
     for (const sharded of meanwhile === "two more moves" ? [false, true, false] : [false]) {

@@ -96,8 +96,8 @@ export function checkIndexes(indexes: IndexDefinitions, isSharded: boolean): str
     if (unique !== true || !isSharded || paths[0] === PARTITION_KEY_PATH) continue;
     return (
       `index ${name} cannot be unique, because no transaction covers all keys of a sharded ` +
-      `bucket: put it in a group, or start the paths with ${PARTITION_KEY_PATH} to make the index ` +
-      "unique among the keys with the same first part"
+      `bucket: put it in a group, or start the paths with ${PARTITION_KEY_PATH} to make the ` +
+      "index unique among the keys with the same first part"
     );
   }
   return undefined;

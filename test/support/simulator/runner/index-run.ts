@@ -4,7 +4,7 @@
  *
  *     byRank   declared from the start
  *     byTags   on an array; added and removed again and again, so that queries meet its backfill
- *     byName   unique and only if linearizable, in a grouped bucket or within the first part of tuple keys
+ *     byName   unique, only if linearizable: in a group, or within the first part of tuple keys
  */
 import type { Random } from "#src/core/base/random.ts";
 import { utf8Encode } from "#src/core/base/utf8.ts";
