@@ -2,6 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeRecord } from "#src/core/model/causality/record-codec.ts";
+import { Catalogue } from "#src/core/model/ring/catalogue.ts";
+import { asLocal } from "#src/core/protocol/call-id.ts";
+import { LinearizableOperation } from "#src/core/replication/coordinator/log/linearizable.ts";
+import { OpenKeys } from "#src/core/replication/coordinator/plans/open-keys.ts";
+import { ValuePlan } from "#src/core/replication/coordinator/plans/value-plan.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
 import { LOG_PARTITION, readLog } from "#src/core/replication/coordinator/log/log-store.ts";
 import { decodeEntries } from "#src/core/replication/journal/entry.ts";
@@ -207,4 +212,55 @@ test("rule L40: commands that share a write take an entry, which has the reply o
   sim.runFor(20);
   assert.deepEqual([...commands.map(valueOf), entryCount()], [1, 2, 1]);
   check();
+});
+
+test("rule L38: a plain get needs no operation, unless its row is not durable or is closed", (t) => {
+  const { sim, node, local, send } = oneMember();
+  const { mock } = t.mock.method(LinearizableOperation.prototype, "start");
+  assert.deepEqual([valueOf(send(NODE, "", PLAIN_GET)), mock.callCount()], ["0", 0]);
+  node.slowDisk(200);
+  local("", putOf("1"));
+  assert.equal(send(NODE, "", PLAIN_GET).outcome, undefined);
+  sim.runFor(1_000);
+  const before = mock.callCount();
+  t.mock.method(Catalogue.prototype, "isClosed", () => true, { times: 1 });
+  assert.ok(send(NODE, "", PLAIN_GET).result !== "found" || mock.callCount() > before);
+});
+
+test("one voter: a put needs its plan only for a check, an open write or a damaged row", (t) => {
+  const { sim, node, key, local, send, newCall, entryCount } = oneMember();
+  const { mock } = t.mock.method(ValuePlan.prototype, "reads");
+  const isPlanned = (): boolean => {
+    const before = mock.callCount();
+    local("", putOf("1"));
+    return mock.callCount() > before;
+  };
+  assert.equal(isPlanned(), false);
+  const open = t.mock.method(OpenKeys.prototype, "has", () => true);
+  assert.equal(isPlanned(), true);
+  open.mock.restore();
+  const unique = t.mock.method(Catalogue.prototype, "uniqueIndexesOf", () => ({}));
+  assert.equal(isPlanned(), true);
+  unique.mock.restore();
+  send(NODE, "", { ...putOf("2"), call: resent(asLocal(newCall())) });
+  assert.equal(entryCount(), 1);
+  sim.changeBucket("linearizable", { maxKeys: 9 }, NODE);
+  sim.runFor(3_000);
+  assert.equal(isPlanned(), true);
+  sim.changeBucket("linearizable", { maxKeys: null }, NODE);
+  sim.runFor(3_000);
+  local("", putOf("1"));
+  node.damage(key);
+  assert.equal(local("", putOf("3"), 2_000).result, "QUORUM_NOT_MET");
+});
+
+test("rule L40: each commit of a large removal but the last takes an entry", () => {
+  const config = { recordBytesMax: 16_384, valueBytesMax: 4_096 };
+  const collections = { rowLimits: { parts: 1, bytes: 1_024 } };
+  const { local, entryCount } = oneMember({ config, collections });
+  local("", { operation: "delete" });
+  for (let at = 0; at < 70; at++) local(`hset f${at} x`, {}, 5);
+  assert.equal(entryCount(), 0);
+  assert.equal(local("", { operation: "delete" }, 80).result, "deleted");
+  assert.ok(entryCount() > 0);
 });

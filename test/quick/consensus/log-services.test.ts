@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DIRECT_TOKENS } from "#src/core/replication/coordinator/log/direct-commits.ts";
 import { MERGE_WAIT_MS_MAX } from "#src/core/replication/coordinator/log/commit-logs.ts";
-import { userKeyOf } from "#src/core/model/ring/key.ts";
+import { type Key, userKeyOf } from "#src/core/model/ring/key.ts";
 import {
   BUCKET,
   matches,
@@ -202,4 +202,10 @@ test("commit logs: a message about a partition that does not exist is ignored", 
   a.receive({ from: b.id, to: a.id, gcEpoch: 1, message });
   cluster.settle();
   assert.deepEqual(cluster.sent, []);
+});
+
+test("rule L38: a leader with other voters answers no get without a confirmation", () => {
+  const [a] = new SteppedLogs().nodes;
+  a.write("x");
+  assert.equal(a.logs.isFinal(PARTITION, `${BUCKET}/x` as Key), false);
 });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Key } from "../../../model/ring/key.ts";
-import { DIRECT_TOKENS, DirectWrite } from "./direct-commits.ts";
+import { DIRECT_TOKENS, DirectCommits, DirectWrite } from "./direct-commits.ts";
 import { ScriptedLeader } from "./leader.fixture.ts";
 
 const [X, Y] = ["x", "y"] as [Key, Key];
@@ -100,4 +100,22 @@ test("rule L38: a key is durable only once the last of its direct commits is", (
   writes[2]!.onDurable(0);
   assert.deepEqual(events, ["write 0", "write 1", "read x", "write 2", "read all"]);
   assert.ok(!direct.awaitDurable(undefined, () => {}));
+});
+
+test("rule L38: an outcome that has seen a direct commit follows its disk write", () => {
+  const node = soleLeader();
+  const write = new DirectWrite(node.env.direct, [{ key: X }], () => {});
+  node.env.direct.onStored(write);
+  node.propose("", DIRECT);
+  assert.deepEqual(node.takeEvents(), []);
+  write.onDurable(0);
+  node.propose("y", DIRECT);
+  assert.deepEqual(node.takeEvents(), ["chosen [] 1", "direct y", "chosen [y] 2"]);
+  assert.equal(node.env.pending.isMerging, false);
+});
+
+test("direct commits: a full disk allows none", () => {
+  const { layout } = new ScriptedLeader(1).env;
+  const deps = { layout, hasLaterLayout: () => false, store: () => "refused" as const };
+  assert.equal(new DirectCommits({ ...deps, isFull: () => true }).isAllowed(0), false);
 });
