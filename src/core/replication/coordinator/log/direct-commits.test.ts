@@ -87,6 +87,7 @@ test("rule L38: a key is durable only once the last of its direct commits is", (
     direct.onStored(write);
     return write;
   });
+  assert.equal(direct.isDurable(X), false);
   writes[0]!.onDurable(0);
   assert.deepEqual(
     [X, Y, "z" as Key].map((key) => direct.isDurable(key)),
