@@ -557,6 +557,8 @@ test("grpc: Replica returns local rows, and Admin reports status and plans layou
 
 test("grpc: Replica imports and exports records", async () => {
   const [kv, replica] = [createClient(KV, grpc), createClient(Replica, grpc)];
+  const settings = { kind: BucketKind.DYNAMO };
+  await createClient(Catalogue, grpc).setBucketSettings({ bucket: "raw", settings });
   const location = { bucket: "raw", key: text("{raw}a") };
   await kv.put({ ...location, value: text("1") });
   const { partition, record } = await replica.get(location);

@@ -434,7 +434,7 @@ test("http: invalid requests get a specific status and error code", async () => 
     ["/v1/kv/a/b?session=yes", {}, 400, "MALFORMED"],
     ["/v1/kv/a/b?mode=siblings", {}, 400, "MALFORMED"],
     ["/v1/kv/a/b", { ...put, headers: { "gramme-context": "?" } }, 400, "INVALID_ARGUMENT"],
-    ["/v1/kv/a/b", { ...put, headers: { "gramme-context": "AAAA" } }, 400, "CONTEXT_INVALID"],
+    ["/v1/kv/default/b", { ...put, headers: { "gramme-context": "AAAA" } }, 400, "CONTEXT_INVALID"],
     ["/v1/kv/a/b", { ...put, headers: { "if-match": '"AAAA"' } }, 400, "INVALID_ARGUMENT"],
     ["/v1/kv/a/b", { ...put, body: "x".repeat(1_001) }, 413, "VALUE_TOO_LARGE"],
   ];
