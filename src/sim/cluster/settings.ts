@@ -69,7 +69,9 @@ export interface SimulationSettings {
   readonly placement: StrategyName;
   /** The settings of the buckets that are declared from the start, by name. */
   readonly buckets: Readonly<Record<string, BucketSettings>>;
-  /** Whether the buckets `strict` and `siblings` are declared too. `buckets` adds to their settings. */
+  /**
+   * Whether the buckets `strict` and `siblings` are declared too. `buckets` adds to their settings.
+   */
   readonly declaresClientBuckets: boolean;
   /** The replication settings of every node. */
   readonly config: NodeConfig;

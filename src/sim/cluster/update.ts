@@ -1,6 +1,6 @@
 /**
- * The client library's `update` of a linearizable bucket in virtual time: read, modify, and write if
- * the key is unchanged.
+ * The client library's `update` of a linearizable bucket in virtual time: read, modify, and write
+ * if the key is unchanged.
  *
  * The library's own policy decides when to start over. Each read and write is a separate operation
  * in the history and may be retried. Unlike the library, it reads again after every conflict,

@@ -59,7 +59,8 @@ test("npm run sim --mixed runs a seed like the flags that the seed draws", async
 });
 
 test("npm run sim detects, names and shrinks an injected bug", async () => {
-  // These seeds use the bucket `siblings`. Under the rule `newest`, a put may drop concurrent values.
+  // These seeds use the bucket `siblings`. Under the rule `newest`, a put may drop concurrent
+  // values.
   const args = [
     "--inject-bug",
     "newest-only",

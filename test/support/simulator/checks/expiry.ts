@@ -8,8 +8,8 @@
  * Values do not expire early either: no node removes them by a time that only the clocks of a
  * minority have reached.
  *
- * Applies in every Dynamo bucket. A read is not checked if the wall time of its coordinator can have
- * gone back during the read, because of a restart or a jump of its clock.
+ * Applies in every Dynamo bucket. A read is not checked if the wall time of its coordinator can
+ * have gone back during the read, because of a restart or a jump of its clock.
  */
 import { EXPIRING, type CausalRecord } from "#src/core/model/causality/record.ts";
 import { expiryOf } from "#src/core/model/causality/register.ts";

@@ -3,8 +3,8 @@
  * returns, also after its successor has expired or was deleted.
  *
  *     write of v ──▶ acknowledged
- *                                  put or delete without a context ──▶ acknowledged
- *                                                                                    no read shows v
+ *                       put or delete without a context ──▶ acknowledged
+ *                                                              no read shows v
  *
  * It uses only what the clients have seen, and no dot, context or timestamp. The coordinator of the
  * second write may have missed v, and its clock may be behind. A value is that of a put on a plain

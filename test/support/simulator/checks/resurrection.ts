@@ -43,7 +43,9 @@ class ResurrectionChecker extends BaseChecker {
   readonly rule = "a value that was observed as replaced or deleted never reappears";
   readonly #losses: DataLossTracker = this.track(new DataLossTracker(this.run));
   readonly #known: Map<NodeId, Map<Key, CausalRecord>> = new Map();
-  /** The dots of each value, oldest first. A put that commits twice gives its value a second one. */
+  /**
+   * The dots of each value, oldest first. A put that commits twice gives its value a second one.
+   */
   readonly #dots: Map<string, Dot[]> = new Map();
   readonly #epochs: Map<NodeId, number> = new Map();
   readonly #puts: Map<string, HistoryEntry> = new Map();

@@ -112,10 +112,9 @@ export class WriteEvidence {
   constructor(run: RunView) {
     this.#run = run;
     this.#conflicted = new ConflictedPuts(run);
-    const { onInvoke, onSend } = this.#conflicted.observer;
     this.observer = {
       onInvoke: (entry, at) => {
-        onInvoke!(entry, at);
+        this.#conflicted.observer.onInvoke!(entry, at);
         if (isBlindDeletion(entry)) this.#addUndecided(entry.key, 1);
       },
       onReply: (entry) => this.#onReply(entry),
@@ -131,7 +130,7 @@ export class WriteEvidence {
         ]);
       },
       onSend: (from, to, message, at) => {
-        onSend!(from, to, message, at);
+        this.#conflicted.observer.onSend!(from, to, message, at);
         this.#onSend(from, message, at);
       },
     };

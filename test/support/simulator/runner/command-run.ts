@@ -69,8 +69,8 @@ export function withBlocking(drawn: RunOptions): RunOptions {
 
 /**
  * Adds groups whose keys are overwritten, in buckets with the rule `newest`. The clocks differ by
- * more than the time between two writes, and no read or early hint repairs a replica that has missed
- * one, so that it soon coordinates the next.
+ * more than the time between two writes, and no read or early hint repairs a replica that has
+ * missed one, so that it soon coordinates the next.
  */
 export function withOverwrites(drawn: RunOptions): RunOptions {
   const random = new Random(drawn.simulation.seed).fork("overwrites");

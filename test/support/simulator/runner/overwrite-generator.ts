@@ -24,7 +24,7 @@ import type { WorkloadKey } from "./key-groups.ts";
 export const OVERWRITES_MARK = "overwrites";
 
 const BITS = 24;
-const PUT_UNIT = 2 ** BITS;
+const PUT_UNIT = 1 << BITS;
 /** A successor with one of these expires while its group is in use, or before the final reads. */
 const TTLS_MS = [20, 100, 700];
 /** With tiny rows, this many members need several chunks. */
@@ -105,7 +105,7 @@ export function valuesShownBy({ type, values = [], parts = [], sum }: Reply): re
 
 function valuesIn(number: number): readonly string[] {
   const rest = number % PUT_UNIT;
-  const bits = Array.from({ length: BITS }, (_, at) => 2 ** at).filter((bit) => (rest & bit) !== 0);
+  const bits = Array.from({ length: BITS }, (_, at) => 1 << at).filter((bit) => (rest & bit) !== 0);
   const put = number > rest ? [`value ${number - rest}`] : [];
   return [...put, ...bits.map((bit) => `increment ${bit}`)];
 }

@@ -53,7 +53,7 @@ class VerdictCheck {
   readonly #sim: Simulation;
   readonly #nodes: NodeId[];
   readonly #clients: readonly [plain: CommandClient, linearizable: CommandClient];
-  /** The verdict does not know the mode of a key, so it assumes that any replica coordinates. */
+  /** The verdict assumes that any replica coordinates. */
   readonly #fragileClient: CommandClient;
   readonly #findings: string[] = [];
 

@@ -1,7 +1,7 @@
 /**
- * Checker `sequences`: under the rule `newest` with strict quorums, commands that are sent one after
- * the other get the replies of a single server, whichever replicas coordinate them. This follows
- * from the overlap of their quorums.
+ * Checker `sequences`: under the rule `newest` with strict quorums, commands that are sent one
+ * after the other get the replies of a single server, whichever replicas coordinate them. This
+ * follows from the overlap of their quorums.
  *
  * It promises nothing for commands that overlap. It ends for a
  * key once two of its writes are concurrent, which includes an eviction and a write with an unknown

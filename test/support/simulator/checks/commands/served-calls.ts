@@ -1,8 +1,9 @@
 /**
  * Checker `served-calls`: while one node at a time fails, for however long, every call of the
  * client library gets its reply in time. No call fails, has an unknown outcome, or is stuck.
- * `serializability` and `counters` check that it acts exactly once. In a Dynamo bucket, a write that
- * was in flight on the failed node may have an unknown outcome, but must not wait for its deadline.
+ * `serializability` and `counters` check that it acts exactly once. In a Dynamo bucket, a write
+ * that was in flight on the failed node may have an unknown outcome, but must not wait for its
+ * deadline.
  *
  * Applies if the commands go through the client library.
  */
