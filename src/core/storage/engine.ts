@@ -32,6 +32,8 @@ export type RowRead = Uint8Array | undefined | typeof DAMAGED;
 export const JOURNAL_PARTITION: number = 2 * PARTITION_COUNT_MAX + 4;
 /** The reserved partition of the secondary indexes. */
 export const INDEX_PARTITION: number = JOURNAL_PARTITION + 1;
+/** The reserved partition of the commit logs. */
+export const LOG_PARTITION: number = 2 * PARTITION_COUNT_MAX + 3;
 
 export const SMALL_ROW_BYTES = 4_096;
 

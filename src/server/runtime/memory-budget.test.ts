@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LOG_PARTITION } from "../../core/replication/coordinator/log/log-store.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { INDEX_PARTITION, type RowWrite } from "../../core/storage/engine.ts";
+import { INDEX_PARTITION, type RowWrite, LOG_PARTITION } from "../../core/storage/engine.ts";
 import { MemoryEngine } from "../../core/storage/memory-engine.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 

@@ -12,11 +12,16 @@
  * disk engine, only new keys add data.
  */
 import { getHeapStatistics } from "node:v8";
-import { LOG_PARTITION } from "../../core/replication/coordinator/log/log-store.ts";
 import { PARTITION_COUNT_MAX } from "../../core/model/ring/slot.ts";
 import type { MemoryStatus } from "../../core/node/reports/status.ts";
 import { isDeadRow } from "../../core/storage/row.ts";
-import { DAMAGED, type Engine, INDEX_PARTITION, type RowWrite } from "../../core/storage/engine.ts";
+import {
+  DAMAGED,
+  type Engine,
+  INDEX_PARTITION,
+  type RowWrite,
+  LOG_PARTITION,
+} from "../../core/storage/engine.ts";
 import { BufferBudget } from "./buffer-budget.ts";
 
 const CLIENT_WRITES_SHARE = 0.4;

@@ -8,7 +8,8 @@ import { LinearizableOperation } from "#src/core/replication/coordinator/log/lin
 import { OpenKeys } from "#src/core/replication/coordinator/plans/open-keys.ts";
 import { ValuePlan } from "#src/core/replication/coordinator/plans/value-plan.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
-import { LOG_PARTITION, readLog } from "#src/core/replication/coordinator/log/log-store.ts";
+import { LOG_PARTITION } from "#src/core/storage/engine.ts";
+import { readLog } from "#src/core/replication/coordinator/log/log-store.ts";
 import { decodeEntries } from "#src/core/replication/journal/entry.ts";
 import { type OpenRequest, resent } from "../../support/scenarios/log-calls.ts";
 import { recordOf } from "../../support/simulator/checks/storage/stored-records.ts";

@@ -30,7 +30,7 @@ test("one voter: both sorts of commit stay linearizable and atomic through power
         const times = { invokedAt, completedAt: isDone ? sim.now : undefined };
         if (!isDone && !hasCrashed) return true;
         if (value !== undefined) history.push({ kind: "write", value, ...times });
-        else if (isDone) history.push({ kind: "read", value: `${valueOf(request)}`, ...times });
+        else if (isDone) history.push({ kind: "read", value: String(valueOf(request)), ...times });
         return false;
       });
     };

@@ -1,10 +1,7 @@
 /** A simulated cluster for scripted scenarios of the commit log, with all of the log's checkers. */
 import assert from "node:assert/strict";
-import {
-  LOG_PARTITION,
-  type PartitionLog,
-  readLog,
-} from "#src/core/replication/coordinator/log/log-store.ts";
+import { LOG_PARTITION } from "#src/core/storage/engine.ts";
+import { type PartitionLog, readLog } from "#src/core/replication/coordinator/log/log-store.ts";
 import type { LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";

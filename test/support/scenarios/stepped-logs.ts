@@ -9,7 +9,7 @@ import { Random } from "#src/core/base/random.ts";
 import { CommitLogs } from "#src/core/replication/coordinator/log/commit-logs.ts";
 import { type PartitionLog, readLog } from "#src/core/replication/coordinator/log/log-store.ts";
 import type { LogEnvelope, LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
-import type { RefillResult } from "#src/core/replication/coordinator/log/recovery.ts";
+import type { RefillResult } from "#src/core/protocol/refill-result.ts";
 import { EMPTY_RECORD } from "#src/core/model/causality/record.ts";
 import {
   holdersOf,

@@ -27,9 +27,9 @@ import {
   DAMAGED,
   INDEX_PARTITION,
   JOURNAL_PARTITION,
+  LOG_PARTITION,
 } from "../../storage/engine.ts";
 import type { RowStore } from "./row-store.ts";
-import { LOG_PARTITION } from "../../replication/coordinator/log/log-store.ts";
 
 export const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
 

@@ -23,7 +23,7 @@ import { RefillState } from "./refill-state.ts";
 import { replacedMembers } from "../replacement/replacement-decision.ts";
 import { hasRows } from "../row-store.ts";
 import type { Transfer } from "./transfer.ts";
-import type { RefillResult } from "../../../replication/coordinator/log/recovery.ts";
+import type { RefillResult } from "../../../protocol/refill-result.ts";
 
 export interface RefillDeps extends RebalanceDeps {
   readonly layout: () => Layout;

@@ -18,7 +18,6 @@ import { allocTransient, ByteReader, ByteWriter, EMPTY_BYTES } from "../../../ba
 import type { Instant } from "../../../base/instant.ts";
 import { type ActorId, sameIdentity } from "../../../model/causality/actor.ts";
 import type { Key } from "../../../model/ring/key.ts";
-import { PARTITION_COUNT_MAX } from "../../../model/ring/slot.ts";
 import {
   type Ballot,
   higherBallot,
@@ -36,10 +35,9 @@ import {
   type RowRead,
   type RowReader,
   type RowWrite,
+  LOG_PARTITION,
 } from "../../../storage/engine.ts";
 import { entryBytes, laterTail, type LogEntry, type LogTail } from "./messages.ts";
-
-export const LOG_PARTITION: number = 2 * PARTITION_COUNT_MAX + 3;
 
 const INTACT_KEY = "log/intact" as Key;
 const USED_KEY = "log/used" as Key;

@@ -24,6 +24,7 @@ import { Deadline, type DeadlineTarget } from "../../../base/deadlines.ts";
 import type { Instant } from "../../../base/instant.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import { type Ballot, higherBallot, NO_BALLOT } from "../../../protocol/ballot.ts";
+import type { RefillResult } from "../../../protocol/refill-result.ts";
 import type { LogRecoveryCommand, LogRecoveryReport, LogRecoveryWait } from "./admin.ts";
 import type { LogEnv } from "./env.ts";
 import { copyTail } from "./leader.ts";
@@ -42,18 +43,6 @@ export interface RowRefill {
   refillAgain(now: Instant, partition: number): void;
   /** Whether other nodes may have a later layout. */
   mayBeBehind(): boolean;
-}
-
-/** What a refill has learned about the other replicas of its partitions. */
-export interface RefillResult {
-  /** The replicas that were not read, because they are down. */
-  readonly without: readonly NodeId[];
-  /** Whether those have never started, so that they can have no data. */
-  readonly isNewCluster: boolean;
-  /** Whether the whole refill has ended, and neither this node nor its peers had any rows. */
-  readonly isEmpty: boolean;
-  /** Whether any node that has responded has a commit log. */
-  readonly hasLogs: boolean;
 }
 
 export interface RecoveryOwner {

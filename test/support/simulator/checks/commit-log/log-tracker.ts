@@ -6,7 +6,7 @@
  * acceptances of a quorum while its ballot is current, because no node may act on it earlier.
  */
 import { ByteReader } from "#src/core/base/bytes.ts";
-import { LOG_PARTITION, readLog } from "#src/core/replication/coordinator/log/log-store.ts";
+import { readLog } from "#src/core/replication/coordinator/log/log-store.ts";
 import type { PartitionLog } from "#src/core/replication/coordinator/log/log-store.ts";
 import type {
   LogEntry,
@@ -17,7 +17,7 @@ import type { Layout } from "#src/core/model/ring/layout.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { Ballot } from "#src/core/protocol/ballot.ts";
 import { type CallId, readCallId } from "#src/core/protocol/call-id.ts";
-import type { RowWrite } from "#src/core/storage/engine.ts";
+import { type RowWrite, LOG_PARTITION } from "#src/core/storage/engine.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";
 import type { Observer } from "#src/sim/cluster/observer.ts";
 
