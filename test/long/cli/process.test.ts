@@ -92,6 +92,8 @@ test("bench: loads every gateway at a fixed rate, and top shows the load", async
   await until("top has its first reading", () => top.stdout !== "", 30_000);
   await grammeJson([
     "bench",
+    "--bucket",
+    "default",
     "--node",
     at(port),
     "--keys",
