@@ -38,8 +38,9 @@ export function redisTarget(
   const protocol: TextProtocol = {
     handshake: [
       ...(options.token === undefined ? [] : [command("AUTH", options.token)]),
-      ...(hasOptions ? [command("GRAMME.OPTIONS", "r", `${r}`, "w", `${w}`)] : []),
+      // The bucket comes first, because the initial database is linearizable and refuses r and w.
       command("GRAMME.BUCKET", bucket),
+      ...(hasOptions ? [command("GRAMME.OPTIONS", "r", `${r}`, "w", `${w}`)] : []),
     ],
     headEnd: "\r\n",
     request: (isPut, key) =>
