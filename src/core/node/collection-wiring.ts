@@ -18,7 +18,6 @@ import { type BackgroundDeps, expiryCutoffMs } from "./background-wiring.ts";
 export interface CollectionsDeps extends BackgroundDeps {
   readonly coordinator: () => Coordinator;
   readonly pending: PendingRows;
-  readonly hasUndeliveredHints: () => boolean;
   readonly hasLostKeys: (partition: number) => boolean;
   readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
 }

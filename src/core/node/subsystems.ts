@@ -698,7 +698,6 @@ export abstract class Subsystems {
       ...this.#backgroundDeps(),
       coordinator: () => this.coordinator,
       pending: this.#pending,
-      hasUndeliveredHints: () => this.handoff.mayHaveHintsFor((id) => !this.peers.isDown(id)),
       hasLostKeys: (partition) => this.#lostKeys.affects(partition),
       onPeerEpoch: (now, peer, epoch) => this.layouts.onPeerEpoch(now, peer, epoch),
     });

@@ -35,5 +35,5 @@ export const COLLECTION_MESSAGES: MessageTable<CollectionMessage> =
     "collection-merged": { code: 6, fields: { id: u64 } },
     "collection-rejected": { code: 7, fields: { id: u64, epoch: varint } },
     "collection-clock-request": { code: 8, fields: {} },
-    "collection-clock": { code: 9, fields: { cutoffMs: u64, hasHints: bool } },
+    "collection-clock": { code: 9, fields: { cutoffMs: u64 } },
   });

@@ -77,7 +77,7 @@ const NUMBERED_ROWS = [{ number: 97, record: BYTES }];
 const COLLECTION_MESSAGES: readonly CollectionMessage[] = [
   { kind: "collection-compare", id: 7, epoch: 300, key: KEY, high: 0x8123_4567, low: 1 },
   { kind: "collection-clock-request" },
-  { kind: "collection-clock", cutoffMs: 7, hasHints: true },
+  { kind: "collection-clock", cutoffMs: 7 },
   { kind: "collection-summary", id: 7, isMatch: false, isDamaged: true, groups: DIGESTS },
   { kind: "collection-pull", id: 7, epoch: 300, key: KEY, group: 0, from: 2, digests: DIGESTS },
   { kind: "collection-rows", id: 7, gcEpoch: 9, hasMore: true, rows: NUMBERED_ROWS },

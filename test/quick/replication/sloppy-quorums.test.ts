@@ -124,12 +124,15 @@ test("sloppy quorums: a write does not discard a key whose TTL the dead replicas
   }
 });
 
-test("strict quorums: a new TTL counts no fallback, even with the request's own pw", () => {
-  const cluster = fiveNodes({ bucket: { quorums: "strict" } });
-  command(cluster, "a", "sadd p q");
-  command(cluster, "a", "pexpire 100");
-  kill(cluster, "a", "b");
-  const weak = { r: 1, pw: 1 };
-  assert.equal(command(cluster, "c", "pexpire 60000", weak), "QUORUM_NOT_MET");
-  assert.equal(command(cluster, "c", "sadd r", weak), 1);
-});
+for (const quorums of ["strict", "sloppy"] as const) {
+  test(`${quorums} quorums: a new TTL counts no fallback, even with the request's own pw`, () => {
+    const cluster = fiveNodes({ bucket: { quorums } });
+    command(cluster, "a", "sadd p q");
+    command(cluster, "a", "pexpire 100");
+    kill(cluster, "a", "b");
+    const weak = { r: 1, pw: 1 };
+    assert.equal(command(cluster, "c", "pexpire 60000"), "QUORUM_NOT_MET");
+    assert.equal(command(cluster, "c", "pexpire 60000", weak), "QUORUM_NOT_MET");
+    assert.equal(command(cluster, "c", "sadd r", weak), 1);
+  });
+}

@@ -378,21 +378,7 @@ for (const nodes of [3, 5]) {
   });
 }
 
-test("collection faults: expiry without a replica waits for the hints that extend the TTL", () => {
-  const sim = start(100, { nodes: 5, config: { hintDeliveryDelayMs: 60_000 } });
-  const [first, second, third] = replicasOf(sim);
-  mutate(sim, [{ kind: "expire-after", ms: 5_000 }]);
-  for (const node of [first, second]) sim.node(node).stop();
-  sim.runFor(500);
-  mutate(sim, [{ kind: "expire-after", ms: 3_600_000 }], third);
-  sim.node(third).crash();
-  sim.runFor(10_000);
-  for (const node of [first, second]) sim.node(node).restart();
-  assert.ok(sim.runUntil(() => sim.hints.length === 0, { within: 180_000 }));
-  assert.equal(sizeOf(sim), 100);
-});
-
-test("collection faults: an expired collection is cleared without a replica if no hint waits", () => {
+test("collection faults: an expired collection is cleared without a replica", () => {
   const sim = start(100, { nodes: 5, config: {} });
   const [first, , third] = replicasOf(sim);
   mutate(sim, [{ kind: "expire-after", ms: 1_000 }]);

@@ -182,11 +182,10 @@ export class Collections implements Subsystem, SyncRegistry {
       return this.#env.send(from, {
         kind: "collection-clock",
         cutoffMs: this.#env.expiryCutoffMs(),
-        hasHints: this.#env.hasUndeliveredHints(),
       });
     }
     if (message.kind === "collection-clock") {
-      return this.#markers.onClock(now, from, message);
+      return this.#markers.onClock(now, from, message.cutoffMs);
     }
     if (message.kind === "collection-compare") this.#resetLoneDamage(now, message.key);
     if ("key" in message) return this.#responder.onRequest(now, from, message);

@@ -53,8 +53,6 @@ export interface CollectionsEnv {
   readonly expiryCutoffMs: () => number;
   /** Whether an expired key can be removed while these members are down. */
   readonly canExpireWithout: (key: Key, absent: readonly NodeId[]) => boolean;
-  /** Whether this node has hints for a member that has not been declared down. */
-  readonly hasUndeliveredHints: () => boolean;
   /** Runs a mutation without steps on this node as of `wallMs`, with a read of `r` replicas. */
   readonly normalize: (
     now: Instant,

@@ -18,8 +18,6 @@
  * in any order. The repair is therefore a mutation (`normalize`) that reads all replicas first. It
  * judges expiry by the earliest of their clocks, so that a fast clock cannot clear a live key.
  * Expiry alone does not wait for a replica that is down, even if it is the preferred coordinator.
- * With sloppy quorums, only that replica and a fallback may know of a longer TTL, so the expiry
- * then waits until the fallbacks have delivered their hints to the other replicas.
  */
 import { SLICE_ROWS } from "../../base/background-scheduler.ts";
 import { Deadline } from "../../base/deadlines.ts";
@@ -31,7 +29,6 @@ import { hasMarker } from "../../model/crdt/data-type.ts";
 import { expiryLeaderOf } from "../../model/ring/copysets.ts";
 import { chunkPrefix, type Key, kindOf, headerKeyOf, prefixBounds } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { ClockResponse } from "./messages.ts";
 import type { LiveChunks } from "./live-chunks.ts";
 import type { CollectionsEnv } from "./env.ts";
 
@@ -49,7 +46,7 @@ export class MarkerChecks {
   /** When each key is due. All keys wait equally long, so they are in that order. */
   readonly #dueAt: Map<Key, Instant> = new Map();
   readonly #running: Set<Key> = new Set();
-  readonly #clocks: Map<NodeId, ClockResponse & { readonly at: Instant }> = new Map();
+  readonly #clocks: Map<NodeId, { readonly cutoffMs: number; readonly at: Instant }> = new Map();
   readonly #clockRequestedAt: Map<NodeId, Instant> = new Map();
   readonly #searchDeadline: Deadline = new Deadline({ onDeadline: (now) => this.#search(now) });
   #led: ReadonlySet<number> = new Set();
@@ -84,8 +81,8 @@ export class MarkerChecks {
     if (this.#unsearched.length > 0) deadlines.set(this.#searchDeadline, now + config.checkDelayMs);
   }
 
-  onClock(now: Instant, peer: NodeId, response: ClockResponse): void {
-    this.#clocks.set(peer, { ...response, at: now });
+  onClock(now: Instant, peer: NodeId, cutoffMs: number): void {
+    this.#clocks.set(peer, { cutoffMs, at: now });
   }
 
   #isLed(partition: number): boolean {
@@ -142,17 +139,7 @@ export class MarkerChecks {
         ? this.#isSuspect(partition, key, atMs)
         : this.#isExpired(partition, key, atMs) && this.#env.canExpireWithout(key, absent);
     if (!isRepairable(expiryCutoffMs())) return this.schedule(now, partition, key);
-    const mayBeHinted =
-      peers.length + 1 < owners.length && layout().catalogue.rulesOf(key).isSloppy;
-    const members = mayBeHinted ? layout().nodes.map(({ id }) => id) : [];
-    const fallbacks = members.filter((id) => !owners.includes(id) && !absent.includes(id));
-    const cutoffs = [
-      ...peers.map((peer) => this.#clockOf(now, peer)?.cutoffMs ?? -1),
-      // A response from before the expiry says nothing about the hints of an extension.
-      ...fallbacks
-        .map((id) => this.#clockOf(now, id))
-        .map((clock) => (clock?.hasHints === false ? clock.cutoffMs : -1)),
-    ];
+    const cutoffs = peers.map((peer) => this.#cutoffOf(now, peer));
     const cutoffMs = Math.min(expiryCutoffMs(), ...cutoffs);
     if (cutoffMs < 0 || !isRepairable(cutoffMs)) return this.schedule(now, partition, key);
     this.#running.add(key);
@@ -163,10 +150,8 @@ export class MarkerChecks {
     });
   }
 
-  /**
-   * Returns the peer's last response if it is recent, and requests a new one for the next check.
-   */
-  #clockOf(now: Instant, peer: NodeId): ClockResponse | undefined {
+  /** Returns the peer's recent expiry cutoff, or -1, and requests a new one for the next check. */
+  #cutoffOf(now: Instant, peer: NodeId): number {
     const { config, send } = this.#env;
     const requestedAt = this.#clockRequestedAt.get(peer) ?? Number.NEGATIVE_INFINITY;
     if (now >= requestedAt + config.checkDelayMs) {
@@ -174,8 +159,8 @@ export class MarkerChecks {
       send(peer, { kind: "collection-clock-request" });
     }
     const clock = this.#clocks.get(peer);
-    if (clock === undefined) return undefined;
-    return now <= clock.at + CLOCK_VALID_DELAYS * config.checkDelayMs ? clock : undefined;
+    if (clock === undefined) return -1;
+    return now <= clock.at + CLOCK_VALID_DELAYS * config.checkDelayMs ? clock.cutoffMs : -1;
   }
 
   #isSuspect(partition: number, key: Key, cutoffMs: number): boolean {

@@ -85,8 +85,6 @@ export interface ClockResponse {
   readonly kind: "collection-clock";
   /** The time before which an expired key may be collected, by the sender's clock. */
   readonly cutoffMs: number;
-  /** Whether the sender has yet to deliver hints to a member that is up. */
-  readonly hasHints: boolean;
 }
 
 export type CollectionRequest = CompareRequest | PullRequest | PushRequest;

@@ -129,21 +129,19 @@ export function needsCoordinator(
 
 /**
  * Whether a write that has met its own W also has the write quorum of one of its bucket's copysets.
- * The numbers are bitmasks of the write replicas that have it, and of those whose fallback has it.
+ * `stored` is a bitmask of the write replicas that have it. Fallbacks do not count.
  */
 export function meetsBucketLevel(
   env: CoordinatorEnv,
   { request, rules, rowId, writeReplicas }: AdmittedRequest,
   stored: number,
-  hinted: number,
 ): boolean {
-  if (request.w === "default" && request.pw === "default") return true;
+  if (!rules.isSloppy && request.w === "default" && request.pw === "default") return true;
   const layout = env.layout();
-  const counted = rules.isSloppy ? stored | hinted : stored;
   const sets = copysetsOf(layout, bucketOf(rowId.key), env.config.w, rowId.partition);
   return sets.some(({ members, copies, isSloppy }) => {
     const replicas = writeReplicas.filter((id) => members.includes(id));
-    return !isSloppy && bitCount(counted & maskOf(writeReplicas, replicas)) >= copies;
+    return !isSloppy && bitCount(stored & maskOf(writeReplicas, replicas)) >= copies;
   });
 }
 

@@ -223,12 +223,6 @@ export class Handoff implements Subsystem, DeadlineTarget {
     return this.#hints.countFor(target).keys > 0;
   }
 
-  /** Like `hasHintsFor`, for any of the selected targets. It is true during the startup count. */
-  mayHaveHintsFor(isSelected: (target: NodeId) => boolean): boolean {
-    const { targets, isCounted } = this.#hints;
-    return !isCounted || targets.some((target) => isSelected(target) && this.hasHintsFor(target));
-  }
-
   hasHintsOf(bucket: string): boolean {
     return this.#hints.hasHintsOf(bucket);
   }

@@ -37,7 +37,7 @@ import { connectedReplicas, reachableNodes } from "../fallback-selector.ts";
 /** A low estimate of the rate at which a healthy replica receives and stores a delta. */
 const TRANSFER_BYTES_PER_MS = 16 * 1024;
 const TIMED_OUT = "too few replicas acknowledged the write before the timeout";
-const TTL_RULE = "a change of a TTL needs the write level of its bucket";
+const TTL_RULE = "a change of a TTL needs as many replicas as the write level of its bucket";
 
 /** The state that a write keeps when it restarts, for another commit or under a new layout. */
 export interface WriteProgress {
@@ -320,7 +320,8 @@ export abstract class DynamoWrite extends CoordinatorOperation implements Planne
 
   /**
    * Expiry goes on without members that are too few for the bucket's level, so they must not be the
-   * only ones that know of a new TTL.
+   * only ones that know of a new TTL. Neither may a fallback: the replicas would remove the key at
+   * its old time before the hint arrives.
    */
   #needsBucketLevel({ changes }: Commit): boolean {
     const { operation } = this.admitted.request;
@@ -331,7 +332,7 @@ export abstract class DynamoWrite extends CoordinatorOperation implements Planne
   #checkBucketLevel(commit: Commit): Failed | undefined {
     if (!this.#needsBucketLevel(commit)) return undefined;
     const { env, admitted } = this;
-    if (meetsBucketLevel(env, admitted, connectedReplicas(env, admitted), -1)) return undefined;
+    if (meetsBucketLevel(env, admitted, connectedReplicas(env, admitted))) return undefined;
     const detail = `${TTL_RULE}, and too few replicas are reachable; nothing was written`;
     return failed("QUORUM_NOT_MET", detail);
   }
@@ -341,9 +342,8 @@ export abstract class DynamoWrite extends CoordinatorOperation implements Planne
     const { env, admitted, tracker } = this;
     const progress = this.#progress;
     const { commit } = progress.sent!;
-    const { acked, hinted, awaitingFallback } = tracker;
-    if (this.#needsBucketLevel(commit) && !meetsBucketLevel(env, admitted, acked, hinted)) {
-      if (meetsBucketLevel(env, admitted, ~tracker.failed, hinted | awaitingFallback)) return;
+    if (this.#needsBucketLevel(commit) && !meetsBucketLevel(env, admitted, tracker.acked)) {
+      if (meetsBucketLevel(env, admitted, ~tracker.failed)) return;
       return this.respondUnknown(now, `${TTL_RULE}, and too few replicas have stored the write`);
     }
     const acks = { admitted, failed: tracker.failed, conflict: this.#conflict };
