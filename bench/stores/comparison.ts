@@ -100,7 +100,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     title: "Linearizable",
     contenders: [
       {
-        name: "Gramme, bucket in a group",
+        name: "Gramme, grouped bucket",
         start: () => startGrammeNative("group", true),
       },
       { name: "Gramme, sharded bucket", start: () => startGrammeNative("sharded", true) },

@@ -2,7 +2,7 @@
  * Hybrid logical time: wall-clock milliseconds plus a counter, so that successive timestamps always
  * increase.
  *
- * It decides which of two concurrent values is listed first and, in `lww` buckets, which one is
+ * It decides which of two concurrent values is listed first and, under `newest`, which one is
  * returned. It never decides whether one write happened after another; dots and contexts do that. A
  * write's timestamp is above every timestamp that its coordinator has seen for the key, so a wrong
  * wall clock cannot create a value that is impossible to overwrite.

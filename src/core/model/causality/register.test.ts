@@ -60,7 +60,7 @@ test("siblings: are sorted newest first, with a deterministic order for ties", (
   ];
   const expected = ["newest", "tie of b", "tie of a", "old"];
   assert.deepEqual(total(recordOf(dots)), expected);
-  // The winner must not depend on the join order, because an `lww` bucket returns only the first.
+  // The winner must not depend on the join order, because the rule `newest` returns only the first.
   for (const order of [[3, 2, 1, 0] as const, [1, 3, 0, 2] as const]) {
     let record = EMPTY_RECORD;
     for (const index of order) record = record.join(putDelta(EMPTY_CONTEXT, dots[index]!));
