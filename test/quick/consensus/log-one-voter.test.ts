@@ -1,6 +1,7 @@
 /** The direct commits and the reads of a cluster with one member. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Random } from "#src/core/base/random.ts";
 import { decodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { Catalogue } from "#src/core/model/ring/catalogue.ts";
 import { asLocal } from "#src/core/protocol/call-id.ts";
@@ -11,6 +12,7 @@ import { RANGE_END } from "#src/core/protocol/range.ts";
 import { LOG_PARTITION } from "#src/core/storage/engine.ts";
 import { readLog } from "#src/core/replication/coordinator/log/log-store.ts";
 import { decodeEntries } from "#src/core/replication/journal/entry.ts";
+import { FeedConsumer } from "#src/sim/cluster/journal-clients.ts";
 import { type OpenRequest, resent } from "../../support/scenarios/log-calls.ts";
 import { recordOf } from "../../support/simulator/checks/storage/stored-records.ts";
 import {
@@ -95,6 +97,25 @@ test("one voter: the journal has each direct commit, with its token as its posit
   );
   assert.equal(entryCount(), 0);
   check();
+});
+
+test("one voter: a new feed omits the last entry, although a restart merges it again", () => {
+  const { sim, node, local, send, newCall } = oneMember();
+  sim.changeBucket("linearizable", { journal: { retentionMs: 3_600_000 } }, NODE);
+  sim.runFor(3_000);
+  send(NODE, "", { ...putOf("1"), call: newCall() });
+  local("", putOf("2"));
+  node.crash();
+  node.restart();
+  const { record } = new FeedConsumer(sim, new Random(1), "linearizable");
+  sim.runFor(500);
+  assert.ok(record.openedAt < Infinity);
+  sim.runFor(2_000);
+  const { token } = local("", putOf("3"), 60_000);
+  assert.deepEqual(
+    record.writes.map(({ commit }) => commit?.sequence),
+    [token],
+  );
 });
 
 test("one voter: a full disk refuses a write definitely, and a delete uses the reserve", () => {

@@ -269,7 +269,10 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     for (let partition = 0; this.hasLogs && partition < layout().partitionCount; partition++) {
       const { tail, isMerged } = store.log(partition);
       if (tail === undefined) continue;
-      const { token, groupSizes } = isMerged ? tail.entry : tail.previous;
+      // The next term of a sole voter is sure to choose this entry, and journals it again. A new
+      // feed must skip it, because direct commits may have replaced its values.
+      const isInherited = !this.termOf(partition) && layout().holders(partition).all.length === 1;
+      const { token, groupSizes } = isMerged || isInherited ? tail.entry : tail.previous;
       const sequence = Math.max(1, token + groupSizes.length - 1);
       all.push({ partition, sequence, isActive: this.#hasRowsOf(partition, bucket) });
     }
