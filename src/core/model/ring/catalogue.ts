@@ -370,12 +370,14 @@ export class Catalogue {
   }
 
   /**
-   * Returns an error message if a declaration would replace the bucket's kind, conflict rule or
-   * group. Other clients rely on those, so only an explicit change may do that.
+   * Returns an error message if a declaration would replace the bucket's kind, conflict rule,
+   * quorums or group. Other clients rely on those, so only an explicit change may do that.
    */
   checkDeclaration(bucket: string, change: BucketSettingsChange): string | undefined {
-    for (const name of ["kind", "conflicts", "group"] as const) {
-      const current = this.get(bucket)?.[name];
+    // Every client uses the bucket `default` without a declaration.
+    const implied: BucketSettings = bucket === DEFAULT_BUCKET ? { conflicts: "newest" } : {};
+    for (const name of ["kind", "conflicts", "quorums", "group"] as const) {
+      const current = this.get(bucket)?.[name] ?? implied[name];
       if (current === undefined || change[name] === undefined || change[name] === current) continue;
       return `bucket ${bucket} already has the setting ${name}: ${current}`;
     }
