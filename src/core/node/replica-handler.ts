@@ -110,12 +110,14 @@ export class ReplicaHandler {
 
   /**
    * A value that leaves other data of its key in place is acknowledged as a conflict. The replica
-   * finds the other dots of the row itself, but knows nothing of chunks without a marker.
+   * finds the other dots of the row itself, but knows nothing of chunks without a marker. While it
+   * refills, it may also lack a value that it has acknowledged, which a strict quorum must find.
    */
   #store(from: NodeId, message: WriteMessage, partition: number): void {
-    const { replica, hasUnmarkedChunks } = this.#deps;
+    const { replica, hasUnmarkedChunks, isRefilling, layout } = this.#deps;
     const { id, key, delta, stamp } = message;
-    const conflict = hasUnmarkedChunks(partition, key) ? EMPTY_CONTEXT : undefined;
+    const mayLackValues = isRefilling(partition) && !layout().catalogue.rulesOf(key).isSloppy;
+    const conflict = mayLackValues || hasUnmarkedChunks(partition, key) ? EMPTY_CONTEXT : undefined;
     const waiter = { to: from, id, stamp, conflict };
     const problem =
       message.more.length === 0

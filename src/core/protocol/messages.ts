@@ -114,7 +114,7 @@ export interface WriteAck {
 export interface ConflictAck {
   readonly kind: "conflict-ack";
   readonly id: number;
-  /** The context that the row had when the value arrived. */
+  /** The context that the row had when the value arrived, or none if the row may lack data. */
   readonly seen: CausalContext;
 }
 

@@ -158,6 +158,21 @@ for (const [name, [missed, aheadMs]] of Object.entries(MISSED)) {
   });
 }
 
+test("second commit: a replica that is refilling does not hide a missed value", () => {
+  const run = new StaleCoordinator(OLD, 0);
+  const { sim } = run;
+  sim.node("n2").crash();
+  sim.node("n2").restart("lost");
+  sim.node("n3").slowDisk(50);
+  const stopDropping = dropMessages(sim, ({ kind }) => kind.startsWith("stream"));
+  sim.runFor(200);
+  assert.ok(sim.isRefilling(sim.nodes[1]!, keyIn("strict", key)));
+  run.succeed(run.client.put(key, "new", { ttlMs: 1_000 }));
+  stopDropping();
+  sim.runFor(2_000);
+  run.expect();
+});
+
 test("second commit: a put does not write again if another write has removed what it missed", () => {
   const run = new StaleCoordinator(OLD, 0);
   const finish = run.startPut("new");

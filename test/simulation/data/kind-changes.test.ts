@@ -122,8 +122,9 @@ class FaultyRun {
     else if (kind === "isolate") {
       const partition = sim.network.partition([id], others);
       heal = () => partition.heal();
-    } else
+    } else {
       heal = dropMessages(sim, (sent, _to, from) => from === id && sent.kind.startsWith("write"));
+    }
     sim.after(random.integer(800), () => {
       heal();
       this.#later(4_000, () => this.#fault());

@@ -379,7 +379,7 @@ export class Replica {
     }
     const record = decodeRecord(delta);
     if (record === undefined) return "malformed";
-    const conflict = waiter && this.#conflictOf(rowId, record);
+    const conflict = waiter && (waiter.conflict ?? this.#conflictOf(rowId, record));
     return this.apply(rowId, record, waiter && conflict ? { ...waiter, conflict } : waiter);
   }
 

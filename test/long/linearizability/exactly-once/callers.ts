@@ -101,8 +101,9 @@ export class CallLog {
       () => true,
       (error: unknown) => {
         if (!GrammeError.is(error, "OUTCOME_UNKNOWN")) throw error;
-        if (!replicas.some((node) => node === faultyBefore || node === this.faultyNode))
+        if (!replicas.some((node) => node === faultyBefore || node === this.faultyNode)) {
           throw error;
+        }
         this.period.unknown++;
         return false;
       },

@@ -104,8 +104,9 @@ export function dynamoRoutines(store: Store): Record<string, Routine> {
       const count = counts.get(key) ?? { acknowledged: 0, sent: 0 };
       counts.set(key, count);
       count.sent++;
-      if (await log.dynamoWrite("counter.add", store.ownersOf(key), store.counter(key).add()))
+      if (await log.dynamoWrite("counter.add", store.ownersOf(key), store.counter(key).add())) {
         count.acknowledged++;
+      }
       const isPossible = async (): Promise<boolean> => {
         const total = await store.counter(key).value();
         return total >= count.acknowledged && total <= count.sent;

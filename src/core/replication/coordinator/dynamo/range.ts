@@ -3,7 +3,7 @@
  * one record (`protocol/range-page.ts`). Fallbacks are not queried, because hints are not ordered.
  */
 import type { Instant } from "../../../base/instant.ts";
-import { RangePage } from "../../../protocol/range-page.ts";
+import type { RangePage } from "../../../protocol/range-page.ts";
 import { type RangeQuery, type RangeResult } from "../../../protocol/range.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { type AdmittedRequest } from "../operation.ts";

@@ -23,7 +23,7 @@ import { ReadOperation } from "../reads/read-operation.ts";
 import { type AdmittedRequest, remainingMs, writeTracker } from "../operation.ts";
 import { bitCount } from "../../../base/bit-count.ts";
 import { type QuorumTracker } from "../quorum.ts";
-import { CausalRecord } from "../../../model/causality/record.ts";
+import type { CausalRecord } from "../../../model/causality/record.ts";
 import { encodeRecord } from "../../../model/causality/record-codec.ts";
 
 /** The base of gets and queries. It skips the write-back for a request that needs none. */

@@ -15,7 +15,11 @@
  * therefore reported as OUTCOME_UNKNOWN.
  */
 import type { Instant } from "../../../base/instant.ts";
-import { type CausalContext, joinContexts } from "../../../model/causality/context.ts";
+import {
+  type CausalContext,
+  EMPTY_CONTEXT,
+  joinContexts,
+} from "../../../model/causality/context.ts";
 import { encodeRecord } from "../../../model/causality/record-codec.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import type { RowDelta, RejectReason } from "../../../protocol/messages.ts";
@@ -141,7 +145,9 @@ export abstract class DynamoWrite extends CoordinatorOperation implements Planne
   }
 
   onConflict(seen: CausalContext): void {
-    this.#conflict = joinContexts(this.#conflict ?? seen, seen);
+    const before = this.#conflict ?? seen;
+    const isUnknown = before.length === 0 || seen.length === 0;
+    this.#conflict = isUnknown ? EMPTY_CONTEXT : joinContexts(before, seen);
   }
 
   override onRejected(now: Instant, replica: number): void {

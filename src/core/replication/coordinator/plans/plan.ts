@@ -78,6 +78,7 @@ export interface Acknowledgments {
   readonly failed: number;
   /**
    * If replicas have kept other data beside the value of a put, all that they had seen before it.
+   * It is empty if one of them cannot tell.
    */
   readonly conflict?: CausalContext | undefined;
 }

@@ -81,7 +81,7 @@ interface Conflict {
   /**
    * It covers every write that was acknowledged before the put began, and that the put has missed.
    */
-  readonly seen: CausalContext;
+  seen: CausalContext;
   waitsLeft: number;
 }
 
@@ -182,6 +182,8 @@ export class ValuePlan implements Plan {
     record: CausalRecord,
   ): Commit | Failed | undefined {
     const { env, admitted } = write;
+    // A replica could not tell what the put has missed, so that may be anything in the quorum.
+    if (conflict.seen.length === 0) conflict.seen = record.context;
     const own = conflict.delta.dots.find((dot) => isValue(dot, ""))!;
     const isOwnOrLater = (dot: Dot): boolean => compareActors(dot, own) === 0 && dot.n >= own.n;
     const isMissed = (dot: Dot): boolean =>
