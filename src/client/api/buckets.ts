@@ -3,7 +3,7 @@ import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
 import { DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
 import { checkKey, type Key } from "../../core/model/ring/key.ts";
-import { KeyPages } from "../scan/key-pages.ts";
+import type { ScanPages } from "./scan.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import { type AdminBackend, CatalogueClient } from "./catalogue-client.ts";
 import { closed } from "../request/call.ts";
@@ -148,7 +148,7 @@ export class OpenStoreScope implements StoreScope {
   readonly retryBudget: RatioBudget = retryBudget();
   readonly queue: CallQueue;
   readonly updates: KeyQueue;
-  readonly pages: KeyPages | undefined;
+  readonly pages: ScanPages | undefined;
   readonly journals: { readonly rows: RowBackend; readonly feeds: OpenFeeds } | undefined;
   readonly catalogue: CatalogueClient | undefined;
   readonly admin: AdminBackend | undefined;
@@ -163,9 +163,20 @@ export class OpenStoreScope implements StoreScope {
     this.ownersOf = ownersOf;
     this.queue = new CallQueue(backend.callLimits, backend.clock);
     this.updates = new KeyQueue(backend.clock);
-    this.pages = rows === undefined ? undefined : new KeyPages(rows);
+    this.pages = rows && keyPagesOf(rows);
     this.journals = rows && { rows, feeds: new OpenFeeds() };
     this.catalogue = rows === undefined ? undefined : new CatalogueClient(rows);
     this.admin = rows;
   }
+}
+
+/** The code that lists keys loads on the first scan, because many programs never run one. */
+function keyPagesOf(rows: RowBackend): ScanPages {
+  let loaded: Promise<ScanPages> | undefined;
+  return {
+    async page(request) {
+      loaded ??= import("../scan/key-pages.ts").then(({ KeyPages }) => new KeyPages(rows));
+      return (await loaded).page(request);
+    },
+  };
 }

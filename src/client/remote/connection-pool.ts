@@ -11,8 +11,7 @@
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
-import { needsCoordinator } from "../../core/replication/coordinator/replica-set.ts";
+import { type ClientRequest, needsCoordinator } from "../../core/protocol/requests.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import { UNREACHABLE } from "../../core/wire/routing-codec.ts";
 import type { Address } from "../../net/tcp/address.ts";

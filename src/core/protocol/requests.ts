@@ -11,7 +11,8 @@ import type { CommandCall } from "../commands/command.ts";
 import type { AtomicBatch } from "./atomic-batch.ts";
 import type { CallId } from "./call-id.ts";
 import type { RangeQuery } from "./range.ts";
-import type { Catalogue } from "../model/ring/catalogue.ts";
+import type { BucketRules, Catalogue } from "../model/ring/catalogue.ts";
+import type { Layout } from "../model/ring/layout.ts";
 
 /**
  * `query` runs a command that only reads, and `mutate` any other; see `commands/command.ts`.
@@ -93,9 +94,28 @@ export function canResend({ operation, call }: ClientRequest): boolean {
 }
 
 /** Whether the write depends on the key's current state, so that it can miss a concurrent one. */
-export function dependsOnState({ operation, context }: ClientRequest): boolean {
+function dependsOnState({ operation, context }: ClientRequest): boolean {
   if (operation === "batch" || operation === "transaction") return true;
   return operation === "mutate" || (operation === "delete" && context.length === 0);
+}
+
+/**
+ * Whether the request runs on the key's first responsive replica. In a Dynamo bucket, any replica
+ * can run a get or a put. The writes that depend on the key's state meet on one replica, so that
+ * they see each other while no node fails. So do the requests of the Redis port and of a group.
+ */
+export function needsCoordinator(
+  layout: Layout,
+  request: ClientRequest,
+  { isLinearizable }: BucketRules,
+  readNeeded: number,
+): boolean {
+  const { key, operation } = request;
+  if (isLinearizable || dependsOnState(request)) return true;
+  if (isReadOnly(operation) && readNeeded === 1) return false;
+  if (request.isOrdered) return true;
+  const { catalogue, partitioner } = layout;
+  return catalogue.entries.length > 0 && partitioner.groupPartitionOf(key) !== undefined;
 }
 
 export { TTL_MS_MAX } from "../model/ring/catalogue.ts";

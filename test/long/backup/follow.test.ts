@@ -88,7 +88,7 @@ test("follow: an unreadable key does not discard a base backup", async (t) => {
   const gateway = copyBackend(client, async (node, request, timeoutMs) => {
     const response = await client.copy(node, request, timeoutMs);
     if (response.kind !== "blocks-response") return response;
-    const bad = { key: keyOf("test", "bad"), record: new Uint8Array() };
+    const bad = { key: keyOf("default", "bad"), record: new Uint8Array() };
     return withRows(response, (row) => (row.key === bad.key ? bad : row));
   });
   const [dir, stop, lost] = [newDirectory(), new AbortController(), new Array<string>()];

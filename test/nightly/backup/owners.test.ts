@@ -68,7 +68,7 @@ test("backup: unreadable rows are counted and listed", async () => {
   assert.equal(sumOf(manifest, "keys"), 2);
   assert.equal(sumOf(manifest, "damaged"), 1);
   const { partition: _, ...row } = manifest.damagedRows[0]!;
-  const key = { bucket: "test", key: "b", encoding: "utf8" };
+  const key = { bucket: "default", key: "b", encoding: "utf8" };
   assert.deepEqual(row, { node: "n1", ...key, isSaved: false });
   await client.close();
   await cluster.stop();
@@ -104,8 +104,8 @@ test("backup: siblings too large for one request are restored in fragments", asy
   const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
   const { host } = cluster.nodes[0]!;
-  await declareDynamo(client, "test", "siblings");
-  const key = keyOf("test", "long");
+  await declareDynamo(client, "default", "siblings");
+  const key = keyOf("default", "long");
   const value = new Uint8Array(9 * 1024 * 1024);
   for (let i = 0; i < 3; i++) {
     value[0] = i;
@@ -117,7 +117,7 @@ test("backup: siblings too large for one request are restored in fragments", asy
   assert.equal(sumOf(manifest, "keys"), 2);
   const other = await LocalCluster.start({ count: 1 });
   const restored = await RemoteClient.connect(other.addresses);
-  await declareDynamo(restored, "test", "siblings");
+  await declareDynamo(restored, "default", "siblings");
   assert.deepEqual((await restore(restored, dir)).byReplicaCount, [0, 2]);
   const found = await done(restored, { operation: "get", key, timeoutMs: 30_000 });
   assert.equal(found.kind === "found" ? found.siblings.length : found, 3);
@@ -129,9 +129,9 @@ test("backup: siblings too large for one request are restored in fragments", asy
 test("backup: lost rows are listed even when the list of unreadable rows is full", async () => {
   const cluster = await LocalCluster.start({ count: 2, settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
-  await declareDynamo(client, "test");
+  await declareDynamo(client, "default");
   const layout = client.layout();
-  const keys = Array.from({ length: 2_000 }, (_, i) => keyOf("test", `key ${i}`));
+  const keys = Array.from({ length: 2_000 }, (_, i) => keyOf("default", `key ${i}`));
   for (let i = 0; i < keys.length; i++) await put(client, `key ${i}`, Uint8Array.of(1));
   // Partitions are read in order, so the list is full before this key is reached.
   const lost = keys.find((key) => layout.partitioner.of(key) === 15)!;
@@ -167,17 +167,19 @@ test("backup: a value too large for the target cluster does not affect other rec
   const dot = { high: 9, low: 9, epoch: 1, n: 1, kind: REGISTER, path: "" };
   const payload = new Uint8Array(19 * 1024 * 1024);
   const record = encodeRecord(putDelta(EMPTY_CONTEXT, { ...dot, payload }));
-  const long = { key: keyOf("test", "{same}long"), record };
+  const long = { key: keyOf("default", "{same}long"), record };
   // Simulate a source node with a larger `request.valueBytesMax`.
   const gateway = copyBackend(source, async (node, request, timeoutMs) => {
     const response = await source.copy(node, request, timeoutMs);
     if (response.kind !== "blocks-response") return response;
-    return withRows(response, (row) => (row.key === keyOf("test", "{same}0") ? [long, row] : row));
+    return withRows(response, (row) =>
+      row.key === keyOf("default", "{same}0") ? [long, row] : row,
+    );
   });
   const { dir } = await backUp(gateway, "one");
   const to = await LocalCluster.start({ count: 2 });
   const target = await RemoteClient.connect(to.addresses);
-  await declareDynamo(target, "test");
+  await declareDynamo(target, "default");
   const report = await restore(target, dir);
   assert.deepEqual(report.byReplicaCount, [1, 0, 500]);
   for (const problem of report.unresponsive.values()) {
@@ -194,7 +196,7 @@ test("backup: a value too large for the target cluster does not affect other rec
 test("backup: no key is lost when partitions move during backup and restore", async () => {
   const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
   const client = await RemoteClient.connect(cluster.addresses);
-  await declareDynamo(client, "test");
+  await declareDynamo(client, "default");
   const gateway = cluster.nodes[0]!.host;
   const keys = Array.from({ length: 300 }, (_, number) => `key ${number}`);
   for (const key of keys) await put(gateway, key, Uint8Array.from(Buffer.from(key)));
@@ -264,7 +266,7 @@ test("backup: a restore compares further keys while its first reads are open", a
       settle(outcome);
     });
   };
-  const { keys } = await restore({ ...backend, submit }, dir, { bucket: "test", as: "copy" });
+  const { keys } = await restore({ ...backend, submit }, dir, { bucket: "default", as: "copy" });
   assert.equal(keys.restored, 300);
   assert.equal(openMax, 256);
 });

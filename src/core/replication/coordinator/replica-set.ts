@@ -19,7 +19,7 @@ import type { NodeConfig } from "../../protocol/config.ts";
 import type { Failed } from "../../protocol/outcomes.ts";
 import { BUCKET_CLOSED_DETAIL, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest, Level } from "../../protocol/requests.ts";
-import { dependsOnState, isReadOnly } from "../../protocol/requests.ts";
+import { isReadOnly } from "../../protocol/requests.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { isLocalLevel, type NamedLevel, levelCount } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
@@ -106,25 +106,6 @@ function levelsOf(
   const read = r === "default" ? defaults.r : r;
   if (isReadOnly(operation)) return [read, read];
   return [read, w === "default" ? defaults.w : w];
-}
-
-/**
- * Whether the request runs on the key's first responsive replica. In a Dynamo bucket, any replica
- * can run a get or a put. The writes that depend on the key's state meet on one replica, so that
- * they see each other while no node fails. So do the requests of the Redis port and of a group.
- */
-export function needsCoordinator(
-  layout: Layout,
-  request: ClientRequest,
-  { isLinearizable }: BucketRules,
-  readNeeded: number,
-): boolean {
-  const { key, operation } = request;
-  if (isLinearizable || dependsOnState(request)) return true;
-  if (isReadOnly(operation) && readNeeded === 1) return false;
-  if (request.isOrdered) return true;
-  const { catalogue, partitioner } = layout;
-  return catalogue.entries.length > 0 && partitioner.groupPartitionOf(key) !== undefined;
 }
 
 /**

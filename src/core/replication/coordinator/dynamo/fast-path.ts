@@ -36,7 +36,7 @@ import {
 } from "../../../protocol/messages.ts";
 import type { CoreReceipt, Outcome } from "../../../protocol/outcomes.ts";
 import { NO_WAITS, type RequestTiming } from "../../../protocol/request-timing.ts";
-import { type ClientRequest, clientRequest } from "../../../protocol/requests.ts";
+import { type ClientRequest, clientRequest, needsCoordinator } from "../../../protocol/requests.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
 import { withBucketDefaults } from "../bucket-rules.ts";
 import type { RequestSpan, RowId } from "../env.ts";
@@ -46,7 +46,7 @@ import { bitCount } from "../../../base/bit-count.ts";
 import { hedgeDelayMs } from "../reads/read-operation.ts";
 import { valueOutcome } from "../reads/read-outcomes.ts";
 import { relayWrite } from "./relay.ts";
-import { type ReplicaSet, resolveReplicaSet, needsCoordinator } from "../replica-set.ts";
+import { type ReplicaSet, resolveReplicaSet } from "../replica-set.ts";
 import { RequestTimer } from "../request-timer.ts";
 import { ValuePlan } from "../plans/value-plan.ts";
 import { PutOperation } from "./put.ts";

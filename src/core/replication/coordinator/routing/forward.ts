@@ -25,12 +25,16 @@ import {
   type ForwardResponse,
 } from "../../../protocol/messages.ts";
 import { type Failed, type FailureCode, type Outcome, failed } from "../../../protocol/outcomes.ts";
-import { canResend, isReadOnly, withEnvelope } from "../../../protocol/requests.ts";
+import {
+  canResend,
+  isReadOnly,
+  needsCoordinator,
+  withEnvelope,
+} from "../../../protocol/requests.ts";
 import { isCollectionQuery, isLarge } from "../plans/local-rows.ts";
 import type { CoordinatorEnv, RequestSpan } from "../env.ts";
 import { type AdmittedRequest, requiredReplicas, CoordinatorOperation } from "../operation.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
-import { needsCoordinator } from "../replica-set.ts";
 import type { SilenceWaiter, SilentPeers } from "./silence.ts";
 
 /** A replica that was confirmed alive within this time is not pinged first. */

@@ -9,7 +9,7 @@ import type { BackgroundScheduler } from "../../../base/background-scheduler.ts"
 import type { Instant } from "../../../base/instant.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import { type Failed, failed } from "../../../protocol/outcomes.ts";
-import { type ClientRequest, isReadOnly } from "../../../protocol/requests.ts";
+import { type ClientRequest, isReadOnly, needsCoordinator } from "../../../protocol/requests.ts";
 import type { DynamoEnv } from "../dynamo/env.ts";
 import { GetOperation } from "../dynamo/get.ts";
 import { PutOperation } from "../dynamo/put.ts";
@@ -28,7 +28,6 @@ import { ReadPlan } from "../plans/read-plan.ts";
 import { UniquePlan } from "../plans/unique-plan.ts";
 import { ValuePlan } from "../plans/value-plan.ts";
 import { CollectionRead } from "../reads/collection-read.ts";
-import { needsCoordinator } from "../replica-set.ts";
 import type { AdmissionEnv } from "./admission.ts";
 import { DeferredRequest } from "./deferred-request.ts";
 import { firstResponsive, type ForwardEnv, ForwardOperation } from "./forward.ts";
