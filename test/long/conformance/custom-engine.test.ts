@@ -137,8 +137,7 @@ test("a failed write is not acknowledged, and stops the node with an exception",
   const dataDir = temporaryDirectory();
   const program = `
     import { open } from ${urlOf("gramme")};
-    import { bucketOfKind, KINDS } from "../../support/bucket-kinds.ts";
-import { modifiedEngine } from ${urlOf("./broken-engines.js")};
+    import { modifiedEngine } from ${urlOf("./broken-engines.js")};
     let isFailing = false;
     const engine = modifiedEngine((database) => ({
       write(changes) {

@@ -78,7 +78,7 @@ test("databases: a mapping neither changes a kind nor takes another bucket's pla
   await assert.rejects(db.bucket("other").configure({ database: 16 }), /from 0 to 15/);
   await assert.rejects(db.bucket("other").configure({ database: 3 }), /cannot both/);
   await assert.rejects(db.bucket("db4").configure({ database: 5 }), /cannot hold/);
-  await assert.rejects(db.bucket("db4").configure({ w: "one" }), /is linearizable/);
+  await assert.rejects(db.bucket("db4").configure({ w: "one" }), /only a Dynamo bucket can have w/);
 });
 
 test("databases: a database leaves and rejoins its group while a client writes", async () => {
