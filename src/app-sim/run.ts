@@ -3,6 +3,7 @@
  *
  *     setup ─▶ the steps ─▶ heal and restart ─▶ operations end ─▶ replicas agree ─▶ invariant
  */
+import { type Confirm, confirmInCatalogue } from "../client/api/buckets/declaration.ts";
 import { Store } from "../client/api/store.ts";
 import { sleep } from "../client/request/clock.ts";
 import { type ErrorCode, GrammeError } from "../client/request/gramme-error.ts";
@@ -96,6 +97,7 @@ class Runner<State> {
       seed: plan.seed,
       nodes: app.nodes,
       replicas: Math.min(3, app.nodes),
+      declaresClientBuckets: false,
       config: { antiEntropyIntervalMs: ANTI_ENTROPY_INTERVAL_MS },
       connections: { timeoutMs: CONNECTION_TIMEOUT_MS },
     });
@@ -280,7 +282,9 @@ class Runner<State> {
       const hint = "Call status only on a store from open() or connect()";
       throw new GrammeError("INVALID_ARGUMENT", "a simulated store has no status", { hint });
     };
-    return { name, backend, db: new Store({ backend, rows: undefined, status }) };
+    const confirm: Confirm = (bucket, stated) =>
+      confirmInCatalogue(backend, backend, bucket, stated);
+    return { name, backend, db: new Store({ backend, rows: undefined, confirm, status }) };
   }
 
   #note(event: string): void {

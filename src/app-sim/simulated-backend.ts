@@ -1,6 +1,11 @@
 /** Connects the client API to a simulated cluster. A client can reach every running node. */
 import type { Backend, OutcomeCallback } from "../client/request/backend.ts";
+import type { Declarer } from "../client/api/buckets/declaration.ts";
+import { sleep } from "../client/request/clock.ts";
+import { GrammeError } from "../client/request/gramme-error.ts";
+import type { BucketSettings } from "../core/model/ring/catalogue.ts";
 import type { Layout } from "../core/model/ring/layout.ts";
+import type { NodeId } from "../core/model/ring/node-id.ts";
 import type { ClientRequest } from "../core/protocol/requests.ts";
 import type { CallOutcome } from "../core/retry/call-outcome.ts";
 import type { Client } from "../sim/cluster/client.ts";
@@ -16,8 +21,11 @@ export interface Exchange {
 
 /** The time that a request takes to reach its node. */
 const LATENCY_MS = 0.25;
+/** It is also the time that the reachable nodes get to adopt a layout. */
+const POLL_MS = 100;
+const POLLS_MAX = 30;
 
-export class SimulatedBackend implements Backend {
+export class SimulatedBackend implements Backend, Declarer {
   readonly clock: VirtualTime;
   readonly #sim: Simulation;
   readonly #client: Client;
@@ -72,6 +80,26 @@ export class SimulatedBackend implements Backend {
       if (operation.isDone) operation.onDone();
     });
     return id;
+  }
+
+  /** Like `CatalogueClient.declare`, which repeats the change after a bucket move. */
+  async declare(bucket: string, settings: BucketSettings): Promise<void> {
+    const sim = this.#sim;
+    const startedAt = sim.layout.epoch;
+    for (let polls = 0; polls < POLLS_MAX; polls++) {
+      const { catalogue } = sim.layout;
+      if (catalogue.satisfies(bucket, settings)) return sleep(POLL_MS, this.clock);
+      const { endedAt, failure } = catalogue.placementOf(bucket);
+      const hasKeys = endedAt > startedAt && failure?.reason === "has-keys";
+      const problem = hasKeys
+        ? `bucket ${bucket} has keys`
+        : catalogue.checkDeclaration(bucket, settings);
+      if (problem !== undefined) throw new GrammeError("KIND_MISMATCH", problem);
+      const node = this.node as NodeId;
+      if (sim.isUp(node)) sim.declareBucket(bucket, settings, node);
+      await sleep(POLL_MS, this.clock);
+    }
+    throw new GrammeError("QUORUM_NOT_MET", "the nodes did not agree in time", { retryable: true });
   }
 
   cancel(id: number): void {

@@ -1,5 +1,6 @@
 /** The store that `connectKademlia` returns: a client that finds the nodes of a key by lookups. */
-import { BUCKET_DEFAULT, Buckets } from "../client/api/buckets.ts";
+import { Buckets } from "../client/api/buckets.ts";
+import { DEFAULT_BUCKET } from "../core/model/ring/catalogue.ts";
 import { connectFailure, checkAddresses } from "../client/connect.ts";
 import { ConnectError } from "../client/remote/connect-error.ts";
 import { clientSocketEnv } from "../client/remote/remote-client.ts";
@@ -17,6 +18,7 @@ import { DEFAULT_OVERLAY } from "../core/kademlia/overlay-config.ts";
 import { overlayIdOfPartition, overlayIdOfRecord } from "../core/kademlia/overlay-id.ts";
 import { parseAddress } from "../net/tcp/address.ts";
 import { NO_OVERLAY, OverlayHost } from "../server/transport/overlay-host.ts";
+import { BucketChecks } from "./bucket-checks.ts";
 import { CLOSEST_NODES, RoutedClient } from "./routed-client.ts";
 
 /** Options for {@link connectKademlia}. They mean the same as those of `connect`. */
@@ -42,7 +44,7 @@ export interface KeyLookup {
 
 /**
  * A client of a Kademlia cluster that holds no layout. It has the calls for keys, collections and
- * transactions. Scans, indexes, change feeds and settings need `connect`.
+ * transactions. Scans, indexes, change feeds and `configure` need `connect`.
  */
 export class KademliaStore extends Buckets {
   readonly #overlay: OverlayHost;
@@ -79,13 +81,14 @@ export class KademliaStore extends Buckets {
   }
 
   private constructor(overlay: OverlayHost, client: RoutedClient) {
-    super(client, (key) => client.ownersOf(key));
+    const checks = new BucketChecks(client);
+    super(client, (key) => client.ownersOf(key), { confirm: checks.confirm });
     this.#overlay = overlay;
     this.#client = client;
   }
 
   /** Looks up the nodes closest to a key, and returns the steps of the lookup. */
-  async lookup(key: UserKey, bucket: string = BUCKET_DEFAULT): Promise<KeyLookup> {
+  async lookup(key: UserKey, bucket: string = DEFAULT_BUCKET): Promise<KeyLookup> {
     this.assertOpen();
     const partition = this.#client.partitioner.of(toFullKey(bucket, key));
     const target = overlayIdOfPartition(partition, this.#client.partitioner.count);

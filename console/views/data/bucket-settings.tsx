@@ -20,23 +20,21 @@ type Change = Partial<Record<Name, Value>>;
 interface SettingField {
   readonly name: Name;
   readonly label: string;
-  /** A field without choices is a number, which is shown in multiples of `unit`. */
+  /** A field without choices, except the group, is a number in multiples of `unit`. */
   readonly choices?: readonly string[];
   readonly unit?: number;
+  readonly needsDynamo?: true;
 }
 
 const LEVELS = ["one", "quorum", "all", "local-one", "local-quorum", "each-quorum"];
 const DATABASES = Array.from({ length: 16 }, (_, database) => String(database));
 const FIELDS: readonly SettingField[] = [
-  {
-    name: "mode",
-    label: "Conflict mode",
-    choices: ["overwrite", "siblings", "lww", "linearizable"],
-  },
-  { name: "sharded", label: "Sharded", choices: ["true", "false"] },
-  { name: "r", label: "Read quorum", choices: LEVELS },
-  { name: "w", label: "Write quorum", choices: LEVELS },
-  { name: "quorums", label: "Quorums", choices: ["strict", "sloppy"] },
+  { name: "kind", label: "Kind", choices: ["dynamo", "linearizable"] },
+  { name: "group", label: "Group" },
+  { name: "conflicts", label: "Conflict rule", choices: ["newest", "siblings"], needsDynamo: true },
+  { name: "quorums", label: "Quorums", choices: ["strict", "sloppy"], needsDynamo: true },
+  { name: "r", label: "Read quorum", choices: LEVELS, needsDynamo: true },
+  { name: "w", label: "Write quorum", choices: LEVELS, needsDynamo: true },
   { name: "ttlMs", label: "Default TTL (s)", unit: 1_000 },
   { name: "maxBytes", label: "Size limit (MiB)", unit: 2 ** 20 },
   { name: "maxKeys", label: "Key limit" },
@@ -53,15 +51,15 @@ interface SettingsProps {
 
 /** Returns short labels for the settings that matter to someone who browses the bucket. */
 export function summaryOf({
-  mode,
-  sharded,
+  kind,
+  conflicts,
   group,
   ttlMs,
   journal,
 }: BucketSettings): readonly string[] {
   const labels = [
-    mode,
-    sharded === false && "unsharded",
+    kind === "dynamo" ? "Dynamo" : kind,
+    conflicts === "siblings" && "keeps siblings",
     group && `group ${group}`,
     ttlMs && `TTL ${formatDuration(ttlMs)}`,
     journal && `journal ${formatDuration(journal.retentionMs)}`,
@@ -82,7 +80,7 @@ export function SettingsPanel(props: SettingsProps & { readonly onDropped: () =>
       <BucketIndexes {...props} />
       {can("write", `${bucket}/`) && (
         <section class="data-heading">
-          <p class="muted">Dropping the bucket deletes all of its keys and settings.</p>
+          <p class="muted">Dropping the bucket deletes all of its keys.</p>
           <Button variant="danger" disabled={isRunning} onClick={() => setConfirming(true)}>
             {isRunning ? "Dropping…" : "Drop bucket"}
           </Button>
@@ -96,7 +94,8 @@ export function SettingsPanel(props: SettingsProps & { readonly onDropped: () =>
           onConfirm={() => run(() => dropBucket(bucket).then(onDropped))}
           onClose={() => setConfirming(false)}
         >
-          All keys and settings of this bucket are deleted. Keep this page open until it is done.
+          All keys of this bucket are deleted, and all settings except its kind, conflict rule and
+          group. Keep this page open until it is done.
         </ConfirmDialog>
       )}
     </SidePanel>
@@ -111,15 +110,26 @@ function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
   const [isConfirming, setConfirming] = useState(false);
   // Only edited fields are sent, so that a concurrent change of another setting is kept.
   const change: Change = {};
+  const isDynamo = (texts.kind ?? settings.kind) === "dynamo";
+  const fields = FIELDS.filter(({ needsDynamo }) => isDynamo || !needsDynamo);
   for (const field of FIELDS) {
     const text = texts[field.name];
-    if (text !== undefined) change[field.name] = valueOf(text, field, settings);
+    if (fields.includes(field)) {
+      if (text !== undefined) change[field.name] = valueOf(text, field, settings);
+    } else if (settings[field.name] !== undefined) change[field.name] = null;
   }
   const after = { ...settings, ...change };
   const isLimitEdited = "policy" in change || "maxBytes" in change || "maxKeys" in change;
   const mayEvict = isLimitEdited && after.policy === "lru" && (after.maxBytes ?? after.maxKeys);
-  const byDefault = !DATABASES.some((database) => bucket === `db${database}`);
-  const isMove = (after.sharded ?? byDefault) !== (settings.sharded ?? byDefault);
+  const defaultGroup = DATABASES.some((database) => bucket === `db${database}`) && bucket;
+  const shown = { ...settings, group: settings.group ?? defaultGroup };
+  const isMove = (after.group ?? defaultGroup) !== shown.group;
+  const isKindChanged = after.kind !== settings.kind;
+  const [title, confirmLabel] = mayEvict
+    ? [`Evict keys from ${bucket}?`, "Evict keys"]
+    : isKindChanged
+      ? [`Change the kind of ${bucket}?`, "Change the kind"]
+      : [`Move the keys of ${bucket}?`, "Move keys"];
   const save = () =>
     run(async () => {
       await changeSettings(bucket, change);
@@ -128,17 +138,17 @@ function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
     });
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
-    if (mayEvict || isMove) setConfirming(true);
+    if (mayEvict || isMove || isKindChanged) setConfirming(true);
     else save();
   };
   return (
     <form class="stack" onSubmit={submit}>
       <fieldset class="data-fields" disabled={!isAdmin}>
-        {FIELDS.map((field) => (
+        {fields.map((field) => (
           <SettingInput
             key={field.name}
             field={field}
-            text={texts[field.name] ?? textOf(settings, field)}
+            text={texts[field.name] ?? textOf(shown, field)}
             onInput={(text) => setTexts((before) => ({ ...before, [field.name]: text }))}
           />
         ))}
@@ -155,11 +165,12 @@ function SettingsForm({ bucket, settings, onChange }: SettingsProps) {
       </div>
       {isConfirming && (
         <ConfirmDialog
-          title={mayEvict ? `Evict keys from ${bucket}?` : `Move the keys of ${bucket}?`}
-          confirmLabel={mayEvict ? "Evict keys" : "Move keys"}
+          title={title}
+          confirmLabel={confirmLabel}
           onConfirm={save}
           onClose={() => setConfirming(false)}
         >
+          {isKindChanged && "Clients that rely on the present kind then fail with KIND_MISMATCH. "}
           {isMove && "All keys are copied to other partitions, and writes pause briefly. "}
           {Boolean(mayEvict) &&
             "Whenever the bucket exceeds its limit, the least recently used keys are deleted."}
@@ -175,21 +186,20 @@ interface SettingInputProps {
   readonly onInput: (text: string) => void;
 }
 
-function SettingInput({ field: { label, choices }, text, onInput }: SettingInputProps) {
+function SettingInput({ field: { name, label, choices }, text, onInput }: SettingInputProps) {
+  const numeric = name === "group" ? {} : ({ type: "number", min: 0, step: "any" } as const);
   return (
     <Field label={label}>
       {choices === undefined ? (
         <input
-          type="number"
-          min={0}
-          step="any"
+          {...numeric}
           placeholder="None"
           value={text}
           onInput={(event) => onInput(event.currentTarget.value)}
         />
       ) : (
         <select value={text} onChange={(event) => onInput(event.currentTarget.value)}>
-          {[...new Set(["", ...choices, text])].map((choice) => (
+          {[...new Set([...(name === "kind" ? [] : [""]), ...choices, text])].map((choice) => (
             <option key={choice} value={choice}>
               {choice || "Default"}
             </option>
@@ -202,7 +212,7 @@ function SettingInput({ field: { label, choices }, text, onInput }: SettingInput
 
 function textOf(settings: BucketSettings, { name, unit = 1 }: SettingField): string {
   const value = (name === "journal" ? settings.journal?.retentionMs : settings[name]) ?? "";
-  return typeof value === "number" ? String(value / unit) : String(value);
+  return typeof value === "number" ? String(value / unit) : String(value || "");
 }
 
 function valueOf(
@@ -210,8 +220,8 @@ function valueOf(
   { name, unit = 1 }: SettingField,
   { journal }: BucketSettings,
 ): Value {
+  if (name === "group") return text || false;
   if (text === "") return null;
-  if (name === "sharded") return text === "true";
   const number = Math.round(Number(text) * unit);
   if (name === "journal") return { ...journal, retentionMs: number };
   return Number.isNaN(number) ? text : number;

@@ -55,10 +55,9 @@ export function exitCodeOf(code: ErrorCode): ExitCode {
     case "CONTEXT_INVALID":
     case "VALUE_TOO_LARGE":
     case "TOO_MANY_SIBLINGS":
-    case "UNMERGED_SIBLINGS":
     case "WRONG_TYPE":
     case "NOT_A_NUMBER":
-    case "MODE_MISMATCH":
+    case "KIND_MISMATCH":
     case "CROSS_PARTITION":
     case "FORBIDDEN":
       return EXIT.usage;

@@ -6,7 +6,7 @@
  */
 import { createReadStream, statSync } from "node:fs";
 import { type Command, InvalidArgumentError } from "commander";
-import type { Bucket } from "../../client/api/bucket.ts";
+import type { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import { OpenStoreScope } from "../../client/api/buckets.ts";
 import { requestHandle } from "../../client/api/collections/collection-handle.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
@@ -46,13 +46,7 @@ import {
 } from "./transfer-files.ts";
 
 interface ImportFlags
-  extends
-    Omit<RequestFlags, "mode" | "w" | "pw">,
-    Pick<PutOptions, "w" | "pw">,
-    FileFlags,
-    RowFormat {
-  readonly mode?: "overwrite" | "siblings" | "lww" | "linearizable";
-}
+  extends Omit<RequestFlags, "w" | "pw">, Pick<PutOptions, "w" | "pw">, FileFlags, RowFormat {}
 
 interface Counts {
   /** The number of the last completed row. */
@@ -80,11 +74,11 @@ const MIB = 2 ** 20;
 const PENDING_ROWS = { first: 16, step: 1 / 16, max: 256 };
 const PENDING_BYTES_MAX = 4 * MIB;
 /** These errors would reject every row alike. */
-const FATAL_CODES: ReadonlySet<string> = new Set(["INVALID_REQUEST", "FORBIDDEN", "MODE_MISMATCH"]);
+const FATAL_CODES: ReadonlySet<string> = new Set(["INVALID_REQUEST", "FORBIDDEN", "KIND_MISMATCH"]);
 
 export function defineImport(command: Command): void {
   command.argument("<file>", "an NDJSON or CSV file, or - for stdin");
-  requestFlags(command, ["write"], ["overwrite", "siblings", "lww", "linearizable"])
+  requestFlags(command, ["write"])
     .option(
       "-k, --key <field,...>",
       "store each row under these fields; several make a tuple key (default: rows are entries)",
@@ -175,7 +169,7 @@ function report({ stored, expired }: Counts, rejects: Rejects, { json }: ImportF
 
 class RowWriter {
   readonly counts: Counts;
-  readonly #bucket: Bucket<Uint8Array>;
+  readonly #bucket: AnyBucket;
   readonly #scope: OpenStoreScope;
   readonly #options: PutOptions;
   readonly #rejects: Rejects;
@@ -247,8 +241,7 @@ class RowWriter {
       return this.#bucket.put(key, value, ttlMs === undefined ? options : { ...options, ttlMs });
     }
     if (ttlMs !== undefined) checkTtl(ttlMs);
-    const { name, mode } = this.#bucket;
-    const ref = { scope: this.#scope, mode, key: toFullKey(name, key) };
+    const ref = { scope: this.#scope, key: toFullKey(this.#bucket.name, key) };
     if (type === "counter") {
       if (parseDecimal(value) === undefined) throw new RowError("counter must be a number");
       return requestHandle(ref, "text").mutate(IMPORT_COUNTER, { total: value, ttlMs }, options);

@@ -1,6 +1,6 @@
 /** The options, the source and the results of a change feed. */
 import type { KeyChange } from "../../core/feed/key-changes.ts";
-import type { PartsRead } from "../../core/feed/part-reads.ts";
+import type { FeedRead } from "../../core/feed/feed-filter.ts";
 import type { UserKey } from "../request/user-key.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import type { Change, ValueDecoding } from "./change.ts";
@@ -58,8 +58,8 @@ export interface ChangesSource<V> {
   readonly bucket: string;
   readonly rows: RowBackend;
   readonly rules: ValueDecoding<V>;
-  /** Whether the bucket was opened in the mode `siblings` or `merge`. */
-  readonly hasSiblings: boolean;
+  /** Returns what the feed must wait for, such as the declaration of the bucket. */
+  readonly ready: () => Promise<void> | undefined;
   /** See `JournalReaderOptions`. */
   readonly leaseMs: number;
   /** The open feeds of the store, which closes them. */
@@ -67,6 +67,6 @@ export interface ChangesSource<V> {
   readonly consumer: NamedConsumer | undefined;
   /** Yields the selected keys as changes, a few at a time. */
   contents(options: ChangesOptions): AsyncIterable<readonly KeyChange[]>;
-  /** Sets the parts to the values that their collection has now. */
-  readonly readParts: (read: PartsRead, signal: AbortSignal) => Promise<void>;
+  /** Reads a key of a Dynamo bucket from a majority of its replicas. */
+  readonly read: (read: FeedRead, signal: AbortSignal) => Promise<KeyChange>;
 }

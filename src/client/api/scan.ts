@@ -37,8 +37,8 @@ export type ScanPages = Pick<KeyPages, "page">;
 export interface ScanDeps<Item> {
   readonly pages: ScanPages;
   readonly bucket: string;
-  /** See `KeyQuery`. */
-  readonly hasSiblings?: boolean;
+  /** Returns what a page must wait for, such as the declaration of the bucket. */
+  readonly ready?: () => Promise<void> | undefined;
   /** Whether `read` needs the types of the keys. */
   readonly withTypes?: boolean;
   /** Returns the item for a listed key, or `GONE` if the key no longer exists. */
@@ -128,13 +128,13 @@ export class Scan<Item> implements AsyncIterable<Item> {
   }
 
   async #fetchPage(after: LastKeys): Promise<KeyPage> {
-    const { pages, bucket, hasSiblings = false, withTypes = false, assertOpen } = this.#deps;
+    const { pages, bucket, withTypes = false, assertOpen, ready } = this.#deps;
     assertOpen();
+    await ready?.();
     if (this.#signal?.aborted === true) throw aborted(this.#signal);
     const count = Math.min(this.#remaining, PAGE_KEYS);
     const request = {
       bucket,
-      hasSiblings,
       prefix: this.#prefix,
       r: this.#r,
       withTuples: this.#withTuples,
@@ -164,16 +164,16 @@ export function checkScanOptions(options: ScanOptions): void {
   throw new GrammeError("INVALID_ARGUMENT", `limit must be an integer above 0, got ${limit}`);
 }
 
-/** The text is the key cursor of the sharded order, then any of the unsharded one after a dot. */
-function formatCursor({ sharded, unsharded }: LastKeys): string {
-  const keys = unsharded === undefined ? [sharded] : [sharded, unsharded];
+/** The text is the key cursor of the sharded order, then any of the grouped one after a dot. */
+function formatCursor({ sharded, grouped }: LastKeys): string {
+  const keys = grouped === undefined ? [sharded] : [sharded, grouped];
   return keys.map((after) => formatKeyCursor({ after })).join(".");
 }
 
 function parseCursor(text: string | undefined, bucket: string): LastKeys {
   const parts = typeof text === "string" ? text.split(".", 2) : [];
-  const [sharded, unsharded] = parts.map((part) => parseKeyCursor(bucket, part));
-  const cursor = { sharded: sharded?.after, unsharded: unsharded?.after };
+  const [sharded, grouped] = parts.map((part) => parseKeyCursor(bucket, part));
+  const cursor = { sharded: sharded?.after, grouped: grouped?.after };
   if (text === undefined || text === formatCursor(cursor)) return cursor;
   const hint = "Pass the unmodified cursor of an earlier scan, or omit it";
   throw new GrammeError("INVALID_ARGUMENT", "cursor is not a valid scan cursor", { hint });

@@ -14,7 +14,6 @@ import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure, CallOutcome } from "../../core/retry/call-outcome.ts";
 import { Retries } from "../../core/retry/retries.ts";
-import { DECLARED_MODES } from "../../core/model/ring/catalogue.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
 import {
@@ -45,8 +44,6 @@ export interface CallScope {
   readonly isClosed: boolean;
   /** The client for which a gateway makes the calls. */
   readonly client?: RequestClient | undefined;
-  /** Whether the program opened this bucket without stating a mode. */
-  usesDefaultMode?(bucket: string): boolean;
 }
 
 export function clockOf({ backend }: CallScope): ClientClock {
@@ -62,9 +59,6 @@ export interface ResultHandler<T> {
   readonly reject: (reason: unknown) => void;
 }
 
-/** A resent request may reach another node, which may disagree again. */
-const MODE_CHANGES_MAX = 8;
-
 export class Call<T> implements QueuedCall {
   readonly #scope: CallScope;
   #request: ClientRequest;
@@ -76,10 +70,10 @@ export class Call<T> implements QueuedCall {
   readonly #retriesMax: number | undefined;
   #waiter: QueuePlace | undefined = undefined;
   #isAdmitted = false;
+  #hasWaited = false;
   #retries: Retries | undefined = undefined;
   #callMadeAt = 0;
   #id = 0;
-  #modeChanges = 0;
   #cancelRetry: (() => void) | undefined = undefined;
   #isDone = false;
 
@@ -103,23 +97,26 @@ export class Call<T> implements QueuedCall {
     this.#onAbort = options.signal === undefined ? undefined : () => this.#abort();
   }
 
-  start(): void {
-    if (this.#scope.isClosed) return this.#caller.reject(closed());
+  /** A call that has waited for the declaration of its bucket was made before the store closed. */
+  start(hasWaited = false): void {
+    this.#hasWaited = hasWaited;
+    if (this.#scope.isClosed && !hasWaited) return this.#caller.reject(closed());
     this.#scope.retryBudget.deposit();
     if (this.#signal !== undefined) {
       if (this.#signal.aborted) return this.#caller.reject(aborted(this.#signal));
       this.#signal.addEventListener("abort", this.#onAbort!, { once: true });
     }
     const { queue } = this.#scope;
-    if (queue === undefined) this.#submitFirst(false);
+    if (queue === undefined) this.#submitFirst();
     else this.#waiter = queue.add(this, this.#request);
   }
 
   onAdmitted(hasWaited: boolean): void {
     this.#waiter = undefined;
     this.#isAdmitted = true;
+    this.#hasWaited ||= hasWaited;
     // Calls may share a signal, whose listener for this call is about to run.
-    if (this.#signal?.aborted !== true) this.#submitFirst(hasWaited);
+    if (this.#signal?.aborted !== true) this.#submitFirst();
   }
 
   onRefused(failure: CallFailure): void {
@@ -128,14 +125,14 @@ export class Call<T> implements QueuedCall {
   }
 
   /** The call ID is made only now, because a node refuses an old one. */
-  #submitFirst(hasWaited: boolean): void {
+  #submitFirst(): void {
     const callMs = isReadOnly(this.#request.operation) ? undefined : this.#callMs;
     if (callMs !== undefined) {
       const clock = clockOf(this.#scope);
       this.#callMadeAt = clock.now();
       this.#request = withCallId(this.#request, newCallId(callMs, clock.random()));
     }
-    if (!hasWaited || this.#deadlineAt === Infinity) return this.#submit(this.#request);
+    if (!this.#hasWaited || this.#deadlineAt === Infinity) return this.#submit(this.#request);
     const { id, wallMs, forwarded } = this.#request;
     const timeoutMs = Math.max(1, Math.floor(this.#deadlineAt - clockOf(this.#scope).now()));
     this.#submit(withEnvelope(this.#request, { id, timeoutMs, wallMs, forwarded }));
@@ -171,26 +168,7 @@ export class Call<T> implements QueuedCall {
     return this.#retries?.failure.code !== "OUTCOME_UNKNOWN";
   }
 
-  /**
-   * Resends a request in the node's mode. While a change of the mode spreads, either side may be
-   * the first to have it.
-   */
-  #followDeclaredMode({ context, isSettled }: CallFailure): boolean {
-    const scope = this.#scope;
-    const before = this.#request;
-    const mode = DECLARED_MODES[context[0] ?? -1];
-    if (mode === undefined) return false;
-    if (scope.usesDefaultMode?.(bucketOf(before.key)) !== true || scope.isClosed) return false;
-    if (++this.#modeChanges > MODE_CHANGES_MAX) return false;
-    if (!isSettled && this.#retries?.failure.code === "OUTCOME_UNKNOWN") return false;
-    this.#request = { ...before, mode, call: undefined };
-    this.#retries = undefined;
-    this.#submitFirst(true);
-    return true;
-  }
-
   #onFailed(failure: CallFailure): void {
-    if (failure.code === "MODE_MISMATCH" && this.#followDeclaredMode(failure)) return;
     if (failure.code === "STALE_CALL") onStaleCall(this.#scope.backend, failure);
     const retries = (this.#retries ??= new Retries(
       this.#request,

@@ -2,8 +2,7 @@
  * Reads a bucket's settings from the layout that a backend already has. Nodes send their clients a
  * new layout whenever the settings change, so no request is needed.
  */
-import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
-import type { BucketMode } from "../../core/protocol/requests.ts";
+import { type BucketSettings, Catalogue } from "../../core/model/ring/catalogue.ts";
 import type { RequestBackend } from "./backend.ts";
 
 /** Returns undefined if the bucket has no settings, or if the backend has no layout. */
@@ -14,10 +13,6 @@ export function declaredSettings(
   return backend.layout?.()?.catalogue.get(bucket);
 }
 
-/** Returns the mode of a request whose caller states none. */
-export function defaultMode(
-  backend: Pick<RequestBackend, "layout">,
-  bucket: string,
-): Exclude<BucketMode, "merge"> {
-  return declaredSettings(backend, bucket)?.mode ?? "overwrite";
+export function catalogueOf(backend: Pick<RequestBackend, "layout" | "catalogue">): Catalogue {
+  return backend.layout?.()?.catalogue ?? backend.catalogue ?? Catalogue.EMPTY;
 }

@@ -27,7 +27,7 @@ import type { RowBackend } from "./row-backend.ts";
 
 export type PartitionFilter = (layout: Layout, partition: number) => boolean;
 
-type ListingOrder = "sharded" | "unsharded";
+type ListingOrder = "sharded" | "grouped";
 /** The last key that a scan has passed in each order. */
 export type LastKeys = { readonly [Order in ListingOrder]?: Key | undefined };
 
@@ -37,8 +37,6 @@ export interface KeyQuery {
   readonly prefix?: string;
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r?: Level;
-  /** Whether the bucket was opened in the mode `siblings` or `merge`. */
-  readonly hasSiblings?: boolean;
   /** Restricts the query to some partitions. */
   readonly includes?: PartitionFilter;
   /** Without this, only plain keys are listed. */
@@ -109,7 +107,7 @@ export class KeyPages {
     const { bucket, start, after = {}, count, withTypes = false } = query;
     const layout = this.#backend.layout();
     const { partitioner } = layout;
-    const order: ListingOrder = layout.catalogue.isSharded(bucket) ? "sharded" : "unsharded";
+    const order: ListingOrder = layout.catalogue.isSharded(bucket) ? "sharded" : "grouped";
     const isPassed = passedInOtherOrder(layout, order, after);
     const first = start ?? after[order];
     const from =
@@ -160,9 +158,8 @@ export class KeyPages {
     start: string,
     wanted: () => number,
   ): AsyncGenerator<KeyUnion, void> {
-    const { withTuples = false, hasSiblings = false, bucket, signal } = query;
-    const isSloppy =
-      hasSiblings && this.#backend.layout().catalogue.get(bucket)?.quorums !== "strict";
+    const { withTuples = false, bucket, signal } = query;
+    const { isSloppy } = this.#backend.layout().catalogue.rules(bucket);
     const [prefix, r] = [keyPrefixOf(query), this.#levelOf(query)];
     const listing = { prefix, withTuples, r, isSloppy, signal };
     const all = this.#partitionsOf(query);
@@ -178,12 +175,12 @@ export class KeyPages {
     }
   }
 
-  /** An unsharded bucket has one partition, and so has the first part of a tuple prefix. */
+  /** A grouped bucket has one partition, and so has the first part of a tuple prefix. */
   #partitionsOf(query: KeyQuery): readonly number[] {
     const [layout, prefix] = [this.#backend.layout(), keyPrefixOf(query)];
     const only = isOrdered(prefix)
       ? layout.partitioner.of(prefix as Key)
-      : layout.partitioner.unshardedPartitionOf(prefix);
+      : layout.partitioner.groupPartitionOf(prefix);
     const all = only === undefined ? [...Array(layout.partitionCount).keys()] : [only];
     return all.filter((partition) => query.includes?.(layout, partition) !== false);
   }
@@ -198,9 +195,9 @@ export class KeyPages {
 function passedInOtherOrder(
   { partitioner }: Layout,
   order: ListingOrder,
-  { sharded, unsharded }: LastKeys,
+  { sharded, grouped }: LastKeys,
 ): (key: Key) => boolean {
-  if (order === "sharded") return (key) => unsharded !== undefined && key <= unsharded;
+  if (order === "sharded") return (key) => grouped !== undefined && key <= grouped;
   if (sharded === undefined) return () => false;
   const last = listingPosition(partitioner.shardedPartitionOf(sharded), sharded);
   return (key) => listingPosition(partitioner.shardedPartitionOf(key), key) <= last;

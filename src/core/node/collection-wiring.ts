@@ -10,7 +10,7 @@ import type { CollectionsConfig } from "../replication/collections/config.ts";
 import type { Coordinator } from "../replication/coordinator/coordinator.ts";
 import { isMarkedRow, recordBytesOf } from "../storage/row.ts";
 import { DAMAGED, type RowRead } from "../storage/engine.ts";
-import type { PendingRows } from "../protocol/pending-rows.ts";
+import type { PendingRows } from "../replication/coordinator/log/pending-rows.ts";
 import type { CausalRecord } from "../model/causality/record.ts";
 import type { NodeDeps } from "./node-deps.ts";
 import { type BackgroundDeps, expiryCutoffMs } from "./background-wiring.ts";
@@ -28,8 +28,7 @@ export function createCollections(
   node: CollectionsDeps,
 ): Collections {
   const { rows, effects } = deps;
-  const { replica, mergeCopy, wallMs, confirmedWallMs, completeLog, canExpireWithout } =
-    node.keepers;
+  const { replica, mergeCopy, wallMs, confirmedWallMs, canExpireWithout } = node.keepers;
   const env = {
     ...node,
     self: deps.id,
@@ -57,12 +56,9 @@ export function createCollections(
       },
       send: (to, payload) => effects.send(to, { kind: "collection", payload }),
       normalize: (now, key, asOfMs, r, done) => {
-        const { catalogue, partitioner } = node.layout();
-        const mode = catalogue.of(key)?.mode;
-        // Without a declared mode, the key may have a linearizable write that no row shows yet.
-        if (mode === undefined && !completeLog(now, partitioner.of(key))) return done(now);
-        const isLinearizable = mode === "linearizable";
-        const reading = isLinearizable ? { mode: "linearizable" as const } : { r, pr: r };
+        const { catalogue } = node.layout();
+        const { isLinearizable } = catalogue.rulesOf(key);
+        const reading = isLinearizable ? {} : { r, pr: r };
         const request = clientRequest({
           operation: "mutate",
           key,

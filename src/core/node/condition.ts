@@ -22,9 +22,6 @@ export interface CoreCondition {
   /** The levels of the requests that set none. */
   readonly r: DefaultLevel;
   readonly w: DefaultLevel;
-  readonly sloppyQuorums: boolean;
-  /** The hashes of the buckets that are known to have had a write in a mode with siblings. */
-  readonly sloppyBuckets: readonly number[];
   /** The members that this one cannot send requests to. */
   readonly disconnected: readonly string[];
   readonly full: Shortage | null;
@@ -50,7 +47,7 @@ export interface CoreCondition {
   /** The hints that are blocked, or are too many to be routine. */
   readonly hintBacklogs: readonly (readonly [target: string, count: number])[];
   /** The journals that are on. They are listed only while a member is disconnected. */
-  readonly journals: readonly (readonly [name: string, hasSloppyWrites: boolean])[];
+  readonly journals: readonly string[];
   /** The end of a sentence that says why tombstone GC is behind. Empty if it is not. */
   readonly gcDelay: string;
   /** The end of a sentence that says what is wrong with the wall clock. Empty if nothing is. */
@@ -82,8 +79,6 @@ export interface NodeCondition extends CoreCondition {
 export const HEALTHY: Omit<NodeCondition, "id"> = {
   r: "quorum",
   w: "quorum",
-  sloppyQuorums: false,
-  sloppyBuckets: [],
   disconnected: [],
   full: null,
   isSlow: false,

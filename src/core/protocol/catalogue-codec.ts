@@ -3,15 +3,18 @@
  *
  *     │ count u16 │ buckets, sorted by name … │ keyspace event flags │ count u16 │ placements │
  *
- *     bucket      name · mode, sharded, r, w, quorums (u8) · ttlMs, maxBytes, maxKeys (varint)
+ *     bucket      name · kind, conflicts, r, w, quorums (u8)
+ *                 · ttlMs, maxBytes, maxKeys (varint)
  *                 · policy u8 · journal · count u8 · indexes, sorted by name …
- *                 · the database plus 1 (u8) · if sharded is false, the group or an empty text
+ *                 · the database plus 1 (u8) · group
+ *     group       0 (u8) if it is absent, 1 for false, or 2 and the name
  *     index       name · the position in `UNIQUE_STAGES` (u8) · count u8 · paths …
  *     journal     retentionMs, and unless that is 0, maxBytes (varint)
- *     placement   name · the partition plus 1 (u16) · movedAt, endedAt, partialAt, voteFenceMs,
+ *     placement   name · the partition plus 1 (u16) · movedAt, endedAt, partialAt,
  *                 logFenceMs (varint) · move · failure
  *     move        stage u8, and unless that is 0: the partition plus 1 (u16) · the group or an
- *                 empty text · startedAt, stageAt (varint)
+ *                 empty text · 1 (u8) and the five settings of a new kind, or 0 · ifEmpty (u8)
+ *                 · startedAt, stageAt (varint)
  *     failure     reason u8, and unless that is 0, the node
  *
  * 0 means that a setting is absent. A choice is its index in the list of values plus 1. A
@@ -24,10 +27,12 @@ import {
   type CatalogueEntry,
   changedSettings,
   checkCatalogue,
-  DECLARED_MODES,
+  BUCKET_KINDS,
+  CONFLICT_RULES,
   type DeclaredLevel,
   type JournalSettings,
   KEYSPACE_EVENT_FLAGS,
+  type KindSettings,
   LIMIT_POLICIES,
   MOVE_FAILURES,
   MOVE_STAGES,
@@ -50,13 +55,9 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
   const { entries, keyspaceEvents, placements } = catalogue;
   writer.u16(entries.length);
   for (const [bucket, settings] of entries) {
-    const { mode, sharded, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
+    const { group, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
     writer.binary(bucket);
-    writer.u8(codeOf(DECLARED_MODES, mode));
-    writer.u8(codeOf(BOOLEANS, sharded));
-    writer.u8(levelCodeOf(r));
-    writer.u8(levelCodeOf(w));
-    writer.u8(codeOf(QUORUM_KINDS, quorums));
+    writeKindSettings(writer, settings);
     writer.varint(ttlMs ?? 0);
     writer.varint(maxBytes ?? 0);
     writer.varint(maxKeys ?? 0);
@@ -65,7 +66,8 @@ export function writeCatalogue(writer: ByteWriter, catalogue: Catalogue): void {
     if (journal !== undefined) writer.varint(journal.maxBytes ?? 0);
     writeIndexes(writer, settings.indexes ?? {});
     writer.u8((settings.database ?? -1) + 1);
-    if (sharded === false) writer.binary(settings.group ?? "");
+    writer.u8(codeOf(BOOLEANS, group === undefined ? undefined : group !== false));
+    if (group) writer.binary(group);
   }
   writer.binary(keyspaceEvents);
   writer.u16(placements.size);
@@ -81,11 +83,7 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
   for (let left = reader.u16(); left > 0 && !reader.failed; left--) {
     const bucket = readName(reader);
     const fields = {
-      mode: readChoice(reader, DECLARED_MODES),
-      sharded: readChoice(reader, BOOLEANS),
-      r: readLevel(reader),
-      w: readLevel(reader),
-      quorums: readChoice(reader, QUORUM_KINDS),
+      ...readKindSettings(reader),
       ttlMs: reader.varint() || undefined,
       maxBytes: reader.varint() || undefined,
       maxKeys: reader.varint() || undefined,
@@ -93,9 +91,9 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
       journal: readJournal(reader),
       indexes: readIndexes(reader),
       database: readDatabase(reader),
+      group: readChoice(reader, BOOLEANS) && readName(reader),
     };
-    const group = (fields.sharded === false && reader.binary()) || undefined;
-    entries.push([bucket, changedSettings({}, { ...fields, group })]);
+    entries.push([bucket, changedSettings({}, fields)]);
   }
   const flags = reader.binary();
   const placements: [string, BucketPlacement][] = [];
@@ -109,23 +107,40 @@ export function readCatalogue(reader: ByteReader): Catalogue | undefined {
   return isValid ? new Catalogue(entries, flags, placements) : undefined;
 }
 
+function writeKindSettings(writer: ByteWriter, settings: KindSettings): void {
+  writer.u8(codeOf(BUCKET_KINDS, settings.kind));
+  writer.u8(codeOf(CONFLICT_RULES, settings.conflicts));
+  writer.u8(levelCodeOf(settings.r));
+  writer.u8(levelCodeOf(settings.w));
+  writer.u8(codeOf(QUORUM_KINDS, settings.quorums));
+}
+
+function readKindSettings(reader: ByteReader): KindSettings {
+  const fields = {
+    kind: readChoice(reader, BUCKET_KINDS),
+    conflicts: readChoice(reader, CONFLICT_RULES),
+    r: readLevel(reader),
+    w: readLevel(reader),
+    quorums: readChoice(reader, QUORUM_KINDS),
+  };
+  return changedSettings({}, fields);
+}
+
+function readFlag(reader: ByteReader): boolean {
+  return readChoice(reader, [true]) ?? false;
+}
+
 function writePlacement(writer: ByteWriter, placement: BucketPlacement): void {
-  const {
-    partition = -1,
-    movedAt,
-    endedAt,
-    partialAt,
-    voteFenceMs,
-    logFenceMs,
-    move,
-    failure,
-  } = placement;
+  const { partition = -1, movedAt, endedAt, partialAt, logFenceMs, move, failure } = placement;
   writer.u16(partition + 1);
-  for (const each of [movedAt, endedAt, partialAt, voteFenceMs, logFenceMs]) writer.varint(each);
+  for (const each of [movedAt, endedAt, partialAt, logFenceMs]) writer.varint(each);
   writer.u8(codeOf(MOVE_STAGES, move?.stage));
   if (move !== undefined) {
     writer.u16((move.partition ?? -1) + 1);
     writer.binary(move.group ?? "");
+    writer.u8(Number(move.newKind !== undefined));
+    if (move.newKind !== undefined) writeKindSettings(writer, move.newKind);
+    writer.u8(Number(move.ifEmpty));
     writer.varint(move.startedAt);
     writer.varint(move.stageAt);
   }
@@ -136,18 +151,20 @@ function writePlacement(writer: ByteWriter, placement: BucketPlacement): void {
 /** The fields must keep their order, because catalogues are compared as JSON. */
 function readPlacement(reader: ByteReader): BucketPlacement {
   const [partition, movedAt, endedAt] = [readPartition(reader), reader.varint(), reader.varint()];
-  const [partialAt, voteFenceMs, logFenceMs] = [reader.varint(), reader.varint(), reader.varint()];
+  const [partialAt, logFenceMs] = [reader.varint(), reader.varint()];
   const stage = readChoice(reader, MOVE_STAGES);
   const move = stage && {
     partition: readPartition(reader),
     group: readNameOrNone(reader) || undefined,
+    newKind: readFlag(reader) ? readKindSettings(reader) : undefined,
+    ifEmpty: readFlag(reader),
     stage,
     startedAt: reader.varint(),
     stageAt: reader.varint(),
   };
   const reason = readChoice(reader, MOVE_FAILURES);
   const failure = reason && { node: readName(reader) as NodeId, reason };
-  return { partition, movedAt, endedAt, partialAt, voteFenceMs, logFenceMs, move, failure };
+  return { partition, movedAt, endedAt, partialAt, logFenceMs, move, failure };
 }
 
 function readPartition(reader: ByteReader): number | undefined {

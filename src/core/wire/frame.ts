@@ -42,7 +42,6 @@ export const FRAME_KIND = {
   read: 18,
   digestMatch: 19,
   readResponse: 20,
-  proposalEnvelope: 25,
 
   clientRequest: 32,
   clientResponse: 33,
@@ -72,7 +71,6 @@ export const FRAME_KIND = {
   recordRequest: 90,
   journalRequest: 91,
   journalResponse: 92,
-  versionsRequest: 93,
   indexRequest: 94,
   indexResponse: 95,
 } as const;

@@ -1,17 +1,17 @@
 /**
  * The encoding of a request in a `clientRequest` frame.
  *
- *     ├────┼───────────┼──────┼───────┼───┼───┼────┼────┼───────────┼─────┼─────────┼───────┤
- *     │ id │ operation │ mode │ flags │ r │ w │ pr │ pw │ timeoutMs │ key │ context │ value │
- *     └────┴───────────┴──────┴───────┴───┴───┴────┴────┴───────────┴─────┴─────────┴───────┘
- *       u64  u8          u8     u8      varint each       varint      blob  blob      rest
+ *     ├────┼───────────┼───────┼───┼───┼────┼────┼───────────┼─────┼─────────┼───────┤
+ *     │ id │ operation │ flags │ r │ w │ pr │ pw │ timeoutMs │ key │ context │ value │
+ *     └────┴───────────┴───────┴───┴───┴────┴────┴───────────┴─────┴─────────┴───────┘
+ *       u64  u8          u8      varint each       varint      blob  blob      rest
  *
  *     ttlMs (varint), traceparent (blob), declined (varint) and the call ID follow timeoutMs if
  *     their flags are set
  *
  *     level   0 default · 1 to 6 the names in `NAMED_LEVELS` · 7 + n for the number n
  *     flags   bit 0 forwarded, bit 1 session, bit 2 expires, bit 3 traced, bit 4 ignores the
- *             context, bit 5 declined, bit 6 has a call ID, the other zero
+ *             context, bit 5 declined, bit 6 has a call ID, bit 7 ordered
  *
  * A request with a body has it in place of the value. `protocol/range.ts` describes a range.
  *
@@ -43,12 +43,12 @@ import {
 } from "../protocol/atomic-batch.ts";
 import { encodeRangeQuery, readBounds, writeBounds } from "../protocol/range.ts";
 import { isUndecodable } from "../protocol/undecodable-body.ts";
-import type { BucketMode, ClientRequest, Level, OperationKind } from "../protocol/requests.ts";
+import type { ClientRequest, Level, OperationKind } from "../protocol/requests.ts";
 import { writeCallId } from "../protocol/call-id.ts";
 import { readKeyOrPrefix, writeKey } from "../codec/key-codec.ts";
 import { NAMED_LEVELS } from "../model/ring/level.ts";
 
-/** In these three lists the index is the wire code. Append only. */
+/** In these two lists the index is the wire code. Append only. */
 export const OPERATIONS: readonly OperationKind[] = [
   "get",
   "put",
@@ -59,13 +59,6 @@ export const OPERATIONS: readonly OperationKind[] = [
   "batch",
   "transaction",
 ];
-export const MODES: readonly BucketMode[] = [
-  "overwrite",
-  "siblings",
-  "lww",
-  "merge",
-  "linearizable",
-];
 export const LEVEL_NAMES: readonly Level[] = ["default", ...NAMED_LEVELS];
 
 export const FORWARDED = 1;
@@ -75,6 +68,7 @@ export const TRACED = 8;
 export const IGNORES_CONTEXT = 16;
 export const DECLINED = 32;
 export const HAS_CALL = 64;
+export const ORDERED = 128;
 
 const CHECK = { key: 0, range: 1, index: 2 } as const;
 export const ENTRY_COUNT: WireField<number> = inRange(varint, 0, ATOMIC_ITEMS_MAX);
@@ -97,7 +91,6 @@ export const TURN: WireField<TurnRequest> = struct<TurnRequest>({
 export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   writer.u64(request.id);
   writer.u8(OPERATIONS.indexOf(request.operation));
-  writer.u8(MODES.indexOf(request.mode));
   writer.u8(flagsOf(request));
   writeLevel(writer, request.r);
   writeLevel(writer, request.w);
@@ -120,7 +113,8 @@ function flagsOf(request: ClientRequest): number {
   const fields = (ttlMs === 0 ? 0 : EXPIRES) | (traceparent === "" ? 0 : TRACED);
   const options = (session ? SESSION : 0) | (ignoresContext ? IGNORES_CONTEXT : 0);
   const route = (forwarded ? FORWARDED : 0) | (request.declined === 0 ? 0 : DECLINED);
-  return route | options | fields | (request.call === undefined ? 0 : HAS_CALL);
+  const order = request.isOrdered ? ORDERED : 0;
+  return route | order | options | fields | (request.call === undefined ? 0 : HAS_CALL);
 }
 
 function writeLevel(writer: ByteWriter, level: Level): void {

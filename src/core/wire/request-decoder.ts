@@ -20,7 +20,7 @@ import { commandNamed } from "../commands/table.ts";
 import { COMMAND_NAME } from "../protocol/outcome-codec.ts";
 import {
   OPERATIONS,
-  MODES,
+  ORDERED,
   LEVEL_NAMES,
   FORWARDED,
   SESSION,
@@ -40,7 +40,6 @@ import type { ForwardRequest } from "../protocol/messages.ts";
 export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const id = reader.u64();
   const operation = OPERATIONS[reader.u8()];
-  const mode = MODES[reader.u8()];
   const flags = reader.u8();
   const r = readLevel(reader);
   const w = readLevel(reader);
@@ -56,8 +55,8 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const key = readKeyOrPrefix(reader, operation === "range" || operation === "batch");
   const context = readBytes(reader);
   const rest = readRest(reader);
-  if (reader.failed || operation === undefined || mode === undefined) return undefined;
-  if (flags >= 2 * HAS_CALL || ((flags & DECLINED) !== 0 && declined === 0)) return undefined;
+  if (reader.failed || operation === undefined) return undefined;
+  if ((flags & DECLINED) !== 0 && declined === 0) return undefined;
   if ((expires && ttlMs === 0) || (isTraced && !isTraceparent(traceparent))) return undefined;
   const forwarded = (flags & FORWARDED) !== 0;
   const isPlain = operation === "get" || operation === "put";
@@ -71,7 +70,6 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
     value: body === undefined ? rest : EMPTY_BYTES,
     body: body ?? undecodable,
     context,
-    mode,
     r,
     w,
     pr,
@@ -84,6 +82,7 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
     declined,
     traceparent,
     ignoresContext: (flags & IGNORES_CONTEXT) !== 0,
+    isOrdered: (flags & ORDERED) !== 0,
     call,
   } as ClientRequest;
 }

@@ -67,7 +67,7 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
   try {
     const access = new TokenAccess(file, token, { client: LOCAL_CLIENT });
     const backend = new AuthorizedBackend(host, access);
-    const db = new Buckets(backend, () => []);
+    const db = new Buckets(backend, () => [], { confirm: () => Promise.resolve() });
     const carts = db.bucket("carts");
     await carts.put("user:7", ["book"]);
     assert.deepEqual(await carts.get("user:7"), ["book"]);
@@ -80,13 +80,9 @@ test("tokens: a token allows only its grants, until it is revoked", async (t) =>
     await assert.rejects(carts.atomicBatch([own, { ...own, key: "other{7}" }]), isForbidden);
     assert.equal(await carts.transaction((tx) => tx.memberSet("other").size()), 0);
     const logs = db.bucket("logs");
-    const other = new Buckets(backend, () => []);
-    const [first, second] = ["logs", "locks"].map((name) => {
-      return other.bucket(name, undefined, { mode: "linearizable" });
-    });
-    const both = first!.transaction((tx) => {
+    const both = logs.transaction((tx) => {
       tx.put("both", 1);
-      tx.in(second!).put("both", 1);
+      tx.in(db.bucket("locks")).put("both", 1);
     });
     await assert.rejects(both, isForbidden);
     await logs.put("k", "secret");

@@ -12,12 +12,10 @@
  * Its events have no `id`, because it resumes from the committed cursor.
  */
 import * as v from "valibot";
-import type { Bucket } from "../../client/api/bucket.ts";
 import type { Changes } from "../../client/api/changes.ts";
 import type { WatchOptions } from "../../client/api/feed-contract.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { bytesToBinary } from "../../core/base/utf8.ts";
-import type { WireMode } from "../backend/gateway-backend.ts";
 import { changeDocument } from "./change-document.ts";
 import { errorDocument } from "./http-error.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
@@ -25,7 +23,6 @@ import { stringify } from "./json-text.ts";
 import {
   BUCKET,
   bucketParam,
-  MODE,
   PATH_ENCODING,
   PREFIX,
   prefixParam,
@@ -33,7 +30,7 @@ import {
 } from "./request-options.ts";
 import { type HttpResponse, JSON_TYPE, jsonResponse } from "./response.ts";
 import { BOOLEAN, jsonBody, object, component } from "./response-schemas.ts";
-import type { Route, RouteContext, RouteParameter, RouteRequest } from "./route.ts";
+import type { Route, RouteParameter, RouteRequest } from "./route.ts";
 
 const EVENTS = "text/event-stream";
 /** The events of a batch are written together, up to about this many characters at a time. */
@@ -43,7 +40,6 @@ const PARAMETERS: readonly RouteParameter[] = [
   BUCKET,
   PATH_ENCODING,
   PREFIX,
-  MODE,
   query("cursor", "text", "Resumes after the event that had this cursor"),
   {
     name: "Last-Event-ID",
@@ -87,7 +83,9 @@ export const CHANGES_ROUTES: readonly Route[] = [
       const snapshot = request.query["snapshot"] === true;
       const consumer = request.query["consumer"] as string | undefined;
       const named = consumer === undefined ? {} : { consumer, autoCommit: false };
-      const feed = bucketOf(request, ctx).changes({ ...optionsOf(request), snapshot, ...named });
+      const feed = ctx
+        .bucket(bucketParam(request))
+        .changes({ ...optionsOf(request), snapshot, ...named });
       return respond(feed, consumer === undefined);
     },
   },
@@ -106,7 +104,7 @@ export const CHANGES_ROUTES: readonly Route[] = [
     responses: { 204: "The cursor is stored", 412: "Another stream has taken over" },
     handle: async (request, ctx) => {
       const { lease, cursor } = await readJsonBody(request, COMMIT);
-      await bucketOf(request, ctx).commitCursor(consumerParam(request), lease, cursor);
+      await ctx.bucket(bucketParam(request)).commitCursor(consumerParam(request), lease, cursor);
       return { status: 204 };
     },
   },
@@ -122,7 +120,7 @@ export const CHANGES_ROUTES: readonly Route[] = [
       412: "The consumer is running",
     },
     handle: async (request, ctx) => {
-      const existed = await bucketOf(request, ctx).removeConsumer(consumerParam(request));
+      const existed = await ctx.bucket(bucketParam(request)).removeConsumer(consumerParam(request));
       return jsonResponse({ existed });
     },
   },
@@ -134,13 +132,10 @@ export const CHANGES_ROUTES: readonly Route[] = [
     description: "Streams the changes of any bucket from now on",
     parameters: PARAMETERS,
     responses: RESPONSES,
-    handle: async (request, ctx) => respond(await bucketOf(request, ctx).watch(optionsOf(request))),
+    handle: async (request, ctx) =>
+      respond(await ctx.bucket(bucketParam(request)).watch(optionsOf(request))),
   },
 ];
-
-function bucketOf(request: RouteRequest, ctx: RouteContext): Bucket<Uint8Array> {
-  return ctx.bucket(bucketParam(request), request.query["mode"] as WireMode | undefined);
-}
 
 function consumerParam({ pathParams }: RouteRequest): string {
   return bytesToBinary(pathParams["consumer"]!);

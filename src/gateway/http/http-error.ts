@@ -38,7 +38,7 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   TOO_MANY_SIBLINGS: 409,
   WRONG_TYPE: 409,
   NOT_A_NUMBER: 409,
-  MODE_MISMATCH: 409,
+  KIND_MISMATCH: 409,
   UNIQUE_VIOLATION: 409,
   OUT_OF_MEMORY: 507,
   DISK_FULL: 507,
@@ -49,7 +49,6 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
   WRONG_HOST: 421,
   INTERNAL: 500,
   CODEC_FAILED: 500,
-  UNMERGED_SIBLINGS: 409,
   RESOLVER_FAILED: 500,
   NOT_IMPLEMENTED: 501,
   // The client may retry after the delay in Retry-After.

@@ -5,7 +5,7 @@
  *     keys-request ─▶ queue ─▶ read a page, pause ─▶ rows-response
  *     record-request ─▶ queue ─▶ read one row ─▶ rows-response
  *     merge-request ─▶ one write message per record ─▶ durable ─▶ merge-response
- *     journal-request, versions-request ─▶ journal-service.ts
+ *     journal-request ─▶ journal-service.ts
  *     index-request ─▶ a page of a secondary index, at once ─▶ index-response
  *     pubsub-request ─▶ pubsub-buffer.ts ─▶ pubsub-response
  *
@@ -13,7 +13,8 @@
  * queued. An acknowledged write of a linearizable bucket may still be in the partition's commit
  * log, so a read starts only once the log's last entry has reached the rows.
  *
- * A record to merge enters the node as a peer's write, from a sender id that no node can have. The
+ * Only a Dynamo bucket accepts records to merge, because a linearizable one is written through its
+ * log. A record enters the node as a peer's write, from a sender id that no node can have. The
  * replica's rules therefore apply, in particular the one for its own dots arriving from elsewhere,
  * and the record is acknowledged only once it is durable. A damaged row is not replaced: the backup
  * may be older than the copies on other replicas, and this replica would then report it as valid.
@@ -24,7 +25,7 @@
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { IdTable } from "../../core/base/id-table.ts";
-import { MERGE_WAIT_MS_MAX } from "../../core/consensus/commit-log/commit-logs.ts";
+import { MERGE_WAIT_MS_MAX } from "../../core/replication/coordinator/log/commit-logs.ts";
 import { recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
 import { OLDEST_STAMP } from "../../core/replication/journal/entry.ts";
 import { isImportable } from "../../core/protocol/imported-record.ts";
@@ -149,9 +150,6 @@ export class BulkDataService {
     ) {
       return this.#reject(request, requester, "busy");
     }
-    if (request.kind === "versions-request") {
-      return requester.respond(this.#journals.versions(request));
-    }
     if (request.kind === "index-request") {
       const result = this.#host.readIndex(request);
       if (result === undefined) return this.#reject(request, requester, "busy");
@@ -199,14 +197,15 @@ export class BulkDataService {
     if (message.kind === "ack-batch") {
       for (const ack of unbatched(message)) this.onReply(ack);
     }
-    if (message.kind !== "write-ack" && message.kind !== "rejected") return;
+    const { kind } = message;
+    if (kind !== "write-ack" && kind !== "conflict-ack" && kind !== "rejected") return;
     const record = this.#records.take(message.id);
     if (record === undefined) return;
     const { merge, index } = record;
     this.#completeRecord(
       merge,
       index,
-      message.kind === "write-ack" ? "held" : toMergeResult(message.reason),
+      message.kind === "rejected" ? toMergeResult(message.reason) : "held",
     );
   }
 
@@ -318,7 +317,7 @@ export class BulkDataService {
       if (record !== undefined) records.push({ key, record: recordMetadataAt(record, wallMs) });
     }
     const next = binaryToBytes(listed.next);
-    const isStrict = !node.sloppyBuckets.has(bucketOf(request.prefix));
+    const isStrict = !this.#host.layout().catalogue.rules(bucketOf(request.prefix)).isSloppy;
     requester.respond({ kind: "rows-response", id, isStrict, next, damaged, records });
   }
 
@@ -393,6 +392,10 @@ export class BulkDataService {
       // replicas to which the client is not sending it.
       if (epoch > request.epoch) {
         this.#completeRecord(merge, index, "stale-epoch");
+        continue;
+      }
+      if (layout.catalogue.rulesOf(key).isLinearizable) {
+        this.#completeRecord(merge, index, "linearizable");
         continue;
       }
       const number = this.#records.nextId();

@@ -8,11 +8,10 @@ import { DEFAULT_LAYOUT_CONFIG } from "../../core/cluster/rebalance/layout-confi
 import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
 import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import type { BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
-import { withBucketSettings } from "../../core/model/ring/changes/change-steps.ts";
+import { withBucketPlaced } from "../../core/model/ring/changes/bucket-move.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { nodeId } from "../../core/model/ring/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
-import { Node } from "../../core/node/node.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import { forwardResponse, forwardRequest, GOODBYE, hello } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
@@ -32,7 +31,7 @@ import { REPLACE } from "../../core/commands/keys.ts";
 
 const HASH_SECRET = { high: 1, low: 2 };
 const N2 = nodeId("n2");
-const KEY = keyOf("test", "a");
+const KEY = keyOf("default", "a");
 const VALUE = new Uint8Array([1, 2, 3]);
 
 class RecordingTransport implements Transport {
@@ -76,7 +75,7 @@ function hostOf(
 ): { readonly host: Host; readonly transport: RecordingTransport; readonly events: NodeEvent[] } {
   const peers = [{ id: "n2", address: "127.0.0.1:2" }].slice(0, members - 1);
   const settings = resolveSettings({ id: "n1", listen: "127.0.0.1:1", peers });
-  const layout = withBucketSettings(initialLayout(settings), "test", bucket);
+  const layout = withBucketPlaced(initialLayout(settings), "default", bucket);
   assert.ok(!("problem" in layout));
   const host = new Host({
     log: new NodeLog("n0"),
@@ -204,7 +203,7 @@ test("host: responds to a forwarded request through the transport", async () => 
 test("host: fires the node's deadlines without further input", async () => {
   const { host, transport } = hostOf(2);
   host.receive(N2, hello(1, 1, 0));
-  const outcome = await settled(host, { ...put, mode: "siblings", timeoutMs: 20, w: "all" });
+  const outcome = await settled(host, { ...put, timeoutMs: 20, w: "all" });
   assert.equal(outcome.kind === "failed" && outcome.code, "OUTCOME_UNKNOWN");
   assert.ok(transport.sent.some(({ kind }) => kind === "write"));
   await host.close();
@@ -403,13 +402,4 @@ test("host: a disk that is too full to trim a journal is not asked again on ever
   await settled(host, get);
   for (let turn = 0; turn < 100; turn++) await endOfTick();
   assert.ok(rejected > 0 && rejected < 50, `${rejected} writes were rejected`);
-});
-
-test("host: a node that is still needed announces its shutdown late in the drain", async (t) => {
-  t.mock.getter(Node.prototype, "mayLeaveAt", () => Infinity);
-  const { mock } = t.mock.method(Node.prototype, "leave");
-  const { host } = hostOf(1);
-  const closedAt = performance.now();
-  await host.close();
-  assert.ok(mock.calls[0]!.arguments[0] >= closedAt + 15);
 });

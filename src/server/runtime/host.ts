@@ -12,7 +12,6 @@
  * state is unknown: the host stops everything, reports the error, and gives the node no further
  * input (fail stop).
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
 import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
 import { assert } from "../../core/base/assert.ts";
@@ -20,6 +19,7 @@ import { IdTable } from "../../core/base/id-table.ts";
 import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/admin.ts";
 import { statsWithoutSystemRows } from "../../core/cluster/rebalance/system-rows.ts";
 import type { Key } from "../../core/model/ring/key.ts";
+import { asLocal } from "../../core/protocol/call-id.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
@@ -44,7 +44,6 @@ import { LOCAL_CLIENT, type RequestClient } from "../../core/protocol/request-cl
 import { NO_WAITS, type RequestTiming } from "../../core/protocol/request-timing.ts";
 import {
   canResend,
-  type BucketMode,
   type ClientRequest,
   commandRequest,
   isReadOnly,
@@ -162,7 +161,6 @@ interface IdentityStore {
 export interface NodeQueries extends Pick<
   Node,
   | "background"
-  | "sloppyBuckets"
   | "layoutWaitReason"
   | "openRequests"
   | "regionLag"
@@ -202,8 +200,6 @@ const BATCH_REQUESTS_MAX = 64;
 /** An alarm that is this late follows a pause, and waits up to `GRACE_MS` for embedded writes. */
 const PAUSE_MS = 400;
 const GRACE_MS = 1_000;
-/** At least this share of the drain follows the announcement of a shutdown. */
-const LEAVE_DRAIN_SHARE = 1 / 5;
 /** A node reports an overload for this long after it has refused a request. */
 const OVERLOAD_REPORT_MS = 5_000;
 /** More requests in flight would only add latency. */
@@ -359,7 +355,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       rejection: () => this.#rejection(),
     });
     this.#gate = new RequestGate({
-      isSaturated: () => this.#batch.length >= this.#node.coordinator.freeCapacity,
+      isSaturated: () => this.#batch.length >= this.#node.coordinator.capacity.free,
       start: (id, request, timeoutMs) => this.#start(id, request, timeoutMs),
       reject: (id, failure) => {
         this.#refusedAt = performance.now();
@@ -386,7 +382,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       layout: () => this.layout(),
       condition: () => this.condition(),
       shortage: () => this.shortage,
-      onSloppyBuckets: (seen) => this.input((node, now) => node.onSloppyBuckets(now, seen)),
       isConnected: (peer) => this.isConnected(peer),
       send: (to, message) => this.send(to, message),
       emit: (event) => this.emit(event),
@@ -532,7 +527,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       full: this.shortage,
       isOverloaded:
         performance.now() <
-        Math.max(this.#refusedAt, this.#node.coordinator.refusedAt) + OVERLOAD_REPORT_MS,
+        Math.max(this.#refusedAt, this.#node.coordinator.capacity.refusedAt) + OVERLOAD_REPORT_MS,
       isMemoryLow: this.#stopped === undefined && this.memory.checkLow(),
       state: this.#isSuspended ? "waiting" : state,
       volatileHints: hints.reduce((sum, { keys }) => sum + keys, 0),
@@ -664,7 +659,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
    */
   get pipelineCapacity(): number {
     if (!this.#gate.isEmpty) return 0;
-    return Math.min(PIPELINED_REQUESTS_MAX, this.#node.coordinator.freeCapacity) - this.#open.size;
+    return Math.min(PIPELINED_REQUESTS_MAX, this.#node.coordinator.capacity.free) - this.#open.size;
   }
 
   submit(
@@ -676,7 +671,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   /** See `RequestBackend.readLocal`. */
-  readLocal(key: Key, mode: BucketMode): LocalValue {
+  readLocal(key: Key): LocalValue {
     // A get must not overtake an earlier write.
     if (this.state !== "running" || this.#batch.length > 0 || !this.#gate.isEmpty) return undefined;
     const now = performance.now();
@@ -685,7 +680,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const partition = this.#node.layout.partitioner.of(key);
     if ((this.#engine.rowLength?.(partition, key) ?? 0) >= SMALL_ROW_BYTES) return undefined;
     try {
-      const value = this.#node.readLocal(now, { partition, key }, mode);
+      const value = this.#node.readLocal(now, { partition, key });
       if (value !== undefined) this.hotKeys.count(now, key, false);
       return value;
     } catch (error) {
@@ -953,12 +948,19 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #start(id: number, request: ClientRequest, timeoutMs: number): void {
+    const call = this.#isLocalCall(this.#open.get(id)!) ? asLocal(request.call!) : undefined;
     const count = this.#batch.push(
-      withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false }),
+      withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false, call }),
     );
     // The memory budget and the gate must see a large row before they admit the next request.
     const isLarge = payloadBytes(request) > BATCHED_BYTES_MAX;
     if (count === BATCH_REQUESTS_MAX || isLarge) this.#startBatch();
+  }
+
+  /** See `CallId.isLocal`. */
+  #isLocalCall({ request, requester }: OpenRequest): boolean {
+    if (request.call?.isResent !== false || requester !== undefined) return false;
+    return this.#node.layout.nodes.length === 1;
   }
 
   #addForwarded(request: Forwarded): void {
@@ -1103,12 +1105,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.health.stop();
     this.#startBatch();
     const endsAt = performance.now() + this.#drainMs;
-    const leaveBy = endsAt - this.#drainMs * LEAVE_DRAIN_SHARE;
-    while (this.#stopped === undefined) {
-      const waitMs = Math.min(leaveBy, this.#node.mayLeaveAt) - performance.now();
-      if (waitMs <= 0) break;
-      await sleep(waitMs);
-    }
     this.#transport?.stopAccepting();
     if (this.#stopped === undefined && !this.#isSuspended) this.#node.leave(performance.now());
     if (this.#stopped === undefined && !this.isIdle) {
@@ -1119,8 +1115,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#stop("the node was closed");
     await this.#transport?.close();
     if (!isPoisoned) await new Promise<void>((closed) => this.#engine.close(closed));
-    const hasUnstoredDots = this.#hadRejectedWrite || this.#node.hasUnstoredDots;
-    await this.#identityStore?.close(!isPoisoned && !hasUnstoredDots);
+    await this.#identityStore?.close(!isPoisoned && !this.#hadRejectedWrite);
   }
 
   #crash(error: unknown): void {
@@ -1147,7 +1142,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       // Remote clients retry an unanswered read on another node.
       if (isRead && open.requester !== undefined) continue;
       const outcome = isRead ? stoppedOutcome(reason) : failed("OUTCOME_UNKNOWN", reason);
-      this.#deliver(id, open, outcome);
+      // The next node on this directory would not recognize a resend of a direct commit.
+      this.#deliver(id, open, this.#isLocalCall(open) ? { ...outcome, isSettled: true } : outcome);
     }
     this.#tick.schedule();
   }

@@ -130,7 +130,7 @@ test("simulation: a slow node processes its inputs one at a time", () => {
     const sim = cluster();
     sim.node("n1").slow(factor);
     const gets = Array.from({ length: 10 }, () =>
-      sim.client("c1").get("k", { node: "n1", r: 1, mode: "overwrite" }),
+      sim.client("c1").get("k", { node: "n1", r: 1, bucket: "default" }),
     );
     sim.runFor(1_000);
     assert.ok(gets.every(({ entry }) => entry.status === "ok"));
@@ -179,7 +179,7 @@ test("simulation: the restart kind determines which rows survive", () => {
 test("simulation: a replica with a full disk serves reads but stores no writes until freed", () => {
   const sim = cluster();
   const [n1] = sim.nodes as [NodeId];
-  const key = keyIn("overwrite", "k");
+  const key = keyIn("default", "k");
   const client = sim.client("c1", { node: "n1" });
   client.put("k", "before");
   sim.runFor(100);
@@ -222,7 +222,7 @@ test("simulation: a graceful stop is unclean if the disk rejected a row", () => 
 
 test("simulation: a write is visible before it is durable", () => {
   const sim = cluster({ disk: { syncMs: 1_000 } });
-  const key = keyIn("overwrite", "k");
+  const key = keyIn("default", "k");
   sim.client("c1").put("k", "v", { node: "n1", w: "one" });
   sim.runFor(1);
   assert.notEqual(sim.row(sim.nodes[0]!, key), undefined);
@@ -241,7 +241,7 @@ test("simulation: a node that throws goes down and is reported with its input", 
   sim.client("c1").put("k", "v", { node: "n2", w: 1 });
   assert.deepEqual(
     sim.exceptions.map(({ node, input, error }) => [node, input, error.message]),
-    [["n2", "request put overwrite/k", "broken"]],
+    [["n2", "request put default/k", "broken"]],
   );
   assert.equal(sim.node("n2").isUp, false);
 
@@ -273,15 +273,15 @@ test("simulation: rejects an invalid node count or node name", () => {
 
 test("simulation: a retry goes to a node that is up and belongs to the same operation", () => {
   const sim = cluster();
-  const put = sim.client("c1").put("k", "v");
+  const client = sim.client("c1", { bucket: "linearizable" });
+  const put = client.put("k", "v");
   sim.runFor(300);
   sim.node("n1").pause();
-  const baseline = { node: "n1", timeoutMs: 100, retries: 2 };
-  const removal = sim.client("c1").delete("k", { ...baseline, context: put.context });
-  const get = sim.client("c1").get("k", { ...baseline, timeoutMs: 0 });
+  const removal = client.delete("k", { node: "n1", retries: 2 });
+  const get = client.get("k", { node: "n1", retries: 2 });
   sim.runFor(10);
   sim.node("n1").crash();
-  sim.runFor(90);
+  sim.runFor(900);
   assert.deepEqual(sim.history, [put.entry, removal.entry, get.entry]);
   for (const { entry } of [removal, get]) {
     assert.equal(entry.status, "ok");
@@ -296,9 +296,10 @@ test("simulation: a retry goes to a node that is up and belongs to the same oper
 
 test("simulation: an unknown outcome stays unknown after a failed retry", () => {
   const sim = cluster();
-  const put = sim.client("c1").put("k", "v");
+  const client = sim.client("c1", { bucket: "linearizable" });
+  client.put("k", "v");
   sim.runFor(100);
-  const { entry } = sim.client("c1").delete("k", { node: "n1", context: put.context, retries: 1 });
+  const { entry } = client.delete("k", { node: "n1", retries: 1 });
   for (const node of sim.nodes) sim.node(node).crash();
   sim.runFor(100);
   assert.deepEqual(

@@ -6,7 +6,7 @@ import { after, test, type TestContext } from "node:test";
 import { promisify } from "node:util";
 import express from "express";
 import session, { type SessionData } from "express-session";
-import { type Bucket, json, open, type Store } from "gramme";
+import { json, type LinearizableBucket, open, type Store } from "gramme";
 import { connect } from "gramme/client";
 import { createSessionStore } from "gramme/express-session";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
@@ -34,7 +34,10 @@ interface Server {
   pause(path: string, cookie: string): Promise<() => Promise<unknown>>;
 }
 
-async function startServer(t: TestContext, target: Store | Bucket<unknown>): Promise<Server> {
+async function startServer(
+  t: TestContext,
+  target: Store | LinearizableBucket<unknown>,
+): Promise<Server> {
   const paused = new EventEmitter();
   const app = express();
   const errors: unknown[] = [];
@@ -85,9 +88,9 @@ async function startServer(t: TestContext, target: Store | Bucket<unknown>): Pro
   return { request, pause };
 }
 
-const TARGETS: Record<string, (db: Store) => Store | Bucket<unknown>> = {
+const TARGETS: Record<string, (db: Store) => Store | LinearizableBucket<unknown>> = {
   "the default bucket": (db) => db,
-  "an overwrite bucket": (db) => db.bucket("web-sessions"),
+  "a bucket in a group": (db) => db.group("web").bucket("web-sessions"),
 };
 
 for (const [name, targetOf] of Object.entries(TARGETS)) {
@@ -159,7 +162,7 @@ for (const [problem, count] of [
 
 test("a touch does not undo another request's change of the cookie's lifetime", async (t) => {
   await using db = await open({ memory: true });
-  const bucket = db.bucket("sessions", json<SessionData>(), { mode: "linearizable" });
+  const bucket = db.bucket("sessions", json<SessionData>());
   const server = await startServer(t, db);
   for (const hours of [720, 0.25]) {
     // A request that changes only its cookie ends in a touch instead of a save.
@@ -201,10 +204,16 @@ function withPromises(store: ReturnType<typeof createSessionStore<session.Store>
   };
 }
 
+test("rejects a Dynamo bucket, in which a save could undo a logout", async () => {
+  await using db = await open({ memory: true });
+  const bucket = db.bucket("sessions", json(), { conflicts: "newest" });
+  assert.throws(() => createSessionStore(session, bucket as never), { code: "KIND_MISMATCH" });
+});
+
 test("a session expires with its cookie, or else after ttlMs", async () => {
   await using db = await open({ memory: true });
   const store = withPromises(createSessionStore(session, db, { ttlMs: 5 * HOUR_MS }));
-  const bucket = db.bucket("sessions", json(), { mode: "linearizable" });
+  const bucket = db.bucket("sessions", json());
   const hoursLeft = async (): Promise<number> => Math.round((await bucket.ttl("a"))! / HOUR_MS);
   await store.set("a", dataOf());
   assert.equal(await hoursLeft(), 5);

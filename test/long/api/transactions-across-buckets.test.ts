@@ -22,7 +22,7 @@ const ADA: Ticket = { user: "ada", place: 1 };
 
 async function declared(name: string, settings: BucketSettings = {}) {
   const bucket = db.bucket(name, json<Ticket>());
-  await bucket.configure({ mode: "linearizable", ...settings });
+  await bucket.configure(settings);
   return bucket;
 }
 
@@ -48,7 +48,7 @@ test("several buckets: ten buyers of one place get one ticket", async () => {
 
 for (const sharded of [true, false]) {
   test(`an index in a transaction: it limits a user to two tickets (sharded: ${sharded})`, async () => {
-    const bucket = await declared(`limited-${sharded}`, { sharded });
+    const bucket = await declared(`limited-${sharded}`, { group: !sharded && "limited" });
     const paths = sharded ? (["@partitionKey", "user"] as const) : (["user"] as const);
     await bucket.configureIndexes({ byUser: { paths } });
     const count = await winners((store, id) => {
@@ -65,7 +65,7 @@ for (const sharded of [true, false]) {
 }
 
 test("an index in a transaction: with a limit, only the part that was read conflicts", async () => {
-  const tickets = await declared("first", { sharded: false });
+  const tickets = await declared("first", { group: "first" });
   const { byPlace } = await tickets.configureIndexes({ byPlace: { paths: ["place"] } });
   for (const place of [10, 20, 30, 40]) await tickets.put(`t${place}`, { ...ADA, place });
   const runsWith = async (place: number, reverse: boolean): Promise<number> => {
@@ -82,7 +82,7 @@ test("an index in a transaction: with a limit, only the part that was read confl
 });
 
 test("a group: concurrent index queries and writes act as they would one at a time on a Map", async () => {
-  const group = { sharded: false, group: "model" };
+  const group = { group: "model" };
   const [tickets, log] = [await declared("model", group), await declared("model-log", group)];
   const { byPlace } = await tickets.configureIndexes({ byPlace: { paths: ["place"] } });
   const random = new Random(1);
@@ -136,7 +136,7 @@ test("a group: concurrent index queries and writes act as they would one at a ti
 });
 
 test("a group: each bucket keeps its unique index, size limit, TTL and feed", async () => {
-  const group = { sharded: false, group: "rules" };
+  const group = { group: "rules" };
   const first = await declared("rules-first", { ...group, maxKeys: 3 });
   const second = await declared("rules-second", { ...group, maxKeys: 2, ttlMs: 600_000 });
   await second.configureIndexes({ byPlace: { paths: ["place"], unique: true } });
@@ -158,28 +158,27 @@ test("a group: each bucket keeps its unique index, size limit, TTL and feed", as
 });
 
 test("a group: buckets join it with their data", async () => {
-  const unsharded = (name: string) => declared(`join-${name}`, { sharded: false });
-  const [first, full, empty] = [await unsharded("a"), await unsharded("b"), await unsharded("c")];
+  const grouped = (name: string) => declared(`join-${name}`, { group: `join-${name}` });
+  const [first, full, empty] = [await grouped("a"), await grouped("b"), await grouped("c")];
   for (const bucket of [first, full]) await bucket.put("k", ADA);
   for (const bucket of [first, empty, full]) await bucket.configure({ group: "join" });
-  await assert.rejects(declared("join-d", { group: "join" }), /set sharded to false/);
   await first.transaction(async (tx) => tx.in(empty).put("copy", (await tx.in(full).get("k"))!));
   assert.deepEqual([await empty.get("copy"), await first.get("k")], [ADA, ADA]);
 });
 
 test("several buckets: any other combination fails with the declaration to make", async () => {
   const [one, two] = [await declared("one"), await declared("two")];
-  const alone = await declared("alone", { sharded: false });
-  const available = db.bucket("available", json<Ticket>());
+  const alone = await declared("alone", { group: "alone" });
+  const dynamo = db.bucket("dynamo", json<Ticket>(), { conflicts: "newest" });
   const write = (bucket: typeof one, first: string) =>
     one.transaction((tx) => {
       tx.put(["a"], ADA);
       tx.in(bucket).put([first, 1], ADA);
     });
-  const grouping = { code: "CROSS_PARTITION", message: /sharded: false, group: "main"/ };
+  const grouping = { code: "CROSS_PARTITION", message: /db\.group\("\w+"\)\.bucket\(/ };
   await assert.rejects(write(two, "b"), grouping);
   await assert.rejects(write(alone, "a"), grouping);
-  await assert.rejects(write(available, "a"), /available with configure\(\{ mode: "linearizable"/);
+  await assert.rejects(write(dynamo as never, "a"), /bucket set dynamo --kind linearizable/);
   // This first part has another slot than "a" in the same partition.
   await assert.rejects(write(one, "b201"), { code: "CROSS_PARTITION" });
   await assert.rejects(write(cluster.stores[0]!.bucket("two"), "a"), /of another store/);
@@ -194,7 +193,7 @@ test("several buckets: any other combination fails with the declaration to make"
 test("a call that bypasses tx fails the transaction, even if the callback catches the error", async () => {
   await using embedded = await open({ memory: true });
   for (const store of [embedded, db]) {
-    const other = store.bucket("bypassed", json<Ticket>());
+    const [own, other] = [store.bucket("own"), store.bucket("bypassed", json<Ticket>())];
     const { byUser } = await other.configureIndexes({ byUser: { paths: ["user"] } });
     const calls: (() => Promise<unknown>)[] = [
       () => other.get("k"),
@@ -208,7 +207,7 @@ test("a call that bypasses tx fails the transaction, even if the callback catche
       () => byUser.count(),
     ];
     for (const call of calls) {
-      const refused = store.transaction(async (tx) => {
+      const refused = own.transaction(async (tx) => {
         tx.put("written", (await tx.get("written")) ?? 1);
         await call().catch(() => undefined);
       });
@@ -216,7 +215,7 @@ test("a call that bypasses tx fails the transaction, even if the callback catche
       await assert.rejects(refused, /used bucket bypassed without tx.*tx\.outside/, String(call));
       assert.equal(await unrelated, false);
     }
-    assert.deepEqual([await store.has("written"), await other.has("k")], [false, false]);
+    assert.deepEqual([await own.has("written"), await other.has("k")], [false, false]);
     await store.transaction((tx) => tx.outside(() => other.put("k", ADA)));
     assert.deepEqual(await other.get("k"), ADA);
   }

@@ -5,9 +5,8 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test, type TestContext } from "node:test";
-import { LOG_PARTITION } from "#src/core/consensus/commit-log/log-store.ts";
 import { keyOf } from "#src/core/model/ring/key.ts";
-import type { BuiltInEngineKind } from "#src/core/storage/engine.ts";
+import { type BuiltInEngineKind, LOG_PARTITION } from "#src/core/storage/engine.ts";
 import { connect, open, text } from "#src/index.ts";
 import type { Conversion } from "#src/server/disk/convert-store.ts";
 import { NodeStorage } from "#src/server/disk/node-storage.ts";
@@ -20,7 +19,7 @@ const root = fs.mkdtempSync(join(tmpdir(), "gramme-convert-"));
 after(() => fs.rmSync(root, { recursive: true, force: true }));
 
 const KEYS = Array.from({ length: 100 }, (_, i) => (i % 2 === 0 ? `k${i}` : ["user", i]));
-const LINEARIZABLE = { mode: "linearizable" } as const;
+const NEWEST = { conflicts: "newest" } as const;
 const MARKED_VALUE = "a value that the test corrupts";
 
 async function convert(dir: string, engine: string, ...flags: string[]): Promise<Conversion[]> {
@@ -60,9 +59,9 @@ for (const other of ["lmdb", "rocksdb"] as const) {
     await until("n3 is lost", () => cluster.nodes[0]!.host.condition().disconnected.length > 0);
     {
       await using store = await connect([cluster.addresses[0]!], { requestTimeoutMs: 10_000 });
-      await Promise.all(KEYS.map((key) => store.bucket("b").put(key, key)));
-      await store.bucket("b").put("session", 1, { ttlMs: 3_600_000 });
-      await store.bucket("locks", text, LINEARIZABLE).put("lock", "ada");
+      await Promise.all(KEYS.map((key) => store.bucket("b", undefined, NEWEST).put(key, key)));
+      await store.bucket("b", undefined, NEWEST).put("session", 1, { ttlMs: 3_600_000 });
+      await store.bucket("locks", text).put("lock", "ada");
     }
     const locked = await gramme(["convert", dataDir, "--engine", other]);
     assert.equal(locked.code, 5);
@@ -91,8 +90,9 @@ for (const other of ["lmdb", "rocksdb"] as const) {
       await until("the hints are counted", () => node.status().hints >= hints);
       await until("n2 is connected", () => node.host.condition().disconnected.length === 1);
       await using store = await connect([node.address], { requestTimeoutMs: 10_000 });
-      for (const key of KEYS) assert.deepEqual(await store.bucket("b").get(key, { r: 1 }), key);
-      assert.equal(await store.bucket("locks", text, LINEARIZABLE).get("lock"), "ada");
+      const bucket = store.bucket("b", undefined, NEWEST);
+      for (const key of KEYS) assert.deepEqual(await bucket.get(key, { r: 1 }), key);
+      assert.equal(await store.bucket("locks", text).get("lock"), "ada");
     }
   });
 }
@@ -101,8 +101,8 @@ test("convert: a damaged store needs --skip-damaged, and the node then refills",
   const [cluster, dataDir] = await startCluster(t);
   {
     await using store = await connect([cluster.addresses[0]!], { requestTimeoutMs: 10_000 });
-    await store.bucket("b", text).put("damaged", MARKED_VALUE, { w: "all" });
-    await store.bucket("b", text).put("intact", "1", { w: "all" });
+    await store.bucket("b", text, NEWEST).put("damaged", MARKED_VALUE, { w: "all" });
+    await store.bucket("b", text, NEWEST).put("intact", "1", { w: "all" });
   }
   await cluster.nodes[0]!.stop();
   await convert(dataDir, "lmdb");
@@ -127,7 +127,7 @@ test("convert: saves the readable rows of a corrupt RocksDB table", async () => 
   const keys = Array.from({ length: 2_000 }, (_, i) => `{one partition}${i}`);
   {
     await using store = await open({ dataDir: options.dataDir });
-    const bucket = store.bucket("b", text);
+    const bucket = store.bucket("b", text, NEWEST);
     for (let first = 0; first < keys.length; first += 100) {
       const slice = keys.slice(first, first + 100);
       await Promise.all(slice.map((key) => bucket.put(key, randomBytes(200).toString("hex"))));
@@ -148,7 +148,7 @@ test("convert: saves the readable rows of a corrupt RocksDB table", async () => 
   const damaged = Number.parseInt(rows!);
   assert.ok(damaged > 0 && damaged < keys.length / 10, rows);
   await using store = await open(options);
-  assert.equal(await store.bucket("b").count(), keys.length - damaged);
+  assert.equal(await store.bucket("b", undefined, NEWEST).count(), keys.length - damaged);
 });
 
 test("convert: saves the rows behind a corrupt LMDB key, at which a range fails", async () => {
@@ -156,7 +156,7 @@ test("convert: saves the rows behind a corrupt LMDB key, at which a range fails"
   const keys = Array.from({ length: 300 }, (_, i) => `{one partition}${1_000 + i}`);
   {
     await using store = await open({ dataDir: options.dataDir });
-    await Promise.all(keys.map((key) => store.bucket("b", text).put(key, key.slice(-4))));
+    await Promise.all(keys.map((key) => store.bucket("b", text, NEWEST).put(key, key.slice(-4))));
   }
   await convert(options.dataDir, "lmdb");
   const path = join(options.dataDir, "lmdb", "data.mdb");
@@ -175,7 +175,7 @@ test("convert: saves the rows behind a corrupt LMDB key, at which a range fails"
   const damaged = Number.parseInt(rows!);
   assert.ok(damaged > 0 && damaged < keys.length / 4, rows);
   await using store = await open(options);
-  assert.equal(await store.bucket("b").count(), keys.length - damaged);
+  assert.equal(await store.bucket("b", undefined, NEWEST).count(), keys.length - damaged);
 });
 
 test("convert: skipped rows cause a refill even if the node never stopped cleanly", async () => {

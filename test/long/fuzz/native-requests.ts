@@ -14,9 +14,9 @@ import {
 } from "#src/core/model/causality/record.ts";
 import { DATA_TYPES, type DataType, partPath } from "#src/core/model/crdt/data-type.ts";
 import type { PartRange } from "#src/core/model/crdt/part-range.ts";
-import { DECLARED_MODES, LIMIT_POLICIES } from "#src/core/model/ring/catalogue.ts";
+import { BUCKET_KINDS, CONFLICT_RULES, LIMIT_POLICIES } from "#src/core/model/ring/catalogue.ts";
 import { rowKeyOf } from "#src/core/model/ring/collection-row.ts";
-import { chunkKeyOf, type Key, keyOf } from "#src/core/model/ring/key.ts";
+import { bucketOf, chunkKeyOf, type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { NAMED_LEVELS } from "#src/core/model/ring/level.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { STRATEGIES } from "#src/core/model/ring/placement/strategies.ts";
@@ -43,7 +43,7 @@ import type { Command, CommandCall, RedisCommand } from "#src/core/commands/comm
 import { SET_TTL } from "#src/core/commands/keys.ts";
 import { CLAIM } from "#src/core/commands/list-claims.ts";
 import { IMPORT_COUNTER } from "#src/core/commands/numbers.ts";
-import { READ_RANGE, READ_RANK, READ_ROWS } from "#src/core/commands/parts.ts";
+import { READ_RANGE, READ_RANK, READ_ROWS, RESTORE } from "#src/core/commands/parts.ts";
 import { ALL_COMMANDS } from "#src/core/commands/table.ts";
 import { writeBody, writeRequest } from "#src/core/wire/request-codec.ts";
 import { readRequest } from "#src/core/wire/request-decoder.ts";
@@ -65,7 +65,6 @@ const ODD_KEYS = [
   rowKeyOf(keyOf("default", "set2"), 1),
   chunkKeyOf(keyOf("default", "set2"), "\xff".repeat(16)),
 ];
-const MODES = ["overwrite", "siblings", "lww", "merge", "linearizable"] as const;
 const TRACEPARENT = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`;
 const ONE = bytesOf("1");
 
@@ -75,6 +74,10 @@ const contexts = new WeakMap<FuzzedNode, Map<Key, Uint8Array>>();
 function keyFor(values: FieldValues): Key {
   if (values.isWrong() && values.flag()) return values.pick(ODD_KEYS);
   return `default/${values.keyName()}` as Key;
+}
+
+function inBucketOf(other: Key, key: Key): Key {
+  return (bucketOf(other) + key.slice(bucketOf(key).length)) as Key;
 }
 
 function valueFor(values: FieldValues): Uint8Array {
@@ -155,7 +158,10 @@ const FIELDS: Record<string, (values: FieldValues, command: Command) => unknown>
   amount: (values) => values.number(),
   ttlMs: (values, command) =>
     command === SET_TTL || values.flag() ? timeFor(values, 2 ** 30) : undefined,
-  expiresAtMs: optionally((values) => timeFor(values, 2 ** 42)),
+  expiresAtMs: (values, command) => {
+    if (values.oneIn(4)) return timeFor(values, 2 ** 42);
+    return command === RESTORE ? Infinity : undefined;
+  },
   value: valueFor,
   total: valueFor,
   ifValue: optionally(valueFor),
@@ -170,7 +176,7 @@ const FIELDS: Record<string, (values: FieldValues, command: Command) => unknown>
 for (const name of ["cursor", "count", "offset", "claimMs", "maxLength"]) {
   FIELDS[name] = (values) => values.unsigned();
 }
-for (const name of ["onlyExpires", "isDelivered", "isNoAck"]) {
+for (const name of ["onlyExpires", "isDelivered", "isNoAck", "isCounter", "ifAbsent"]) {
   FIELDS[name] = (values) => values.flag();
 }
 
@@ -227,7 +233,7 @@ const PAYLOADS: Record<OperationKind, (values: FieldValues, key: Key) => Uint8Ar
   batch: (values, key) => {
     const keyAt = (index: number): Key => {
       if (index === 0 && !values.isWrong()) return key;
-      return values.pick(values.oneIn(4) ? ODD_KEYS : TUPLE_KEYS);
+      return values.oneIn(4) ? values.pick(ODD_KEYS) : inBucketOf(key, values.pick(TUPLE_KEYS));
     };
     const items = values.list((index): AtomicItem => {
       const operation = values.pick(["put", "delete", "mutate"] as const);
@@ -277,15 +283,14 @@ export const NATIVE_PORT: FuzzedPort<ClientRequest> = {
     const isPlain = operation === "get" || operation === "put" || operation === "delete";
     let key = needsTuple && !values.isWrong() ? values.pick(TUPLE_KEYS) : keyFor(values);
     if (isPlain && !values.oneIn(16)) key = values.flag() ? LOCK_KEY : values.pick(TUPLE_KEYS);
+    if (values.oneIn(4)) key = inBucketOf(LOCK_KEY, key);
     const value = PAYLOADS[operation](values, key);
-    const isLinearizable = key === LOCK_KEY || values.oneIn(4);
     return clientRequest({
       id: values.unsigned(),
       operation,
       key,
       value: values.isWrong() ? values.corrupt(value) : value,
       context: contextFor(values, contexts.get(target)?.get(key)),
-      mode: values.isWrong() ? values.pick(MODES) : isLinearizable ? "linearizable" : "overwrite",
       r: levelFor(values),
       w: levelFor(values),
       pr: levelFor(values),
@@ -449,13 +454,6 @@ const BULK_REQUESTS = Object.values({
     isLinearizable: values.flag(),
     limit: values.unsigned(20),
   }),
-  "versions-request": (values) => {
-    return {
-      kind: "versions-request",
-      id: values.unsigned(),
-      keys: values.list(() => keyFor(values)),
-    };
-  },
 } satisfies Generators<BulkRequest, FuzzedNode>);
 
 /** The parameters of the admin methods that have any. */
@@ -503,8 +501,9 @@ const ADMIN_PARAMS: Partial<Record<AdminMethod, (values: FieldValues, to: Fuzzed
     },
     "bucket.change": (values) => {
       const settings = Object.entries({
-        mode: values.pick(DECLARED_MODES),
-        sharded: values.flag(),
+        kind: values.pick(BUCKET_KINDS),
+        conflicts: values.pick(CONFLICT_RULES),
+        group: values.flag() && "main",
         policy: values.pick(LIMIT_POLICIES),
         r: values.unsigned(),
         w: values.pick(NAMED_LEVELS),

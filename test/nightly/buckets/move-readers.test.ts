@@ -14,8 +14,8 @@ import { keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
 import type { BulkRequestBody } from "#src/core/wire/bulk-codec.ts";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 import { ScanCursors } from "#src/gateway/redis/session/scan-cursors.ts";
-import { type Bucket, connect } from "#src/index.ts";
-import { backUp, newDirectory, restore } from "../../support/backups.ts";
+import { type Bucket, connect, json } from "#src/index.ts";
+import { backUp, declareDynamo, newDirectory, restore } from "../../support/backups.ts";
 import { Dev, SMALL_RING } from "../../support/clusters/cli.ts";
 import { copyBackend } from "../../support/copy-backend.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -36,17 +36,19 @@ after(async () => {
 });
 
 async function filled(name: string): Promise<Bucket<unknown>> {
-  const bucket = db.bucket(name);
-  await Promise.all(KEYS.map((key) => bucket.put(key, key, { w: "all" })));
+  const bucket = db.bucket(name, json(), { w: "all" });
+  await Promise.all(KEYS.map((key) => bucket.put(key, key)));
   return bucket;
 }
 
 function move(bucket: Bucket<unknown>): Promise<unknown> {
-  return bucket.configure({ sharded: bucket.settings().sharded === false });
+  return bucket.configure({ group: !bucket.settings().group && bucket.name });
 }
 
 async function keysOf(name: string): Promise<readonly string[]> {
-  return (await db.bucket(name).keys().toArray()).map(String).sort();
+  return (await db.bucket(name, json(), { conflicts: "newest" }).keys().toArray())
+    .map(String)
+    .sort();
 }
 
 /** Returns a backend that moves the bucket before it sends the first request that matches. */
@@ -95,7 +97,7 @@ test("bucket move: configure reports progress, and no count includes misplaced r
     const shares: number[] = [];
     const state = { isMoving: true };
     const moving = bucket
-      .configure({ sharded }, { onProgress: (share) => shares.push(share) })
+      .configure({ group: !sharded && "main" }, { onProgress: (share) => shares.push(share) })
       .finally(() => (state.isMoving = false));
     while (state.isMoving) {
       assert.equal(await bucket.count(), KEYS.length);
@@ -113,6 +115,7 @@ test("bucket move: a node hides misplaced rows, and delays a restore while close
   const store = await connect(cluster.addresses);
   const rows = await connectToCluster(cluster.addresses, undefined);
   t.after(() => Promise.all([store.close(), rows.close()]).then(() => cluster.stop()));
+  await declareDynamo(rows, "copy");
   const { host } = cluster.nodes[0]!;
   const { partitioner, catalogue } = host.layout();
   await Promise.all(["kept", "old"].map((key) => store.put(key, 1)));
@@ -139,7 +142,7 @@ test("bucket move: a node hides misplaced rows, and delays a restore while close
   });
   await restore(backend, dir, { bucket: "default", as: "copy" });
   assert.deepEqual(responses, ["bulk-rejected", "merge-response"]);
-  assert.equal(await store.bucket("copy").get("kept"), 1);
+  assert.equal(await store.bucket("copy", json(), { conflicts: "newest" }).get("kept"), 1);
 });
 
 test("bucket move: a backup or an exact restore that spans the switch is complete", async () => {
@@ -149,6 +152,7 @@ test("bucket move: a backup or an exact restore that spans the switch is complet
       movingAt(bucket, (request) => request.kind === "rows-request" && request.partition >= 14),
     );
     assert.ok(manifest.end !== undefined);
+    await declareDynamo(client, as);
     await restore(client, dir, { bucket: "saved", as });
     assert.deepEqual(await keysOf(as), KEYS);
   }
@@ -185,6 +189,7 @@ test("bucket move: a continuous backup restores the moments before and after it"
   stop.abort();
   await following;
   assert.equal(bases, 1);
+  await declareDynamo(client, "newest");
   await restore(client, dir, { bucket: "followed", as: "newest" });
   assert.deepEqual(await keysOf("newest"), [...KEYS.slice(2), "later"]);
 
@@ -198,16 +203,16 @@ test("bucket move: a continuous backup restores the moments before and after it"
   assert.equal(code, 0, stderr);
   assert.match(stderr, /settings move the keys of followed/);
   assert.deepEqual(await keysOf("followed"), KEYS);
-  assert.deepEqual(await bucket.configure({}), {});
+  assert.deepEqual(await bucket.configure({}), { kind: "dynamo", w: "all" });
 
   const { stdout } = await dev.run(["restore", dir]);
   assert.match(stdout, /settings of bucket followed skipped/);
-  assert.deepEqual(await bucket.configure({}), {});
+  assert.deepEqual(await bucket.configure({}), { kind: "dynamo", w: "all" });
 });
 
-test("bucket move: only a call that names sharded starts one", async () => {
+test("bucket move: only a call that names the group starts one", async () => {
   const bucket = await filled("kept");
-  await dev.json(["bucket", "set", "kept", "--sharded", "false"]);
+  await dev.json(["bucket", "set", "kept", "--group", "kept"]);
   const grpc = createClient(Catalogue, createGrpcTransport({ baseUrl: `http://${at(grpcPort)}` }));
   const removals = [
     () => dev.json(["bucket", "unset", "kept"]),
@@ -216,9 +221,11 @@ test("bucket move: only a call that names sharded starts one", async () => {
     () => bucket.drop(),
   ];
   for (const remove of removals) {
-    await bucket.configure({ group: "main", maxKeys: 1_000 });
+    await bucket.configure({ group: "kept", maxKeys: 1_000 });
     await remove();
-    assert.deepEqual(await bucket.configure({}), { sharded: false });
+    assert.deepEqual(await bucket.configure({}), { kind: "dynamo", group: "kept" });
   }
-  assert.deepEqual((await dev.json(["bucket", "unset", "kept", "sharded"]))["settings"], {});
+  assert.deepEqual((await dev.json(["bucket", "unset", "kept", "group"]))["settings"], {
+    kind: "dynamo",
+  });
 });

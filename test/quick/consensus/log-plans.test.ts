@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
-import { Term } from "#src/core/consensus/commit-log/term.ts";
-import { TermAgreement } from "#src/core/consensus/commit-log/term-agreement.ts";
+import { Term } from "#src/core/replication/coordinator/log/term.ts";
+import { TermAgreement } from "#src/core/replication/coordinator/log/term-agreement.ts";
 import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
 import { WallTime } from "#src/core/base/wall-time.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
 import { ProgramPlan } from "#src/core/replication/coordinator/plans/program-plan.ts";
 import { Replica } from "#src/core/replication/replica/replica.ts";
-import { LinearizableOperation } from "#src/core/replication/coordinator/linearizable.ts";
+import { LinearizableOperation } from "#src/core/replication/coordinator/log/linearizable.ts";
 import type { SimulatedCommand } from "#src/sim/cluster/commands.ts";
 import {
   type CallCluster,
@@ -242,16 +242,6 @@ test("rule L17: a batch waits for the pending changes that its outcome rests on"
     sent.map(({ result }) => result),
     ["VALUE_TOO_LARGE", "CONFLICT"],
   );
-  check();
-});
-
-test("rule L17: a read does not show a proposal of another mode", () => {
-  const { first, newCall, send, ask, hold, check } = callCluster();
-  assert.equal(ask(first, "incr"), 1);
-  assert.equal(ask(first, "incr", { mode: "overwrite", call: newCall() }), 2);
-  hold({ kind: "write" });
-  send(first, "incr", { mode: "overwrite", call: newCall() });
-  assert.equal(ask(first, "get"), "OVERLOADED");
   check();
 });
 

@@ -1,7 +1,7 @@
 /** The rules by which a call acts at most once. See docs/internals/safety-rules.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RETENTION_MS, ReplyStore } from "#src/core/protocol/reply-store.ts";
+import { RETENTION_MS, ReplyStore } from "#src/core/replication/coordinator/log/reply-store.ts";
 import { commandRequest } from "#src/core/protocol/requests.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import { encodeScript } from "#src/sim/cluster/script.ts";
@@ -203,12 +203,12 @@ test("rule L24: a call does not run again after every node has forgotten its rep
   assert.equal(send(first, "incr", { call }).result, 1);
   send(first, "incr");
   // For the stores of replies, a minute passes.
-  const { addAll } = ReplyStore.prototype as { addAll: (...all: unknown[]) => void };
+  const { add } = ReplyStore.prototype as { add: (...all: unknown[]) => void };
   t.mock.method(
     ReplyStore.prototype,
-    "addAll",
+    "add",
     function (this: ReplyStore, now: number, ...rest: unknown[]) {
-      addAll.call(this, now + RETENTION_MS, ...rest);
+      add.call(this, now + RETENTION_MS, ...rest);
     },
   );
   assert.equal(ask(first, "incr", { call: newCall() }), 3);

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { utf8Encode } from "#src/core/base/utf8.ts";
-import { TermAgreement } from "#src/core/consensus/commit-log/term-agreement.ts";
+import { TermAgreement } from "#src/core/replication/coordinator/log/term-agreement.ts";
 import { partPath } from "#src/core/model/crdt/data-type.ts";
-import { OpenKeys } from "#src/core/replication/coordinator/open-keys.ts";
+import { OpenKeys } from "#src/core/replication/coordinator/plans/open-keys.ts";
 import { rowOfResult } from "#src/core/replication/journal/written-row.ts";
 import { recordBytesOf } from "#src/core/storage/row.ts";
 import { callCluster, type RequestFields, resent } from "../../support/scenarios/log-calls.ts";
@@ -19,9 +19,9 @@ test("log requests: options that would weaken a request are refused", () => {
   const { context } = outcome;
   const options = [{ r: 1 }, { w: 1 }, { pr: 1 }, { pw: 1 }, { session: true }, { context }];
   for (const fields of options) {
-    assert.equal(ask(first, "", { operation: "put", ...fields }), "INVALID_REQUEST");
+    assert.equal(ask(first, "", { operation: "put", ...fields }), "KIND_MISMATCH");
   }
-  assert.equal(ask(first, "", { operation: "delete", context }), "deleted");
+  assert.equal(ask(first, "", { operation: "delete", context }), "KIND_MISMATCH");
 });
 
 test("log requests: a receipt names the replicas that have voted", () => {
@@ -121,7 +121,7 @@ test("log requests: the next script of a key starts before the last one has its 
 
 test("log requests: a write that has timed out keeps its unique value while it is in the log", () => {
   const indexes = { name: { paths: ["name"], unique: true } };
-  const linearizable = { mode: "linearizable", sharded: false, indexes } as const;
+  const linearizable = { kind: "linearizable", group: "main", indexes } as const;
   const { client, first, send, resultOf, ask, hold } = callCluster({ buckets: { linearizable } });
   const put = (key: string, name: string): RequestFields => {
     const value = utf8Encode(JSON.stringify({ name }));
@@ -137,8 +137,8 @@ test("log requests: a write that has timed out keeps its unique value while it i
 
 test("log requests: a write reserves room in its bucket for as long as it may be chosen", () => {
   const linearizable = {
-    mode: "linearizable",
-    sharded: false,
+    bucket: "linearizable",
+    group: "main",
     maxKeys: 4,
     policy: "reject",
   } as const;
@@ -184,7 +184,7 @@ for (const [type, lines] of [
   ["large collection", ["hset a 1 b 1 c 1 d 1 e 1", "hset a 2", "hset b 2"]],
 ] as const) {
   test(`log requests: an entry tells a change feed the whole rows of a ${type}`, () => {
-    const linearizable = { mode: "linearizable", journal: { retentionMs: 600_000 } } as const;
+    const linearizable = { kind: "linearizable", journal: { retentionMs: 600_000 } } as const;
     const { sim, first, send, ask, hold, logOf } = callCluster({
       buckets: { linearizable },
       collections: { rowLimits: { parts: 2, bytes: 1_024 } },
@@ -205,7 +205,7 @@ for (const [type, lines] of [
 }
 
 test("log requests: a change feed gets the removed parts that a leader with a full disk has missed", () => {
-  const linearizable = { mode: "linearizable", journal: { retentionMs: 600_000 } } as const;
+  const linearizable = { kind: "linearizable", journal: { retentionMs: 600_000 } } as const;
   const { sim, client, first, second, newCall, ask, hold, isolate, logOf } = callCluster({
     buckets: { linearizable },
     config: { hintBytesMax: 0, hintBytesPerTargetMax: 0 },
@@ -225,7 +225,7 @@ test("log requests: a change feed gets the removed parts that a leader with a fu
 });
 
 test("log requests: an entry marks an expiry for a change feed, and omits a row that is too large", () => {
-  const linearizable = { mode: "linearizable", journal: { retentionMs: 600_000 } } as const;
+  const linearizable = { kind: "linearizable", journal: { retentionMs: 600_000 } } as const;
   const { sim, first, ask, logOf } = callCluster({
     buckets: { linearizable },
     config: { recordBytesMax: 4_096 },
@@ -239,4 +239,19 @@ test("log requests: an entry marks an expiry for a change feed, and omits a row 
   ask(first, "pexpire 10");
   sim.runFor(20);
   assert.equal(resultAfter("hlen")?.isExpiry, true);
+});
+
+test("log requests: only the entry in flight is unknown after a majority has gone silent", () => {
+  const cluster = callCluster({ nodes: 4 });
+  const { sim, key, first, second, third, send, ask, resultOf, newCall, check } = cluster;
+  const outsider = sim.nodes.find((node) => !sim.replicas(key).includes(node))!;
+  assert.equal(ask(first, "incr"), 1);
+  for (const node of [second, third]) sim.node(node).pause();
+  const nodes = [first, first, outsider];
+  const writes = nodes.map((node) => send(node, "incr", { call: newCall() }));
+  assert.deepEqual(writes.map(resultOf), ["OUTCOME_UNKNOWN", "QUORUM_NOT_MET", "QUORUM_NOT_MET"]);
+  for (const node of [second, third]) sim.node(node).resume();
+  sim.runFor(1_000);
+  assert.equal(ask(first, "get"), "2");
+  check();
 });

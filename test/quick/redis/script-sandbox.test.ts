@@ -7,10 +7,12 @@ import { test } from "node:test";
 import { failed } from "#src/core/protocol/outcomes.ts";
 import { loadLuaEngine } from "#src/gateway/redis/lua/lua-engine.ts";
 import { isSliceOver } from "#src/gateway/redis/lua/time-slice.ts";
+import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import type { Grant } from "#src/net/auth/grant.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
-import { RawRedisClient, redisNode } from "../../support/redis/raw-redis-client.ts";
+import { LocalCluster } from "../../support/clusters/local-cluster.ts";
+import { RawRedisClient, redisNode, shardDatabase } from "../../support/redis/raw-redis-client.ts";
 
 declare const WebAssembly: { Module: () => object };
 
@@ -112,16 +114,22 @@ test("scripts: other work runs between the compilations of a pipeline or a block
   assert.deepEqual(isSameSlice, [false, false, false, false]);
 });
 
-test("scripts: in an available database, unknown outcomes close the connection, unless another command has run", async (t) => {
+/** No resend follows this failure, as when the retries of a call have run out. */
+const STAYS_UNKNOWN = {
+  ...failed("OUTCOME_UNKNOWN", "the response was lost"),
+  isSettled: true,
+} as const;
+
+test("scripts: unknown outcomes close the connection, unless another command has run", async (t) => {
   // Only in a sharded bucket does a plain command run alongside a script.
   await using node = await redisNode();
-  await node.server.catalogue.change("available", { database: 0, mode: "overwrite" });
+  await shardDatabase(node.server);
   const { backend } = node.server.scope;
   const submit = backend.submit.bind(backend);
   let transactions = 0;
   t.mock.method(backend, "submit", (...[request, settle]: Parameters<typeof submit>) => {
     if (request.operation !== "transaction") return submit(request, settle);
-    setImmediate(() => settle(failed("OUTCOME_UNKNOWN", "the response was lost")));
+    setImmediate(() => settle(STAYS_UNKNOWN));
     return ++transactions;
   });
   const script = 'EVAL "return 1" 1 k';
@@ -134,8 +142,14 @@ test("scripts: in an available database, unknown outcomes close the connection, 
 });
 
 test("scripts: a lost response repeats neither a write nor a message", async (t) => {
-  await using node = await redisNode();
-  const { backend } = node.server.scope;
+  // The only member of a cluster cannot lose a response to its own port, and so stores no replies.
+  const cluster = await LocalCluster.start({ count: 2, settings: { replicas: 1, partitions: 16 } });
+  const server = await RespServer.start(cluster.nodes[0]!, { listen: "127.0.0.1:0" });
+  t.after(async () => {
+    await server.close();
+    await cluster.stop();
+  });
+  const { backend } = server.scope;
   const submit = backend.submit.bind(backend);
   let lost = 0;
   t.mock.method(backend, "submit", (...[request, settle]: Parameters<typeof submit>) => {
@@ -143,10 +157,10 @@ test("scripts: a lost response repeats neither a write nor a message", async (t)
     lost++;
     return submit(request, () => settle(failed("OUTCOME_UNKNOWN", "the response was lost")));
   });
-  using subscriber = new RawRedisClient(node.port);
+  using subscriber = new RawRedisClient(server.port);
   await subscriber.send("HELLO 3", "SUBSCRIBE news");
-  const publish = t.mock.method(node.server.channels, "publish");
-  using client = new RawRedisClient(node.port);
+  const publish = t.mock.method(server.channels, "publish");
+  using client = new RawRedisClient(server.port);
   const script = `EVAL "redis.call('PUBLISH', 'news', 'a') return redis.call('INCR', KEYS[1])" 1 n`;
   const replies = await client.send("INCR n", script, "MULTI", "INCR n", "EXEC", "GET n");
   assert.equal(replies, ":1\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:3\r\n$1\r\n3\r\n");
@@ -154,9 +168,9 @@ test("scripts: a lost response repeats neither a write nor a message", async (t)
   assert.ok(lost >= 3);
 });
 
-test("blocks: in an available database, an unknown outcome closes the connection, and a read is sent again", async (t) => {
+test("blocks: a read with an unknown outcome is sent again, and a write closes only a linearizable connection", async (t) => {
   await using node = await redisNode();
-  await node.server.catalogue.change("db0", { mode: "overwrite" });
+  await node.server.catalogue.change("db1", { kind: "dynamo" });
   const { backend } = node.server.scope;
   const submit = backend.submit.bind(backend);
   let transactions = 0;
@@ -164,7 +178,7 @@ test("blocks: in an available database, an unknown outcome closes the connection
     if (request.operation !== "transaction" || ++transactions % 2 === 0) {
       return submit(request, settle);
     }
-    setImmediate(() => settle(failed("OUTCOME_UNKNOWN", "the response was lost")));
+    setImmediate(() => settle(STAYS_UNKNOWN));
     return transactions;
   });
   using client = new RawRedisClient(node.port);
@@ -172,4 +186,14 @@ test("blocks: in an available database, an unknown outcome closes the connection
   assert.match(await client.send("MULTI", "EXISTS a", "EXEC"), /\*1\r\n:0\r\n$/);
   const replies = await client.readUntilClose("INCR n", "MULTI", "INCR n", "EXEC", "INCR n");
   assert.equal(replies, ":1\r\n+OK\r\n+QUEUED\r\n");
+  using dynamo = new RawRedisClient(node.port);
+  await dynamo.send("SELECT 1");
+  for (const [lines, expected] of [
+    [["MULTI", "INCR n", "EXEC"], /QUEUED\r\n-OUTCOME_UNKNOWN /],
+    [['EVAL "return 1" 1 k'], /^-OUTCOME_UNKNOWN /],
+    [['EVAL_RO "return 1" 1 k'], /^:1/],
+  ] as const) {
+    transactions = 0;
+    assert.match(await dynamo.send(...lines), expected);
+  }
 });

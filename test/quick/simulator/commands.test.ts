@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { BucketMode } from "#src/core/protocol/requests.ts";
+import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import type { CheckerFactory } from "#src/sim/cluster/checker.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import {
@@ -21,7 +21,7 @@ type Event = readonly [command: SimulatedCommand, result: Reply | "fail" | "info
 const LEVELS = { r: "default", w: "default" };
 
 /** Checks commands that start one second apart and take 10 ms each. */
-function checkWith(factory: CheckerFactory, mode: BucketMode = "overwrite") {
+function checkWith(factory: CheckerFactory, bucket: SimulatedBucket = "strict") {
   return (...events: readonly Event[]) => {
     const sim = new Simulation({ seed: 1, nodes: 3 });
     for (const [at, [command, result, overlaps]] of events.entries()) {
@@ -39,8 +39,8 @@ function checkWith(factory: CheckerFactory, mode: BucketMode = "overwrite") {
         isFinal: false,
         call: {
           ...LEVELS,
-          mode,
-          key: keyIn(mode, "k"),
+          bucket,
+          key: keyIn(bucket, "k"),
           invokedAt: fromMs,
           completedAt: toMs,
         } as HistoryEntry,
@@ -53,7 +53,6 @@ function checkWith(factory: CheckerFactory, mode: BucketMode = "overwrite") {
 }
 
 const inSequence = checkWith(sequences);
-const planned = checkWith((run) => sequences(run, true));
 const linearizable = checkWith(serializability, "linearizable");
 const put = (value: string, ttlMs = Infinity): SimulatedCommand => ({
   kind: "put",
@@ -85,14 +84,14 @@ test("sequences: a value must expire, but a read at the time of its expiry is sk
   });
 });
 
-test("sequences: during planned operations, overlapping writes leave no siblings", () => {
+test("sequences: overlapping writes may leave siblings, but not in a linearizable bucket", () => {
   const puts: Event[] = [
     [put("a"), {}],
     [put("b"), {}, true],
   ];
   assert.equal(inSequence(...puts, get("b", "a")).violations, 0);
-  assert.equal(planned(...puts, get("b", "a")).violations, 1);
-  assert.equal(planned(...puts, get("a")).violations, 0);
+  assert.equal(linearizable(...puts, get("b", "a")).violations, 1);
+  assert.equal(linearizable(...puts, get("a")).violations, 0);
 });
 
 test("serializability: a write with an unknown outcome takes effect at most once, at any time", () => {

@@ -19,17 +19,18 @@ class Counters {
   readonly client: CommandClient;
   readonly #bucket: string;
   readonly #counts = KEYS.map(() => 0);
+  readonly #unknown = KEYS.map(() => 0);
   readonly #failures: string[] = [];
   #running = KEYS.length;
   #isStopped = false;
   longestMs = 0;
 
-  constructor(mode: "overwrite" | "linearizable") {
+  constructor(bucket: "strict" | "linearizable") {
     const network = { ...RELIABLE_NETWORK, delayMs: 15, delayMsMean: 1, inOrder: true };
     this.sim = new Simulation({ seed: 1, nodes: 5, network, wire: true });
     this.sim.runFor(3_000);
-    this.client = new CommandClient(this.sim, mode, true);
-    this.#bucket = mode;
+    this.client = new CommandClient(this.sim, bucket, true);
+    this.#bucket = bucket;
     for (const at of KEYS.keys()) this.#increment(at);
     this.sim.runFor(500);
   }
@@ -39,7 +40,7 @@ class Counters {
   }
 
   moveUntil(stage: string, sharded = false): void {
-    this.sim.changeBucket(this.#bucket, { sharded }, "n5");
+    this.sim.changeBucket(this.#bucket, { group: !sharded && this.#bucket }, "n5");
     this.until(() => this.placement.move?.stage === stage);
   }
 
@@ -57,13 +58,19 @@ class Counters {
     this.until(() => this.#running === 0);
   }
 
-  check(): void {
+  /** A write to a Dynamo bucket has an unknown outcome if its coordinator dies. */
+  check(hasLostNode = false): void {
     const { sim, client } = this;
     sim.runFor(500);
     this.stop();
     assert.deepEqual(this.#failures, []);
+    const unknownMax = hasLostNode && this.#bucket === "strict" ? 1 : 0;
     const stored = KEYS.map((key) => Number(client.run({ kind: "get", key }, "n5")!.reply!.values));
-    assert.deepEqual(stored, this.#counts);
+    for (const [at, count] of this.#counts.entries()) {
+      const unknown = this.#unknown[at]!;
+      assert.ok(unknown <= unknownMax, `${unknown} outcomes of key ${at} are unknown`);
+      assert.ok(stored[at]! >= count && stored[at]! <= count + unknown, `${stored[at]}, ${count}`);
+    }
     this.until(() => sim.isRebalanced);
   }
 
@@ -71,7 +78,8 @@ class Counters {
     if (this.#isStopped) return void this.#running--;
     const command = { kind: "mutate", key: KEYS[at]!, type: "text", steps: [STEP] } as const;
     this.client.send(command, "n5", {}, ({ reply, call }) => {
-      if (reply === undefined) this.#failures.push(call.code!);
+      if (call.code === "OUTCOME_UNKNOWN") this.#unknown[at]!++;
+      else if (reply === undefined) this.#failures.push(call.code!);
       else this.#counts[at]!++;
       this.longestMs = Math.max(this.longestMs, this.sim.now - call.invokedAt);
       this.sim.after(200, () => this.#increment(at));
@@ -79,9 +87,9 @@ class Counters {
   }
 }
 
-for (const mode of ["overwrite", "linearizable"] as const) {
-  test(`bucket move, ${mode}: every write acts once, and waits only briefly`, () => {
-    const counters = new Counters(mode);
+for (const bucket of ["strict", "linearizable"] as const) {
+  test(`bucket move, ${bucket}: every write acts once, and waits only briefly`, () => {
+    const counters = new Counters(bucket);
     for (const sharded of [false, true, false]) {
       counters.moveUntil("copying", sharded);
       assert.equal(counters.awaitEnd().partition === undefined, sharded);
@@ -92,8 +100,8 @@ for (const mode of ["overwrite", "linearizable"] as const) {
   });
 
   for (const stage of MOVE_STAGES) {
-    test(`bucket move, ${mode}: the death of its leader in stage ${stage} fails no write`, () => {
-      const counters = new Counters(mode);
+    test(`bucket move, ${bucket}: the death of its leader in stage ${stage} loses no write`, () => {
+      const counters = new Counters(bucket);
       const leader = counters.sim.node("n1");
       counters.moveUntil(stage);
       leader.crash({ silent: true });
@@ -102,13 +110,13 @@ for (const mode of ["overwrite", "linearizable"] as const) {
       leader.restart("new-identity");
       counters.moveUntil("copying");
       assert.notEqual(counters.awaitEnd().partition, undefined);
-      counters.check();
+      counters.check(true);
     });
   }
 }
 
 test("bucket move: a full disk cancels it", () => {
-  const counters = new Counters("overwrite");
+  const counters = new Counters("strict");
   const { sim } = counters;
   counters.stop();
   for (const node of ["n2", "n3", "n4"]) sim.node(node).fillDisk();
@@ -119,7 +127,7 @@ test("bucket move: a full disk cancels it", () => {
 });
 
 test("bucket move: a member that stops reporting cannot keep the bucket closed", () => {
-  const counters = new Counters("overwrite");
+  const counters = new Counters("strict");
   counters.moveUntil("closed");
   dropMessages(counters.sim, ({ kind }, _to, from) => kind === "rebalance" && from === "n3");
   assert.deepEqual(counters.awaitEnd().failure, { node: "n3", reason: "slow" });
@@ -127,15 +135,15 @@ test("bucket move: a member that stops reporting cannot keep the bucket closed",
 });
 
 test("bucket move: a member that never reports cancels it", () => {
-  const counters = new Counters("overwrite");
+  const counters = new Counters("strict");
   counters.stop();
   dropMessages(counters.sim, ({ kind }, _to, from) => kind === "rebalance" && from === "n3");
-  counters.sim.changeBucket("empty", { sharded: false }, "n5");
+  counters.sim.changeBucket("empty", { group: "empty" }, "n5");
   counters.until(() => counters.sim.layout.catalogue.placementOf("empty").failure?.node === "n3");
 });
 
 test("bucket move: a key that is deleted after its copy stays deleted", () => {
-  const counters = new Counters("overwrite");
+  const counters = new Counters("strict");
   const { sim, client } = counters;
   counters.stop();
   const lost = ["move-report"];
@@ -197,7 +205,7 @@ function move(sim: Simulation, bucket: string, sharded = false): string | undefi
   const placement = (): BucketPlacement => sim.layout.catalogue.placementOf(bucket);
   sim.changeBucket(
     bucket,
-    { sharded },
+    { group: !sharded && bucket },
     sim.members.find((id) => sim.isUp(id))!,
   );
   assert.ok(sim.runUntil(() => placement().endedAt > epoch, { within: 30_000 }));
@@ -210,19 +218,21 @@ for (const meanwhile of ["nothing", "two more moves", "a layout change"]) {
     const sim = startIdle();
     const node = sim.members[4]!;
     const names = Array.from({ length: 100 }, (_, at) => `k${at}`).filter((name) => {
-      return sim.replicas(keyIn("overwrite", name)).includes(node);
+      return sim.replicas(keyIn("strict", name)).includes(node);
     });
     const heal = dropMessages(
       sim,
       ({ kind }, _to, from) => from === node && /^(write|hint|anti)/.test(kind),
     );
-    for (const name of names) done(sim, sim.client("c").put(name, "v", { node, w: "one" }));
+    for (const name of names) {
+      done(sim, sim.client("c").put(name, "v", { bucket: "strict", node, w: "one" }));
+    }
     sim.node(node).crash();
     heal();
     for (const sharded of meanwhile === "two more moves" ? [false, true, false] : [false]) {
-      assert.equal(move(sim, "overwrite", sharded), undefined);
+      assert.equal(move(sim, "strict", sharded), undefined);
     }
-    done(sim, sim.client("c").put("new", "v", { node: "n1" }));
+    done(sim, sim.client("c").put("new", "v", { bucket: "strict", node: "n1" }));
     if (meanwhile === "a layout change") {
       sim.changeMembers(sim.members.slice(1), "n2", () => {});
       sim.runFor(5_000);
@@ -230,7 +240,7 @@ for (const meanwhile of ["nothing", "two more moves", "a layout change"]) {
     sim.node(node).restart();
     const count = (): number => sim.members.flatMap((id) => sim.contents(id)).length;
     sim.runFor(60_000);
-    for (const key of [...names, "new"].map((name) => keyIn("overwrite", name))) {
+    for (const key of [...names, "new"].map((name) => keyIn("strict", name))) {
       for (const id of sim.replicas(key)) assert.ok(sim.row(id, key), `${id} lacks ${key}`);
     }
     assert.equal(count(), 3 * (names.length + 1));
@@ -242,7 +252,7 @@ test("bucket move: a log entry that only an absent member has is never chosen", 
   const key = keyIn("linearizable", "lock");
   const partition = sim.layout.partitioner.of(key);
   const node = sim.replicas(key)[0]!;
-  const client = sim.client("c", { mode: "linearizable", node, retries: 0 });
+  const client = sim.client("c", { bucket: "linearizable", node, retries: 0 });
   done(sim, client.get("lock"));
   const heal = dropMessages(sim, (_message, _to, from) => from === node);
   const put = client.put("lock", "v");
@@ -261,11 +271,11 @@ test("bucket move: a log entry that only an absent member has is never chosen", 
 });
 
 test("bucket move: an empty bucket needs the members that could have a write at its level", () => {
-  const sim = startIdle({ buckets: { weak: { w: "one" } } });
+  const sim = startIdle({ buckets: { weak: { kind: "dynamo", w: "one" } } });
   sim.node("n5").crash();
   assert.equal(move(sim, "weak"), "down");
   sim.node("n4").crash();
-  assert.equal(move(sim, "overwrite"), "down");
+  assert.equal(move(sim, "strict"), "down");
 });
 
 test("bucket move: the elections for an absent member fail no write of another bucket", () => {

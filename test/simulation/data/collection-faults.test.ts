@@ -1,13 +1,11 @@
 /** Collections that span many rows, on full or damaged disks and on links that lose writes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { utf8Encode } from "#src/core/base/utf8.ts";
 import type { FoundParts } from "#src/core/commands/fields.ts";
 import { type Key, kindOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { type ClientRequest, clientRequest, commandRequest } from "#src/core/protocol/requests.ts";
 import { isMarkedRow } from "#src/core/storage/row.ts";
-import { CONNECT_MS } from "#src/core/replication/handover/handover.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
@@ -132,33 +130,11 @@ test("collection faults: a read finds a live chunk behind many tombstones withou
   assert.equal(sizeOf(sim), 6);
 });
 
-test("collection faults: a script that its coordinator cannot store must reach every read quorum", (t) => {
-  keepFullCoordinator(t);
-  const sim = start(0);
-  const key = keyIn("overwrite", "{map}text");
-  const [first, , third] = sim.replicas(key);
-  sim.node(first!).fillDisk();
-  const put = clientRequest({ operation: "put", key, value: utf8Encode("v") });
-  const request = clientRequest({
-    operation: "transaction",
-    key,
-    value: encodeScript([put], true),
-    w: 1,
-  });
-  const run = (): string | undefined => {
-    const { outcome } = answered(sim, sim.client("c").send(request, first!));
-    return outcome?.kind === "failed" ? outcome.code : outcome?.kind;
-  };
-  assert.equal(run(), "result");
-  // The next script may read only the first and the third replica.
-  sim.node(third!).fillDisk();
-  assert.equal(run(), "OUTCOME_UNKNOWN");
-});
-
 for (const syncMs of [1, 80]) {
-  test(`collection faults: a write does not carry half of a script that a ${syncMs} ms disk has rejected`, () => {
+  test(`collection faults: a write does not carry half of a script that a ${syncMs} ms disk has rejected`, (t) => {
+    keepFullCoordinator(t);
     const sim = start(0, { disk: { syncMs, syncMsMean: syncMs } });
-    const [counter, log] = [keyIn("overwrite", "{map}counter"), keyIn("overwrite", "{map}log")];
+    const [counter, log] = [keyIn("default", "{map}counter"), keyIn("default", "{map}log")];
     const [first] = sim.replicas(counter);
     const script = encodeScript([increment(counter), increment(log)], true);
     const run = (request: ClientRequest): ClientOperation =>
@@ -202,7 +178,7 @@ test("collection faults: a script does not use stale rows after a full disk disc
   // The read of another key is still waiting when the disk rejects the rows of the collection.
   const stopDropping = dropMessages(sim, ({ kind }) => kind === "read");
   sim.after(5, stopDropping);
-  const other = clientRequest({ operation: "get", key: keyIn("overwrite", "{map}other") });
+  const other = clientRequest({ operation: "get", key: keyIn("default", "{map}other") });
   const value = encodeScript([other, clientRequest({ ...QUERY, key: KEY })], true);
   const { outcome } = answered(sim, submit(sim, { operation: "transaction", value }));
   if (outcome?.kind !== "result") return assert.equal(outcome?.kind, "failed");
@@ -212,7 +188,7 @@ test("collection faults: a script does not use stale rows after a full disk disc
 test("collection faults: a script that reads many keys stays within the limit of open requests", () => {
   const inFlightMax = 2;
   const sim = start(0, { config: { inFlightMax } });
-  const keys = Array.from({ length: 20 }, (_, at) => keyIn("overwrite", `{map}${at}`));
+  const keys = Array.from({ length: 20 }, (_, at) => keyIn("default", `{map}${at}`));
   const steps = keys.map((key) => clientRequest({ ...QUERY, key }));
   const request = clientRequest({
     operation: "transaction",
@@ -255,7 +231,7 @@ test("collection faults: a majority suffices to empty a damaged chunk that has n
   const chunk = chunksOf(sim, first).at(-1)!;
   sim.node(first).stop();
   sim.node(first).restart();
-  sim.runFor(CONNECT_MS + 1_000);
+  sim.runFor(4_000);
   assert.ok(sim.node(first).damage(chunk));
   sizeOf(sim);
   assert.ok(!sim.node(first).isDamaged(chunk));
@@ -273,7 +249,7 @@ test("collection faults: a replica empties its only copy of a damaged chunk with
   sim.node(third).stop();
   sim.node(third).restart();
   assert.ok(sim.node(third).damage(chunk));
-  sim.runFor(CONNECT_MS + 1_000);
+  sim.runFor(4_000);
   send(sim, { ...QUERY, r: "all" });
   assert.ok(!sim.node(third).isDamaged(chunk));
 });
@@ -362,7 +338,7 @@ function submit(sim: Simulation, fields: Fields): ClientOperation {
 test("collection faults: a script sees the previous one although their coordinator's disk is full", (t) => {
   keepFullCoordinator(t);
   const sim = start(0);
-  const key = keyIn("overwrite", "{map}counter");
+  const key = keyIn("default", "{map}counter");
   const [node] = sim.replicas(key);
   sim.node(node!).fillDisk();
   const value = encodeScript([increment(key)], true);
@@ -379,7 +355,7 @@ test("collection faults: a script sees the previous one although their coordinat
 for (const nodes of [3, 5]) {
   test(`collection faults: no call fails while the coordinator's disk is full, on ${nodes} nodes`, () => {
     const sim = start(100, { nodes, config: {} });
-    const client = new CommandClient(sim, "overwrite", true);
+    const client = new CommandClient(sim, "default", true);
     const [first] = replicasOf(sim);
     sim.node(first).fillDisk();
     for (let size = 100; size < 130; size++) {
@@ -401,3 +377,12 @@ for (const nodes of [3, 5]) {
     assert.ok(outcome.kind === "reply" && outcome.receipt.coordinator === first);
   });
 }
+
+test("collection faults: an expired collection is cleared without a replica", () => {
+  const sim = start(100, { nodes: 5, config: {} });
+  const [first, , third] = replicasOf(sim);
+  mutate(sim, [{ kind: "expire-after", ms: 1_000 }]);
+  sim.node(third).crash();
+  const isCleared = (): boolean => !isMarkedRow(sim.row(first, KEY) as Uint8Array);
+  assert.ok(sim.runUntil(isCleared, { within: 30_000 }));
+});

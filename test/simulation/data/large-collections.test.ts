@@ -3,14 +3,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { callOf } from "#src/core/commands/command.ts";
 import { CHECK_MARKER } from "#src/core/commands/keys.ts";
-import { Term } from "#src/core/consensus/commit-log/term.ts";
+import { Term } from "#src/core/replication/coordinator/log/term.ts";
 import { kindOf } from "#src/core/model/ring/key.ts";
-import type { LogProposal } from "#src/core/protocol/log-term.ts";
+import type { LogProposal } from "#src/core/replication/coordinator/log/log-term.ts";
 import { rowsOf } from "#src/core/protocol/messages.ts";
 import { failed } from "#src/core/protocol/outcomes.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { CommandPlan } from "#src/core/replication/coordinator/plans/command-plan.ts";
 import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
+import { keyIn } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { Step } from "#src/sim/cluster/commands.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
@@ -64,7 +65,7 @@ test("large collections: a write stores two rows, and a read or a prepare takes 
 test("large collections: a stale coordinator pulls only the rows that differ", () => {
   const sim = start(3_000);
   const [first, second] = sim.replicas(KEY);
-  sim.node(first!).crash();
+  sim.node(first!).stop();
   sim.runFor(100);
   mutate(sim, [{ kind: "remove", name: "1500" }], second);
   sim.node(first!).restart();
@@ -224,7 +225,7 @@ test("large collections: an eviction spares a collection that is written meanwhi
   const bytes = sim
     .contents(sim.nodes[0]!)
     .reduce((sum, { key, row }) => sum + key.length + row.length, 0);
-  sim.changeBucket("overwrite", { maxBytes: bytes - 20, policy: "lru" }, "n1");
+  sim.changeBucket("default", { maxBytes: bytes - 20, policy: "lru" }, "n1");
   sim.runFor(3_000);
   assert.equal(write?.outcome?.kind, "reply");
   assert.equal(sizeOf(sim), 201);
@@ -255,8 +256,8 @@ for (const end of ["clear", "delete", "expiry"] as const) {
 
 test("large collections: a step of a linearizable delete that the log drops is not repeated", (t) => {
   const sim = start(0, { config: { recordBytesMax: 16 * 1024 } });
-  const mode = "linearizable";
-  for (let at = 0; at < 400; at += 40) send(sim, { ...mutation(puts(at, at + 40)), mode });
+  const key = keyIn("linearizable", "map");
+  for (let at = 0; at < 400; at += 40) send(sim, { ...mutation(puts(at, at + 40)), key });
   let dropped = 0;
   // A proposal that may not be sent is dropped. Later attempts fail before they plan anything.
   const { mock } = t.mock.method(
@@ -269,21 +270,21 @@ test("large collections: a step of a linearizable delete that the log drops is n
       this.propose({ ...step, onSend: () => false });
     },
   );
-  const request = clientRequest({ operation: "delete", key: KEY, mode });
-  const operation = sim.client("c").send(request, sim.replicas(KEY)[0]!);
+  const request = clientRequest({ operation: "delete", key });
+  const operation = sim.client("c").send(request, sim.replicas(key)[0]!);
   sim.runUntil(() => operation.isDone, { within: 5_000 });
   t.mock.restoreAll();
   assert.ok(dropped > 0);
-  send(sim, { ...mutation(puts(400, 401)), mode });
-  assert.equal(summaryIn(send(sim, { ...QUERY, mode })).size, 401);
+  send(sim, { ...mutation(puts(400, 401)), key });
+  assert.equal(summaryIn(send(sim, { ...QUERY, key })).size, 401);
 });
 
-test("large collections: parts leave the header only if the bucket is declared linearizable", () => {
-  const mode = "linearizable";
-  const [declared, undeclared] = [{ overwrite: { mode } } as const, {}].map((buckets) => {
-    const sim = start(0, { buckets });
-    for (const steps of [puts(0, 8), puts(8, 48)]) send(sim, { ...mutation(steps), mode });
+test("large collections: parts leave the header only if the bucket is linearizable", () => {
+  const [linearizable, dynamo] = [keyIn("linearizable", "map"), KEY].map((key) => {
+    const sim = start(0);
+    for (const steps of [puts(0, 8), puts(8, 48)]) send(sim, { ...mutation(steps), key });
+    sim.runFor(1_000);
     return sim.contents(sim.nodes[0]!).length;
   });
-  assert.equal(declared, undeclared! + 1);
+  assert.equal(linearizable, dynamo! + 1);
 });

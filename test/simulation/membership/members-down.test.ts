@@ -20,7 +20,12 @@ import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 import { KEY as MAP, start as startWithMap } from "../../support/scenarios/large-collection.ts";
 
 const journal = { retentionMs: SIMULATED_RETENTION_MS };
-const KEY = keyIn("overwrite", "k");
+const KEY = keyIn("default", "k");
+/** Any member can have a write of a sloppy bucket, so some tests need a cluster without one. */
+const ALL_STRICT = {
+  declaresClientBuckets: false,
+  buckets: { default: { quorums: "strict" } },
+} as const;
 
 function start(options: Partial<SimulationOptions>): Simulation {
   const rebalance = { downTimeoutMs: 2_000 };
@@ -94,10 +99,10 @@ function waitProblems(sim: Simulation): readonly string[] {
 }
 
 test("members down: readers go on and start without two nodes that share no partition", () => {
-  const sim = start({ buckets: { linearizable: { mode: "linearizable" } } });
-  const names = ["overwrite", "linearizable", ALL_BUCKETS];
+  const sim = start(ALL_STRICT);
+  const names = ["default", "linearizable", ALL_BUCKETS];
   const readers = names.map((name) => follow(sim, name));
-  const behind = follow(sim, "overwrite");
+  const behind = follow(sim, "default");
   for (const id of unrelated(sim)) sim.node(id).crash();
   for (const read of [...readers, ...names.map((name) => follow(sim, name))]) {
     assert.deepEqual(read(), CURRENT);
@@ -111,28 +116,23 @@ test("members down: readers go on and start without two nodes that share no part
   for (const read of [behind, ...readers]) assert.deepEqual(read(), CURRENT);
 });
 
-for (const [name, settings] of [
-  ["declares sloppy quorums", { quorums: "sloppy" }],
-  ["gets writes in the mode siblings", {}],
-] as const) {
-  test(`members down: readers wait, and status says so, if a bucket ${name}`, () => {
-    const sim = start({ buckets: { siblings: { ...settings, journal } } });
-    const [strict, ...sloppy] = ["lww", "siblings", ALL_BUCKETS].map((each) => follow(sim, each));
-    const waitsFor = unrelated(sim);
-    const node = sim.members.find((id) => !waitsFor.includes(id))!;
-    if (!("quorums" in settings)) {
-      done(sim, sim.client("c").put("k", "v", { mode: "siblings", node }));
-    }
-    for (const id of waitsFor) sim.node(id).crash();
-    assert.deepEqual(strict!(), CURRENT);
-    for (const read of sloppy) assert.deepEqual(read(), { ...CURRENT, isCurrent: false, waitsFor });
-    assert.deepEqual(waitProblems(sim), ["feeds-waiting", "backups-waiting"]);
-  });
-}
+test("members down: readers of a sloppy bucket wait, and status says so", () => {
+  const sim = start({ buckets: { siblings: { journal } } });
+  const [strict, ...sloppy] = ["strict", "siblings", ALL_BUCKETS].map((each) => follow(sim, each));
+  const waitsFor = unrelated(sim);
+  for (const id of waitsFor) sim.node(id).crash();
+  assert.deepEqual(strict!(), CURRENT);
+  for (const read of sloppy) assert.deepEqual(read(), { ...CURRENT, isCurrent: false, waitsFor });
+  assert.deepEqual(waitProblems(sim), ["feeds-waiting", "backups-waiting"]);
+});
 
 test("members down: backups wait for one of three regions only if writes are local", () => {
   const w = "local-quorum";
-  const cases: Partial<SimulationOptions>[] = [{}, { config: { w } }, { buckets: { lww: { w } } }];
+  const cases: Partial<SimulationOptions>[] = [
+    {},
+    { config: { w } },
+    { buckets: { strict: { w } } },
+  ];
   for (const [index, options] of cases.entries()) {
     const sim = start({ nodes: 3, replicas: 1, regions: ["ap", "eu", "us"], ...options });
     const read = follow(sim, ALL_BUCKETS);
@@ -151,14 +151,14 @@ test("members down: status reports that half of the replicas are too few for a b
 });
 
 test("members down: a reader that is behind waits for the owners of an earlier layout", () => {
-  const sim = start({ buckets: { overwrite: { journal } } });
-  const behind = follow(sim, "overwrite");
+  const sim = start({ buckets: { default: { journal, quorums: "strict" } } });
+  const behind = follow(sim, "default");
   const before = sim.layout;
   sim.runFor(1_000);
-  sim.moveBucket("overwrite", false, "n1");
-  assert.ok(sim.runUntil(() => !sim.layout.catalogue.isSharded("overwrite"), { within: 30_000 }));
+  sim.moveBucket("default", false, "n1");
+  assert.ok(sim.runUntil(() => !sim.layout.catalogue.isSharded("default"), { within: 30_000 }));
   sim.runFor(1_000);
-  const later = follow(sim, "overwrite");
+  const later = follow(sim, "default");
   const waitsFor = Array.from(before.epochs, (_, each) => before.owners(each).slice(1).sort()).find(
     (pair) => !pair.some((id) => sim.replicas(KEY).includes(id)),
   )!;
@@ -168,9 +168,9 @@ test("members down: a reader that is behind waits for the owners of an earlier l
 });
 
 test("members down: dead members that are removed in turn cause a gap only before them", () => {
-  const sim = start({ nodes: 6, buckets: { siblings: { mode: "siblings" } } });
-  const readers = ["overwrite", "siblings"].map((name) => follow(sim, name));
-  const behind = follow(sim, "overwrite");
+  const sim = start({ nodes: 6, buckets: { siblings: { kind: "dynamo", conflicts: "siblings" } } });
+  const readers = ["default", "siblings"].map((name) => follow(sim, name));
+  const behind = follow(sim, "default");
   for (let count = 0; count < 3; count++) {
     sim.node(sim.replicas(KEY)[0]!).crash();
     assert.deepEqual(readers[0]!(), CURRENT);
@@ -182,8 +182,8 @@ test("members down: dead members that are removed in turn cause a gap only befor
 });
 
 test("members down: a reader can be behind the removal of one node and the death of another", () => {
-  const sim = start({});
-  const read = follow(sim, "overwrite");
+  const sim = start(ALL_STRICT);
+  const read = follow(sim, "default");
   const [first, second] = unrelated(sim);
   sim.node(first!).crash();
   removeDead(sim);
@@ -199,10 +199,10 @@ for (const cause of ["a lease", "the setting"]) {
     const sim = start({ nodes: 5 });
     const down = ["n4", "n5"];
     for (const id of down) sim.node(id).crash();
-    if (cause === "the setting") sim.changeBucket("overwrite", { journal }, "n1");
+    if (cause === "the setting") sim.changeBucket("default", { journal }, "n1");
     sim.runFor(1_000);
     sim.after(1_000, () => down.forEach((id) => sim.node(id).restart()));
-    assert.deepEqual(follow(sim, "overwrite", 3_000)(), CURRENT);
+    assert.deepEqual(follow(sim, "default", 3_000)(), CURRENT);
   });
 }
 
@@ -212,22 +212,21 @@ function isFreed(sim: Simulation, key: Key): boolean {
   });
 }
 
-for (const [mode, settings] of [
-  ["overwrite", { journal }],
-  ["siblings", { mode: "siblings", journal }],
-  ["linearizable", { mode: "linearizable", journal }],
-  ["linearizable", { mode: "linearizable" }],
+for (const [bucket, settings] of [
+  ["default", { journal }],
+  ["siblings", { kind: "dynamo", conflicts: "siblings", journal }],
+  ["linearizable", { journal }],
   ["linearizable", {}],
-] satisfies ["overwrite" | "siblings" | "linearizable", BucketSettings][]) {
-  const name = `${mode} (${Object.keys(settings).join()})`;
+] satisfies ["default" | "siblings" | "linearizable", BucketSettings][]) {
+  const name = `${bucket} (${Object.keys(settings).join()})`;
   test(`members down: values of ${name} expire on time and once, and tombstones wait`, (t) => {
     t.mock.method(Catalogue.prototype, "notifies", () => true);
-    const sim = start({ nodes: 5, buckets: { [mode]: settings } });
-    const feed = "journal" in settings ? new FeedConsumer(sim, new Random(1), mode) : undefined;
+    const sim = start({ nodes: 5, buckets: { [bucket]: settings } });
+    const feed = "journal" in settings ? new FeedConsumer(sim, new Random(1), bucket) : undefined;
     sim.runFor(10_000);
-    const keys = Array.from({ length: 20 }, (_, at) => keyIn(mode, `k${at}`));
+    const keys = Array.from({ length: 20 }, (_, at) => keyIn(bucket, `k${at}`));
     const down = sim.replicas(keys[0]!)[0]!;
-    const client = sim.client("c", { mode, node: sim.members.find((id) => id !== down)! });
+    const client = sim.client("c", { bucket, node: sim.members.find((id) => id !== down)! });
     for (const at of keys.keys()) {
       // The later keys have hints.
       if (at === 10) sim.node(down).crash();
@@ -236,10 +235,8 @@ for (const [mode, settings] of [
     }
     assert.ok(sim.runUntil(() => keys.every((key) => isFreed(sim, key)), { within: 10_000 }));
     sim.runFor(60_000);
-    const expired = feed?.record.writes.flatMap(({ changes, isExpiry }) =>
-      changes.flatMap((each) =>
-        each.kind === "removal" && (isExpiry || each.isExpiry) ? each.key : [],
-      ),
+    const expired = feed?.record.writes.flatMap(({ changes }) =>
+      changes.flatMap((each) => (each.kind === "removal" && each.isExpiry ? each.key : [])),
     );
     assert.deepEqual(new Set(expired ?? keys), new Set(keys));
     assert.deepEqual(
@@ -268,12 +265,12 @@ test("members down: an expired large collection is cleared without its coordinat
 
 for (const w of ["quorum", "one"] as const) {
   test(`members down: a longer TTL that the stand-in has missed is kept, with w ${w}`, () => {
-    const sim = startWithMap(3, { buckets: { overwrite: { w } } });
+    const sim = startWithMap(3, { buckets: { default: { w } } });
     const [node, ...others] = sim.replicas(MAP);
     const client = sim.client("c", { node: node! });
     done(sim, client.expire("map", 3_000, { w: "all" }));
     const missed: readonly string[] = w === "one" ? others : others.slice(0, 1);
-    dropMessages(sim, ({ kind }, to) => /^(write|propos)/.test(kind) && missed.includes(to));
+    dropMessages(sim, ({ kind }, to) => kind.startsWith("write") && missed.includes(to));
     done(sim, client.expire("map", 600_000));
     sim.node(node!).crash();
     sim.runFor(20_000);
@@ -286,7 +283,7 @@ for (const [w, options] of [
   ["local-quorum", { nodes: 9, regions: ["eu", "us", "ap"].flatMap((each) => [each, each, each]) }],
 ] as const) {
   test(`members down: a TTL with w ${w} is acknowledged only where expiry will see it`, () => {
-    const sim = startWithMap(3, { partitions: 16, ...options });
+    const sim = startWithMap(3, { ...ALL_STRICT, partitions: 16, ...options });
     const node = sim.replicas(MAP)[0]!;
     const others: readonly string[] = sim.members.filter((id) => {
       return w === "one" ? id !== node : sim.regionOf(id) !== sim.regionOf(node);
@@ -294,7 +291,7 @@ for (const [w, options] of [
     const client = sim.client("c", { node, r: w, w });
     const extend = () => answered(sim, client.expire("map", 600_000, { retries: 0 })).entry.code;
     done(sim, client.expire("map", 60_000));
-    dropMessages(sim, ({ kind }, to) => /^(write|propos)/.test(kind) && others.includes(to));
+    dropMessages(sim, ({ kind }, to) => kind.startsWith("write") && others.includes(to));
     assert.equal(extend(), "OUTCOME_UNKNOWN");
     const resent = client.expire("map", 600_000, { retries: 2, timeoutMs: 500 });
     assert.equal(answered(sim, resent).entry.code, "OUTCOME_UNKNOWN");

@@ -7,7 +7,6 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CONNECT_MS } from "#src/core/replication/handover/handover.ts";
 import { INJECTED_BUGS } from "../../support/simulator/bugs/index.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 import { Scenario } from "../../support/scenarios/scenario.ts";
@@ -18,18 +17,18 @@ const rebalance = { downTimeoutMs: 5, repeatMs: 5 };
 /** A coordinator that lost the key adds a sibling to the values that it lost. */
 function dataloss(): void {
   const scenario = new Scenario();
-  const mode = { mode: "siblings" } as const;
-  scenario.put("n1", "phil", mode);
-  scenario.put("n1", "bob", mode);
+  const bucket = { bucket: "siblings" } as const;
+  scenario.put("n1", "phil", bucket);
+  scenario.put("n1", "bob", bucket);
   // The put comes after the node has learned the layout, but before the refill.
   const deliver = dropMessages(scenario.sim, ({ kind }, to) => to === "n1" && kind !== "hello");
   scenario.loseData("n1");
   scenario.connectOnly("n1");
   deliver();
-  scenario.put("n1", "jon", { ...mode, w: 1 });
+  scenario.put("n1", "jon", { ...bucket, w: 1 });
   scenario.connectAll();
   scenario.sim.runFor(2_000);
-  assert.deepEqual(scenario.finish(mode), ["bob", "jon", "phil"]);
+  assert.deepEqual(scenario.finish(bucket), ["bob", "jon", "phil"]);
 }
 
 /** A node that recovers only part of its own history does not reuse the remaining dots. */
@@ -43,8 +42,8 @@ function dataloss_fb(): void {
   scenario.put("n1", "joe");
   scenario.connectOnly("n1", "n2");
   scenario.loseData("n1");
-  // The refill restores the first of the three dots, and n1 stops waiting for n3 to connect.
-  scenario.sim.runFor(CONNECT_MS);
+  // The refill restores the first of the three dots.
+  scenario.sim.runFor(3_000);
   const { context } = scenario.get("n1");
   scenario.put("n1", "anne", { context });
   scenario.connectAll();
@@ -68,7 +67,7 @@ function dataloss_fb2(): void {
   scenario.sim.runUntil(() => !scenario.sim.node("n1").awaitsLayout, { within: 1_000 });
   scenario.get("n2", two);
   scenario.connectOnly("n1", "n4");
-  scenario.sim.runFor(CONNECT_MS);
+  scenario.sim.runFor(3_000);
   scenario.get("n1", two);
   scenario.put("n1", "emma", two);
   scenario.connectAll();

@@ -6,10 +6,10 @@ import assert from "node:assert/strict";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { DeadlineWheel } from "#src/core/base/deadlines.ts";
 import { Random } from "#src/core/base/random.ts";
-import { CommitLogs } from "#src/core/consensus/commit-log/commit-logs.ts";
-import { type PartitionLog, readLog } from "#src/core/consensus/commit-log/log-store.ts";
-import type { LogEnvelope, LogMessage } from "#src/core/consensus/commit-log/messages.ts";
-import type { RefillResult } from "#src/core/consensus/commit-log/recovery.ts";
+import { CommitLogs } from "#src/core/replication/coordinator/log/commit-logs.ts";
+import { type PartitionLog, readLog } from "#src/core/replication/coordinator/log/log-store.ts";
+import type { LogEnvelope, LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
+import type { RefillResult } from "#src/core/protocol/refill-result.ts";
 import { EMPTY_RECORD } from "#src/core/model/causality/record.ts";
 import {
   holdersOf,
@@ -21,10 +21,10 @@ import { type Key, keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import { Completions } from "#src/core/protocol/completions.ts";
-import type { LogProposal, ProposalFate } from "#src/core/protocol/log-term.ts";
+import type { LogProposal, ProposalFate } from "#src/core/replication/coordinator/log/log-term.ts";
 import type { RowDelta } from "#src/core/protocol/messages.ts";
-import { PendingRows } from "#src/core/protocol/pending-rows.ts";
-import { ReplyStore } from "#src/core/protocol/reply-store.ts";
+import { PendingRows } from "#src/core/replication/coordinator/log/pending-rows.ts";
+import { ReplyStore } from "#src/core/replication/coordinator/log/reply-store.ts";
 import type { RowChange } from "#src/core/protocol/row-change.ts";
 import type { RowRead, RowWrite } from "#src/core/storage/engine.ts";
 
@@ -325,6 +325,8 @@ export class SteppedNode {
         storeChosen: (_, changes) => store(changes),
         skippedChanges: 0,
       },
+      hasLaterLayout: () => false,
+      storeDirect: () => "refused",
       effects: {
         send: (to, envelope) => cluster.send(this.id, to, envelope),
         persist: (writes, token) => {

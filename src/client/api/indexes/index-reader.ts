@@ -25,7 +25,7 @@ import {
 } from "../../request/call-options.ts";
 import { aborted } from "../../request/call.ts";
 import { sleep } from "../../request/clock.ts";
-import { GrammeError } from "../../request/gramme-error.ts";
+import { GrammeError, levelMismatch } from "../../request/gramme-error.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { outsideCallback, refuseInCallback } from "../../request/running-callback.ts";
 import { toFullKey } from "../../request/user-key.ts";
@@ -191,11 +191,9 @@ export function selectionOf<V>(
   const [first] = prefix ?? sharedValuesOf(start, end);
   const isPart = typeof first === "number" || (typeof first === "string" && first !== "");
   const hasPartition = paths[0] === PARTITION_KEY_PATH && isPart;
-  const isLinearizable = source.mode() === "linearizable";
+  const isLinearizable = rows.layout().catalogue.rules(bucket).isLinearizable;
   const level = r ?? consistency;
-  if (isLinearizable && level !== undefined) {
-    throw invalid("a linearizable bucket always uses a majority", "Remove r and consistency");
-  }
+  if (isLinearizable && level !== undefined) throw levelMismatch(bucket);
   return {
     bucket,
     paths,
@@ -238,10 +236,11 @@ function boundsOf({ prefix, start, end }: IndexSelector, paths: readonly string[
 
 /** A client without a connection misses new indexes. Any request brings it the current layout. */
 async function reconnectIfUnknown<V>(
-  { bucket, rows, read }: IndexSource<V>,
+  { bucket, rows, read, ready }: IndexSource<V>,
   name: string,
   options: GetOptions,
 ): Promise<void> {
+  await ready(options);
   if (rows().layout().catalogue.get(bucket)?.indexes?.[name] !== undefined) return;
   await outsideCallback(() => read(toFullKey(bucket, "any"), options)).catch(() => undefined);
 }

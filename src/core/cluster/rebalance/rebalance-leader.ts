@@ -188,6 +188,10 @@ export class RebalanceLeader {
     const isLongDown = (node: NodeId): boolean => downtime.isLongDown(now, node);
     const first = this.#moves.next(now, current) ?? this.#nextVoters(current, isLongDown);
     if (first !== undefined) return first;
+    // The reports of a closed bucket show that it is empty only if no partition changes its owners.
+    if ([...current.catalogue.moves.values()].some(({ stage }) => stage !== "copying")) {
+      return undefined;
+    }
     this.#step = nextStep(current, {
       progress: (node) => this.#progress.get(node),
       isUp,
@@ -223,6 +227,10 @@ export class RebalanceLeader {
     this.#throttledUntil = now + this.#deps.config.stepEveryMs;
     this.#at = this.#throttledUntil;
     this.#lacksVotes = agreement.kind !== "agreed";
-    if (agreement.kind === "agreed") this.#deps.onAgreed(now, agreement.layout);
+    if (agreement.kind !== "agreed") return;
+    // If another proposal has won, the reports for its layout may have arrived already.
+    const { epoch, catalogue } = this.#deps.layout();
+    if (epoch >= agreement.layout.epoch && catalogue.moves.size > 0) this.#at = now;
+    this.#deps.onAgreed(now, agreement.layout);
   }
 }

@@ -9,7 +9,6 @@
  *     incomplete    a stamped bitmap of the partitions that this actor has not refilled
  *     filled-12     the epoch at which the node had received all rows of partition 12
  *     moved-carts   the end of the move after which bucket carts had no misplaced rows
- *     sloppy        the hashes of the buckets that have had a write with a sloppy quorum
  *     erased, taken placeholders, written to learn when earlier erasures or merges are durable
  *
  * A stamped row starts with the actor ID of the node that wrote it. A node takes a new actor when
@@ -28,9 +27,9 @@ import {
   DAMAGED,
   INDEX_PARTITION,
   JOURNAL_PARTITION,
+  LOG_PARTITION,
 } from "../../storage/engine.ts";
 import type { RowStore } from "./row-store.ts";
-import { LOG_PARTITION } from "../../consensus/commit-log/log-store.ts";
 
 export const LAYOUT_PARTITION: number = 2 * PARTITION_COUNT_MAX + 1;
 

@@ -3,7 +3,7 @@
  *
  * The catalogue is part of the layout, so it is agreed on, stored and distributed with it, and a
  * request reads it from memory. A bucket that is not declared uses the defaults. The catalogue also
- * has the partition of each unsharded bucket (see `unsharded.ts`), and the bucket of each Redis
+ * has the partition of each bucket in a group (see `groups.ts`), and the bucket of each Redis
  * database.
  */
 import { assert } from "../../base/assert.ts";
@@ -20,12 +20,21 @@ import { NAMED_LEVELS, type NamedLevel } from "./level.ts";
 import type { NodeId } from "./node-id.ts";
 
 /** The index in each of these lists is the stored encoding, so only append to them. */
-export const DECLARED_MODES = ["overwrite", "siblings", "lww", "linearizable"] as const;
+export const BUCKET_KINDS = ["dynamo", "linearizable"] as const;
+export const CONFLICT_RULES = ["newest", "siblings"] as const;
 export const QUORUM_KINDS = ["strict", "sloppy"] as const;
 export const LIMIT_POLICIES = ["reject", "lru"] as const;
 
-/** A conflict mode that a bucket can declare. A `merge` bucket is declared as `siblings`. */
-export type DeclaredMode = (typeof DECLARED_MODES)[number];
+/**
+ * A Dynamo bucket stays writable through faults, and keeps concurrent writes. A linearizable bucket
+ * acts as one server, and needs a majority of the replicas.
+ */
+export type BucketKind = (typeof BUCKET_KINDS)[number];
+/**
+ * What a put without a context does in a Dynamo bucket. With `newest`, it replaces the earlier
+ * values. With `siblings`, it is concurrent with all of them.
+ */
+export type ConflictRule = (typeof CONFLICT_RULES)[number];
 /** A strict quorum counts only the replicas of a key. A sloppy one also counts fallback nodes. */
 export type QuorumKind = (typeof QUORUM_KINDS)[number];
 /** What happens to a write when a bucket is at its size limit. */
@@ -35,25 +44,26 @@ export type DeclaredLevel = number | NamedLevel;
 
 /** The settings of a declared bucket. Every setting is optional. */
 export interface BucketSettings {
-  /** The conflict mode. Requests in another mode fail with `MODE_MISMATCH`. */
-  readonly mode?: DeclaredMode;
   /**
-   * False keeps all keys on one set of replicas with one coordinator, so that a transaction can
-   * cover any of them. A change moves the existing keys.
+   * The bucket `default` is a Dynamo bucket. Any other is linearizable unless this is set. A change
+   * keeps the keys, and is safe while clients write.
    */
-  readonly sharded?: boolean;
+  readonly kind?: BucketKind;
+  /** The conflict rule of a Dynamo bucket. The default is `newest`. */
+  readonly conflicts?: ConflictRule;
   /**
-   * Unsharded buckets with the same group share their replicas and coordinator, so that a
-   * transaction can cover all of them. A bucket that joins a group moves to it.
+   * The buckets of a group share one partition, so a transaction can cover any of their keys. With
+   * false, the bucket is sharded. That is the default, except that the bucket `dbN` is in the group
+   * `dbN`. A change moves the existing keys.
    */
-  readonly group?: string;
+  readonly group?: string | false;
   /** The read quorum of requests that specify none. */
   readonly r?: DeclaredLevel;
   /** The write quorum of requests that specify none. */
   readonly w?: DeclaredLevel;
   /**
-   * Whether fallback nodes count toward R and W in place of replicas that are down. The default is
-   * `sloppy` in the modes `siblings` and `merge` or with `--sloppy-quorums`, or else `strict`.
+   * Whether fallback nodes count toward R and W in place of the replicas of a Dynamo bucket that
+   * are down. The default is `sloppy`.
    */
   readonly quorums?: QuorumKind;
   /** The time to live, in milliseconds, of keys that are written without one. */
@@ -68,7 +78,7 @@ export interface BucketSettings {
   readonly journal?: JournalSettings;
   /** The secondary indexes by name. A change adds to them. */
   readonly indexes?: IndexDefinitions;
-  /** The Redis database (0 to 15) that this bucket holds in place of `dbN`. It needs `mode`. */
+  /** The Redis database (0 to 15) that this bucket holds in place of `dbN`. */
   readonly database?: number;
 }
 
@@ -89,8 +99,8 @@ export type BucketSettingsChange = {
 };
 
 export const SETTING_NAMES = [
-  "mode",
-  "sharded",
+  "kind",
+  "conflicts",
   "group",
   "r",
   "w",
@@ -114,28 +124,47 @@ export const REPLICAS_MAX = 16;
 
 export const KEYSPACE_EVENT_FLAGS: RegExp = /^g?\$?l?s?h?z?x?e?t?d?K?E?$/;
 
-/** The buckets `db0` to `db15`, which hold the Redis databases, are unsharded by default. */
+/** The buckets `db0` to `db15` hold the Redis databases. By default, each is its own group. */
 export const DATABASES = 16;
 const DATABASE_OF_BUCKET = new Map(
   Array.from({ length: DATABASES }, (_, at) => [databaseBucket(at), at]),
 );
 /** The sharded bucket that is database 0 of the Redis Cluster listener. */
 const CLUSTER_DATABASE_BUCKET = "db-cluster";
-/**
- * These buckets are linearizable unless they declare another mode, because Redis clients assume one
- * server. This depends only on the name, so that no mapping of a database changes a bucket's mode.
- */
-const REDIS_BUCKETS = new Set([...DATABASE_OF_BUCKET.keys(), CLUSTER_DATABASE_BUCKET]);
-const REDIS_DEFAULTS: BucketSettings = { mode: "linearizable" };
+/** The bucket of the calls that name none. It is always a Dynamo bucket. */
+export const DEFAULT_BUCKET = "default";
+const DEFAULT_PREFIX = `${DEFAULT_BUCKET}/`;
+/** The internal bucket of the named consumers of change feeds. It is always linearizable. */
+export const CONSUMERS_BUCKET = "_consumers";
+
+/** How the nodes run the requests of a bucket, which follows from its name and its settings. */
+export interface BucketRules {
+  readonly isLinearizable: boolean;
+  /** Whether it is a Dynamo bucket with the conflict rule `siblings`. */
+  readonly keepsSiblings: boolean;
+  /** Whether it is a Dynamo bucket with sloppy quorums. */
+  readonly isSloppy: boolean;
+}
+
+const LINEARIZABLE: BucketRules = { isLinearizable: true, keepsSiblings: false, isSloppy: false };
+/** The rules of the bucket `default`, unless it has settings. */
+export const DYNAMO: BucketRules = { isLinearizable: false, keepsSiblings: false, isSloppy: true };
 
 export const MOVE_STAGES = ["copying", "closed", "fenced"] as const;
-export const MOVE_FAILURES = ["down", "full", "damaged", "slow"] as const;
+export const MOVE_FAILURES = ["down", "full", "damaged", "slow", "has-keys"] as const;
+/** The kind, and the settings that depend on it. A change of kind replaces all of them at once. */
+export const KIND_SETTINGS = ["kind", "conflicts", "r", "w", "quorums"] as const;
+export type KindSettings = Pick<BucketSettings, (typeof KIND_SETTINGS)[number]>;
 
 /** A bucket move in progress (see `bucket-move.ts`). Its times are layout epochs. */
 export interface BucketMove {
   /** The future partition, or undefined if the bucket becomes sharded. */
   readonly partition: number | undefined;
   readonly group: string | undefined;
+  /** The future settings, or undefined if the bucket keeps its kind. */
+  readonly newKind: KindSettings | undefined;
+  /** Whether a live key cancels the move. */
+  readonly ifEmpty: boolean;
   readonly stage: (typeof MOVE_STAGES)[number];
   readonly startedAt: number;
   readonly stageAt: number;
@@ -149,7 +178,7 @@ export interface MoveFailure {
 
 /** Where the keys of a bucket are, and what its moves have left behind. */
 export interface BucketPlacement {
-  /** The partition of an unsharded bucket, unless it is the default of a Redis database. */
+  /** The partition of the bucket's group, unless that is the group of a Redis database. */
   readonly partition: number | undefined;
   /** The layout epoch of the last switch, or 0. */
   readonly movedAt: number;
@@ -157,9 +186,7 @@ export interface BucketPlacement {
   readonly endedAt: number;
   /** The layout epoch of the last switch that has left members out, or 0. */
   readonly partialAt: number;
-  /** No call with a later time was accepted by a replica before the last switch. */
-  readonly voteFenceMs: number;
-  /** The same for the calls and fencing tokens of commit logs. */
+  /** No commit log had a later call or fencing token before the last switch. */
   readonly logFenceMs: number;
   readonly move: BucketMove | undefined;
   readonly failure: MoveFailure | undefined;
@@ -170,7 +197,6 @@ const NEVER_MOVED: BucketPlacement = {
   movedAt: 0,
   endedAt: 0,
   partialAt: 0,
-  voteFenceMs: 0,
   logFenceMs: 0,
   move: undefined,
   failure: undefined,
@@ -197,6 +223,7 @@ export class Catalogue {
   /** The same for the Redis Cluster listener, which has only database 0. */
   readonly clusterDatabases: readonly string[];
   readonly #byBucket: ReadonlyMap<string, BucketSettings>;
+  readonly #rules: ReadonlyMap<string, BucketRules>;
   readonly #uniqueIndexes: Map<string, IndexDefinitions> = new Map();
 
   /** Takes trusted entries. Use `checkCatalogue` first for other input. */
@@ -213,10 +240,8 @@ export class Catalogue {
     const problem = checkCatalogue(entries);
     assert(problem === undefined, problem ?? "");
     this.entries = entries.map(([bucket, settings]) => [bucket, changedSettings(settings, {})]);
-    this.#byBucket = new Map([
-      ...[...REDIS_BUCKETS].map((bucket) => [bucket, REDIS_DEFAULTS] as const),
-      ...this.entries.map(([bucket, each]) => [bucket, withDefaultMode(bucket, each)] as const),
-    ]);
+    this.#byBucket = new Map(this.entries);
+    this.#rules = new Map(this.entries.map(([name, each]) => [name, rulesFor(name, each)]));
     const mapped = new Map(this.entries.map(([bucket, { database }]) => [database, bucket]));
     this.databases = [...DATABASE_OF_BUCKET].map(([bucket, at]) => mapped.get(at) ?? bucket);
     this.clusterDatabases = [mapped.get(0) ?? CLUSTER_DATABASE_BUCKET];
@@ -232,20 +257,35 @@ export class Catalogue {
     return this.keyspaceEvents.includes(eventClass) && /[KE]/.test(this.keyspaceEvents);
   }
 
-  /** Returns the settings that apply to a bucket, with the default mode of a Redis database. */
+  /** Returns the settings that have been declared for a bucket. */
   get(bucket: string): BucketSettings | undefined {
     return this.#byBucket.get(bucket);
   }
 
-  /** Like `get`, for the key's bucket. Without declared buckets, most keys need no lookup. */
+  /** Like `get`, for the key's bucket. Without declared buckets, it needs no lookup. */
   of(key: Key): BucketSettings | undefined {
-    if (this.entries.length === 0 && !key.startsWith("db")) return undefined;
-    return this.#byBucket.get(bucketOf(key));
+    return this.entries.length === 0 ? undefined : this.#byBucket.get(bucketOf(key));
   }
 
-  /** Returns only the settings that have been declared for a bucket. */
-  declared(bucket: string): BucketSettings | undefined {
-    return this.entries.find(([name]) => name === bucket)?.[1];
+  kindOf(bucket: string): BucketKind {
+    return this.rules(bucket).isLinearizable ? "linearizable" : "dynamo";
+  }
+
+  rules(bucket: string): BucketRules {
+    return this.#rules.get(bucket) ?? (bucket === DEFAULT_BUCKET ? DYNAMO : LINEARIZABLE);
+  }
+
+  /** Like `rules`, for the key's bucket. */
+  rulesOf(key: Key): BucketRules {
+    if (this.entries.length === 0) {
+      if (!key.startsWith(DEFAULT_BUCKET)) return LINEARIZABLE;
+      if (key.startsWith(DEFAULT_PREFIX)) return DYNAMO;
+    }
+    return this.rules(bucketOf(key));
+  }
+
+  get hasSloppyBuckets(): boolean {
+    return [this.rules(DEFAULT_BUCKET), ...this.#rules.values()].some(({ isSloppy }) => isSloppy);
   }
 
   /** Returns the unique indexes of the key's bucket, or undefined if it has none. */
@@ -253,8 +293,13 @@ export class Catalogue {
     return this.#uniqueIndexes.size === 0 ? undefined : this.#uniqueIndexes.get(bucketOf(key));
   }
 
+  /** Returns undefined if the bucket is sharded. */
+  groupOf(bucket: string): string | undefined {
+    return groupFor(bucket, this.get(bucket)?.group);
+  }
+
   isSharded(bucket: string): boolean {
-    return this.get(bucket)?.sharded ?? databaseOf(bucket) === undefined;
+    return this.groupOf(bucket) === undefined;
   }
 
   placementOf(bucket: string): BucketPlacement {
@@ -290,7 +335,7 @@ export class Catalogue {
 
   /** Applies a change to one bucket. A bucket that is left without settings is not declared. */
   with(bucket: string, change: BucketSettingsChange): Catalogue | { readonly problem: string } {
-    const settings = changedSettings(this.declared(bucket) ?? {}, change);
+    const settings = changedSettings(this.get(bucket) ?? {}, change);
     const entries = this.entries.filter(([name]) => name !== bucket);
     if (Object.keys(settings).length > 0) entries.push([bucket, settings]);
     entries.sort(([one], [other]) => (one < other ? -1 : 1));
@@ -303,13 +348,14 @@ export class Catalogue {
       : { problem };
   }
 
-  /** Whether the change names another place than the one to which the bucket is moving. */
-  contradictsMove(bucket: string, { sharded, group }: BucketSettingsChange): boolean {
+  /** Whether the change names another group or kind than the one to which the bucket is moving. */
+  contradictsMove(bucket: string, { group, kind }: BucketSettingsChange): boolean {
     const move = this.moves.get(bucket);
     if (move === undefined) return false;
-    if (group !== undefined && (group ?? undefined) !== move.group) return true;
-    if (sharded === undefined) return false;
-    return (sharded ?? databaseOf(bucket) === undefined) !== (move.partition === undefined);
+    const changesGroup = move.group !== this.groupOf(bucket);
+    if (changesGroup && group !== undefined && groupFor(bucket, group) !== move.group) return true;
+    if (move.newKind === undefined || kind === undefined) return false;
+    return (kind ?? "linearizable") === this.kindOf(bucket);
   }
 
   /** Whether the change names settings, and the bucket has all of them already. */
@@ -318,8 +364,24 @@ export class Catalogue {
     return (
       Object.keys(change).length > 0 &&
       !this.contradictsMove(bucket, change) &&
-      JSON.stringify(changedSettings(current, change)) === JSON.stringify(current)
+      JSON.stringify(withDefaults(bucket, changedSettings(current, change))) ===
+        JSON.stringify(withDefaults(bucket, current))
     );
+  }
+
+  /**
+   * Returns an error message if a declaration would replace the bucket's kind, conflict rule,
+   * quorums or group. Other clients rely on those, so only an explicit change may do that.
+   */
+  checkDeclaration(bucket: string, change: BucketSettingsChange): string | undefined {
+    // Every client uses the bucket `default` without a declaration.
+    const implied: BucketSettings = bucket === DEFAULT_BUCKET ? { conflicts: "newest" } : {};
+    for (const name of ["kind", "conflicts", "quorums", "group"] as const) {
+      const current = this.get(bucket)?.[name] ?? implied[name];
+      if (current === undefined || change[name] === undefined || change[name] === current) continue;
+      return `bucket ${bucket} already has the setting ${name}: ${current}`;
+    }
+    return undefined;
   }
 
   /** Returns an error message if a bucket's default quorum needs more replicas than these. */
@@ -358,8 +420,32 @@ export function databaseOf(bucket: string): number | undefined {
   return DATABASE_OF_BUCKET.get(bucket);
 }
 
-function withDefaultMode(bucket: string, settings: BucketSettings): BucketSettings {
-  return REDIS_BUCKETS.has(bucket) ? changedSettings(REDIS_DEFAULTS, settings) : settings;
+/** Adds the kind and the group that the bucket has if its settings name none. */
+export function withDefaults(bucket: string, settings: BucketSettings): BucketSettings {
+  return changedSettings(settings, {
+    kind: rulesFor(bucket, settings).isLinearizable ? "linearizable" : "dynamo",
+    group: groupFor(bucket, settings.group) ?? null,
+  });
+}
+
+/** Returns the group that a bucket has with this value of the setting `group`. */
+function groupFor(bucket: string, setting: BucketSettingsChange["group"]): string | undefined {
+  return (setting ?? (databaseOf(bucket) !== undefined && bucket)) || undefined;
+}
+
+function rulesFor(bucket: string, { kind, conflicts, quorums }: BucketSettings): BucketRules {
+  if (kind !== "dynamo" && bucket !== DEFAULT_BUCKET) return LINEARIZABLE;
+  const keepsSiblings = conflicts === "siblings";
+  return { isLinearizable: false, keepsSiblings, isSloppy: quorums !== "strict" };
+}
+
+/** Returns the message that refuses a feature in a Dynamo bucket, with its remedy. */
+export function needsLinearizable(bucket: string, feature: string): string {
+  const remedy =
+    bucket === DEFAULT_BUCKET
+      ? "Use a bucket with another name, which is linearizable"
+      : `Use another bucket, or run gramme bucket set ${bucket} --kind linearizable`;
+  return `${feature} needs a linearizable bucket, but ${bucket} is a Dynamo bucket. ${remedy}`;
 }
 
 export function hasSizeLimit({ maxBytes, maxKeys }: BucketSettings): boolean {
@@ -388,13 +474,21 @@ export function replacementBy(settings: BucketSettings): BucketSettingsChange {
   return Object.fromEntries(SETTING_NAMES.map((name) => [name, settings[name] ?? null]));
 }
 
-/** Returns the change that removes all settings, but keeps `sharded` if keys would have to move. */
-export function removalOf(bucket: string, { sharded }: BucketSettings): BucketSettingsChange {
-  const isDefault = sharded === (databaseOf(bucket) === undefined);
-  return { ...replacementBy({}), sharded: isDefault ? null : undefined };
+/**
+ * Returns the change that removes all settings except `kind`, `conflicts` and `group`, on which the
+ * clients of the bucket rely. It removes those too if they only state the default.
+ */
+export function removalOf(bucket: string, settings: BucketSettings): BucketSettingsChange {
+  const { kind, group = false } = withDefaults(bucket, {});
+  return {
+    ...replacementBy({}),
+    kind: settings.kind === kind ? null : undefined,
+    conflicts: settings.conflicts === "newest" ? null : undefined,
+    group: settings.group === group ? null : undefined,
+  };
 }
 
-/** Returns an error message unless exactly the declared unsharded buckets have a partition. */
+/** Returns an error message unless exactly the buckets in declared groups have a partition. */
 export function checkPlacements(catalogue: Catalogue, partitionCount: number): string | undefined {
   const { entries, placements } = catalogue;
   if (placements.size > PLACEMENTS_MAX) return "too many buckets have a placement";
@@ -423,12 +517,13 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
     if (SETTING_NAMES.every((name) => settings[name] === undefined)) {
       return "a declared bucket needs at least one setting";
     }
-    const isSharded = settings.sharded ?? databaseOf(bucket) === undefined;
+    const isSharded = groupFor(bucket, settings.group) === undefined;
     const problem =
       checkKey(bucket, "any") ??
-      checkSettings(withDefaultMode(bucket, settings)) ??
+      checkSettings(settings) ??
+      checkKind(bucket, settings) ??
       checkGroup(bucket, settings) ??
-      checkDatabase(bucket, withDefaultMode(bucket, settings), entries) ??
+      checkDatabase(bucket, settings, entries) ??
       checkIndexes(settings.indexes ?? {}, isSharded);
     if (problem !== undefined) return problem;
     if (bucket <= previous) return `buckets must be unique and sorted, got ${bucket} too late`;
@@ -437,22 +532,25 @@ export function checkCatalogue(entries: readonly CatalogueEntry[]): string | und
   return undefined;
 }
 
-function checkGroup(bucket: string, { group, sharded }: BucketSettings): string | undefined {
-  if (group === undefined) return undefined;
+function checkGroup(bucket: string, { group }: BucketSettings): string | undefined {
+  if (group === undefined || group === false) return undefined;
   if (checkKey(group, "any") !== undefined) {
     return "group must have 1 to 64 letters, digits, dots, dashes or underscores";
   }
+  if (group === bucket) return undefined;
   if (databaseOf(bucket) !== undefined) {
-    return `bucket ${bucket} cannot be in a group: give another bucket the setting database`;
+    return (
+      `bucket ${bucket} can only be in its own group, ${bucket}: give the setting database to ` +
+      `a bucket in group ${group}`
+    );
   }
-  return sharded === false
-    ? undefined
-    : "only an unsharded bucket has a group: set sharded to false";
+  if (databaseOf(group) === undefined) return undefined;
+  return `group ${group} is reserved for the bucket ${group}: use another name`;
 }
 
 function checkDatabase(
   bucket: string,
-  { database, mode }: BucketSettings,
+  { database }: BucketSettings,
   entries: readonly CatalogueEntry[],
 ): string | undefined {
   if (database === undefined) return undefined;
@@ -462,12 +560,6 @@ function checkDatabase(
   if ((databaseOf(bucket) ?? database) !== database) {
     return `bucket ${bucket} cannot hold Redis database ${database}: use another bucket`;
   }
-  if (mode === undefined) {
-    return (
-      `bucket ${bucket} needs a mode to hold a Redis database: set mode to linearizable, or to ` +
-      "overwrite for an available database"
-    );
-  }
   const other = entries.find(([name, each]) => name !== bucket && each.database === database);
   if (other === undefined) return undefined;
   return (
@@ -476,16 +568,36 @@ function checkDatabase(
   );
 }
 
-function checkSettings(settings: BucketSettings): string | undefined {
-  const { mode, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
-  if (mode === "linearizable" && (r ?? w ?? quorums) !== undefined) {
+/** Refuses the settings that only the other kind of bucket has. */
+function checkKind(bucket: string, settings: BucketSettings): string | undefined {
+  const { kind, indexes = {} } = settings;
+  if (bucket === DEFAULT_BUCKET && kind === "linearizable") {
+    return `bucket ${bucket} is always a Dynamo bucket: use a bucket with another name`;
+  }
+  if (bucket === CONSUMERS_BUCKET && kind === "dynamo") {
+    return `the internal bucket ${bucket} is always linearizable`;
+  }
+  if (rulesFor(bucket, settings).isLinearizable) {
+    const names = KIND_SETTINGS.filter((name) => name !== "kind" && settings[name] !== undefined);
+    if (names.length === 0) return undefined;
     return (
-      "a linearizable bucket always uses a majority, so it cannot have r, w or quorums: " +
-      "remove them, or set another mode"
+      `only a Dynamo bucket can have ${names.join(", ")}, but bucket ${bucket} would be ` +
+      "linearizable: set kind to dynamo, or remove those settings in the same change"
     );
   }
+  const [unique] = Object.entries(indexes).find(([, each]) => each.unique === true) ?? [];
+  if (unique === undefined) return undefined;
   return (
-    checkChoice("mode", mode, DECLARED_MODES) ??
+    `a Dynamo bucket cannot have the unique index ${unique}: remove it from bucket ` +
+    `${bucket} or make it a plain index, or use a linearizable bucket`
+  );
+}
+
+function checkSettings(settings: BucketSettings): string | undefined {
+  const { kind, conflicts, r, w, quorums, ttlMs, maxBytes, maxKeys, policy, journal } = settings;
+  return (
+    checkChoice("kind", kind, BUCKET_KINDS) ??
+    checkChoice("conflicts", conflicts, CONFLICT_RULES) ??
     checkLevel("r", r) ??
     checkLevel("w", w) ??
     checkChoice("quorums", quorums, QUORUM_KINDS) ??

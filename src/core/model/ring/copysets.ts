@@ -12,7 +12,7 @@ import { type NodeId, nodeOf } from "./node-id.ts";
 export interface Copyset {
   readonly members: readonly NodeId[];
   readonly copies: number;
-  /** Set if that applies only to sloppy quorums. The copyset then has all members. */
+  /** Set for the copyset of sloppy quorums, which has all members. */
   readonly isSloppy: boolean;
 }
 
@@ -24,18 +24,25 @@ export function copysetsOf(
   layout: Layout,
   bucket: string,
   w: DeclaredLevel,
-  partition: number | undefined = layout.partitioner.unshardedPartitionOf(
-    keyspace(bucket, "plain"),
-  ),
+  partition: number | undefined = layout.partitioner.groupPartitionOf(keyspace(bucket, "plain")),
 ): readonly Copyset[] {
-  const settings = layout.catalogue.get(bucket);
-  const level = settings?.mode === "linearizable" ? "quorum" : (settings?.w ?? w);
+  const { catalogue } = layout;
+  const { isLinearizable, isSloppy } = catalogue.rules(bucket);
+  const level = isLinearizable ? "quorum" : (catalogue.get(bucket)?.w ?? w);
+  const sets = replicaSets(layout, level, partition);
+  return isSloppy ? withFallbacks(layout, sets) : sets;
+}
+
+function replicaSets(
+  layout: Layout,
+  level: DeclaredLevel,
+  partition: number | undefined,
+): readonly Copyset[] {
   const ownerLists =
     partition === undefined
       ? new Set(Array.from(layout.epochs, (_, each) => layout.owners(each)))
       : [layout.owners(partition)];
   const sets = new Map<string, Copyset>();
-  let least = Infinity;
   for (const owners of ownerLists) {
     const groups =
       isLocalLevel(level) && layout.regions.length > 1
@@ -46,41 +53,45 @@ export function copysetsOf(
       const majority = levelCount("quorum", members.length)!;
       const copies = Math.min(levelCount(level, members.length) ?? majority, majority);
       sets.set(members.join(), { members, copies, isSloppy: false });
-      least = Math.min(least, copies);
     }
   }
-  const members = layout.nodes.map(({ id }) => id);
-  return [...sets.values(), { members, copies: least, isSloppy: true }];
+  return [...sets.values()];
+}
+
+/** Adds the copyset of sloppy quorums, in which any member can be a fallback. */
+function withFallbacks({ nodes }: Layout, sets: readonly Copyset[]): readonly Copyset[] {
+  const copies = Math.min(...sets.map((set) => set.copies));
+  return [...sets, { members: nodes.map(({ id }) => id), copies, isSloppy: true }];
 }
 
 /** Returns the copysets of all buckets together, which are regional if those of any bucket are. */
 export function copysetsOfAll(layout: Layout, w: DeclaredLevel): readonly Copyset[] {
   const isLocal = layout.catalogue.entries.some(([, settings]) => {
-    return settings.mode !== "linearizable" && isLocalLevel(settings.w);
+    return isLocalLevel(settings.w);
   });
   const levels = new Set(isLocal && layout.regions.length > 1 ? [w, "local-quorum" as const] : [w]);
-  // No bucket has this name, so only the level applies.
-  const sets = [...levels].flatMap((level) => copysetsOf(layout, "*", level));
-  const sloppy = sets
-    .filter(({ isSloppy }) => isSloppy)
-    .sort((one, other) => one.copies - other.copies);
-  return [...sets.filter(({ isSloppy }) => !isSloppy), sloppy[0]!];
+  // A linearizable bucket needs a majority, and no level needs more copies than that.
+  const sets = [...levels].flatMap((level) => replicaSets(layout, level, undefined));
+  return layout.catalogue.hasSloppyBuckets ? withFallbacks(layout, sets) : sets;
 }
 
-/** Returns the missing members that may have a write which no other member has. */
+/**
+ * Returns the missing members that may have a write which no other member has. The `replaced`
+ * members have lost their partitions while they were silent, and still count as owners.
+ */
 export function neededMembers(
   sets: readonly Copyset[],
   missing: readonly NodeId[],
-  hasSloppyWrites: boolean,
+  replaced: readonly NodeId[] = [],
 ): readonly NodeId[] {
   // Even a sloppy quorum includes an owner.
   const lacksOwner = sets.some(({ members, isSloppy }) => {
     return !isSloppy && members.some((id) => missing.includes(id));
   });
-  if (!lacksOwner) return [];
-  const needed = sets.flatMap(({ members, copies, isSloppy }) => {
+  if (!lacksOwner && !replaced.some((id) => missing.includes(id))) return [];
+  const needed = sets.flatMap(({ members, copies }) => {
     const absent = missing.filter((id) => members.includes(id));
-    if (absent.length < copies || (isSloppy && !hasSloppyWrites)) return [];
+    if (absent.length < copies) return [];
     return new Set(absent.map(nodeOf)).size < copies ? [] : absent;
   });
   return missing.filter((id) => needed.includes(id));

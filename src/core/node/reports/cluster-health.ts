@@ -5,6 +5,7 @@
  */
 import type { DataSize } from "../../model/ring/changes/plan-report.ts";
 import { formatCount } from "../../base/format-count.ts";
+import { replacedMembers } from "../../cluster/rebalance/replacement/replacement-decision.ts";
 import { copysetsOf, copysetsOfAll, neededMembers } from "../../model/ring/copysets.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
@@ -134,7 +135,6 @@ class Assessment {
     this.#checkLinks();
     this.#checkJournals();
     this.#checkHints();
-    this.#checkQuorumKinds();
     for (const { id } of this.#layout.nodes) this.#checkMember(id);
     const rank = ({ code }: Problem): number => PROBLEM_CODES.indexOf(code);
     const removal = this.#adviseRemoval();
@@ -197,7 +197,9 @@ class Assessment {
     });
     const usesLogs =
       running.some((each) => each.usesLogs) ||
-      this.#layout.catalogue.entries.some(([, { mode }]) => mode === "linearizable");
+      this.#layout.catalogue.entries.some(
+        ([name]) => this.#layout.catalogue.rules(name).isLinearizable,
+      );
     if (usesLogs) {
       const isLost = running.some(({ hasLostLogs }) => hasLostLogs);
       report(isLost ? "logs-lost" : "votes-lost", rulesOf(["quorum"], votes), (keys) => {
@@ -246,7 +248,7 @@ class Assessment {
     });
     if (unreadable.length === 0) return;
     const nodes = unreadable.flatMap(({ ids }) => ids).sort();
-    // While a link is down, that depends on the coordinator, and so on the mode of the request.
+    // While a link is down, that depends on the coordinator, and so on the kind of the bucket.
     const verb = links.down.length > 0 ? "can fail" : "fail";
     const message =
       `Reads of ${formatCount(unreadable.length, "key")} ${verb}, because the copies on ` +
@@ -293,14 +295,10 @@ class Assessment {
     const { running, runs } = this.#replicas;
     const missing = layout.nodes.map(({ id }) => id).filter((id) => !runs(id));
     if (missing.length === 0) return;
-    const journals = new Map<string, boolean>();
-    for (const [name, isSloppy] of running.flatMap((each) => each.journals)) {
-      journals.set(name, isSloppy || journals.get(name) === true);
-    }
     const waitFor = (ids: readonly string[]): string =>
       `wait for ${formatNames(ids.toSorted())}, which may have the only copies of a write.`;
     const feeds = new Map<string, readonly string[]>();
-    for (const [name, isSloppy] of journals) {
+    for (const name of new Set(running.flatMap((each) => each.journals))) {
       const sets = levelsOf(running, "w").flatMap((w) => {
         if (name !== ALL_BUCKETS) return copysetsOf(layout, name, w);
         // A base backup reads a majority, so half of an even number of owners is too few.
@@ -310,7 +308,8 @@ class Assessment {
             : { ...set, copies: Math.min(set.copies, set.members.length / 2) };
         });
       });
-      const needed = neededMembers(sets, missing, isSloppy);
+      const replaced = name === ALL_BUCKETS ? replacedMembers(layout) : [];
+      const needed = neededMembers(sets, missing, replaced);
       if (needed.length === 0) continue;
       if (name !== ALL_BUCKETS) feeds.set(name, needed);
       else this.#add("backups-waiting", "", needed, `Backups ${waitFor(needed)}`);
@@ -331,14 +330,6 @@ class Assessment {
       const message = `${nodeName(target)} has yet to receive ${formatCount(count, "hint")}.`;
       this.#add("hints-waiting", target, [target], message);
     }
-  }
-
-  #checkQuorumKinds(): void {
-    const { running } = this.#replicas;
-    const sloppy = running.filter((each) => each.sloppyQuorums).map(({ id }) => nodeOf(id));
-    if (sloppy.length === 0 || sloppy.length === running.length) return;
-    const message = `--sloppy-quorums is set only on ${formatNames([...new Set(sloppy)].sort())}.`;
-    this.#add("quorums-differ", "", sloppy, message);
   }
 
   #checkMember(id: string): void {

@@ -1,7 +1,8 @@
 /**
- * The environment of a coordinator's operations, and the narrow interfaces through which they use
- * other components. The coordinator imports neither the replica nor membership; `node.ts` connects
- * them.
+ * The environment that all operations of a coordinator share, and the narrow interfaces through
+ * which they use other components. Plans, each kind of bucket and routing extend it with their own
+ * members. The coordinator imports neither the replica nor membership; `node/subsystems.ts`
+ * connects them.
  */
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -25,24 +26,12 @@ import type { Failed } from "../../protocol/outcomes.ts";
 import type { IndexLookup } from "../../protocol/messages.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
-import type { Agreements } from "./reads/agreements.ts";
-import type { PartitionRoot } from "../../protocol/partition-root.ts";
-import type { OpenKeys } from "./open-keys.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
-import type { LocalLogs, LogTerm } from "../../protocol/log-term.ts";
-import type { LocalRoles } from "../../protocol/coordinator-role.ts";
-import type { PendingRows } from "../../protocol/pending-rows.ts";
-import type { PlanQueues } from "./plans/plan-queues.ts";
 import type { Overwrite } from "../../model/causality/simple-overwrite.ts";
-import type { CallId } from "../../protocol/call-id.ts";
-import type { Proposals } from "./writes/proposals.ts";
-import type { Vote, Votes } from "./writes/votes.ts";
-import type { Turns } from "./turns.ts";
 import type { TimerEnv } from "./request-timer.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
 export interface Liveness {
-  generationOf(node: NodeId): number;
   isConnected(node: NodeId): boolean;
   /**
    * Whether the node or its disk is slow. It then coordinates or acts as a fallback only as a last
@@ -86,23 +75,6 @@ export interface Liveness {
   p95Ms(node: NodeId): number;
 }
 
-export interface SilenceWaiter {
-  /** Whether the request comes from a node that has skipped the peer. */
-  readonly isRelayed: boolean;
-  onSilent(now: Instant): void;
-}
-
-/** See `silence.ts`. */
-export interface SilenceWatch {
-  watch(now: Instant, node: NodeId, waiter: SilenceWaiter): void;
-  unwatch(node: NodeId, waiter: SilenceWaiter): void;
-}
-
-/** This node's store of hints for unavailable replicas. */
-export interface LocalHints {
-  storeLocalHint(now: Instant, rows: readonly RowDelta[], target: NodeId, writtenAt: Instant): void;
-}
-
 /** The size limit of a bucket, as implemented by `LimitedBucket`. */
 export interface BucketLimit {
   /** Returns the failure of a write that the limit does not allow. */
@@ -124,6 +96,8 @@ export interface BucketLimit {
 }
 
 export interface LocalJournals {
+  /** Whether any journal records the writes of the key. */
+  covers(key: Key): boolean;
   /** Whether the journal of the key's bucket is on. */
   hasFeed(key: Key): boolean;
   /** Returns the stamp for the messages of a write. See `JournalEntry.stamp`. */
@@ -161,12 +135,10 @@ export interface EncodedRecord {
   readonly bytes: Uint8Array;
 }
 
-interface StoreWaiter {
-  readonly to: NodeId;
-  readonly id: number;
-  readonly stamp?: number;
-  readonly vote?: Vote | undefined;
-}
+/** The node and the request that get the result of a write, or the write of a direct commit. */
+export type StoreWaiter =
+  | { readonly to: NodeId; readonly id: number; readonly stamp?: number }
+  | { onDurable(now: Instant): void };
 
 /** This node's replica role, as implemented by `Replica`. */
 export interface LocalReplica {
@@ -181,7 +153,6 @@ export interface LocalReplica {
     context: CausalContext | undefined,
   ): { readonly epoch: number; readonly n: number } | undefined;
   isBlockedByFullDisk(key: Key): boolean;
-  retireDots(changes: readonly RowChange[]): void;
   planOverwrite(rowId: RowId, put: ClientRequest): Overwrite | undefined;
   storeOverwrite(rowId: RowId, overwrite: Overwrite, waiter: StoreWaiter): boolean;
   readonly wasRejected: boolean;
@@ -189,7 +160,6 @@ export interface LocalReplica {
     partition: number,
     changes: readonly RowChange[],
     waiter: StoreWaiter,
-    encoded?: readonly RowDelta[],
   ): readonly RowDelta[] | RejectReason;
   receiveRows(
     partition: number,
@@ -205,7 +175,7 @@ export interface LocalCollection {
   readonly rollbacks: number;
   readonly clearings: number;
   unconfirmed: readonly RowChange[];
-  syncedIn: { readonly term: LogTerm; readonly generation: number } | undefined;
+  syncedIn: { readonly term: object; readonly generation: number } | undefined;
   enqueue(now: Instant, request: (now: Instant, index: Collection) => void): void;
   index(now: Instant): Collection | undefined;
   digest(): RecordDigest | undefined;
@@ -243,12 +213,7 @@ export interface RequestChanges {
   readonly needsIndex?: true;
   readonly runsHere?: boolean;
   readonly isInDoubt?: true;
-  readonly ballot?: number;
-  readonly hasConflict?: true;
-  readonly hasAwaitedKey?: boolean;
-  readonly isDeferred?: boolean;
   readonly skipsStall?: boolean;
-  readonly skipsHandover?: boolean;
   readonly startedAt?: Instant;
   readonly runsAt?: Instant;
   readonly deadlineAt?: Instant;
@@ -262,16 +227,9 @@ export interface CoordinatorEnv extends TimerEnv {
   readonly secret: SipKey;
   readonly effects: Effects<ReplicationMessage>;
   readonly liveness: Liveness;
-  readonly silence: SilenceWatch;
   readonly localReplica: LocalReplica;
-  readonly hints: LocalHints;
   readonly journals: LocalJournals;
   readonly indexes: LocalUniqueIndexes;
-  readonly logs: LocalLogs;
-  readonly pending: PendingRows;
-  readonly proposals: Proposals;
-  readonly votes: Votes;
-  readonly roles: LocalRoles;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
   readonly fallbacks: Fallbacks;
@@ -286,14 +244,7 @@ export interface CoordinatorEnv extends TimerEnv {
   /** Whether too many operations are open. If so, operations close as soon as they respond. */
   readonly hasTooManyOpen: boolean;
   readonly openCount: number;
-  readonly openKeys: OpenKeys;
-  readonly agreements: Agreements;
-  readonly rootOf: (partition: number) => PartitionRoot;
-  readonly programs: PlanQueues;
-  readonly turns: Turns;
   gcEpoch(): number;
-  /** The earliest GC epoch whose work this node accepts. */
-  oldestGcEpoch(): number;
   nextId(): number;
   /**
    * Starts an operation that does part of another's work. It receives responses under its own ID,
@@ -305,26 +256,14 @@ export interface CoordinatorEnv extends TimerEnv {
    * operation's successor continues it, if it has one.
    */
   restart(now: Instant, id: number, changes?: RequestChanges): void;
-  /** Returns a request of the call that this node is running, and for which `id` must wait. */
-  earlierRequestOf(
-    now: Instant,
-    id: number,
-    call: CallId,
-  ): { readonly hasResponded: boolean } | undefined;
   /** Removes an operation that waits for no more responses. */
   close(id: number): void;
   /** Records that the operation has responded and no longer counts as in flight. */
   onResponded(now: Instant, request: RequestSpan): void;
   /** Whether the load allows a read repair now. */
   mayRepair(now: Instant): boolean;
-  /** Starts the comparison of a peer with the others (`admission/slow-nodes.ts`). */
-  onSlowPong(now: Instant, peer: NodeId, roundTripMs: number): void;
-  /** Schedules anti-entropy with a peer that may have a write for which there are no hints. */
-  repairSoon(now: Instant, peer: NodeId): void;
   /** Whether other nodes may have a newer layout than this node. */
   mayBeBehind(): boolean;
-  /** Exchanges layouts with a peer that has other bucket settings. */
-  reconcileLayouts(now: Instant, peer: NodeId): void;
   /** Whether this node may lack acknowledged writes of the partition, after losing its disk. */
   isRefilling(partition: number): boolean;
 }

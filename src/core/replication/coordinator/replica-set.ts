@@ -19,13 +19,14 @@ import type { NodeConfig } from "../../protocol/config.ts";
 import type { Failed } from "../../protocol/outcomes.ts";
 import { BUCKET_CLOSED_DETAIL, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest, Level } from "../../protocol/requests.ts";
-import { dependsOnState, isOrderedMode, isReadOnly } from "../../protocol/requests.ts";
+import { isReadOnly } from "../../protocol/requests.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { isLocalLevel, type NamedLevel, levelCount } from "../../model/ring/level.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { CoordinatorEnv } from "./env.ts";
 import type { AdmittedRequest, RegionRoute } from "./operation.ts";
 import { type QuorumSet } from "./quorum.ts";
+import type { BucketRules } from "../../model/ring/catalogue.ts";
 
 export type ReplicaSet = Pick<
   AdmittedRequest,
@@ -47,25 +48,27 @@ interface QuorumSize {
 }
 
 /** What applies to a request that leaves its levels open. */
-interface Defaults extends Pick<NodeConfig, "r" | "w"> {
-  readonly isSloppy: boolean;
-}
+type Defaults = Pick<NodeConfig, "r" | "w"> & Pick<BucketRules, "isSloppy">;
 
 type Resolver = Pick<CoordinatorEnv, "config" | "self" | "liveness">;
 
 const ONE: QuorumSize = { all: 1, primaries: 1 };
+const MAJORITY: Defaults = { r: "quorum", w: "quorum", isSloppy: false };
 
-/** Fails if the request requires more replicas than the key has, or writes to a closed bucket. */
+/** Fails if the request requires more replicas than the key has. */
 export function resolveReplicaSet(
   layout: Layout,
   partition: number,
   request: ClientRequest,
+  rules: BucketRules,
   resolver: Resolver,
 ): ReplicaSet | Failed {
   const { config, self } = resolver;
   const { owners: replicas, coOwners, all: writeReplicas } = layout.holders(partition);
-  if (waitsForMove(layout, request)) return closedBucket(request.key);
-  const defaults = defaultsOf(layout, request, config);
+  // A linearizable bucket ignores the levels of the node.
+  const defaults = rules.isLinearizable
+    ? MAJORITY
+    : { r: config.r, w: config.w, isSloppy: rules.isSloppy };
   const hasRegions = layout.regions.length > 1;
   if (hasRegions && levelsOf(request, defaults).some(isRegional)) {
     return resolveRegional(layout, partition, request, defaults, resolver);
@@ -92,79 +95,35 @@ export function resolveReplicaSet(
   };
 }
 
-function defaultsOf(
-  { catalogue }: Layout,
-  { key, mode }: ClientRequest,
-  { r, w, sloppyQuorums }: NodeConfig,
-): Defaults {
-  const declared = catalogue.of(key)?.quorums;
-  if (declared !== undefined) return { r, w, isSloppy: declared === "sloppy" };
-  return { r, w, isSloppy: sloppyQuorums || mode === "siblings" || mode === "merge" };
-}
-
 /**
  * Returns the levels of the read phase and the write phase. A session read writes back to the
- * replicas that it reads. A linearizable request ignores the node's defaults.
+ * replicas that it reads.
  */
 function levelsOf(
-  { operation, mode, r, w }: ClientRequest,
+  { operation, r, w }: ClientRequest,
   defaults: Defaults,
 ): readonly [read: number | NamedLevel, write: number | NamedLevel] {
-  if (mode === "linearizable") return ["quorum", "quorum"];
   const read = r === "default" ? defaults.r : r;
   if (isReadOnly(operation)) return [read, read];
   return [read, w === "default" ? defaults.w : w];
 }
 
 /**
- * Whether the request runs on the key's coordinator, its first responsive replica. Any replica can
- * run a put that is concurrent by definition, and a level of one promises no order.
- */
-export function needsCoordinator(
-  layout: Layout,
-  request: ClientRequest,
-  { readNeeded, writeNeeded }: Pick<ReplicaSet, "readNeeded" | "writeNeeded">,
-): boolean {
-  const { key, operation, mode } = request;
-  if (mode === "linearizable" || dependsOnState(request)) return true;
-  if (isReadOnly(operation)) {
-    if (readNeeded === 1) return false;
-    if (isOrderedMode(mode)) return true;
-  } else if (isOrderedMode(mode) && writeNeeded > 1) return true;
-  if (operation === "put" && layout.catalogue.uniqueIndexesOf(key) !== undefined) return true;
-  return layout.partitioner.unshardedPartitionOf(key) !== undefined;
-}
-
-/**
  * Whether a write that has met its own W also has the write quorum of one of its bucket's copysets.
- * The numbers are bitmasks of the write replicas that have it, and of those whose fallback has it.
+ * `stored` is a bitmask of the write replicas that have it. Fallbacks do not count.
  */
 export function meetsBucketLevel(
   env: CoordinatorEnv,
-  { request, rowId, writeReplicas }: AdmittedRequest,
+  { request, rules, rowId, writeReplicas }: AdmittedRequest,
   stored: number,
-  hinted: number,
 ): boolean {
-  if (request.w === "default" && request.pw === "default") return true;
+  if (!rules.isSloppy && request.w === "default" && request.pw === "default") return true;
   const layout = env.layout();
-  const counted = defaultsOf(layout, request, env.config).isSloppy ? stored | hinted : stored;
   const sets = copysetsOf(layout, bucketOf(rowId.key), env.config.w, rowId.partition);
   return sets.some(({ members, copies, isSloppy }) => {
     const replicas = writeReplicas.filter((id) => members.includes(id));
-    return !isSloppy && bitCount(counted & maskOf(writeReplicas, replicas)) >= copies;
+    return !isSloppy && bitCount(stored & maskOf(writeReplicas, replicas)) >= copies;
   });
-}
-
-/**
- * A resent write is accepted until the fence, so that it can find its reply. So is a linearizable
- * read, which can remove an expired key, and whose fencing token the switch must know.
- */
-function waitsForMove({ catalogue }: Layout, request: ClientRequest): boolean {
-  const { key, operation, mode, call } = request;
-  if (!catalogue.isClosed(key)) return false;
-  const isFenced = catalogue.moveOf(key)!.stage === "fenced";
-  if (isReadOnly(operation)) return isFenced && mode === "linearizable";
-  return isFenced || call?.isResent !== true;
 }
 
 export function closedBucket(key: Key): Failed {
@@ -295,21 +254,23 @@ function quorumSetsOf(
 
 function readQuorumSize(
   defaults: Defaults,
-  { mode, session, r, pr }: ClientRequest,
+  { session, r, pr }: ClientRequest,
   replicas: number,
 ): QuorumSize | Failed {
-  if (mode === "linearizable") return majority(1, replicas);
   const needed = quorumSize(defaults, "r", r, pr, replicas);
   return session && !("kind" in needed) ? majority(needed.all, replicas) : needed;
 }
 
 function writeQuorumSize(
   defaults: Defaults,
-  { operation, mode, session, w, pw }: ClientRequest,
+  { operation, session, w, pw }: ClientRequest,
   replicas: number,
 ): QuorumSize | Failed {
-  if (mode === "linearizable") return majority(1, replicas);
-  const needed = isReadOnly(operation) ? ONE : quorumSize(defaults, "w", w, pw, replicas);
+  // A linearizable read can remove an expired key.
+  const needed =
+    isReadOnly(operation) && defaults !== MAJORITY
+      ? ONE
+      : quorumSize(defaults, "w", w, pw, replicas);
   return session && !("kind" in needed) ? majority(needed.all, replicas) : needed;
 }
 

@@ -10,7 +10,6 @@
  *     first           the row contains no dot of this node
  *     context-ahead   a client has seen a dot of this node that the row lacks
  *     boot-floor      the epoch predates a crash, so the row's last writes may be lost
- *     unknown-fate    the epoch has a dot that this node has proposed, but not stored
  *     replica-ahead   a peer's record contains a dot of this node that the row lacks; an epoch
  *                     is reserved now and used by the next put
  *     damaged         the row was unreadable and was replaced by a peer's record
@@ -24,7 +23,7 @@ import { assert } from "../../base/assert.ts";
 import { bytesEqual } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
-import { type CausalContext, highestDotOf } from "../../model/causality/context.ts";
+import { type CausalContext, contains, highestDotOf } from "../../model/causality/context.ts";
 import { resetsFor } from "../../model/causality/counter.ts";
 import {
   ABSENT_DIGEST,
@@ -33,12 +32,7 @@ import {
   type RecordDigest,
   joinEncoded,
 } from "../../model/causality/record-codec.ts";
-import {
-  type CausalRecord,
-  deleteDelta,
-  EMPTY_RECORD,
-  compareDots,
-} from "../../model/causality/record.ts";
+import { type CausalRecord, deleteDelta, EMPTY_RECORD } from "../../model/causality/record.ts";
 import { withoutDeadEntries } from "../../model/causality/pruning.ts";
 import {
   isSimpleOverwrite,
@@ -85,17 +79,23 @@ import {
   UNRESERVED_HEAD_BYTES,
   wrapRecord,
 } from "../../storage/row.ts";
-import type { LogRow } from "../../protocol/log-term.ts";
 import { type CommitId, type JournalRow, NO_STAMP } from "../journal/entry.ts";
 import { type JournaledWrite, type JournalWriter, OWN_STAMP } from "../journal/appender.ts";
-import { rowOfResult, rowsAfter, writtenRows } from "../journal/written-row.ts";
+import { type LogRow, rowOfResult, rowsAfter, writtenRows } from "../journal/written-row.ts";
 import type { AddressedRecord } from "../../stream/block.ts";
 import type { OnBlockStored } from "../../stream/stream-receiver.ts";
 import { type LocalDot, UnpersistedDots } from "./unpersisted-dots.ts";
+import { isValue } from "../../model/causality/register.ts";
 
 /** Receives the result of a write once it is durable or the disk has rejected it. */
 export interface Acknowledger {
-  onStored(now: Instant, to: NodeId, id: number, result: DiskWriteResult): void;
+  onStored(
+    now: Instant,
+    to: NodeId,
+    id: number,
+    result: DiskWriteResult,
+    conflict?: CausalContext,
+  ): void;
 }
 
 export interface ReplicaDeps {
@@ -110,8 +110,6 @@ export interface ReplicaDeps {
   readonly recordBytesMax: number;
   /** Whether the partition may lack rows with unknown keys, which its engine has lost. */
   readonly hasLostKeys: (partition: number) => boolean;
-  /** Returns the changes of a row that this node has proposed, and not stored yet. */
-  readonly proposed?: (key: Key) => readonly RowChange[] | undefined;
   /** Called before a write whose completion is awaited. */
   readonly onAwaited?: (token: number) => void;
   /** Called when any write completes as `full`, before its waiter learns that. */
@@ -157,12 +155,21 @@ interface BlockWrite {
   readonly done: OnBlockStored;
 }
 
-interface Waiter {
+type Waiter = RequestWaiter | DirectWaiter;
+
+/** A direct commit of a linearizable bucket. It learns of a full disk at once, and not later. */
+interface DirectWaiter {
+  readonly stamp?: undefined;
+  onDurable(now: Instant): void;
+}
+
+interface RequestWaiter {
   readonly to: NodeId;
   readonly id: number;
-  readonly vote?: { onDurable(): void } | undefined;
-  /** The stamp of a write from a peer, or of a proposal. See `JournalEntry.stamp`. */
+  /** The stamp of a write from a peer. See `JournalEntry.stamp`. */
   readonly stamp?: number;
+  /** The context of the row, if a value has not replaced all other data of its key. */
+  readonly conflict?: CausalContext | undefined;
 }
 
 const NO_ACTOR: ActorId = { high: -1, low: -1 };
@@ -203,7 +210,6 @@ export class Replica {
   readonly #acknowledger: Acknowledger;
   readonly #recordBytesMax: number;
   readonly #hasLostKeys: ReplicaDeps["hasLostKeys"];
-  readonly #proposed: ReplicaDeps["proposed"];
   readonly #onRow: ReplicaDeps["onRow"];
   readonly #onWritten: ReplicaDeps["onWritten"];
   readonly #onOwnWrite: ReplicaDeps["onOwnWrite"];
@@ -241,7 +247,6 @@ export class Replica {
     this.#acknowledger = deps.acknowledger;
     this.#recordBytesMax = deps.recordBytesMax;
     this.#hasLostKeys = deps.hasLostKeys;
-    this.#proposed = deps.proposed;
     this.#onRow = deps.onRow;
     this.#onWritten = deps.onWritten;
     this.#onOwnWrite = deps.onOwnWrite;
@@ -322,15 +327,7 @@ export class Replica {
       return this.#startEpoch(key, "context-ahead");
     }
     if (own.epoch <= this.#epochs.bootFloor) return this.#startEpoch(key, "boot-floor");
-    if (this.#epochs.isRetired(own.epoch)) return this.#startEpoch(key, "unknown-fate");
     return { epoch: own.epoch, n: own.n + 1 };
-  }
-
-  /** Ends the epochs of dots that other replicas may have, although the local rows lack them. */
-  retireDots(changes: readonly RowChange[]): void {
-    for (const { delta, isMinted } of changes) {
-      if (isMinted) this.#epochs.retire(highestDotOf(delta.context, this.#identity)!.epoch);
-    }
   }
 
   /** Returns whether a full disk has left too many dots unpersisted to assign one for this key. */
@@ -349,7 +346,7 @@ export class Replica {
     if (typeof row !== "object" || hasReservation(row)) return undefined;
     const next = overwriteOf(row, UNRESERVED_HEAD_BYTES, this.#identity, put);
     if (next === undefined || next.epoch <= this.#epochs.bootFloor) return undefined;
-    return this.#epochs.isRetired(next.epoch) ? undefined : next;
+    return next;
   }
 
   /** Like `storeRows`, without decoding. Returns false if the new row would need a merge. */
@@ -368,15 +365,13 @@ export class Replica {
 
   /**
    * Merges an encoded delta from another coordinator. In the common case the delta simply replaces
-   * the row, and nothing is decoded. With `isOverwrite`, a delta that would leave other live dots
-   * beside its own is a conflict, and is not stored.
+   * the row, and nothing is decoded.
    */
   receive(
     rowId: RowId,
     delta: Uint8Array,
-    waiter: Waiter | undefined,
-    isOverwrite = false,
-  ): RejectReason | "malformed" | "conflict" | undefined {
+    waiter: RequestWaiter | undefined,
+  ): RejectReason | "malformed" | undefined {
     if (this.#replacesRow(rowId, delta)) {
       const entry = this.#entryOf(rowId, delta, waiter?.stamp ?? NO_STAMP);
       this.#persist(rowId, wrapRecord(0, delta), waiter, undefined, entry);
@@ -384,8 +379,8 @@ export class Replica {
     }
     const record = decodeRecord(delta);
     if (record === undefined) return "malformed";
-    if (isOverwrite && this.#keepsOtherDots(rowId, record)) return "conflict";
-    return this.apply(rowId, record, waiter);
+    const conflict = waiter && (waiter.conflict ?? this.#conflictOf(rowId, record));
+    return this.apply(rowId, record, waiter && conflict ? { ...waiter, conflict } : waiter);
   }
 
   /**
@@ -435,18 +430,16 @@ export class Replica {
     partition: number,
     changes: readonly RowChange[],
     waiter: Waiter,
-    encoded?: readonly RowDelta[],
   ): readonly RowDelta[] | RejectReason {
     const merged = this.#mergeRows(partition, changes);
     if (typeof merged === "string") return merged;
-    const deltas =
-      encoded ??
-      changes.map(({ key, delta, base }, at) => {
-        const { row, isReplaced } = merged[at]!;
-        if (base !== undefined) return { key, delta: encodeRecord(base.join(delta)) };
-        return { key, delta: isReplaced ? recordBytesOf(row) : encodeRecord(delta) };
-      });
-    this.#persistRows(partition, merged, waiter, deltas, waiter.stamp ?? OWN_STAMP);
+    const deltas = changes.map(({ key, delta, base }, at) => {
+      const { row, isReplaced } = merged[at]!;
+      if (base !== undefined) return { key, delta: encodeRecord(base.join(delta)) };
+      return { key, delta: isReplaced ? recordBytesOf(row) : encodeRecord(delta) };
+    });
+    const entry = this.#entryOfRows(merged, deltas, waiter.stamp ?? OWN_STAMP);
+    this.#persistRows(partition, merged, waiter, entry);
     if (this.wasRejected) return deltas;
     for (const { key, before, row } of merged) this.#onOwnWrite?.(key, before, row);
     return deltas;
@@ -466,7 +459,8 @@ export class Replica {
     }
     const merged = this.#mergeRows(partition, changes);
     if (typeof merged === "string") return merged;
-    this.#persistRows(partition, merged, waiter, rows, waiter.stamp ?? NO_STAMP);
+    const entry = this.#entryOfRows(merged, rows, waiter.stamp ?? NO_STAMP);
+    this.#persistRows(partition, merged, waiter, entry);
     return undefined;
   }
 
@@ -480,6 +474,34 @@ export class Replica {
     stamp: number,
     canUseReserve: boolean,
   ): boolean {
+    const entry = this.#entryOfCommit(commit, group, stamp);
+    return entry === undefined || this.#journals.append(entry, canUseReserve);
+  }
+
+  /** Stores a commit that has no log entry, and its journal entry, with one atomic write. */
+  storeDirect(
+    commit: CommitId,
+    changes: readonly RowChange[],
+    rows: readonly LogRow[],
+    stamp: number,
+    waiter: DirectWaiter,
+  ): "stored" | "refused" | "full" {
+    const merged = this.#mergeRows(commit.partition, changes);
+    if (typeof merged === "string") return "refused";
+    // The replacement of an unreadable row ends the term, which must know the commit's fate by
+    // then.
+    if (merged.some(({ before }) => before === DAMAGED)) return "refused";
+    this.#persistRows(commit.partition, merged, waiter, this.#entryOfCommit(commit, rows, stamp));
+    if (this.wasRejected) return "full";
+    for (const { key, before, row } of merged) this.#onOwnWrite?.(key, before, row);
+    return "stored";
+  }
+
+  #entryOfCommit(
+    commit: CommitId,
+    group: readonly LogRow[],
+    stamp: number,
+  ): JournaledWrite | undefined {
     const { partition } = commit;
     const rows: JournalRow[] = [];
     let origin: JournaledWrite["origin"] = "rows";
@@ -498,9 +520,7 @@ export class Replica {
       if (before === DAMAGED) origin = "deltas";
       rows.push(...(isOverwrite ? writtenRows : rowsAfter)(key, before, delta));
     }
-    return (
-      rows.length === 0 || this.#journals.append({ rows, stamp, origin, commit }, canUseReserve)
-    );
+    return rows.length === 0 ? undefined : { rows, stamp, origin, commit };
   }
 
   /**
@@ -575,10 +595,6 @@ export class Replica {
   repair(rowId: RowId, incoming: EncodedRecord, isTransfer = false): boolean {
     const loaded = this.load(rowId.partition, rowId.key);
     const row = loaded === DAMAGED ? EMPTY_ROW : loaded;
-    // A proposal that a peer has stored is about to be stored here too, with all of its rows.
-    const proposed = loaded === DAMAGED ? undefined : this.#proposed?.(rowId.key);
-    const expected = proposed?.reduce((record, { delta }) => record.join(delta), row.record);
-    if (expected?.absorbs(incoming.record)) return true;
     const reserved =
       loaded === DAMAGED
         ? this.#startEpoch(rowId.key, "damaged")?.epoch
@@ -740,8 +756,9 @@ export class Replica {
       for (const row of more) if (row.dot) this.#unpersisted.onDurable(row.key, row.dot);
     }
     if (waiter === undefined) return;
-    if (result === "durable") waiter.vote?.onDurable();
-    this.#acknowledger.onStored(now, waiter.to, waiter.id, result);
+    if ("to" in waiter) {
+      this.#acknowledger.onStored(now, waiter.to, waiter.id, result, waiter.conflict);
+    } else if (result === "durable") waiter.onDurable(now);
   };
 
   #mergeRows(
@@ -795,21 +812,34 @@ export class Replica {
     return { key, before, row, dot, delta, isReplaced: encoded?.isDelta ?? joined === delta };
   }
 
-  /** Whether the row might have both the value of an overwrite and other live dots. */
-  #keepsOtherDots({ partition, key }: RowId, delta: CausalRecord): boolean {
+  /**
+   * Returns the row's context if the delta writes a value, and leaves other live dots beside it.
+   */
+  #conflictOf({ partition, key }: RowId, delta: CausalRecord): CausalContext | undefined {
+    if (!delta.dots.some((dot) => isValue(dot, ""))) return undefined;
     const row = this.load(partition, key);
-    const [own] = delta.dots;
-    if (row === DAMAGED || own === undefined) return true;
-    const { dots } = row.record.join(delta);
-    return dots.length > 1 && dots.some((dot) => compareDots(dot, own) === 0);
+    if (row === DAMAGED) return undefined;
+    const { dots, context } = row.record;
+    return dots.every((dot) => contains(delta.context, dot, dot.n)) ? undefined : context;
+  }
+
+  #entryOfRows(
+    merged: readonly MergedRow[],
+    deltas: readonly RowDelta[],
+    stamp: number,
+  ): JournaledWrite | undefined {
+    if (!merged.some(({ key }) => this.#journals.covers(key))) return undefined;
+    const rows = merged.flatMap(({ key, before, row }, at) => {
+      return writtenRows(key, before, recordBytesOf(row), deltas[at]!.delta);
+    });
+    return { rows, stamp, origin: "rows" };
   }
 
   #persistRows(
     partition: number,
     rows: readonly MergedRow[],
     waiter: Waiter,
-    deltas: readonly RowDelta[],
-    stamp: number,
+    entry: JournaledWrite | undefined,
   ): void {
     for (const { key, before, row, delta } of rows) {
       this.#onRow({ partition, key }, before, row, delta);
@@ -824,13 +854,6 @@ export class Replica {
       const canUseReserve = kindOf(key) === "chunk" && isDeadRow(row, 0);
       return canUseReserve ? { partition, key, row, canUseReserve } : { partition, key, row };
     });
-    let entry: JournaledWrite | undefined;
-    if (rows.some(({ key }) => this.#journals.covers(key))) {
-      const journaled = rows.flatMap(({ key, before, row }, at) => {
-        return writtenRows(key, before, recordBytesOf(row), deltas[at]!.delta);
-      });
-      entry = { rows: journaled, stamp, origin: "rows" };
-    }
     const isStored = this.#store(writes, token, entry);
     this.wasRejected = !isStored;
     for (const { key, before, row, dot } of rows) {
@@ -933,9 +956,6 @@ export class Replica {
     if (theirs === undefined) return this.#reservedIn(row);
     const own = this.#highestKnown(key, row);
     if (own !== undefined && !isAhead(theirs, own)) return this.#reservedIn(row);
-    const minted = this.#proposed?.(key)?.findLast(({ isMinted }) => isMinted);
-    const proposed = minted && highestDotOf(minted.delta.context, this.#identity);
-    if (proposed !== undefined && !isAhead(theirs, proposed)) return this.#reservedIn(row);
     return this.#startEpoch(key, "replica-ahead")?.epoch;
   }
 

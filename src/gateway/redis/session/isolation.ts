@@ -1,7 +1,8 @@
 /**
- * Runs commands of one slot or unsharded bucket in isolation, and commits their writes atomically.
- * They run in a transaction on the preferred coordinator of their keys. A script without keys runs
- * on this node until it uses a key, and then starts again there.
+ * Runs commands of one slot, or of a bucket in a group, in isolation, and commits their writes
+ * atomically. They run in a transaction on the preferred coordinator of their keys. In a Dynamo
+ * bucket, they are therefore isolated only while all nodes prefer the same coordinator. A script
+ * without keys runs on this node until it uses a key, and then starts again there.
  */
 import { toGrammeError, GrammeError } from "../../../client/request/gramme-error.ts";
 import type { CallScope } from "../../../client/request/call.ts";
@@ -23,7 +24,7 @@ import { type CommandFinder, CROSS_SLOT, runPrograms } from "./program-session.t
 import type { PubSub } from "./pubsub.ts";
 import type { Receipts } from "./receipts.ts";
 import { redisKey } from "./redis-key.ts";
-import { DEFAULT_SESSION_OPTIONS, modeIn, type SessionOptions } from "./session-options.ts";
+import { type SessionOptions, withOptions } from "./session-options.ts";
 import { type ProgramBatches, type Tie } from "./program-batches.ts";
 
 const READ_RETRIES = 2;
@@ -68,7 +69,7 @@ export function canIsolate(session: IsolatingSession, keys: readonly Key[]): boo
 
 /**
  * Returns one reply for each command, or null if a watched key has changed. Calls for one slot or
- * one key take effect in the order of the calls, and so do a connection's scripts in an unsharded
+ * one key take effect in the order of the calls, and so do a connection's scripts in a grouped
  * bucket.
  */
 export async function runIsolated(
@@ -101,11 +102,8 @@ export async function runIsolated(
   }
 }
 
-function requestOf(session: IsolatingSession, { key, programs }: ProgramBatch): ClientRequest {
-  const { options } = session;
-  const mode = modeIn(session, programs[0]!.bucket);
-  const request = clientRequest({ operation: "transaction", key, mode });
-  return options === DEFAULT_SESSION_OPTIONS ? request : { ...request, ...options, mode };
+function requestOf({ options }: IsolatingSession, { key }: ProgramBatch): ClientRequest {
+  return withOptions(clientRequest({ operation: "transaction", key }), options);
 }
 
 /** A script may use keys that it has not declared, so its connection decides its order. */
@@ -115,7 +113,7 @@ function tiesOf(
   keys: readonly Key[],
 ): readonly Tie[] {
   const { partitioner } = session.server.host.layout();
-  if (partitioner.unshardedPartitionOf(batch.key) === undefined) return [slotOf(batch.key)];
+  if (partitioner.groupPartitionOf(batch.key) === undefined) return [slotOf(batch.key)];
   return batch.sources.length > 0 ? [session, ...keys] : keys;
 }
 
@@ -153,7 +151,7 @@ async function runHere(
   const { server, valueBytesMax } = session;
   const { subscribers } = server.host;
   const { catalogue, partitionCount } = server.host.layout();
-  // Any key of an unsharded bucket leads to its coordinator.
+  // Any key of a grouped bucket leads to its coordinator.
   const list = (): Failed => call(redisKey(batch.programs[0]!.bucket, EMPTY_BYTES));
   const free = (): undefined => undefined;
   const wallMs = (): number => session.wallMs();

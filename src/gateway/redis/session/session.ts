@@ -52,7 +52,7 @@ import { keyEventItem } from "../../../server/admin/pubsub-buffer.ts";
 export const DEFAULT_USER = "default";
 /** A step reads or writes up to one page. A command with more steps would occupy its keys. */
 const ISOLATED_STEPS_MAX = 64;
-/** The limit for a command with several keys in an unsharded bucket, beyond two steps per key. */
+/** The limit for a command with several keys in a grouped bucket, beyond two steps per key. */
 const MULTI_KEY_STEPS_MAX = 1_024;
 
 const NO_KEYS: readonly Key[] = [];
@@ -192,6 +192,10 @@ export class RedisSession implements IsolatingSession {
     return this.server.host.layout().catalogue.isSharded(this.bucket);
   }
 
+  get isLinearizable(): boolean {
+    return this.server.host.layout().catalogue.rules(this.bucket).isLinearizable;
+  }
+
   bucketOf(database: number): string {
     const bucket = this.databases[database];
     if (bucket === undefined) throw new CommandFailure(NO_SUCH_DATABASE);
@@ -208,7 +212,7 @@ export class RedisSession implements IsolatingSession {
   }
 
   /**
-   * Starts a command, outside of any transaction of `MULTI` or a script. In an unsharded bucket, a
+   * Starts a command, outside of any transaction of `MULTI` or a script. In a grouped bucket, a
    * command with several keys is a transaction, unless it waits for data or does not fit in one.
    */
   run(
@@ -264,12 +268,6 @@ export class RedisSession implements IsolatingSession {
    */
   logIn(token: Token): void {
     const { bucket } = token;
-    if (bucket !== undefined && this.server.layout().catalogue.get(bucket)?.mode === undefined) {
-      throw new CommandFailure(
-        `ERR token ${token.name} is bound to bucket ${bucket}, which needs a mode to hold a ` +
-          `Redis database; run gramme bucket set ${bucket} --mode linearizable`,
-      );
-    }
     this.user = token.name;
     this.#access = this.server.tokens!.accessFor(token, this);
     if (bucket === this.boundBucket) return;

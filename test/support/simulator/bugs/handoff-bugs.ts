@@ -1,5 +1,5 @@
 /** Injected bugs in hinted handoff: hints that are counted or removed too early. */
-import { QuorumWrite } from "#src/core/replication/coordinator/writes/quorum-write.ts";
+import { WriteSender } from "#src/core/replication/coordinator/dynamo/write-sender.ts";
 import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
 import { HintStore } from "#src/core/replication/handoff/hint-store.ts";
 import type { RunOptions } from "../runner/swarm.ts";
@@ -33,8 +33,8 @@ function strictQuorumCountsFallbacks(): Undo {
 
 /** A fallback counts toward a write when the hint is sent, and not when it is stored. */
 function unstoredHintCounted(): Undo {
-  return patchMethod(QuorumWrite.prototype, "start", (original) => {
-    return function (this: QuorumWrite, ...args) {
+  return patchMethod(WriteSender.prototype, "sendHint", (original) => {
+    return function (this: WriteSender, ...args) {
       original.call(this, ...args);
       this.tracker.hinted |= this.tracker.awaitingFallback;
     };
@@ -65,25 +65,22 @@ export function isolatedReplicas(base: RunOptions): RunOptions {
     kinds: ["isolate"],
     oneWayRate: 0,
   } as const;
-  const config = { ...base.simulation.config, sloppyQuorums: true };
   return {
     ...base,
-    simulation: { ...base.simulation, nodes: 6, replicas: 3, config },
+    simulation: { ...base.simulation, nodes: 6, replicas: 3 },
+    workload: { ...base.workload, buckets: ["default", "siblings"] },
     nemesis: { ...base.nemesis, partitions },
   };
 }
 
 function isolatedStrictReplicas(base: RunOptions): RunOptions {
-  const { simulation, workload, ...rest } = isolatedReplicas(base);
-  return {
-    ...rest,
-    simulation: { ...simulation, config: { ...simulation.config, sloppyQuorums: false } },
-    workload: { ...workload, modes: ["overwrite", "lww"], sessionRate: 0 },
-  };
+  const run = isolatedReplicas(base);
+  return { ...run, workload: { ...run.workload, buckets: ["strict"], sessionRate: 0 } };
 }
 
 function deletesOnIsolatedReplicas(base: RunOptions): RunOptions {
-  return { ...isolatedReplicas(base), workload: { ...base.workload, puts: 1, deletes: 2 } };
+  const run = isolatedReplicas(base);
+  return { ...run, workload: { ...run.workload, puts: 1, deletes: 2 } };
 }
 
 export const HANDOFF_BUGS: readonly (readonly [string, InjectedBug])[] = [

@@ -1,8 +1,8 @@
 /** Injected bugs in the secondary indexes and their queries. */
-import { CommitLogs } from "#src/core/consensus/commit-log/commit-logs.ts";
+import { CommitLogs } from "#src/core/replication/coordinator/log/commit-logs.ts";
 import { positionOf } from "#src/core/model/ring/index-entry.ts";
 import { IndexPage } from "#src/core/protocol/index-page.ts";
-import { PreparedKeys } from "#src/core/replication/coordinator/prepare.ts";
+import { PreparedKeys } from "#src/core/replication/coordinator/plans/prepare.ts";
 import { Replica } from "#src/core/replication/replica/replica.ts";
 import { LocalIndexes } from "#src/core/replication/secondary-index/local-indexes.ts";
 import { NO_FAULTS } from "../runner/nemesis.ts";
@@ -70,7 +70,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     },
   ],
   [
-    "unique-ignores-proposals",
+    "unique-ignores-pending",
     {
       description: "the check of a unique index misses the writes that wait for their log",
       checker: "unique-indexes",
@@ -84,7 +84,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
 function onSlowLog(base: RunOptions): RunOptions {
   const { simulation, workload, ...others } = withCommands(withLinearizable(base), { teams: [] });
   const network = { delayMs: 20, delayMsMean: 20 };
-  const buckets = { linearizable: { sharded: false } };
+  const buckets = { linearizable: { group: "linearizable" } };
   const puts = { clients: 6, thinkMsMean: 100, gets: 0, puts: 2, deletes: 1, expiryRate: 0 };
   return withIndexes({
     ...others,

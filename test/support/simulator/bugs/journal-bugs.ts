@@ -1,7 +1,6 @@
 /** Injected bugs in the journals and their readers. */
-import { ChangeFilter } from "#src/core/feed/change-filter.ts";
 import { CommitSequences } from "#src/core/feed/commit-sequences.ts";
-import { DeliveredStates } from "#src/core/feed/delivered-states.ts";
+import { DynamoFilter, type Verdict } from "#src/core/feed/dynamo-filter.ts";
 import { JournalMerge } from "#src/core/feed/journal-merge.ts";
 import { ClusterClock } from "#src/core/replication/journal/cluster-clock.ts";
 import { NO_STAMP } from "#src/core/replication/journal/entry.ts";
@@ -15,16 +14,16 @@ import { type InjectedBug, ISOLATION } from "./injected-bug.ts";
 import { patchGetter, patchMethod, type Undo } from "./patch.ts";
 import { withOwnClocks } from "./own-clocks.ts";
 import { onMovingRows } from "./rebalance-bugs.ts";
-import { onStaleReplicas, targetedRun } from "./targeted-run.ts";
+import { targetedRun } from "./targeted-run.ts";
 
 export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, InjectedBug>([
   [
     "feed-skips-any-members",
     {
-      description: "a change feed goes on however many members are unreachable",
+      description: "a change feed goes on without a gap, however many journals it lacks",
       checker: "change-feeds",
       apply: () => patchMethod(JournalMerge.prototype, "needed", () => () => []),
-      provoke: onPausedMembers,
+      provoke: onLostQuorums,
     },
   ],
   [
@@ -42,18 +41,19 @@ export const JOURNAL_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, In
   [
     "feed-trusts-old-entries",
     {
-      description: "a change feed delivers an old entry without asking whether it is current",
+      description: "a change feed delivers an old entry without reading its key afterwards",
       checker: "change-feeds",
-      apply: () => patchMethod(ChangeFilter.prototype, "isCurrent", () => () => true),
+      apply: () => changeVerdicts((verdict) => ({ ...verdict, read: "never" })),
       provoke: onLateWrites,
     },
   ],
   [
-    "feed-repeats-repairs",
+    "feed-drops-late-writes",
     {
-      description: "a change feed delivers a state again when a replica catches up",
+      description: "a change feed reads the key in place of a write that may have been replaced",
       checker: "change-feeds",
-      apply: () => patchMethod(DeliveredStates.prototype, "withoutRepeats", () => (all) => all),
+      apply: () =>
+        changeVerdicts((verdict) => ({ ...verdict, isPassed: verdict.read === "never" })),
       provoke: onLateWrites,
     },
   ],
@@ -111,15 +111,15 @@ function withIsolation(base: RunOptions): RunOptions {
   return withJournal({ ...base, nemesis: { ...base.nemesis, partitions: ISOLATION } });
 }
 
-/** Often all members that have some write are paused before one of four feeds has read it. */
-function onPausedMembers(base: RunOptions): RunOptions {
-  const modes = ["overwrite", "lww", "siblings", "merge"] as const;
-  const run = onStaleReplicas(base, {
-    simulation: { nodes: 5, network: { lossRate: 0.2 } },
-    workload: { modes, keys: 12, gets: 0, deletes: 0, contextRate: 1, thinkMsMean: 100 },
-    nemesis: { pauses: { intervalMsMean: 2_000, durationMsMax: 15_000 } },
+/** Often both members that have some write lose their disks before the feeds have read it. */
+function onLostQuorums(base: RunOptions): RunOptions {
+  const diskSwaps = { intervalMsMean: 1_500, durationMsMax: 500, kinds: ["lost"] } as const;
+  const run = targetedRun(base, {
+    simulation: { nodes: 3, network: { lossRate: 0.2 } },
+    workload: { buckets: ["default", "strict", "siblings"], keys: 2, gets: 0, thinkMsMean: 50 },
+    nemesis: { diskSwaps, dataLossNodes: 2 },
   });
-  return withJournal({ ...run, safetyMs: 25_000 });
+  return withJournal({ ...run, safetyMs: 5_000 });
 }
 
 /** Two nodes lose their disks together. Among so many, they often share no partition. */
@@ -135,13 +135,22 @@ function onUnrelatedLosses(base: RunOptions): RunOptions {
 
 /** Late hints bring a replica writes that the other side of a partition has replaced. */
 function onLateWrites(base: RunOptions): RunOptions {
-  const config = { sloppyQuorums: true, hintDeliveryDelayMs: 8_000, readRepair: false };
+  const config = { hintDeliveryDelayMs: 8_000, readRepair: false };
   const run = targetedRun(base, {
     simulation: { nodes: 5, config },
-    workload: { gets: 0, keys: 10, thinkMsMean: 300, timeoutMs: [100] },
+    workload: { buckets: ["default"], gets: 0, keys: 10, thinkMsMean: 300, timeoutMs: [100] },
     nemesis: { partitions: { ...ISOLATION, kinds: ["split"], durationMsMax: 8_000 } },
   });
   return withJournal({ ...run, safetyMs: 25_000 });
+}
+
+function changeVerdicts(change: (verdict: Verdict) => Verdict): Undo {
+  return patchMethod(DynamoFilter.prototype, "judge", (original) => {
+    return function (this: DynamoFilter, entry) {
+      const verdict = original.call(this, entry);
+      return verdict && change(verdict);
+    };
+  });
 }
 
 function omitRepairs(): Undo {

@@ -9,12 +9,9 @@ import {
   CoordinatorOperation,
   type AdmittedRequest,
 } from "#src/core/replication/coordinator/operation.ts";
-import { WriteOperation } from "#src/core/replication/coordinator/writes/write.ts";
+import { DynamoWrite } from "#src/core/replication/coordinator/dynamo/write.ts";
 import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
-import {
-  MonotonicRead,
-  WriteBack,
-} from "#src/core/replication/coordinator/reads/monotonic-read.ts";
+import { SessionRead, WriteBack } from "#src/core/replication/coordinator/dynamo/session-read.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { type Undo, patchGetter, patchMethod, undoAll } from "./patch.ts";
@@ -52,10 +49,10 @@ function duplicateAcksCounted(): Undo {
 /** The coordinator's own copy counts when it is written, before it is durable. */
 function ackBeforeDurable(): Undo {
   return patchMethod(
-    WriteOperation.prototype,
+    DynamoWrite.prototype,
     "start",
     (original) =>
-      function (this: WriteOperation, now) {
+      function (this: DynamoWrite, now) {
         original.call(this, now);
         const { admitted, env } = this as unknown as OperationInternals;
         if (!this.isClosed) this.onWriteAck(now, admitted.replicas.indexOf(env.self));
@@ -130,13 +127,13 @@ function writeBackNotAwaited(): Undo {
 
 /** A session read skips the check that a majority holds its result. */
 function sessionsUnchecked(): Undo {
-  const read = MonotonicRead.prototype as unknown as SessionInternals;
+  const read = SessionRead.prototype as unknown as SessionInternals;
   return patchMethod(
     read,
     "onQuorum",
     () =>
       function (this: SessionInternals, now) {
-        Object.getPrototypeOf(MonotonicRead.prototype).onQuorum.call(this, now);
+        Object.getPrototypeOf(SessionRead.prototype).onQuorum.call(this, now);
       },
   );
 }
@@ -154,7 +151,7 @@ function busySessions(base: RunOptions): RunOptions {
     gets: 8,
     deletes: 0,
     sessionRate: 1,
-    modes: ["siblings"],
+    buckets: ["siblings"],
     contextRate: 1,
   } as const;
   return onStaleReplicas(base, { simulation: { network }, workload });

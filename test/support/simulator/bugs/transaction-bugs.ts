@@ -1,11 +1,10 @@
 /** Injected bugs in transactions. */
-import { PreparedKeys } from "#src/core/replication/coordinator/prepare.ts";
+import { PreparedKeys } from "#src/core/replication/coordinator/plans/prepare.ts";
 import { Draft } from "#src/core/replication/coordinator/plans/draft.ts";
 import type { InjectedBug } from "./injected-bug.ts";
-import { onHealthyCluster, onLaggingCoordinators } from "./write-path-bugs.ts";
+import { onHealthyCluster } from "./write-path-bugs.ts";
 import { patchMethod } from "./patch.ts";
 import { BatchPlan } from "#src/core/replication/coordinator/plans/batch-plan.ts";
-import { PreparedRange } from "#src/core/replication/coordinator/prepared-range.ts";
 import { bucketOf } from "#src/core/model/ring/key.ts";
 import { IndexChecks } from "#src/core/replication/coordinator/plans/index-checks.ts";
 import { JournalAppender } from "#src/core/replication/journal/appender.ts";
@@ -28,24 +27,26 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
     "batch-ignores-checks",
     {
       description: "an atomic batch commits although one of its checks has failed",
-      checker: "sequences",
+      checker: "serializability",
       apply: () => patchMethod(BatchPlan.prototype, "check", () => () => undefined),
-      provoke: onHealthyCluster,
+      provoke: (base) => withLinearizable(onHealthyCluster(base)),
     },
   ],
   [
-    "range-check-trusts-local-rows",
+    "batch-ignores-range-checks",
     {
-      description: "a range is checked against the rows of the coordinator alone",
-      checker: "sequences",
+      description: "an atomic batch commits although a range that it checks has changed",
+      checker: "serializability",
       apply: () =>
-        patchMethod(PreparedRange.prototype, "records", (original) => {
-          return function (this: PreparedRange, partition) {
-            this.open.known.clear();
-            return original.call(this, partition);
+        patchMethod(BatchPlan.prototype, "check", (original) => {
+          return function (this: BatchPlan, write, views) {
+            const failure = original.call(this, write, views);
+            return failure?.detail.startsWith("the range") === true ? undefined : failure;
           };
         }),
-      provoke: (base) => withCommands(onLaggingCoordinators(base), { shapes: ["tuples"] }),
+      provoke: (base) => {
+        return withCommands(withLinearizable(onHealthyCluster(base)), { shapes: ["tuples"] });
+      },
     },
   ],
   [

@@ -11,7 +11,7 @@
  *     returned   a key that had the same matching value at each read is returned exactly once
  *
  * `unique-indexes`: once a put is acknowledged, no other key in the scope of a unique index has its
- * value in that field, if the other put came before it or the two had the same coordinator.
+ * value in that field. Only a linearizable bucket has such an index.
  */
 import { type CausalRecord, KEY_TTL, REGISTER } from "#src/core/model/causality/record.ts";
 import { bucketOf, type Key, kindOf, partitionKeyOf } from "#src/core/model/ring/key.ts";
@@ -62,7 +62,7 @@ abstract class IndexChecker extends BaseChecker {
 
   /** Whether a majority of the replicas had the put, and at most one of them has lost data. */
   protected isOnMajority(put: HistoryEntry): boolean {
-    const { receipt, key, mode, attempts } = put;
+    const { receipt, key, bucket, attempts } = put;
     const losses = countSince(put, this.losses.durableLossTimes(key));
     const replicas = this.run.replicas(key).length;
     if (losses > (replicas > 2 ? 1 : 0)) return false;
@@ -70,7 +70,7 @@ abstract class IndexChecker extends BaseChecker {
     if (attempts.length > 1) return false;
     const stored = receipt!.stored.toString(2).replaceAll("0", "").length;
     const isCounted = receipt!.hinted === 0 && Math.min(stored, receipt!.needed) * 2 > replicas;
-    return mode === "linearizable" || isCounted;
+    return bucket === "linearizable" || isCounted;
   }
 }
 
@@ -81,7 +81,7 @@ function countSince({ invokedAt }: HistoryEntry, times: readonly number[]): numb
 /** Describes each text that a command may have written as a put of its own. */
 function putsOf(entry: CommandEntry): readonly HistoryEntry[] {
   return writesOf(entry).flatMap(([write]) => {
-    const key = keyIn(entry.call.mode, write.key);
+    const key = keyIn(entry.call.bucket, write.key);
     return (write.kind === "mutate" ? write.steps : [write]).flatMap((step) => {
       if (!("value" in step)) return [];
       const ttlMs = "ttlMs" in step && step.ttlMs !== Infinity ? (step.ttlMs ?? 0) : 0;
@@ -146,33 +146,17 @@ class UniqueChecker extends IndexChecker {
     const bucket = bucketOf(put.key);
     const settings = run.layout.catalogue.get(bucket);
     if (settings?.indexes?.["byName"] === undefined) return;
-    // Only the newest sibling of a key is visible in these buckets.
-    if (put.mode === "lww" || !this.livePuts(put.key).includes(put)) return;
+    if (!this.livePuts(put.key).includes(put)) return;
     const { name } = parseDocument(put.value)!;
     if (name === undefined) return;
-    // A linearizable put acts once, whatever faults and attempts it has met.
-    const isJudged =
-      put.mode === "linearizable" ||
-      (countSince(put, losses.lossTimes(put.key)) === 0 && put.attempts.length === 1);
     for (const key of this.keys) {
       const isNear = kindOf(key) === "tuple" && partitionKeyOf(key) === partitionKeyOf(put.key);
-      const isInScope = bucketOf(key) === bucket && (settings.sharded === false || isNear);
+      const isInScope = bucketOf(key) === bucket && (Boolean(settings.group) || isNear);
       if (key === put.key || !isInScope) continue;
-      if (!this.counts(isJudged)) continue;
+      this.checked++;
       const other = this.livePuts(key).find((each) => parseDocument(each.value)!.name === name);
-      if (other === undefined || !this.#mustSee(put, other)) continue;
+      if (other === undefined || countSince(other, losses.durableLossTimes(key)) > 0) continue;
       this.violations.push(`${put.value} and ${other.value} have the same name in ${bucket}`);
     }
-  }
-
-  #mustSee(put: HistoryEntry, other: HistoryEntry): boolean {
-    if (countSince(other, this.losses.durableLossTimes(other.key)) > 0) return false;
-    if (put.mode === "linearizable") return true;
-    const isSameNode = put.receipt!.coordinator === other.receipt!.coordinator;
-    const r = put.r === "default" ? this.run.config.r : put.r;
-    const isAfter = other.completedAt! < put.invokedAt && this.isOnMajority(other);
-    if (isAfter && (r === "quorum" || r === "all")) return true;
-    const wasStored = this.run.faultCount("write-rejected") === 0 && other.attempts.length === 1;
-    return isSameNode && wasStored && countSince(other, this.losses.lossTimes(other.key)) === 0;
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Adds bucket moves to a run, for `npm run sim -- --moves`. The buckets of the workload become
- * sharded and unsharded again and again.
+ * sharded and put in a group again and again.
  */
 import { PLANS } from "./nemesis.ts";
 import { type RunOptions, withModel } from "./swarm.ts";
@@ -16,6 +16,6 @@ export function withMoves(drawn: RunOptions): RunOptions {
     const plan = nemesis[name];
     return [name, plan && { ...plan, intervalMsMean: factor * plan.intervalMsMean }] as const;
   });
-  const moves = { intervalMsMean: 500, durationMsMax: 0, buckets: run.workload.modes };
+  const moves = { intervalMsMean: 500, durationMsMax: 0, buckets: run.workload.buckets };
   return { ...run, hitsMin: 0, nemesis: { ...nemesis, ...Object.fromEntries(rarer), moves } };
 }

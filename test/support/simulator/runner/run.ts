@@ -31,6 +31,7 @@ import { findUnsettled } from "../checks/commands/collections.ts";
 import { isCommandKey } from "#src/sim/cluster/commands.ts";
 import { callOf } from "#src/core/commands/command.ts";
 import { SUMMARY } from "#src/core/commands/keys.ts";
+import { replicaPoll } from "#src/core/protocol/replica-poll.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { isCacheRun } from "./cache-run.ts";
 import { Deaths } from "./death-run.ts";
@@ -159,7 +160,12 @@ class Run {
     // that.
     const waitsForDamagedRows = options.nemesis.dataLossNodes <= 1;
     const rebalance = { ...options.simulation.rebalance, waitsForDamagedRows };
-    this.#sim = new Simulation({ ...options.simulation, rebalance, onBug: "keep" });
+    // Most clusters declare no bucket, and requests then take other paths.
+    const used = [...options.workload.buckets, ...Object.keys(options.simulation.buckets ?? {})];
+    const declaresClientBuckets =
+      options.verdictFaults !== undefined || used.includes("strict") || used.includes("siblings");
+    const settings = { rebalance, declaresClientBuckets, onBug: "keep" } as const;
+    this.#sim = new Simulation({ ...options.simulation, ...settings });
     this.#reader = this.#sim.client("convergence", { bypassThrottle: true });
     this.#workload = new RandomWorkload(
       this.#sim,
@@ -306,7 +312,7 @@ class Run {
   }
 
   get #isLinearizableRun(): boolean {
-    return this.#options.workload.modes.includes("linearizable");
+    return this.#options.workload.buckets.includes("linearizable");
   }
 
   /** Expects every member that lost acceptor state to recover it and vote again. */
@@ -390,7 +396,7 @@ class Run {
   #rewriteLostKeys(): void {
     const sim = this.#sim;
     if (this.#options.nemesis.dataLossNodes > 1) return;
-    for (const { key, mode, id } of this.#targets) {
+    for (const { key, bucket, id } of this.#targets) {
       const isRefilling = (): boolean => sim.replicas(id).some((node) => sim.isRefilling(node, id));
       const isBlocked = (): boolean => this.#blocksRefill(id);
       // A hint may still supply the row.
@@ -398,7 +404,7 @@ class Run {
       if (!isBlocked()) continue;
       // The damaged replica rejects the write, and a real client then retries on another one.
       const node = sim.replicas(id).find((each) => sim.row(each, id) !== DAMAGED)!;
-      this.#reader.put(key, `rewritten.${sim.history.length}`, { mode, node, w: "quorum" });
+      this.#reader.put(key, `rewritten.${sim.history.length}`, { bucket, node, w: "quorum" });
       this.#until(() => !isRefilling(), CONVERGE_WITHIN_MS);
     }
   }
@@ -513,8 +519,8 @@ class Run {
     };
     // Each step of a partition's move needs a new ballot, which takes long between regions.
     // In a tiny cache, the writes also take turns with evictions, which go through the same log.
-    const logStepsOf = ({ target: { id, mode }, isDone }: LivenessProbe): number => {
-      if (mode !== "linearizable" || sim.settings.regionDelayMs === 0) return 0;
+    const logStepsOf = ({ target: { id, bucket }, isDone }: LivenessProbe): number => {
+      if (bucket !== "linearizable" || sim.settings.regionDelayMs === 0) return 0;
       const isCache = sim.layout.catalogue.of(id)?.policy === "lru";
       return sim.layout.epochOf(sim.layout.partitioner.of(id)) + Number(isCache && isDone);
     };
@@ -576,7 +582,7 @@ class Run {
 
   /**
    * Reads the keys of commands whose replicas differ, and so detects damage as a scrub would. A
-   * linearizable read would not, because a leader trusts its own rows.
+   * linearizable read would not, because a leader trusts its own rows, but a poll does.
    */
   #readDivergentCollections(): void {
     const sim = this.#sim;
@@ -590,10 +596,13 @@ class Run {
     // With a low in-flight limit, only the first reads of a round are admitted.
     new Random(this.#seed).fork(`reads ${sim.now}`).shuffle(headers);
     for (const key of headers.slice(0, REPAIRS_PER_ROUND)) {
-      const read = { operation: "query", key, body, forwarded: true } as const;
-      for (const node of sim.replicas(key)) {
-        for (const r of ["all", "one"] as const) {
-          this.#reader.send(clientRequest({ ...read, r }), node);
+      const replicas = sim.replicas(key);
+      for (const node of replicas) {
+        for (const r of [replicas.length, 1]) {
+          const read = sim.layout.catalogue.rulesOf(key).isLinearizable
+            ? replicaPoll(key, r, 0)
+            : clientRequest({ operation: "query", key, body, r });
+          this.#reader.send({ ...read, forwarded: true }, node);
         }
       }
     }
@@ -609,12 +618,12 @@ class Run {
     const sim = this.#sim;
     this.#readDivergentCollections();
     this.#outage?.readDivergent();
-    for (const { key, mode, id } of [...this.#targets, BYSTANDER]) {
+    for (const { key, bucket, id } of [...this.#targets, BYSTANDER]) {
       if (sim.isConverged(id)) continue;
       for (const node of sim.replicas(id)) {
-        this.#reader.get(key, { mode, node, r: "all" });
+        this.#reader.get(key, { bucket, node, r: "all" });
         // A damaged row fails a read of all replicas. A read with a smaller R repairs it.
-        this.#reader.get(key, { mode, node, r: "one" });
+        this.#reader.get(key, { bucket, node, r: "one" });
       }
     }
   }

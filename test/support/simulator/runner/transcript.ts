@@ -1,7 +1,7 @@
 /**
  * Prints a run as readable lines, for `npm run sim -- --trace`.
  *
- *        102.038 n1 → n2   sends write 81 overwrite/cart {...}
+ *        102.038 n1 → n2   sends write 81 default/cart {...}
  *        103.110 n2 disk   3 durable
  *        103.402 n1 event  request-finished outcome stored ...
  *
@@ -98,14 +98,8 @@ function describeMessage(message: Message): string {
     }
     case "forward-response":
       return `forward-response ${message.id} ${describeOutcome(message.outcome)}`;
-    case "proposal-refused":
-      return `proposal-refused ${message.id} ${message.refusal}`;
-    case "settle-response": {
-      const answer = message.write ? "chosen" : message.isFenced ? "fenced" : "unknown";
-      return `settle-response ${message.id} ${answer}`;
-    }
     case "write-ack":
-    case "settle-request":
+    case "conflict-ack":
     case "digest-match":
     case "ping":
     case "pong":

@@ -17,8 +17,9 @@ import { type SimulatedCommand, keysOf } from "#src/sim/cluster/commands.ts";
 import { CONTEXTS_MAX, PlainClient } from "#src/sim/cluster/plain-client.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { LibraryClient } from "../client-library/library-client.ts";
-import { CommandGenerator } from "./command-generator.ts";
+import { CommandGenerator, type GroupGenerator } from "./command-generator.ts";
 import { BYSTANDER, drawGroup, plainGroup, type WorkloadKey } from "./key-groups.ts";
+import { OverwriteGenerator } from "./overwrite-generator.ts";
 import type { QueueWorkers } from "./queue-workers.ts";
 import type { CommandOptions, WorkloadOptions } from "./workload-options.ts";
 
@@ -31,7 +32,7 @@ const BURST_MS_MEAN = 2;
 const FINAL_READ_ATTEMPTS = 20;
 
 interface Group {
-  readonly generator: CommandGenerator;
+  readonly generator: GroupGenerator;
   readonly client: CommandClient;
   readonly drawsLevels: boolean;
   readonly followerRate: number;
@@ -103,7 +104,7 @@ export class RandomWorkload {
   }
 
   #read({ client, generator }: Group, read: SimulatedCommand): boolean {
-    const r = generator.targetOf(read).mode === "linearizable" ? "default" : "all";
+    const r = generator.targetOf(read).bucket === "linearizable" ? "default" : "all";
     for (let attempt = 0; attempt < FINAL_READ_ATTEMPTS; attempt++) {
       const node = this.#random.pick(this.#sim.members);
       if (client.run(read, node, { r })?.status === "ok") return true;
@@ -148,13 +149,13 @@ export class RandomWorkload {
       const command = generator.next(step, []);
       const target = generator.targetOf(command);
       const options = {
-        mode: target.mode,
+        bucket: target.bucket,
         node: this.#drawNode(random, target),
         contexts: keysOf(command).map((key) => this.#drawContext(random, client, key)),
         ...this.#drawLevels(random, sessionRandom),
         timeoutMs: random.pick(timeoutMs),
         retries: retryRandom.pick(retries),
-        isUpdate: retryRandom.chance(updateRate),
+        isUpdate: retryRandom.chance(updateRate) && target.bucket === "linearizable",
       };
       return (onDone) => client.send(command, options, onDone);
     };
@@ -192,26 +193,33 @@ export class RandomWorkload {
   #newGroup(clients: number, commands: CommandOptions, workers: QueueWorkers | undefined): Group {
     const number = this.#groups.length;
     const random = this.#random.fork(`group ${number}`);
-    const mode = random.pick(this.#options.modes);
-    const keys = drawGroup(random, {
-      number,
-      mode,
-      shape: random.pick(commands.shapes),
-      hasTtls: random.chance(commands.expiryRate),
-      hasDocuments: this.#options.hasDocuments === true,
-      hasQueue: workers?.needsQueue === true,
-    });
+    const bucket = random.pick(this.#options.buckets);
+    const shape = random.pick(commands.shapes);
     const library = this.#libraries.length > 0 ? random.pick(this.#libraries) : undefined;
-    const client = new CommandClient(this.#sim, mode, commands.hasDefaultRetries, library);
-    const generator = new CommandGenerator(random, keys, () => this.#clockMs);
-    if (keys.queue) workers!.add(keys.queue.id, (node) => client.run(generator.nextPush(), node));
+    const client = new CommandClient(this.#sim, bucket, commands.hasDefaultRetries, library);
+    const drawGenerator = (): GroupGenerator => {
+      if (shape === "overwrites") return new OverwriteGenerator(random, number, bucket);
+      const keys = drawGroup(random, {
+        number,
+        bucket,
+        shape,
+        hasTtls: random.chance(commands.expiryRate),
+        hasDocuments: this.#options.hasDocuments === true,
+        hasQueue: workers?.needsQueue === true,
+      });
+      const generator = new CommandGenerator(random, keys, () => this.#clockMs);
+      if (keys.queue) workers!.add(keys.queue.id, (node) => client.run(generator.nextPush(), node));
+      return generator;
+    };
+    const hasFollowers =
+      shape === "overwrites" || (clients > 1 && this.#sim.settings.turnMsMax > 0);
     const group = {
-      generator,
+      generator: drawGenerator(),
       client,
       drawsLevels: random.chance(LEVELS_RATE),
-      followerRate: clients > 1 && this.#sim.settings.turnMsMax > 0 ? commands.followerRate : 0,
+      followerRate: hasFollowers ? commands.followerRate : 0,
       commandsLeft: commands.commandsPerGroup ?? COMMANDS_PER_GROUP,
-      // In an available bucket, a write with an unknown outcome is concurrent with all later ones.
+      // In a Dynamo bucket, a write with an unknown outcome is concurrent with all later ones.
       unknownLeft: clients === 1 ? 1 : UNKNOWN_PER_GROUP,
     };
     this.#groups.push(group);

@@ -1,22 +1,28 @@
 /**
- * The part of a write that depends on its request. `write.ts` runs every plan in the same way.
+ * The part of a write that depends on its request. Both kinds of bucket run the same plans.
  *
  *     value-plan.ts      puts, and deletes with a context: they replace versions
  *     command-plan.ts    mutations, and other deletes: commands on the view of one key
  *     batch-plan.ts      atomic batches: checks of keys and ranges, and writes of several keys
  *     program-plan.ts    transactions: a program on the views of the keys that it uses
- *     unique-plan.ts     any of those, with the check of a bucket's unique indexes
+ *
+ * Only linearizable buckets use the checks of a batch (`index-checks.ts`, `turns.ts`), and these:
+ *
+ *     unique-plan.ts     any plan, with the check of a bucket's unique indexes
+ *     read-plan.ts       gets, queries and ranges
+ *     command-group.ts   several mutations of one key in one commit
  */
 import type { Instant } from "../../../base/instant.ts";
+import type { CausalContext } from "../../../model/causality/context.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import type { AdmittedRequest } from "../operation.ts";
-import type { PreparedKeys, Reads } from "../prepare.ts";
-import { bitCount } from "../../../base/bit-count.ts";
+import type { PreparedKeys, Reads } from "./prepare.ts";
 import { isDead, isExpired } from "../../../model/causality/register.ts";
 import type { CausalRecord } from "../../../model/causality/record.ts";
+import type { PlanEnv } from "./env.ts";
 
 /** A plan declares what it reads and writes before it runs, and uses no other rows. */
 export interface Plan {
@@ -42,23 +48,19 @@ export interface Plan {
 
 /** The operation, as its plan sees it. */
 export interface PlannedWrite {
-  readonly env: CoordinatorEnv;
+  readonly env: PlanEnv;
   readonly admitted: AdmittedRequest;
   readonly keys: PreparedKeys;
   /** Prepares the keys that the plan needs now, and then runs it. */
   proceed(now: Instant): void;
   /** Whether a commit may include the call of this follower now. */
-  acceptsCall(now: Instant, follower: AdmittedRequest): boolean;
+  acceptsCall?(now: Instant, follower: AdmittedRequest): boolean;
 }
 
 /** One atomic write of one or more rows with distinct keys. */
 export interface Commit {
   readonly kind: "commit";
   readonly changes: readonly RowChange[];
-  /** Asks the replicas to refuse the only change if it does not replace all live dots. */
-  readonly isOverwrite?: boolean;
-  /** Set if the response must wait until the next plan of this node is sure to see the commit. */
-  readonly isIsolated?: boolean;
   /** Set if `onQuorum` has the plan run again, for a further part of the write. */
   readonly isPartial?: boolean;
   /** The keys that the request writes, if it can write others than its own. */
@@ -74,6 +76,11 @@ export interface Acknowledgments {
   readonly admitted: AdmittedRequest;
   /** A bitmask of the write replicas that will not store the rows. */
   readonly failed: number;
+  /**
+   * If replicas have kept other data beside the value of a put, all that they had seen before it.
+   * It is empty if one of them cannot tell.
+   */
+  readonly conflict?: CausalContext | undefined;
 }
 
 /**
@@ -106,16 +113,4 @@ export function checkExpiryConfirmed(
     `the key has expired by the clock of node ${self}, which the other nodes have not confirmed; ` +
       "retry, or see gramme status",
   );
-}
-
-/** Whether the next transaction of this node must see the rows that these replicas have stored. */
-export function isVisible(
-  { self }: CoordinatorEnv,
-  admitted: AdmittedRequest,
-  stored: number,
-): boolean {
-  const { writeReplicas, replicas, readNeeded, regions } = admitted;
-  if (writeReplicas.some((node, at) => node === self && (stored & (1 << at)) !== 0)) return true;
-  const sets = regions?.readSets ?? [{ mask: (1 << replicas.length) - 1, needed: readNeeded }];
-  return sets.some(({ mask, needed }) => bitCount(mask & ~stored) < needed);
 }

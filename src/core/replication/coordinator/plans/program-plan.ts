@@ -1,6 +1,6 @@
 /**
  * The plan of a transaction: a program that reads and writes the keys of one slot or of one
- * unsharded bucket, in isolation and with one atomic write. It runs on their preferred coordinator,
+ * grouped bucket, in isolation and with one atomic write. It runs on their preferred coordinator,
  * after the earlier programs that use one of its keys (`plan-queues.ts`).
  *
  *     queued ──▶ running ──▶ prepare ──no used key has changed──▶ commit
@@ -29,9 +29,9 @@ import {
 import { COMMIT_ROWS_MAX, commitTooLarge, type DraftKey, Draft } from "./draft.ts";
 import { emptyReceipt } from "../operation.ts";
 import { type PlannedWrite, type Commit, type Plan } from "./plan.ts";
-import { type Reads, NO_READS } from "../prepare.ts";
+import { type Reads, NO_READS } from "./prepare.ts";
 import type { PlanQueues, QueuedPlan } from "./plan-queues.ts";
-import type { DeclaredRange } from "../prepared-range.ts";
+import type { DeclaredRange } from "./prepared-range.ts";
 import { ProgramListings } from "./program-listings.ts";
 import { commandSettingsOf, runOnView } from "../reads/read-outcomes.ts";
 
@@ -203,7 +203,7 @@ export class ProgramPlan implements Plan {
   #open(now: Instant, run: Run, key: Key): UsedKey | Failed {
     const { env, admitted, keys } = this.#write!;
     if (kindOf(key) !== "plain" || !env.layout().partitioner.areTogether(admitted.rowId.key, key)) {
-      const detail = "a transaction can use only plain keys of one slot or one unsharded bucket";
+      const detail = "a transaction can use only plain keys of one slot or one grouped bucket";
       return failed("INVALID_REQUEST", detail);
     }
     this.#queues.join(this.#queued!, key);
@@ -283,7 +283,7 @@ export class ProgramPlan implements Plan {
     if ("kind" in changes) return changes;
     if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
     const keys = mutated.filter(isWritten).map(({ key }) => key);
-    return { kind: "commit", changes, keys, isIsolated: true, onQuorum: resultOf };
+    return { kind: "commit", changes, keys, onQuorum: resultOf };
   }
 }
 

@@ -2,10 +2,18 @@
  * The plan of a put, and of a delete with a context. Unlike a mutation, these replace versions of a
  * key: each delta covers a causal context. `coveredBy` says which one.
  *
- * A single overwrite skips prepare, and is validated by the replica that accepts its proposal
- * instead. If the replicas refuse it because of other live dots, it runs again with a prepare.
+ * Under the rule `newest`, a put without a context replaces all earlier values, although its
+ * coordinator may have missed one. It reads nothing first. Instead, a replica that keeps other data
+ * beside the new value says so in its acknowledgment. The put then reads a quorum, and commits a
+ * second time before it responds. With strict quorums, every acknowledged value is on one of the
+ * replicas that acknowledge the put, so none survives to show again when the new one expires.
+ *
+ * The second commit usually writes the value again, under a new dot and with a later time. It
+ * cannot just remove the missed values, because two concurrent puts would then remove each other.
+ * `#resolveConflict` has the exceptions.
  */
 import type { Instant } from "../../../base/instant.ts";
+import { compareActors } from "../../../model/causality/actor.ts";
 import {
   EMPTY_CONTEXT,
   type CausalContext,
@@ -13,39 +21,43 @@ import {
   joinContexts,
 } from "../../../model/causality/context.ts";
 import { resetsFor, resetsForOtherActors } from "../../../model/causality/counter.ts";
-import { type HybridTime } from "../../../model/causality/hybrid-time.ts";
+import { compareTimes, type HybridTime } from "../../../model/causality/hybrid-time.ts";
 import {
-  putDelta,
+  CausalRecord,
+  compareDots,
+  COUNT,
+  deleteDelta,
+  type Dot,
+  EMPTY_RECORD,
   EXPIRING,
   MARKER,
-  deleteDelta,
-  COUNT,
+  putDelta,
   REGISTER,
-  EMPTY_RECORD,
-  CausalRecord,
 } from "../../../model/causality/record.ts";
 import {
+  expiringPayload,
+  isDead,
+  isValue,
+  keyExpiryOf,
   nextTime,
   registerPayload,
-  isDead,
-  keyExpiryOf,
+  registerTime,
   survivingSiblings,
   withExpired,
-  expiringPayload,
 } from "../../../model/causality/register.ts";
 import { sealContext } from "../../../model/causality/sealed-context.ts";
 import { clientContextOf } from "../../../model/crdt/client-context.ts";
 import { hasMarker } from "../../../model/crdt/data-type.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import { type AtomicItem } from "../../../protocol/atomic-batch.ts";
-import { type Outcome, type Failed, failed } from "../../../protocol/outcomes.ts";
-import type { ClientRequest, BucketMode } from "../../../protocol/requests.ts";
+import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
+import type { ClientRequest } from "../../../protocol/requests.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
 import type { CoordinatorEnv } from "../env.ts";
-import { damagedRow, nextDotOf, type NewDot } from "../local-rows.ts";
+import { damagedRow, nextDotOf, type NewDot } from "./local-rows.ts";
 import { CommandPlan } from "./command-plan.ts";
 import { type AdmittedRequest, contextFor } from "../operation.ts";
-import { type Reads, NO_READS, type PreparedRow } from "../prepare.ts";
+import { type Reads, NO_READS, type PreparedRow } from "./prepare.ts";
 import {
   type PlannedWrite,
   checkExpiryConfirmed,
@@ -54,8 +66,8 @@ import {
   type Commit,
   type Plan,
 } from "./plan.ts";
-import { readsNewest } from "../../../protocol/requests.ts";
 import { versionOfDots } from "../../../model/crdt/key-version.ts";
+import type { BucketRules } from "../../../model/ring/catalogue.ts";
 
 export interface ValueItem extends Omit<AtomicItem, "context"> {
   readonly context: CausalContext | undefined;
@@ -63,11 +75,27 @@ export interface ValueItem extends Omit<AtomicItem, "context"> {
 
 type Put = Pick<ClientRequest, "key" | "value" | "ttlMs">;
 
+/** The first commit of a put, which a replica has acknowledged with a conflict. */
+interface Conflict {
+  readonly delta: CausalRecord;
+  /**
+   * It covers every write that was acknowledged before the put began, and that the put has missed.
+   */
+  seen: CausalContext;
+  waitsLeft: number;
+}
+
+/**
+ * The number of reads for which a put waits for a later one to replace the data that both missed.
+ */
+const WAITS_MAX = 3;
+
 export class ValuePlan implements Plan {
   readonly #item: ValueItem;
   /** Set if the request covers the marker of a large collection, and so must clear its chunks. */
   #clearing: CommandPlan | undefined = undefined;
   #hasRead = false;
+  #conflict: Conflict | undefined = undefined;
 
   constructor({ request: { operation, key, value, ttlMs }, context }: AdmittedRequest) {
     this.#item = { operation: operation === "put" ? "put" : "delete", key, value, ttlMs, context };
@@ -77,15 +105,17 @@ export class ValuePlan implements Plan {
     if (this.#clearing !== undefined) return this.#clearing.reads(now, write);
     const { env, admitted } = write;
     const item = this.#item;
+    // Only a read quorum is sure to have the data that the first commit has failed to replace.
+    if (this.#conflict !== undefined) return { keys: [item.key], needsQuorum: true };
     const row = write.keys.row(item.key);
     if (row !== DAMAGED && clearsChunks(write, item, row.record)) {
       return this.#mustForward(write) ? NO_READS : { keys: [item.key], needsQuorum: true };
     }
     const isExpired = row !== DAMAGED && isPutOnExpired(write, item, row.record);
-    this.#hasRead ||= isOverwrite(admitted.request.mode, item) && mustReadFirst(env, admitted);
+    this.#hasRead ||=
+      isOverwrite(admitted.rules, item) && env.isRefilling(admitted.rowId.partition);
     if (!isExpired && !this.#hasRead) return NO_READS;
-    // Only a read quorum is sure to have the dots that an overwrite has failed to replace.
-    return { keys: [item.key], needsQuorum: isExpired || admitted.hasConflict === true };
+    return { keys: [item.key], needsQuorum: isExpired };
   }
 
   writes(): readonly Key[] {
@@ -98,8 +128,12 @@ export class ValuePlan implements Plan {
     const item = this.#item;
     const row = keys.row(item.key);
     if (item.operation === "put" && row === DAMAGED) return damagedRow(env);
-    if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
+    // A former replica still stores every write during the move, so it can complete its own put.
+    const holders = this.#conflict === undefined ? admitted.replicas : admitted.writeReplicas;
+    if (!holders.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
     const record = row === DAMAGED ? EMPTY_RECORD : row.record;
+    const resolved = this.#conflict && this.#resolveConflict(write, this.#conflict, record);
+    if (resolved !== undefined) return resolved;
     if (clearsChunks(write, item, record)) {
       if (!this.#mustForward(write)) {
         return (this.#clearing = new CommandPlan(admitted)).run(now, write);
@@ -110,57 +144,101 @@ export class ValuePlan implements Plan {
     if (row === DAMAGED || item.operation === "delete") return planDelete(write, item, record);
     const delta = putDeltaOf(write, item, row, nextTime(record, writeTimeOf(env, admitted)));
     if ("kind" in delta) return delta;
-    const isValidated = isOverwrite(admitted.request.mode, item) && !this.#hasRead;
-    return putCommit(env, admitted.request, delta, isValidated);
+    return this.commitOf(env, admitted, delta);
+  }
+
+  /** Returns the commit of the put, which runs the plan again after a conflict. */
+  commitOf(env: CoordinatorEnv, { request, rules }: AdmittedRequest, delta: CausalRecord): Commit {
+    const isFinal = this.#conflict !== undefined || !isOverwrite(rules, this.#item);
+    return {
+      kind: "commit",
+      changes: [{ key: request.key, delta, isMinted: true }],
+      onQuorum: (receipt, { conflict }) => {
+        if (isFinal || conflict === undefined) return storedOutcome(env, request, delta, receipt);
+        this.#conflict = { delta, seen: conflict, waitsLeft: WAITS_MAX };
+        return "again";
+      },
+    };
   }
 
   end(now: Instant, outcome: Outcome | undefined): void {
     this.#clearing?.end(now, outcome);
   }
 
+  /**
+   * Plans the second commit if it need not or must not write the value again. `record` has the data
+   * of a read quorum.
+   *
+   * If another write has followed the first commit, writing again would undo it, so the put only
+   * removes the missed values that are older than one which stays. That rule always keeps the
+   * newest value. It does not reach a value from a faster clock, a counter or a collection. The put
+   * then writes again after all, which is allowed because it has not responded. But if this node
+   * has replaced it with a later value, the two may be a pipeline, whose order must hold. The later
+   * put has missed the same data, so this one waits for it.
+   */
+  #resolveConflict(
+    write: PlannedWrite,
+    conflict: Conflict,
+    record: CausalRecord,
+  ): Commit | Failed | undefined {
+    const { env, admitted } = write;
+    // A replica could not tell what the put has missed, so that may be anything in the quorum.
+    if (conflict.seen.length === 0) conflict.seen = record.context;
+    const own = conflict.delta.dots.find((dot) => isValue(dot, ""))!;
+    const isOwnOrLater = (dot: Dot): boolean => compareActors(dot, own) === 0 && dot.n >= own.n;
+    const isMissed = (dot: Dot): boolean =>
+      contains(conflict.seen, dot, dot.n) && !isOwnOrLater(dot);
+    const isReplaced = isRemoved(own, record);
+    const isPipelined = contains(record.context, own, own.n + 1);
+    const staying = isReplaced || isPipelined ? record.dots.filter((dot) => !isMissed(dot)) : [];
+    const kept = record.dots.filter((dot) => {
+      return !isMissed(dot) || !staying.some((other) => isOlderValue(dot, other));
+    });
+    const isDone = !kept.some(isMissed) && !clearsChunks(write, this.#item, record);
+    if (!isDone && !(isReplaced && isPipelined)) return undefined;
+    if (!isDone && conflict.waitsLeft-- === 0) {
+      return failed("CONFLICT", "a later write replaced the put, but not the values before it");
+    }
+    // This also stores the removals that the read has found, which too few replicas may have.
+    const delta = new CausalRecord(record.context, kept, record.resets);
+    return {
+      kind: "commit",
+      changes: [{ key: this.#item.key, delta, isMinted: false }],
+      onQuorum: (receipt) =>
+        isDone ? storedOutcome(env, admitted.request, conflict.delta, receipt) : "again",
+    };
+  }
+
   /** Only the preferred coordinator should load the index, so the put is routed again first. */
-  #mustForward({ admitted: { request, needsIndex } }: PlannedWrite): boolean {
-    if (request.mode === "linearizable") return false;
+  #mustForward({ admitted: { request, rules, needsIndex } }: PlannedWrite): boolean {
+    if (rules.isLinearizable || this.#conflict !== undefined) return false;
     return request.operation === "put" && needsIndex !== true;
   }
 }
 
-export function putCommit(
+export function storedOutcome(
   env: CoordinatorEnv,
   request: ClientRequest,
   delta: CausalRecord,
-  isValidated: boolean,
-): Commit {
-  return {
-    kind: "commit",
-    changes: [{ key: request.key, delta, isMinted: true }],
-    isOverwrite: isValidated,
-    onQuorum: (receipt) => {
-      const context = contextFor(env, request, delta.context);
-      if (request.ignoresContext) return { kind: "stored", context, receipt };
-      return { kind: "stored", context, receipt, version: versionOfDots(delta) };
-    },
-  };
+  receipt: CoreReceipt,
+): Outcome {
+  const context = contextFor(env, request, delta.context);
+  if (request.ignoresContext) return { kind: "stored", context, receipt };
+  return { kind: "stored", context, receipt, version: versionOfDots(delta) };
 }
 
-/** Whether the coordinator and one other replica have every earlier write with the same quorum. */
-export function areTwoEnough({
-  replicas,
-  writeNeeded,
-}: Pick<AdmittedRequest, "replicas" | "writeNeeded">): boolean {
-  return writeNeeded <= 2 || replicas.length <= 3;
+function isRemoved(dot: Dot, { context, dots }: CausalRecord): boolean {
+  return contains(context, dot, dot.n) && !dots.some((each) => compareDots(each, dot) === 0);
 }
 
-function mustReadFirst(env: CoordinatorEnv, admitted: AdmittedRequest): boolean {
-  const { hasConflict = false, rowId } = admitted;
-  return hasConflict || env.isRefilling(rowId.partition) || !areTwoEnough(admitted);
+function isOlderValue(dot: Dot, other: Dot): boolean {
+  if (!isValue(dot, "") || !isValue(other, "")) return false;
+  return compareTimes(registerTime(dot.payload), registerTime(other.payload)) < 0;
 }
 
 /** Whether the item replaces the key's current state, and not only the versions of its context. */
-export function isOverwrite(mode: BucketMode, { operation, context }: ValueItem): boolean {
-  return (
-    operation === "put" && (readsNewest(mode) || (mode === "overwrite" && context === undefined))
-  );
+export function isOverwrite(rules: BucketRules, { operation, context }: ValueItem): boolean {
+  return operation === "put" && context === undefined && !rules.keepsSiblings;
 }
 
 /** Whether the put would remove values because of a TTL that another replica may have extended. */
@@ -169,7 +247,7 @@ export function isPutOnExpired(
   item: ValueItem,
   record: CausalRecord,
 ): boolean {
-  if (item.operation !== "put" || isOverwrite(admitted.request.mode, item)) return false;
+  if (item.operation !== "put" || isOverwrite(admitted.rules, item)) return false;
   return keyExpiryOf(record) <= planTimeOf(env, admitted);
 }
 
@@ -180,27 +258,23 @@ export function clearsChunks(
   header: CausalRecord,
 ): boolean {
   if (!hasMarker(header)) {
-    return isOverwrite(admitted.request.mode, item) && keys.hasUnmarkedChunks(item.key);
+    return isOverwrite(admitted.rules, item) && keys.hasUnmarkedChunks(item.key);
   }
   const covered =
     item.operation === "put"
-      ? coveredBy(admitted.request.mode, header, item.context, planTimeOf(env, admitted))
+      ? coveredBy(admitted.rules, header, item.context, planTimeOf(env, admitted))
       : item.context!;
   return header.dots.some((dot) => dot.kind === MARKER && contains(covered, dot, dot.n));
 }
 
 /** Returns the context that a put replaces, both in `current` and on other replicas. */
 function coveredBy(
-  mode: BucketMode,
+  { keepsSiblings }: BucketRules,
   current: CausalRecord,
   context: CausalContext | undefined,
   wallMs: number,
 ): CausalContext {
-  const replacesAll = readsNewest(mode) || (mode === "overwrite" && context === undefined);
-  const covered = joinContexts(
-    replacesAll ? current.context : EMPTY_CONTEXT,
-    context ?? EMPTY_CONTEXT,
-  );
+  const covered = context ?? (keepsSiblings ? EMPTY_CONTEXT : current.context);
   return withExpired(covered, current, wallMs);
 }
 
@@ -210,7 +284,7 @@ function planDelete(
   record: CausalRecord,
 ): Commit | Failed {
   // An eviction that spared the later writes would leave a part of a counter or a collection.
-  const isWholeKey = admitted.isWanted !== undefined && admitted.request.mode === "linearizable";
+  const isWholeKey = admitted.isWanted !== undefined && admitted.rules.isLinearizable;
   if (isWholeKey && record.dots.some((dot) => !contains(item.context!, dot, dot.n))) {
     return failed("CONFLICT", "the key was written after it was chosen for eviction");
   }
@@ -235,12 +309,12 @@ export function putDeltaOf(
   { stored, record }: PreparedRow,
   time: HybridTime,
 ): CausalRecord | Failed {
-  const { mode } = admitted.request;
+  const { rules } = admitted;
   const wallMs = writeTimeOf(env, admitted);
   const planMs = planTimeOf(env, admitted);
-  const covered = coveredBy(mode, record, put.context, Math.min(planMs, env.wall.confirmedMs));
+  const covered = coveredBy(rules, record, put.context, Math.min(planMs, env.wall.confirmedMs));
   // A new value can stand beside expired siblings, but the expired TTL of its key would hide it.
-  const needsExpiry = !isOverwrite(mode, put) && keyExpiryOf(record) <= planMs;
+  const needsExpiry = !isOverwrite(rules, put) && keyExpiryOf(record) <= planMs;
   const next =
     (needsExpiry ? checkExpiryConfirmed(env, record, planMs) : undefined) ??
     checkSiblingLimits(env, put, record, covered) ??

@@ -5,15 +5,20 @@
  *
  *     queued ──index loaded──▶ reading ──R replicas──▶ queued ──▶ respond
  *
- * Only primary replicas count, because a fallback has hints for single rows. A session read
- * synchronizes once more after it has computed its result, so that a majority stores that result.
+ * A connected fallback counts in place of an unreachable replica, as for a get. It is not queried,
+ * because it has hints only for single rows. A session read synchronizes once more after it has
+ * computed its result, so that a majority stores that result.
  */
 import type { Instant } from "../../../base/instant.ts";
 import type { Collection } from "../../../model/crdt/collection.ts";
 import { KeyView } from "../../../model/crdt/key-view.ts";
-import { COLLECTION_BUSY_DETAIL, type Outcome, failed } from "../../../protocol/outcomes.ts";
+import {
+  COLLECTION_BUSY_DETAIL,
+  type Outcome,
+  failed,
+  type Failed,
+} from "../../../protocol/outcomes.ts";
 import type { CoordinatorEnv, LocalCollection } from "../env.ts";
-import { cannotStore } from "../local-rows.ts";
 import {
   type AdmittedRequest,
   CoordinatorOperation,
@@ -24,6 +29,7 @@ import {
 import { bitCount } from "../../../base/bit-count.ts";
 import { type QuorumTracker } from "../quorum.ts";
 import { queryOutcome } from "./read-outcomes.ts";
+import { FallbackSelector, readsCountFallbacks, connectedReplicas } from "../fallback-selector.ts";
 
 /** A queued request fails this early, so that its sender learns the reason. */
 const QUEUED_TIMEOUT_RATIO = 0.9;
@@ -46,7 +52,7 @@ export class CollectionRead extends CoordinatorOperation {
 
   constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
     super(env, admitted);
-    this.#tracker = readTracker(admitted, admitted.readNeeded);
+    this.#tracker = readTracker(admitted, admitted.readPrimaries);
   }
 
   start(now: Instant): void {
@@ -104,7 +110,7 @@ export class CollectionRead extends CoordinatorOperation {
     this.#rollbacks = collection.rollbacks;
     this.#clearings = collection.clearings;
     const digest = collection.digest();
-    if (digest !== undefined && this.isAgreed(now)) return this.onSynced(now, index);
+    if (digest !== undefined && this.isAgreed()) return this.onSynced(now, index);
     if (digest !== undefined) countForwarder(this.admitted, digest, this.#tracker);
     this.#countSelf(now);
     if (this.#tracker.isMet) return this.onSynced(now, index);
@@ -137,6 +143,28 @@ export class CollectionRead extends CoordinatorOperation {
     if (!env.isRefilling(rowId.partition)) this.#tracker.accept(self);
   }
 
+  /**
+   * As in a get, fallbacks count only for the responses that the reachable replicas cannot give.
+   */
+  #countFallbacks(): void {
+    const { env, admitted } = this;
+    const tracker = this.#tracker;
+    if (this.#wasDamaged || !readsCountFallbacks(env, admitted)) return;
+    const reachable = connectedReplicas(env, admitted) & ~(-1 << tracker.replicaCount);
+    for (let replica = 0; replica < tracker.replicaCount; replica++) {
+      const bit = (1 << replica) & ~reachable & tracker.lacking(reachable & ~tracker.acked);
+      const wanted = tracker.hinted | bit;
+      if (bit === 0 || FallbackSelector.available(env, admitted, wanted) < bitCount(wanted)) {
+        continue;
+      }
+      tracker.acceptFallback(replica);
+    }
+  }
+
+  protected get hasCountedFallback(): boolean {
+    return this.#tracker.hinted !== 0;
+  }
+
   #scheduleRetry(now: Instant): void {
     const { startedAt, deadlineAt } = this.admitted;
     const { speculativeReadDelayMs } = this.env.config;
@@ -148,6 +176,7 @@ export class CollectionRead extends CoordinatorOperation {
   #proceed(now: Instant, isSpeculative = false): void {
     const tracker = this.#tracker;
     this.#countSelf(now);
+    this.#countFallbacks();
     if (tracker.isMet) {
       if (this.#result !== undefined) return this.#finish(now, this.#result);
       return this.#enqueue(now, (at, index) => this.#runAfterSync(at, index));
@@ -202,12 +231,12 @@ export class CollectionRead extends CoordinatorOperation {
     const { rollbacks, clearings } = this.#collection(now);
     if (rollbacks !== this.#rollbacks) return this.#finish(now, cannotStore(this.env));
     if (clearings === this.#clearings) return this.onSynced(now, index);
-    this.#resetTracker(readTracker(this.admitted, this.admitted.readNeeded));
+    this.#resetTracker(readTracker(this.admitted, this.admitted.readPrimaries));
     this.#startSyncs(now, index);
   }
 
   /** Whether the local rows need no sync if they are intact. */
-  protected isAgreed(_now: Instant): boolean {
+  protected isAgreed(): boolean {
     return false;
   }
 
@@ -217,20 +246,6 @@ export class CollectionRead extends CoordinatorOperation {
     const receipt = this.receipt(this.#tracker, this.#tracker.acked, 0);
     // The response has no context, because that of the header does not cover the chunks.
     const outcome = queryOutcome(env, admitted, view, undefined, receipt);
-    const proposal = env.proposals.use(admitted.rowId.key);
-    if (proposal === undefined) return this.#return(now, outcome);
-    // The index has the pending changes.
-    env.proposals.after([proposal], (at, fate) => {
-      if (this.hasResponded) return;
-      if (fate === "chosen") this.#return(at, outcome);
-      else env.restart(at, admitted.id);
-    });
-    this.#isQueued = true;
-    env.deadlines.set(this.deadline, admitted.deadlineAt);
-  }
-
-  #return(now: Instant, outcome: Outcome): void {
-    const { admitted } = this;
     if (!admitted.request.session || outcome.kind === "failed") return this.#finish(now, outcome);
     this.#result = outcome;
     this.#resetTracker(writeTracker(admitted));
@@ -247,4 +262,12 @@ export class CollectionRead extends CoordinatorOperation {
     this.respond(now, outcome);
     this.close(now);
   }
+}
+
+/** The failure of a coordinator that lacks rows of a large collection, and cannot store them. */
+export function cannotStore({ self }: CoordinatorEnv): Failed {
+  const detail =
+    `node ${self} cannot store the latest rows of this large collection; check whether its disk ` +
+    "or memory is full, or its disk is damaged";
+  return failed("OVERLOADED", detail, { retryAfterMs: 50 });
 }

@@ -1,8 +1,4 @@
-/**
- * Coordinates one page of a range. It is a quorum read like a get, with a page of rows in place of
- * one record (`protocol/range-page.ts`). Fallbacks are not queried, because hints are not ordered.
- * If the replicas have equal roots, the local page is the result.
- */
+/** The quorum read of one page of a range, and its result. */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { ABSENT_DIGEST, encodeRecord } from "../../../model/causality/record-codec.ts";
@@ -10,8 +6,7 @@ import { siblingsOf } from "../../../model/causality/register.ts";
 import { valueVersionOf } from "../../../model/crdt/key-version.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
-import { ATOMIC_ITEMS_MAX } from "../../../protocol/atomic-batch.ts";
-import { type ReplicationMessage, type RowDelta, readRepair } from "../../../protocol/messages.ts";
+import { type ReplicationMessage, readRepair } from "../../../protocol/messages.ts";
 import { type LocalPage, type PageRow, RangePage } from "../../../protocol/range-page.ts";
 import {
   encodeRangeResult,
@@ -24,93 +19,12 @@ import { DAMAGED } from "../../../storage/engine.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { type AdmittedRequest, remainingMs } from "../operation.ts";
 import { QuorumRead } from "./quorum-read.ts";
-import { RootRead } from "./root-read.ts";
-import type { PartitionRoot } from "../../../protocol/partition-root.ts";
-import { MonotonicRead, type UnstoredResult } from "./monotonic-read.ts";
 import type { CoreReceipt, Outcome } from "../../../protocol/outcomes.ts";
-import { type ClientRequest, readsNewest } from "../../../protocol/requests.ts";
-
-/** Returns the local page if a read quorum has the same root, and starts again otherwise. */
-export class AgreedRange extends RootRead {
-  #result: RangeResult | undefined = undefined;
-
-  /** The page is read together with the root, so a quorum stores exactly what the client sees. */
-  override takeRoot(): PartitionRoot {
-    const { localReplica, wall } = this.env;
-    const { request, rowId } = this.admitted;
-    const query = request.body as RangeQuery;
-    const local = localReplica.page(rowId, query, wall.ms);
-    if (local === DAMAGED || local.page.hasDamagedRows) return undefined;
-    this.#result = rangeResultOf(request, local.page, query.limit, wall.ms);
-    return super.takeRoot();
-  }
-
-  protected onCompared(now: Instant, isMatch: boolean): void {
-    if (!isMatch) {
-      return this.env.restart(now, this.admitted.id, { runsHere: true, skipsHandover: true });
-    }
-    const { tracker } = this.quorumRead;
-    const receipt = this.receipt(tracker, tracker.acked, 0);
-    this.respond(now, rangeOutcome(now, this.env, this.admitted.rowId.key, this.#result!, receipt));
-  }
-}
-
-export class RangeOperation extends MonotonicRead<RangePage> {
-  readonly #limit: number;
-
-  constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
-    const query = admitted.request.body as RangeQuery;
-    super(env, admitted, new PageRead(env, admitted, query));
-    this.#limit = query.limit;
-  }
-
-  /** The page ends early if its write-back would not fit into one write. */
-  protected unstored(page: RangePage): UnstoredResult<RangePage> {
-    const missing = new Set(this.quorumRead.responses().flatMap((each) => each.missingFrom(page)));
-    const rows: RowDelta[] = [];
-    let bytesLeft = Math.min(RANGE_BYTES_MAX, this.env.config.recordBytesMax / 2);
-    for (const [at, row] of page.rows.entries()) {
-      if (row.isDamaged || !missing.has(row)) continue;
-      const [key, delta] = [
-        (this.admitted.rowId.key + row.suffix) as Key,
-        encodeRecord(row.record),
-      ];
-      bytesLeft -= key.length + delta.length;
-      if (rows.length === ATOMIC_ITEMS_MAX || (bytesLeft < 0 && rows.length > 0)) {
-        return { result: new RangePage(page.reverse, page.rows.slice(0, at), true), rows };
-      }
-      rows.push({ key, delta });
-    }
-    return { result: page, rows };
-  }
-
-  protected succeed(now: Instant, page: RangePage, stored: number): void {
-    const all = this.receipt(this.quorumRead.tracker, stored, 0);
-    const receipt = { ...all, answered: all.answered & this.sources };
-    const { env, admitted } = this;
-    this.respond(now, rangeOutcome(now, env, admitted.rowId.key, this.resultOf(page), receipt));
-    this.quorumRead.startReadRepair(now, 0);
-  }
-
-  /** A replica rejects a whole page if it has lost rows with unknown keys. */
-  protected override fail(now: Instant, detail: string): void {
-    const remedies = this.quorumRead.damagedReplicas.map((node) => {
-      return (
-        `node ${node} has lost records, and serves this range once anti-entropy has repaired it ` +
-        "from all other replicas (for the only copy, see gramme inspect --accept-losses)"
-      );
-    });
-    super.fail(now, [detail, ...remedies].join("; "));
-  }
-
-  resultOf(page: RangePage): RangeResult {
-    return rangeResultOf(this.admitted.request, page, this.#limit, this.env.wall.ms);
-  }
-}
+import type { BucketRules } from "../../../model/ring/catalogue.ts";
 
 /** A merged page can exceed the limits, because each replica may have contributed other rows. */
 export function rangeResultOf(
-  { mode }: ClientRequest,
+  { isLinearizable }: BucketRules,
   { rows, isFull }: RangePage,
   limit: number,
   wallMs: number,
@@ -118,7 +32,7 @@ export function rangeResultOf(
   const entries: RangeResultEntry[] = [];
   let bytes = 0;
   for (const row of rows) {
-    const entry = row.plain ?? entryOf(row, readsNewest(mode), wallMs);
+    const entry = row.plain ?? entryOf(row, isLinearizable, wallMs);
     if (entry === undefined) continue;
     const { suffix, values } = entry;
     bytes += values.reduce((sum, value) => sum + value.length, suffix.length);
@@ -155,7 +69,6 @@ export function rangeOutcome(
 }
 
 export class PageRead extends QuorumRead<RangePage> {
-  protected override fallbackReadsLeft = 0;
   readonly #query: RangeQuery;
   /** All replicas count live rows at this time, so that equal rows give equal pages. */
   readonly #wallMs: number;

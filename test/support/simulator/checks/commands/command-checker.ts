@@ -51,18 +51,18 @@ export abstract class CommandChecker extends BaseChecker {
   }
 
   protected mayBeEvicted({ call, reply }: CommandEntry, name: string): boolean {
-    const at = this.evictedAt.size === 0 ? undefined : this.evictedAt.get(keyIn(call.mode, name));
+    const at = this.evictedAt.size === 0 ? undefined : this.evictedAt.get(keyIn(call.bucket, name));
     return at !== undefined && (reply === undefined || at <= call.completedAt!);
   }
 
   /** Whether a replica lost durable rows of the key between one command and the end of another. */
   protected hasLoss(name: string, { call: from }: CommandEntry, to: CommandEntry): boolean {
-    const times = this.losses.durableLossTimes(keyIn(from.mode, name));
+    const times = this.losses.durableLossTimes(keyIn(from.bucket, name));
     return times.some((at) => at >= from.invokedAt && at <= to.call.completedAt!);
   }
 
   /** Whether the command reads and writes a majority of all replicas, without fallbacks. */
-  protected usesMajorities(entry: CommandEntry): boolean {
+  protected usesMajorities(entry: Pick<CommandEntry, "call">): boolean {
     const replicas = this.run.replicas(entry.call.key).length;
     return this.#quorumsOf(entry)?.every(([total]) => 2 * total! > replicas) === true;
   }
@@ -81,11 +81,11 @@ export abstract class CommandChecker extends BaseChecker {
    * Returns the read and the write quorum, unless fallbacks may count toward them. A write needs
    * both: it may learn of other writes from either, and stores nothing if it finds no change.
    */
-  #quorumsOf({ call }: CommandEntry): readonly ReplicaCounts[] | undefined {
+  #quorumsOf({ call }: Pick<CommandEntry, "call">): readonly ReplicaCounts[] | undefined {
     const { run } = this;
     if (!this.#quorums.has(call)) {
       const hasFallbacks = run.nodes.length > run.layout.ownersEach;
-      const isStrict = call.session || !hasFallbacks || !isSloppy(run, call.key, call.mode);
+      const isStrict = call.session || !hasFallbacks || !isSloppy(run, call.key, call.bucket);
       const quorums = isStrict ? [replicasRead(run, call), replicasWritten(run, call)] : undefined;
       this.#quorums.set(call, quorums);
     }
