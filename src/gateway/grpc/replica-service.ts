@@ -30,12 +30,15 @@ type RowDetails = Omit<MessageInitShape<typeof ReplicaGetResponseSchema>, "$type
 
 export function replica(backend: GatewayBackend): ServiceImpl<typeof Replica> {
   return {
-    get: ({ bucket, key: userKey }) => {
+    get: async ({ bucket, key: userKey }) => {
       const { host } = backend.node;
       const layout = host.layout();
       const key = toFullKey(bucket || DEFAULT_BUCKET, userKey);
       const partition = layout.partitioner.of(key);
-      return { ...toRowDetails(host.row(key)), partition, replicas: [...layout.owners(partition)] };
+      const details = toRowDetails(host.row(key));
+      const isDurable = await new Promise<boolean>((done) => host.awaitDirectCommits(done));
+      if (!isDurable) throw rejection("busy");
+      return { ...details, partition, replicas: [...layout.owners(partition)] };
     },
     put: async ({ row }, call) => {
       await mergeRow(adminCallerOf(backend, call), row);

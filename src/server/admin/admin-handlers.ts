@@ -87,11 +87,12 @@ function createHandlers(host: Host): AdminHandlers {
       host.slowRequests.reset();
       return counted({});
     },
-    "keys.count": async ({ keyspaces, partitions }) => ({
-      counts: hasAllRows(host, partitions)
-        ? await host.keySurveys.count(keyspaces, partitions)
-        : null,
-    }),
+    "keys.count": async ({ keyspaces, partitions }) => {
+      if (!hasAllRows(host, partitions)) return { counts: null };
+      const counts = await host.keySurveys.count(keyspaces, partitions);
+      const isDurable = await new Promise<boolean>((done) => host.awaitDirectCommits(done));
+      return { counts: isDurable ? counts : null };
+    },
     "hints.list": () => truncateHints(host.hints({ kind: "list" })),
     "hints.deliver": ({ target }) => counted(commandHints(host, "deliver", target)),
     "hints.drop": ({ target }) => counted(commandHints(host, "drop", target)),

@@ -6,12 +6,13 @@
  *     record-request ─▶ queue ─▶ read one row ─▶ rows-response
  *     merge-request ─▶ one write message per record ─▶ durable ─▶ merge-response
  *     journal-request ─▶ journal-service.ts
- *     index-request ─▶ a page of a secondary index, at once ─▶ index-response
+ *     index-request ─▶ a page of a secondary index ─▶ index-response
  *     pubsub-request ─▶ pubsub-buffer.ts ─▶ pubsub-response
  *
  * Reads are the background job `scans`, so client requests continue however much bulk work is
  * queued. An acknowledged write of a linearizable bucket may still be in the partition's commit
- * log, so a read starts only once the log's last entry has reached the rows.
+ * log, so a read starts only once the log's last entry has reached the rows. A direct commit is in
+ * the rows before it is durable, so a response that may show one waits for the disk.
  *
  * Only a Dynamo bucket accepts records to merge, because a linearizable one is written through its
  * log. A record enters the node as a peer's write, from a sender id that no node can have. The
@@ -88,6 +89,9 @@ const QUEUED_PER_REQUESTER_MAX = 8;
  * Maximum total size of the records being merged. It exceeds the default size of a request frame.
  */
 const MERGE_BYTES_MAX: number = 64 * MIB;
+/** Maximum total size of the responses that wait for direct commits. */
+const WAITING_BYTES_MAX: number = 64 * MIB;
+const RESPONSE_OVERHEAD_BYTES = 1024;
 /** Injected writes never expire. */
 const NO_DEADLINE_MS: number = Number.MAX_SAFE_INTEGER;
 
@@ -97,6 +101,11 @@ interface QueuedRequest {
   /** The log entry that must reach the rows first. */
   readonly awaited: AwaitedEntry | undefined;
 }
+
+type ReadResponse = Extract<
+  BulkResponse,
+  { kind: "rows-response" | "blocks-response" | "index-response" }
+>;
 
 interface AwaitedEntry {
   readonly partition: number;
@@ -128,6 +137,7 @@ export class BulkDataService {
   );
   readonly #records: IdTable<PendingMergeRecord> = new IdTable();
   #mergeBytes = 0;
+  #waitingBytes = 0;
   #isScheduled = false;
 
   constructor(host: Host) {
@@ -153,7 +163,8 @@ export class BulkDataService {
     if (request.kind === "index-request") {
       const result = this.#host.readIndex(request);
       if (result === undefined) return this.#reject(request, requester, "busy");
-      return requester.respond({ kind: "index-response", id: request.id, ...result });
+      const response = { kind: "index-response", id: request.id, ...result } as const;
+      return this.#respondToRead(request, requester, request.bucket, response);
     }
     if (request.kind === "journal-request") {
       return this.#journals.read(request, requester.tokenName ?? requester, (response) =>
@@ -317,15 +328,22 @@ export class BulkDataService {
       if (record !== undefined) records.push({ key, record: recordMetadataAt(record, wallMs) });
     }
     const next = binaryToBytes(listed.next);
-    const isStrict = !this.#host.layout().catalogue.rules(bucketOf(request.prefix)).isSloppy;
-    requester.respond({ kind: "rows-response", id, isStrict, next, damaged, records });
+    const bucket = bucketOf(request.prefix);
+    const isStrict = !this.#host.layout().catalogue.rules(bucket).isSloppy;
+    const response = { kind: "rows-response", id, isStrict, next, damaged, records } as const;
+    this.#respondToRead(request, requester, bucket, response);
   }
 
   #read(request: BulkRowsRequest, requester: BulkRequester): void {
     const { id, epoch, partition, message } = request;
     const respond = (messages: readonly SenderMessage[]): void => {
       const response = { kind: "blocks-response", id, messages } as const;
-      this.#respondOnceDurable(request, requester, response, this.#host.node.journals.clusterTime);
+      this.#respondOnceJournaled(
+        request,
+        requester,
+        response,
+        this.#host.node.journals.clusterTime,
+      );
     };
     if (this.#host.rows === undefined) return this.#reject(request, requester, "busy");
     if (message.kind !== "stream-open") return this.#backups.receive(message, respond);
@@ -335,18 +353,39 @@ export class BulkDataService {
   }
 
   /** A crash could otherwise leave a backup with a row of a transaction, but without its entry. */
-  #respondOnceDurable(
-    request: BulkRequest,
+  #respondOnceJournaled(
+    request: BulkRowsRequest,
     requester: BulkRequester,
-    response: BulkResponse,
+    response: ReadResponse,
     time: number,
   ): void {
-    if (time < this.#host.node.journals.appender.unsyncedFrom) return requester.respond(response);
+    if (time < this.#host.node.journals.appender.unsyncedFrom) {
+      return this.#respondToRead(request, requester, request.bucket, response);
+    }
     if (this.#host.state === "stopped") return this.#reject(request, requester, "busy");
     setTimeout(
-      () => this.#respondOnceDurable(request, requester, response, time),
+      () => this.#respondOnceJournaled(request, requester, response, time),
       SYNC_POLL_MS,
     ).unref();
+  }
+
+  /** Responds once the direct commits so far are durable. An undefined bucket stands for all. */
+  #respondToRead(
+    request: BulkRequest,
+    requester: BulkRequester,
+    bucket: string | undefined,
+    response: ReadResponse,
+  ): void {
+    if (bucket !== undefined && !this.#host.layout().catalogue.rules(bucket).isLinearizable) {
+      return requester.respond(response);
+    }
+    if (this.#waitingBytes >= WAITING_BYTES_MAX) return this.#reject(request, requester, "busy");
+    const bytes = RESPONSE_OVERHEAD_BYTES + bytesOf(response);
+    this.#waitingBytes += bytes;
+    this.#host.awaitDirectCommits((isDurable) => {
+      this.#waitingBytes -= bytes;
+      requester.respond(isDurable ? response : this.#rejection(request, "busy"));
+    });
   }
 
   #readRecord(request: BulkRecordRequest, requester: BulkRequester): void {
@@ -367,7 +406,8 @@ export class BulkDataService {
     const records =
       row === undefined || row === DAMAGED ? [] : [{ key, record: recordBytesOf(row) }];
     const damaged = row === DAMAGED ? [key] : [];
-    requester.respond({ kind: "rows-response", id, next: EMPTY_BYTES, damaged, records });
+    const response = { kind: "rows-response", id, next: EMPTY_BYTES, damaged, records } as const;
+    this.#respondToRead(request, requester, bucketOf(key), response);
   }
 
   #merge(request: BulkMergeRequest, requester: BulkRequester): void {
@@ -427,6 +467,23 @@ export class BulkDataService {
 
   #rejection({ id }: BulkRequest, reason: BulkRejectionReason): BulkResponse {
     return { kind: "bulk-rejected", id, reason, epoch: this.#host.layout().epoch };
+  }
+}
+
+function bytesOf(response: ReadResponse): number {
+  switch (response.kind) {
+    case "rows-response":
+      return response.records.reduce((sum, { key, record }) => sum + key.length + record.length, 0);
+    case "blocks-response":
+      return response.messages.reduce(
+        (sum, each) => sum + (each.kind === "stream-block" ? each.block.length : 0),
+        0,
+      );
+    case "index-response":
+      return [...response.positions, ...response.unindexed].reduce(
+        (sum, { length }) => sum + length,
+        0,
+      );
   }
 }
 

@@ -324,6 +324,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #arrival: Arrival | undefined = undefined;
   /** The time of the node's current or last input. */
   #inputAt = 0;
+  /** The callbacks of `awaitDirectCommits` that have not been called yet. */
+  readonly #waitingReads: Set<(isDurable: boolean) => void> = new Set();
   #stopped: { readonly reason: string } | undefined = undefined;
   #layout: Layout;
   #formatVersion: number;
@@ -483,6 +485,20 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readIndex(query: IndexQuery): IndexResult | undefined {
     if (!this.#isStarted) return undefined;
     return this.input((node, now) => node.readIndex(now, query));
+  }
+
+  /**
+   * Rule L38: The rows and indexes can show a direct commit that a crash would undo. A reader calls
+   * this after its read, and responds in `done`, which receives false if the node stops first.
+   * `done` may be called while the node is running, so it must not call back into the host.
+   */
+  awaitDirectCommits(done: (isDurable: boolean) => void): void {
+    if (this.#stopped !== undefined) return done(false);
+    const resume = (): void => {
+      if (this.#waitingReads.delete(done)) done(true);
+    };
+    if (this.#node.logs.direct.awaitDurable(undefined, resume)) this.#waitingReads.add(done);
+    else done(true);
   }
 
   stats(): EngineStats {
@@ -1136,6 +1152,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#alarm.stop();
     this.history.stop();
     this.overlay?.close();
+    for (const done of this.#waitingReads) done(false);
+    this.#waitingReads.clear();
     for (const id of this.#open.ids()) {
       const open = this.#take(id)!;
       const isRead = isReadOnly(open.request.operation);
