@@ -34,8 +34,17 @@ export interface CoreCondition {
   readonly refilling: readonly number[];
   /** The replicas that block the refill, because they are silent or have a damaged row. */
   readonly refillBlockers: readonly string[];
-  /** The unreadable rows that the member has found, each as its partition and a hash of its key. */
-  readonly damaged: readonly (readonly [partition: number, keyHash: number])[];
+  /** The unreadable rows that the member has found. */
+  readonly damaged: readonly (readonly [
+    partition: number,
+    keyHash: number,
+    isLinearizable: boolean,
+  ])[];
+  /**
+   * The partitions whose commit log the member leads with an agreement, so that it reads only its
+   * own rows. A server lists only those in which a peer has reported a damaged row.
+   */
+  readonly agreedLogs: readonly number[];
   /** False for a layout voter that cannot vote yet. */
   readonly hasVote: boolean;
   /** Whether the member has seen that linearizable buckets are in use. */
@@ -87,6 +96,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   refilling: [],
   refillBlockers: [],
   damaged: [],
+  agreedLogs: [],
   hasVote: true,
   usesLogs: false,
   recoveringLogs: [],

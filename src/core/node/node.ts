@@ -381,7 +381,15 @@ export class Node extends Subsystems {
       refilling:
         remaining === 0 ? [] : partitionsWhere(layout, (each) => this.layouts.isRefilling(each)),
       refillBlockers: [...new Set([...waitsFor, ...damagedAt])],
-      damaged: this.damagedRows().map(({ partition, key }) => [partition, keyHashOf(key)]),
+      damaged: this.damagedRows().map(({ partition, key }) => [
+        partition,
+        keyHashOf(key),
+        layout.catalogue.rulesOf(key).isLinearizable,
+      ]),
+      agreedLogs: partitionsWhere(
+        layout,
+        (each) => this.logs.termOf(each)?.agreement.isReached() === true,
+      ),
       hasVote: this.layouts.report().hasVote,
       usesLogs: recovery.usesLogs,
       recoveringLogs: recovery.lost(),

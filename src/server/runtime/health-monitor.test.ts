@@ -43,6 +43,14 @@ test("health monitor: assesses the cluster again only if a condition has changed
   assert.equal(monitor.assess().verdict.level, "degraded");
 });
 
+test("health monitor: selects the partitions in which a peer has a damaged row", () => {
+  const monitor = monitorOf(() => layoutOf("n0", "n1"));
+  tell(monitor, "n1", { damaged: [[2, 7, true]] });
+  assert.deepEqual(monitor.withDamageOnPeers([1, 2]), [2]);
+  tell(monitor, "n1", {});
+  assert.deepEqual(monitor.withDamageOnPeers([1, 2]), []);
+});
+
 test("health monitor: forgets a full node once it has been removed", (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   let layout = layoutOf("n0", "n1");

@@ -76,7 +76,10 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   stalledBy: NAMES,
   refilling: PARTITIONS,
   refillBlockers: NAMES,
-  damaged: v.array(v.tuple([v.pipe(v.number(), v.integer(), v.minValue(0)), v.number()])),
+  damaged: v.array(
+    v.tuple([v.pipe(v.number(), v.integer(), v.minValue(0)), v.number(), v.boolean()]),
+  ),
+  agreedLogs: PARTITIONS,
   hasVote: v.boolean(),
   usesLogs: v.boolean(),
   recoveringLogs: PARTITIONS,
@@ -171,6 +174,13 @@ export class HealthMonitor {
     });
     if (!hasAlternative) return [];
     return [full === "disk" ? "the disk is full" : "the stored rows do not fit into --max-memory"];
+  }
+
+  /** Returns those of the partitions in which a peer has reported a damaged row. */
+  withDamageOnPeers(partitions: readonly number[]): readonly number[] {
+    const rows = [...this.#peers.values()].flatMap(({ damaged }) => damaged);
+    const affected = new Set(rows.map(([partition]) => partition));
+    return partitions.filter((partition) => affected.has(partition));
   }
 
   /** Returns this node's condition, and the current ones of the peers that respond in time. */

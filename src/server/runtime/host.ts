@@ -534,12 +534,14 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const { id, state } = this;
     const space = this.#identityStore?.measureSpace();
     this.#isDeviceFull = space !== undefined && space.freeBytes < DEVICE_FULL_BYTES;
-    const core = this.input((node, now) => node.condition(now)) ?? { id };
+    const core = this.input((node, now) => node.condition(now));
     const isVolatile = this.#identityStore === undefined;
     const hints = isVolatile ? this.hints({ kind: "list" }).targets : [];
     return {
       ...HEALTHY,
+      id,
       ...core,
+      agreedLogs: this.health.withDamageOnPeers(core?.agreedLogs ?? []),
       full: this.shortage,
       isOverloaded:
         performance.now() <

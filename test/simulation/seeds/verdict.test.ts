@@ -5,6 +5,7 @@ import { Random } from "#src/core/base/random.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import {
   checkVerdict,
+  FRAGILE_BUCKETS,
   verdictCluster,
   VERDICT_FAULTS,
 } from "../../support/simulator/runner/verdict-check.ts";
@@ -17,9 +18,12 @@ for (const [at, fault] of VERDICT_FAULTS.entries()) {
       cases.flatMap((faults, seed) => {
         // A short sweep has the fault alone on three nodes, and its last pair on five.
         if (!IS_FULL_SWEEP && seed !== (nodes === 3 ? 0 : cases.length - 1)) return [];
-        const sim = new Simulation(verdictCluster(seed, nodes));
-        sim.runFor(1_000);
-        return checkVerdict(sim, new Random(seed), faults).slice(0, 2);
+        const damages = faults.some((each) => each.startsWith("damage"));
+        return FRAGILE_BUCKETS.slice(0, damages ? undefined : 1).flatMap((bucket) => {
+          const sim = new Simulation(verdictCluster(seed, nodes));
+          sim.runFor(1_000);
+          return checkVerdict(sim, new Random(seed), faults, bucket).slice(0, 2);
+        });
       }),
     );
     assert.deepEqual(findings, []);

@@ -78,6 +78,7 @@ export function assessCluster(
 export interface DamagedKey {
   readonly partition: number;
   readonly keyHash: number;
+  readonly isLinearizable: boolean;
   /** The members whose copy is damaged. */
   readonly ids: readonly string[];
 }
@@ -89,9 +90,15 @@ export function damagedKeys(
 ): readonly DamagedKey[] {
   const keys = new Map<string, DamagedKey>();
   for (const { id, damaged } of conditions) {
-    for (const [partition, keyHash] of damaged.filter(([each]) => each < layout.partitionCount)) {
+    for (const [partition, keyHash, isLinearizable] of damaged) {
+      if (partition >= layout.partitionCount) continue;
       const name = `${partition} ${keyHash}`;
-      keys.set(name, { partition, keyHash, ids: [...(keys.get(name)?.ids ?? []), id] });
+      keys.set(name, {
+        partition,
+        keyHash,
+        isLinearizable,
+        ids: [...(keys.get(name)?.ids ?? []), id],
+      });
     }
   }
   return [...keys.values()];
@@ -234,26 +241,53 @@ class Assessment {
     }
   }
 
-  /** A key is unreadable if its partition has no quorum without the damaged copies. */
+  /** A key is reported only if it would be readable without the damage. */
   #checkDamage(): void {
-    const { all, reads, running, links } = this.#replicas;
-    const levels = levelsOf(all, "r");
-    const unreadable = damagedKeys(this.#layout, running).filter(({ partition, ids }) => {
-      const counts = (id: string): boolean => reads(id, partition) && !ids.includes(id);
-      const lacks = (rule: QuorumRule["counts"]): boolean =>
-        levels.some((level) =>
-          lacksQuorum(this.#layout, partition, { level, counts: rule, links }),
-        );
-      return lacks(counts) && !lacks(reads);
+    const { running, links } = this.#replicas;
+    const unreadable = damagedKeys(this.#layout, running).filter((key) => {
+      return !this.#isReadable(key) && this.#isReadable({ ...key, ids: [] });
     });
     if (unreadable.length === 0) return;
     const nodes = unreadable.flatMap(({ ids }) => ids).sort();
-    // While a link is down, that depends on the coordinator, and so on the kind of the bucket.
+    // While a link is down, that depends on the coordinator.
     const verb = links.down.length > 0 ? "can fail" : "fail";
     const message =
       `Reads of ${formatCount(unreadable.length, "key")} ${verb}, because the copies on ` +
       `${formatNames(nodes)} are damaged.`;
     this.#add("keys-damaged", "", nodes, message, 0);
+  }
+
+  /** Any replica may read a Dynamo key, but only the leader reads a linearizable one. */
+  #isReadable({ partition, ids, isLinearizable }: DamagedKey): boolean {
+    const layout = this.#layout;
+    const { all, reads, votes, links } = this.#replicas;
+    const isIntact = (id: string): boolean => reads(id, partition) && !ids.includes(id);
+    if (!isLinearizable) {
+      return levelsOf(all, "r").every(
+        (level) => !lacksQuorum(layout, partition, { level, counts: isIntact, links }),
+      );
+    }
+    const owners = layout.owners(partition);
+    return this.#possibleLeaders(partition).every(({ id: leader, agreedLogs }) => {
+      if (isIntact(leader) && agreedLogs.includes(partition)) return true;
+      const counts = (id: string): boolean =>
+        isIntact(id) && votes(id, partition) && links.connects(leader, id);
+      // A leader repairs its own copy from all other replicas, even if they are no majority.
+      const others = owners.filter((id) => id !== leader);
+      if (others.length > 0 && others.every(counts)) return true;
+      return !lacksQuorum(layout, partition, { level: "quorum", counts });
+    });
+  }
+
+  /** The first owner that can vote leads the log. If it is slow or full, the next one may lead. */
+  #possibleLeaders(partition: number): readonly NodeCondition[] {
+    const { votes, links } = this.#replicas;
+    const voters = this.#layout
+      .owners(partition)
+      .filter((id) => votes(id, partition) && links.coordinates(id))
+      .map((id) => this.#replicas.get(id)!);
+    const last = voters.findIndex((each) => !each.isSlow && !each.isDiskSlow && each.full === null);
+    return last < 0 ? voters : voters.slice(0, last + 1);
   }
 
   #checkLinks(): void {

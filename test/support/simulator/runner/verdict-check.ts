@@ -34,6 +34,8 @@ export type VerdictFault = (typeof VERDICT_FAULTS)[number];
 const DETECTION_MS = 10_000;
 /** The key that the faults damage. It is only read, because a write would replace it. */
 const FRAGILE = "fragile";
+export const FRAGILE_BUCKETS = ["siblings", "linearizable"] as const;
+type FragileBucket = (typeof FRAGILE_BUCKETS)[number];
 
 /** A plain cluster. Its connections time out like those of real nodes. */
 export function verdictCluster(seed: number, nodes: number): SimulationOptions {
@@ -45,31 +47,36 @@ export function checkVerdict(
   sim: Simulation,
   random: Random,
   faults: readonly VerdictFault[],
+  fragileBucket: FragileBucket = FRAGILE_BUCKETS[random.integer(FRAGILE_BUCKETS.length)]!,
 ): readonly string[] {
-  return new VerdictCheck(sim, random).run(faults);
+  return new VerdictCheck(sim, random, fragileBucket).run(faults);
 }
 
 class VerdictCheck {
   readonly #sim: Simulation;
   readonly #nodes: NodeId[];
   readonly #clients: readonly [plain: CommandClient, linearizable: CommandClient];
-  /** The verdict assumes that any replica coordinates. */
   readonly #fragileClient: CommandClient;
+  /** A linearizable bucket accepts no R or W. */
+  readonly #hasLevels: boolean;
   readonly #findings: string[] = [];
 
-  constructor(sim: Simulation, random: Random) {
+  constructor(sim: Simulation, random: Random, fragileBucket: FragileBucket) {
     this.#sim = sim;
     this.#nodes = [...sim.members];
     random.shuffle(this.#nodes);
-    this.#fragileClient = new CommandClient(sim, "siblings");
+    this.#fragileClient = new CommandClient(sim, fragileBucket);
+    this.#hasLevels = fragileBucket !== "linearizable";
     this.#clients = [new CommandClient(sim), new CommandClient(sim, "linearizable")];
   }
 
   run(faults: readonly VerdictFault[]): readonly string[] {
     const sim = this.#sim;
-    this.#fragileClient.run({ kind: "put", key: FRAGILE, value: "v" }, this.#nodes[0]!, {
-      w: "all",
-    });
+    this.#fragileClient.run(
+      { kind: "put", key: FRAGILE, value: "v" },
+      this.#nodes[0]!,
+      this.#hasLevels ? { w: "all" } : {},
+    );
     this.#compare("before the faults");
     sim.runFor(1_000);
     for (const [at, fault] of faults.entries()) this.#inject(fault, at);
@@ -129,9 +136,10 @@ class VerdictCheck {
       if (isWrong) report(`in partition ${partition}, ${failure ?? "every probe succeeds"}`);
     }
     const isDamaged = before.problems.some(({ code }) => code === "keys-damaged");
-    const partition = layout.partitioner.of(this.#fragileClient.keyOf(FRAGILE));
+    const key = this.#fragileClient.keyOf(FRAGILE);
+    const partition = layout.partitioner.of(key);
     if (isReadable === isDamaged && !before.unavailablePartitions.includes(partition)) {
-      report(`the key ${FRAGILE} is ${isReadable ? "readable" : "unreadable"}`);
+      report(`the key ${key} is ${isReadable ? "readable" : "unreadable"}`);
     }
   }
 
@@ -178,8 +186,9 @@ class VerdictCheck {
 
   #readsFragileKey(): boolean {
     const read = { kind: "get", key: FRAGILE } as const;
+    const levels = this.#hasLevels ? ({ r: "quorum" } as const) : {};
     return this.#entries()
-      .map((id) => this.#fragileClient.run(read, id, { r: "quorum" })?.status === "ok")
+      .map((id) => this.#fragileClient.run(read, id, levels)?.status === "ok")
       .every(Boolean);
   }
 

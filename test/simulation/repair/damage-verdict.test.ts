@@ -1,0 +1,63 @@
+/** Compares `keys-damaged` with reads of a linearizable key, for each set of damaged copies. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { HEALTHY } from "#src/core/node/condition.ts";
+import { Node } from "#src/core/node/node.ts";
+import { assessCluster } from "#src/core/node/reports/cluster-health.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
+import { CommandClient } from "#src/sim/cluster/command-client.ts";
+import { Simulation } from "#src/sim/cluster/simulation.ts";
+import { verdictCluster } from "../../support/simulator/runner/verdict-check.ts";
+
+type Fault = (sim: Simulation, replicas: readonly NodeId[]) => void;
+
+const CASES: readonly (readonly [name: string, replicas: number, fault: Fault])[] = [
+  ["no other fault", 3, () => {}],
+  ["two replicas", 2, () => {}],
+  ["a cut link of the leader", 3, (sim, [a, b]) => sim.network.partition([a!], [b!])],
+  ["a cut link between followers", 3, (sim, [, b, c]) => sim.network.partition([b!], [c!])],
+  ["a crashed leader", 3, (sim, [a]) => sim.node(a!).crash()],
+  ["a crashed follower", 3, (sim, [, b]) => sim.node(b!).crash()],
+];
+
+for (const [name, replicas, fault] of CASES) {
+  test(`damage verdict: a linearizable key is reported only if reads fail, with ${name}`, (t) => {
+    const findings: string[] = [];
+    for (let mask = 1; mask < 1 << replicas; mask++) {
+      const sim = new Simulation({ ...verdictCluster(1, 4), replicas });
+      const client = new CommandClient(sim, "linearizable");
+      const key = client.keyOf("k");
+      const owners = sim.replicas(key);
+      sim.runFor(1_000);
+      assert.equal(client.run({ kind: "put", key: "k", value: "v" }, owners[0]!)?.status, "ok");
+      sim.runFor(1_000);
+      fault(sim, owners);
+      sim.runFor(10_000);
+      const up = sim.members.filter((id) => sim.node(id).isUp);
+      const damaged = owners.filter((id, at) => (mask & (1 << at)) !== 0 && up.includes(id));
+      for (const id of damaged) sim.node(id).damage(key);
+      // The model engine has no scrub that would find the damage before a read does.
+      const scrub = t.mock.method(Node.prototype, "damagedRows", function (this: Node) {
+        return damaged.includes(this.id)
+          ? [{ partition: sim.layout.partitioner.of(key), key }]
+          : [];
+      });
+      const conditions = up.map((id) => ({ ...HEALTHY, ...sim.node(id).condition! }));
+      scrub.mock.restore();
+      const { problems } = assessCluster(sim.layout, conditions);
+      const reader = sim.client("reader");
+      const isReadable = up.every((id) => {
+        // The read has no retries, because a failed attempt can repair the key.
+        const read = reader.send(clientRequest({ operation: "get", key }), id, 0);
+        sim.runUntil(() => read.isDone, { within: 10_000 });
+        return read.outcome!.kind !== "failed";
+      });
+      if (isReadable === problems.some(({ code }) => code === "keys-damaged")) {
+        const state = isReadable ? "readable" : "unreadable";
+        findings.push(`the key is ${state} with damage on ${damaged.join()} of ${owners.join()}`);
+      }
+    }
+    assert.deepEqual(findings, []);
+  });
+}
