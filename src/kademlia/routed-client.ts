@@ -4,7 +4,9 @@
  *
  *     submit           ─▶ partition ─▶ closest nodes (cached or looked up) ─▶ first connected one
  *     response         ─▶ settle; a new epoch of the partition removes it from the cache
- *     connection lost  ─▶ a read goes to another node; a write has an unknown outcome
+ *     connection lost  ─▶ resend; a write without a call ID has an unknown outcome
+ *     silence          ─▶ the same, once the `SilenceDetector` notices it
+ *     slow lookup      ─▶ any connected node
  *     none is up       ─▶ look up the partition again, once
  *
  * A node that does not own the key forwards the request, so a wrong lookup costs only one hop.
@@ -28,12 +30,16 @@ import {
   type PendingRequest,
   RequestTable,
 } from "../client/remote/request-table.ts";
+import { SilenceDetector } from "../client/remote/silence-detector.ts";
+import { withTimeout } from "../client/remote/with-timeout.ts";
 import { parseAddress } from "../net/tcp/address.ts";
 import type { SocketEnv } from "../net/tcp/frame-socket.ts";
 import type { OverlayHost } from "../server/transport/overlay-host.ts";
 
 interface RouteState {
   readonly partition: number;
+  /** The result of the lookup, or an empty list while it runs. */
+  closest: readonly Contact[];
   hasRetriedLookup: boolean;
 }
 
@@ -46,6 +52,8 @@ interface Route {
 /** The number of nodes that a lookup must find. */
 export const CLOSEST_NODES = 3;
 const CONNECTIONS_MAX = 256;
+/** A lookup that queries a silent node takes seconds, so a request waits only this long for it. */
+const LOOKUP_WAIT_MS = 200;
 
 export class RoutedClient implements RequestBackend, ConnectionDelegate {
   readonly socketEnv: SocketEnv;
@@ -58,6 +66,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
   readonly #lookups: Map<number, Promise<LookupResult>> = new Map();
   readonly #connections: Map<string, Connection> = new Map();
   readonly #requests: RequestTable<RouteState>;
+  readonly #silence: SilenceDetector<RouteState>;
   #closing: Promise<void> | undefined = undefined;
 
   /** A node must have responded to the overlay already. The client closes the overlay. */
@@ -66,8 +75,13 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     this.limits = limits;
     this.partitioner = new Partitioner(overlay.partitions);
     this.#overlay = overlay;
-    this.#requests = new RequestTable(limits, socketEnv.tick, (pending, connection) => {
-      connection.suspect(pending.receivedBytesBefore);
+    this.#requests = new RequestTable(limits, socketEnv.tick);
+    this.#silence = new SilenceDetector(this.#requests, {
+      // This is a copy, because using a connection reorders the map.
+      connections: () => [...this.#connections.values()],
+      pickInsteadOf: (silent, { route }) =>
+        this.#pick(route.closest, silent) ?? this.#anyResponsive(silent),
+      send: (pending, connection, now) => this.#send(pending, connection, now),
     });
     socketEnv.tick.first = this.#requests;
   }
@@ -98,7 +112,11 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
   submit(request: ClientRequest, settle: OutcomeCallback): number {
     const rejection = this.#requests.rejection(request);
     if (rejection !== undefined) return this.#requests.reject(settle, rejection);
-    const route = { partition: this.partitioner.of(request.key), hasRetriedLookup: false };
+    const route = {
+      partition: this.partitioner.of(request.key),
+      closest: [],
+      hasRetriedLookup: false,
+    };
     const pending = this.#requests.add(request, settle, route, performance.now());
     void this.#route(pending);
     return pending.id;
@@ -124,12 +142,13 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
   }
 
   onResponse(connection: Connection, id: number, outcome: Outcome): void {
-    const pending = this.#requests.get(id);
-    // Ignore the response if the request was resent on another connection.
-    if (pending?.connection !== connection) return;
+    const now = performance.now();
+    const pending = this.#requests.onResponse(connection, id, outcome, now);
+    if (pending === undefined) return;
     if (outcome.kind !== "failed") {
+      this.#silence.onSuccess(now - pending.firstSentAt);
       this.#onEpoch(pending.route.partition, outcome.receipt.epoch);
-    } else if (outcome.code === "UNAVAILABLE") {
+    } else if (outcome.code === "UNAVAILABLE" && !outcome.isSettled) {
       connection.onLeaving();
       return void this.#route(pending);
     } else if (outcome.code === "NOT_OWNER") {
@@ -139,7 +158,7 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     this.#requests.complete(pending, outcome);
   }
 
-  /** This client never requests the layout. */
+  /** This client requests the layout only to find out whether a silent node is alive. */
   onLayout(): void {}
 
   onLost(connection: Connection, reason: string): void {
@@ -151,19 +170,29 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     for (const pending of this.#requests.takeWaiting()) void this.#route(pending);
   }
 
-  /** Sends the request to the first connected node, and dials the closer ones. */
   async #route(pending: PendingRequest<RouteState>): Promise<void> {
     const { partition } = pending.route;
     pending.connection = undefined;
-    const { closest } = this.#routes.get(partition) ?? (await this.findRoute(partition));
-    if (this.#requests.get(pending.id) !== pending) return;
-    let isDialing = false;
-    for (const { address } of closest) {
-      const connection = this.#connectionTo(address);
-      if (connection?.isServing === true) return this.#send(pending, connection);
-      connection?.connect();
-      isDialing ||= connection !== undefined && connection.retryAt === undefined;
+    let found: Route | undefined = this.#routes.get(partition);
+    if (found === undefined) {
+      const lookup = this.findRoute(partition);
+      found = await withTimeout<Route>(LOOKUP_WAIT_MS, (settle) => {
+        void lookup.then((result) => {
+          pending.route.closest = result.closest;
+          settle(result);
+        });
+        return () => {};
+      });
+      if (this.#anyResponsive() === undefined) found = await lookup;
     }
+    if (this.#requests.get(pending.sentId) !== pending) return;
+    const closest = (pending.route.closest = found?.closest ?? []);
+    const connection = found === undefined ? this.#anyResponsive() : this.#pick(closest);
+    if (connection !== undefined) return this.#send(pending, connection, performance.now());
+    const isDialing = closest.some(({ address }) => {
+      const each = this.#connections.get(address);
+      return each !== undefined && each.retryAt === undefined;
+    });
     if (isDialing) {
       this.#requests.wait(pending);
     } else if (!pending.route.hasRetriedLookup) {
@@ -174,6 +203,26 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
       const detail = `the lookup of partition ${partition} found no reachable node`;
       this.#requests.fail(pending, unavailable(detail));
     }
+  }
+
+  /** Returns the closest connected node, and dials the closer ones. Silent nodes come last. */
+  #pick(closest: readonly Contact[], excluded?: Connection): Connection | undefined {
+    let silent: Connection | undefined = undefined;
+    for (const { address } of closest) {
+      const connection = this.#connectionTo(address);
+      if (connection === undefined || connection === excluded) continue;
+      if (!connection.isServing) connection.connect();
+      else if (connection.silentSince === undefined) return connection;
+      // The nodes that fell silent later may only be waiting for the first.
+      else if (connection.silentSince > (silent?.silentSince ?? 0)) silent = connection;
+    }
+    return silent && (this.#anyResponsive(excluded) ?? silent);
+  }
+
+  #anyResponsive(excluded?: Connection): Connection | undefined {
+    return [...this.#connections.values()].findLast(
+      (each) => each !== excluded && each.isServing && each.silentSince === undefined,
+    );
   }
 
   #onEpoch(partition: number, epoch: number): void {
@@ -207,14 +256,13 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
     }
   }
 
-  #send(pending: PendingRequest<RouteState>, connection: Connection): void {
-    const remainingMs = Math.max(1, Math.round(pending.respondBy - performance.now()));
-    pending.receivedBytesBefore = connection.receivedBytes;
-    this.#requests.send(pending, connection, pending.request.timeoutMs === 0 ? 0 : remainingMs);
+  #send(pending: PendingRequest<RouteState>, connection: Connection, now: number): void {
+    if (this.#requests.send(pending, connection, now)) this.#silence.onSent(now);
   }
 
   async #close(): Promise<void> {
     await this.#requests.close();
+    this.#silence.stop();
     this.#overlay.close();
     for (const connection of this.#connections.values()) connection.end(CLIENT_CLOSED);
   }

@@ -118,12 +118,12 @@ export class ConnectionPool {
     return remote;
   }
 
-  /** Returns a responsive node of the region that can take a request over from a silent one. */
+  /** Returns another node of the region that could take a request over from a silent one. */
   pickInsteadOf(silent: Connection, request: ClientRequest, now: number): Connection | undefined {
     const other = this.pick(request, silent, now);
-    if (other === undefined || other === silent || !this.#isLocal(other.node!)) return undefined;
-    // If a burst keeps all nodes silent, resending it would only multiply their work.
-    return other.silentSince === undefined && !other.latencyTracker.hasBacklog ? other : undefined;
+    return other !== undefined && other !== silent && this.#isLocal(other.node!)
+      ? other
+      : undefined;
   }
 
   get region(): string {

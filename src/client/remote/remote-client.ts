@@ -22,8 +22,8 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
-import { canResend, type ClientRequest } from "../../core/protocol/requests.ts";
-import { type CallFailure, lostResponse, unavailable } from "../../core/retry/call-outcome.ts";
+import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { isOverload, Throttle } from "../../core/retry/throttle.ts";
 import type { AdminFrame } from "../../core/wire/admin.ts";
 import { type ForbiddenResponse, UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
@@ -132,10 +132,14 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     this.lookup = lookup;
     this.limits = options;
     this.socketEnv = socketEnv;
-    this.#requests = new RequestTable(options, socketEnv.tick, onRequestTimeout);
+    this.#requests = new RequestTable(options, socketEnv.tick);
     this.socketEnv.tick.first = this.#requests;
     this.#pool = new ConnectionPool(seeds, this.#cache, this);
-    this.#silence = new SilenceDetector(this.#pool, this.#requests, this.#leaveSilent.bind(this));
+    this.#silence = new SilenceDetector(this.#requests, {
+      connections: () => this.#pool.values(),
+      pickInsteadOf: (silent, { request }, now) => this.#pool.pickInsteadOf(silent, request, now),
+      send: (pending, connection, now) => this.#send(pending, connection, now),
+    });
   }
 
   layout(): Layout {
@@ -277,14 +281,10 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     } else if (outcome.code === "QUORUM_NOT_MET" || outcome.code === "OUTCOME_UNKNOWN") {
       connection.onQuorumResult(false);
     }
-    const pending = this.#requests.get(id);
-    if (pending === undefined) return this.#requests.onEarlierResponse(id, outcome);
     const now = performance.now();
+    const pending = this.#requests.onResponse(connection, id, outcome, now);
+    if (pending === undefined) return;
     if (outcome.kind !== "failed") this.#silence.onSuccess(now - pending.firstSentAt);
-    if (pending.connection === connection) this.#recordLatency(connection, pending, outcome, now);
-    else if (outcome.kind === "failed") return;
-    // A resent read takes the first result, so one that is merely slow loses no time.
-    else pending.connection?.latencyTracker.onAbandoned();
     if (isOverload(outcome)) this.#throttle.onRejected();
     else this.#throttle.onAccepted();
     if (outcome.kind === "failed") {
@@ -348,17 +348,6 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     const min = Math.min(clockMs, agreedMs) - Date.now() - CLOCK_TOLERANCE_MS;
     const max = Math.max(clockMs, agreedMs) - Date.now() + CLOCK_TOLERANCE_MS + handshakeMs;
     this.#clockOffsetMs = Math.round(Math.min(Math.max(this.#clockOffsetMs, min), max));
-  }
-
-  /** A rejection counts with its `retryAfterMs`, so that an overloaded node does not look fast. */
-  #recordLatency(
-    { latencyTracker }: Connection,
-    { sentAt }: PendingRequest,
-    outcome: Outcome,
-    now: number,
-  ): void {
-    const retryAfterMs = outcome.kind === "failed" ? outcome.retryAfterMs : 0;
-    latencyTracker.onResponse(now, Math.max(now - sentAt, retryAfterMs));
   }
 
   /** Connects to the region first, so that early requests do not go to a seed in another one. */
@@ -435,38 +424,12 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
       const detail = "the node is not reading requests fast enough";
       return this.#requests.fail(pending, failed("OVERLOADED", detail, numbers));
     }
-    const timeoutMs = Math.max(1, Math.round(pending.respondBy - now));
-    if (!this.#requests.send(pending, connection, timeoutMs)) return;
-    pending.sentAt = now;
-    if (pending.sendCount === 1) pending.firstSentAt = now;
-    this.#silence.onSent(now);
-    connection.latencyTracker.onSent(now);
-    pending.receivedBytesBefore = connection.receivedBytes;
+    if (this.#requests.send(pending, connection, now)) this.#silence.onSent(now);
   }
 
   #wait(pending: PendingRequest): void {
     this.#requests.wait(pending);
     if (this.#requests.waitingCount === 1) this.#dialForWaiting();
-  }
-
-  /** If no other node responds either, the cause is more likely a burst or this process. */
-  #leaveSilent(pending: PendingRequest, silent: Connection, now: number, isDead: boolean): void {
-    const other = this.#pool.pickInsteadOf(silent, pending.request, now);
-    if (other === undefined) return;
-    if (silent.silentSince === undefined) {
-      silent.silentSince = now;
-      this.#requests.expectResponse(pending, silent);
-    }
-    if (!canResend(pending.request)) {
-      if (!isDead) return;
-      silent.latencyTracker.onAbandoned();
-      const detail = `${silent.node!} has stopped responding`;
-      return this.#requests.fail(pending, lostResponse(false, detail));
-    }
-    silent.latencyTracker.onAbandoned();
-    this.#requests.prepareResend(pending);
-    this.#send(pending, other, now);
-    this.socketEnv.tick.schedule();
   }
 
   #dispatchWaiting(): void {
@@ -518,13 +481,6 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     const reason = connection.retryAt === undefined ? late : connection.lossReason;
     return unavailable(formatAttempt(formatAddress(connection.address), reason));
   }
-}
-
-/** A live node responds before the client's deadline, so the connection may be dead. */
-function onRequestTimeout(pending: PendingRequest, connection: Connection): void {
-  const now = performance.now();
-  connection.latencyTracker.onTimeout(now, now - pending.sentAt);
-  connection.suspect(pending.receivedBytesBefore);
 }
 
 /** A client inside a node uses the credentials of that node. */

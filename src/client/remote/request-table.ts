@@ -105,15 +105,11 @@ export class PendingRequest<Route = undefined> implements DeadlineTarget {
   }
 }
 
-/** Called after a request that was sent on this connection has timed out. */
-type TimeoutListener<Route> = (pending: PendingRequest<Route>, connection: Connection) => void;
-
 export class RequestTable<Route = undefined> implements TickTask {
   /** The owner may add its own deadlines. */
   readonly wheel: DeadlineWheel = new DeadlineWheel();
   readonly #limits: RemoteOptions;
   readonly #tick: Tick;
-  readonly #onTimeout: TimeoutListener<Route> | undefined;
   readonly #keepAlive: KeepAlive = new KeepAlive();
   readonly #timer: DeadlineTimer = new DeadlineTimer(() => this.#onTimer());
   readonly #pending: IdTable<PendingRequest<Route>> = new IdTable(0, REQUEST_ID_END);
@@ -126,10 +122,9 @@ export class RequestTable<Route = undefined> implements TickTask {
   #isClosing = false;
 
   /** The owner must arrange for `onTickEnd` to run as the first task of `tick`. */
-  constructor(limits: RemoteOptions, tick: Tick, onTimeout?: TimeoutListener<Route>) {
+  constructor(limits: RemoteOptions, tick: Tick) {
     this.#limits = limits;
     this.#tick = tick;
-    this.#onTimeout = onTimeout;
   }
 
   get isEmpty(): boolean {
@@ -194,7 +189,8 @@ export class RequestTable<Route = undefined> implements TickTask {
   }
 
   /** Returns false, and fails the request, if it cannot be encoded. */
-  send(pending: PendingRequest<Route>, connection: Connection, timeoutMs: number): boolean {
+  send(pending: PendingRequest<Route>, connection: Connection, now: number): boolean {
+    const timeoutMs = Math.max(1, Math.round(pending.respondBy - now));
     const { sentId: id, request } = pending;
     const heldMs = this.#timeoutMsOf(request) - timeoutMs;
     const call = request.call && agedBy(request.call, heldMs);
@@ -210,6 +206,10 @@ export class RequestTable<Route = undefined> implements TickTask {
     pending.connection = connection;
     pending.sendCount++;
     pending.sentInWrite = connection.nextWrite;
+    pending.sentAt = now;
+    if (pending.sendCount === 1) pending.firstSentAt = now;
+    pending.receivedBytesBefore = connection.receivedBytes;
+    connection.latencyTracker.onSent(now);
     return true;
   }
 
@@ -218,6 +218,7 @@ export class RequestTable<Route = undefined> implements TickTask {
    * earlier response that reports no effect would not cover the resent request.
    */
   prepareResend(pending: PendingRequest<Route>): void {
+    this.#tick.schedule();
     pending.connection = undefined;
     const { call } = pending.request;
     if (call === undefined) return;
@@ -225,6 +226,25 @@ export class RequestTable<Route = undefined> implements TickTask {
     (pending.earlierIds ??= new Set()).add(pending.sentId);
     pending.sentId = this.#pending.nextId();
     this.#pending.set(pending.sentId, pending);
+  }
+
+  /** Records a response. Returns its request, unless that has ended or awaits another response. */
+  onResponse(
+    connection: Connection,
+    id: number,
+    outcome: Outcome,
+    now: number,
+  ): PendingRequest<Route> | undefined {
+    const pending = this.get(id);
+    if (pending === undefined) this.onEarlierResponse(id, outcome);
+    else if (pending.connection === connection) {
+      // A rejection counts with its `retryAfterMs`, so that an overloaded node does not look fast.
+      const retryAfterMs = outcome.kind === "failed" ? outcome.retryAfterMs : 0;
+      connection.latencyTracker.onResponse(now, Math.max(now - pending.sentAt, retryAfterMs));
+    } else if (outcome.kind === "failed") return undefined;
+    // A resent read takes the first result, so one that is merely slow loses no time.
+    else pending.connection?.latencyTracker.onAbandoned();
+    return pending;
   }
 
   /** Closes the connection unless it receives something before the request would time out. */
@@ -317,7 +337,10 @@ export class RequestTable<Route = undefined> implements TickTask {
     }
     const detail = `${nameOf(connection)} did not respond within ${waitedMs} ms`;
     this.fail(pending, lostResponse(pending.isRead, detail));
-    this.#onTimeout?.(pending, connection);
+    const now = performance.now();
+    connection.latencyTracker.onTimeout(now, now - pending.sentAt);
+    // A live node responds before the client's deadline, so the connection may be dead.
+    connection.suspect(pending.receivedBytesBefore);
   }
 
   onTickEnd(): void {

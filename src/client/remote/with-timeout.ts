@@ -1,5 +1,5 @@
 /**
- * Adds a timeout to a bulk or admin call. These calls are rare enough to afford a timer and a
+ * Adds a timeout to a bulk or admin call or a lookup. They are rare enough for a timer and a
  * promise each.
  */
 /**

@@ -4,7 +4,14 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { connectKademlia, type NodeSettings, open, type Store, text } from "gramme";
+import {
+  connectKademlia,
+  type KademliaStore,
+  type NodeSettings,
+  open,
+  type Store,
+  text,
+} from "gramme";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
 import { encodeAdmin } from "#src/core/wire/admin.ts";
 import { encodeAuth } from "#src/core/wire/auth-codec.ts";
@@ -334,10 +341,36 @@ test("kademlia: a client leaves a node that has stopped responding", async (t) =
   await eventually("the join", async () => assert.equal(stores[0]!.layout().change, null), 60_000);
   const keys = Array.from({ length: 200 }, (_, index) => `${index}`);
   const key = keys.find((each) => stores[0]!.ownersOf(each)[0] === "n2")!;
-  await using db = await connectKademlia([listen!]);
-  await eventually("a write through n2", async () => {
-    assert.equal((await db.put(key, "value")).receipt.coordinator, "n2");
-  });
+  const locks = stores[0]!.bucket("locks");
+  const lock = keys.find((each) => locks.ownersOf(each)[0] === "n2")!;
+  const options = { timeoutMs: 20_000 };
+  const calls: Record<string, (db: KademliaStore) => Promise<unknown>> = {
+    "a Dynamo write": async (db) => {
+      await assert.rejects(db.put(key, "value", options), { code: "OUTCOME_UNKNOWN" });
+      await db.put(key, "value", options);
+    },
+    "a read": async (db) => assert.equal(await db.get(key, options), "value"),
+    "a linearizable write": async (db) => {
+      assert.equal(await db.bucket("locks").counter(lock).add(1, options), 1);
+    },
+    "reads that need lookups": async (db) => {
+      for (const each of keys.slice(0, 6)) await db.get(each, options);
+    },
+  };
+  // Each call has its own client, which has to notice the silence by itself.
+  const clients = await Promise.all(Object.keys(calls).map(() => connectKademlia([listen!])));
+  t.after(() => Promise.all(clients.map((db) => db.close())));
+  for (const db of clients) {
+    await eventually("a write through n2", async () => {
+      assert.equal((await db.put(key, "value")).receipt.coordinator, "n2");
+    });
+    await db.bucket("locks").get(lock);
+  }
   node.kill("SIGSTOP");
-  assert.equal(await eventually("a read", () => db.get(key)), "value");
+  const stoppedAt = performance.now();
+  const slow = Object.entries(calls).map(async ([name, call], index) => {
+    await call(clients[index]!);
+    return performance.now() - stoppedAt < 5_000 ? [] : [name];
+  });
+  assert.deepEqual((await Promise.all(slow)).flat(), []);
 });
