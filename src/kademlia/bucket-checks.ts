@@ -9,11 +9,11 @@ import {
   otherKind,
   type StatedSettings,
 } from "../client/api/buckets/declaration.ts";
+import { sendRequest } from "../client/api/key-request.ts";
 import { RemoteClient } from "../client/remote/remote-client.ts";
 import { GrammeError } from "../client/request/gramme-error.ts";
 import { toFullKey } from "../client/request/user-key.ts";
-import { clientRequest } from "../core/protocol/requests.ts";
-import type { CallOutcome } from "../core/retry/call-outcome.ts";
+import { retryBudget } from "../core/retry/retries.ts";
 import type { RoutedClient } from "./routed-client.ts";
 
 /** Beyond this number of buckets, all are checked again. */
@@ -38,11 +38,15 @@ export class BucketChecks {
 
   /** Only a Dynamo bucket serves a read with a consistency level. */
   async #isDynamo(bucket: string): Promise<boolean> {
-    const request = clientRequest({ operation: "get", key: toFullKey(bucket, "any"), r: 1 });
-    const outcome = await new Promise<CallOutcome>((settle) =>
-      this.#client.submit(request, settle),
-    );
-    return outcome.kind !== "failed" || outcome.code === "WRONG_TYPE";
+    const scope = { backend: this.#client, retryBudget: retryBudget(), isClosed: false };
+    const ref = { scope, key: toFullKey(bucket, "any") };
+    try {
+      return await sendRequest(ref, { operation: "get" }, { r: 1 }, () => true);
+    } catch (error) {
+      // A temporary failure says nothing about the kind.
+      if (!GrammeError.is(error) || error.retryable) throw error;
+      return error.code === "WRONG_TYPE";
+    }
   }
 
   /** A declaration changes the layout, so it uses a short-lived client that fetches the layout. */

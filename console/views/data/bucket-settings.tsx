@@ -94,8 +94,8 @@ export function SettingsPanel(props: SettingsProps & { readonly onDropped: () =>
           onConfirm={() => run(() => dropBucket(bucket).then(onDropped))}
           onClose={() => setConfirming(false)}
         >
-          All keys of this bucket are deleted, and all settings except its kind, conflict rule and
-          group. Keep this page open until it is done.
+          All keys of this bucket are deleted, and all settings except its kind, conflict rule,
+          quorums and group. Keep this page open until it is done.
         </ConfirmDialog>
       )}
     </SidePanel>

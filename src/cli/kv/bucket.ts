@@ -215,7 +215,7 @@ function defineUnset(command: Command): void {
   clusterFlags(command.argument("<bucket>")).argument("[setting...]", `${names} (default: all)`);
   addExamples(command, [
     ["gramme bucket unset cache max-bytes", "remove the size limit"],
-    ["gramme bucket unset cache", "remove all settings except kind, conflicts and group"],
+    ["gramme bucket unset cache", "keep only kind, conflicts, r, w, quorums and group"],
   ]);
   command.action(async (bucket: string, given: readonly string[], flags: ClusterFlags) => {
     const removals = given.map((text) => {

@@ -39,7 +39,7 @@ export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
    *
    * Without options, the bucket is linearizable. Any option makes it a Dynamo bucket, which the
    * first call of the handle declares. That call fails with `KIND_MISMATCH` if the bucket already
-   * has the other kind.
+   * has the other kind or other settings.
    *
    * @example
    * ```ts

@@ -69,14 +69,20 @@ export class CatalogueClient {
 
   /**
    * Gives a bucket the settings that a handle states. It fails with `KIND_MISMATCH` if the bucket
-   * states another kind, conflict rule or group, or if it has live keys and would need a move. If
-   * the bucket has the settings already, this does nothing and needs no grant.
+   * has other settings or live keys. If it has these settings already, this does nothing and needs
+   * no grant.
    */
   async declare(bucket: string, settings: BucketSettings): Promise<BucketSettings> {
-    const { catalogue } = this.#backend.layout();
-    const problem = catalogue.checkDeclaration(bucket, settings);
-    if (problem !== undefined) throw refusedDeclaration(problem);
-    return this.#change({ bucket, change: settings, ifEmpty: true });
+    const check = (): void => {
+      const problem = this.#backend.layout().catalogue.checkDeclaration(bucket, settings);
+      if (problem !== undefined) throw refusedDeclaration(problem);
+    };
+    check();
+    return this.#change({ bucket, change: settings, ifEmpty: true }).catch((error: unknown) => {
+      // Another client may have declared the bucket first.
+      check();
+      throw error;
+    });
   }
 
   async #change(

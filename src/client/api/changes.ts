@@ -119,7 +119,9 @@ export class Changes<V, K extends UserKey = UserKey>
     const changes = await this.#reader();
     changes.assertJournaled();
     const firstCursor = (): Promise<string> => changes.firstCursor();
-    return consumer?.register(changes.prefix, firstCursor) ?? firstCursor();
+    const cursor = await (consumer?.register(changes.prefix, firstCursor) ?? firstCursor());
+    this.#source.verify();
+    return cursor;
   }
 
   /** Most applications read no feed, so this code loads on first use. */

@@ -60,6 +60,8 @@ export interface ChangesSource<V> {
   readonly rules: ValueDecoding<V>;
   /** Returns what the feed must wait for, such as the declaration of the bucket. */
   readonly ready: () => Promise<void> | undefined;
+  /** Throws if the responses so far have shown that the bucket has the other kind. */
+  readonly verify: () => void;
   /** See `JournalReaderOptions`. */
   readonly leaseMs: number;
   /** The open feeds of the store, which closes them. */

@@ -59,6 +59,7 @@ export function startCall<T>(
   caller: ResultHandler<T>,
 ): void {
   const call = new Call(scope, request, options, caller);
+  call.kindCheck = declaration;
   const ready = scope.isClosed ? undefined : declaration?.ready(options);
   if (ready === undefined) call.start();
   else declaration!.store.hold(ready.then(() => call.start(true)).catch(caller.reject));

@@ -100,11 +100,12 @@ async function runAttempt<Result>(
   const { batch } = attempt;
   const onlyChecks = { checks: batch.checks, items: [] };
   let conflict: Conflict | undefined;
-  if ("result" in ended && attempt.hasWrites) conflict = await sendInTurn(job, batch, turn);
-  else if (isValidated) conflict = await sendInTurn(job, onlyChecks, turn);
+  if ("result" in ended && attempt.hasWrites) {
+    conflict = await sendInTurn(job, attempt, batch, turn);
+  } else if (isValidated) conflict = await sendInTurn(job, attempt, onlyChecks, turn);
   else if (turn.isRerun && failure === undefined) {
     // This only ends the turn early. If it fails, the turn expires.
-    await sendInTurn(job, onlyChecks, { ...turn, turnMs: 0 }).catch(() => {});
+    await sendInTurn(job, attempt, onlyChecks, { ...turn, turnMs: 0 }).catch(() => {});
   }
   if (conflict !== undefined) return { conflict };
   if ("error" in ended) throw ended.error;
@@ -114,6 +115,7 @@ async function runAttempt<Result>(
 /** Sends the batch until it has had its turn. Returns undefined if its checks have held. */
 async function sendInTurn(
   { bucket, options, budget, queue }: TransactionJob<unknown>,
+  attempt: TransactionAttempt,
   batch: AtomicBatch,
   turn: TurnRequest,
 ): Promise<Conflict | undefined> {
@@ -124,7 +126,7 @@ async function sendInTurn(
   const sentAt = clock.now();
   const send = (): Promise<Conflict | "waiting" | undefined> =>
     sendAtomicBatch(
-      bucket,
+      attempt.refOf(batchKeysOf(batch)[0]!),
       { ...batch, turn: { ...turn, waitedMs: Math.floor(clock.now() - sentAt) } },
       budget.withRemaining(options),
       () => undefined,

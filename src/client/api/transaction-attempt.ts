@@ -68,6 +68,7 @@ export class TransactionAttempt {
   readonly bucket: BucketRef;
   /** The checks and declarations of the joined buckets, which must precede all requests. */
   readonly #declarations: Promise<void>[] = [];
+  readonly #joined: Map<string, BucketRef> = new Map();
   readonly #options: ReadWriteOptions;
   readonly #budget: TimeBudget;
   readonly #known: Conflict | undefined;
@@ -108,10 +109,16 @@ export class TransactionAttempt {
       throw new GrammeError("INVALID_ARGUMENT", `bucket ${bucket} is of another store`, { hint });
     }
     if (declaration?.kind === "dynamo") this.refuse(bucket);
+    this.#joined.set(bucket, { scope: this.bucket.scope, declaration });
     const ready = declaration?.ready(this.#budget.withRemaining(this.#options));
     if (ready === undefined) return;
     this.#declarations.push(ready);
     this.#deferred.push(ready.catch((error: unknown) => (this.#failure ??= { error })));
+  }
+
+  /** Returns the handle that checks the responses for a key. */
+  refOf(key: Key): BucketRef {
+    return this.#joined.get(bucketOf(key)) ?? this.bucket;
   }
 
   /** Must precede each read or write, because the `tx` of a store has the bucket `default`. */
@@ -140,7 +147,7 @@ export class TransactionAttempt {
   query<Reply>(key: Key, query: CommandCall<Reply>, options: GetOptions): Promise<Reply> {
     const batch = { checks: [], items: this.#itemsOf(key), preview: { key, query } };
     return this.#request(options, async (merged) => {
-      const preview = await sendAtomicBatch(this.bucket, batch, merged, ({ result }) => {
+      const preview = await sendAtomicBatch(this.refOf(key), batch, merged, ({ result }) => {
         return decodePreviewResult(query, result.slice());
       });
       assert(preview !== undefined, "the response to a preview cannot be decoded");
@@ -155,7 +162,7 @@ export class TransactionAttempt {
    */
   page(prefix: Key, query: RangeQuery, options: GetOptions, needed: number): Promise<RangeResult> {
     return this.#request(options, async (merged) => {
-      const read = await readRangePage({ ...this.bucket, key: prefix }, query, merged);
+      const read = await readRangePage({ ...this.refOf(prefix), key: prefix }, query, merged);
       // A check of entries that the callback never sees would only cause conflicts.
       const entries = read.entries.slice(0, needed);
       const next = read.entries.length > needed ? entries.at(-1)!.suffix : read.next;
@@ -276,7 +283,7 @@ export class TransactionAttempt {
 
   async #get(key: Key, options: ReadWriteOptions): Promise<KeyRead> {
     const get = { operation: "get" } as const;
-    const done = await sendRequest({ ...this.bucket, key }, get, options, (outcome) => outcome);
+    const done = await sendRequest({ ...this.refOf(key), key }, get, options, (outcome) => outcome);
     if (done.kind !== "found") {
       return { values: [], version: ABSENT_VERSION };
     }

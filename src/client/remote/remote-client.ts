@@ -268,10 +268,11 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
 
   onReady(connection: Connection, peerHello: HandshakeMessage): void {
     if (this.#closing !== undefined && this.#requests.isEmpty) return connection.end(CLIENT_CLOSED);
-    this.#pool.onReady(connection, peerHello);
     this.#correctClock(peerHello, performance.now() - connection.dialedAt);
     const isStarting = this.#onStart !== undefined;
     if (isStarting || this.#cache.isBehind(peerHello.layoutEpoch)) connection.requestLayout();
+    // The waiting calls are sent only now, so that the layout arrives before their responses.
+    this.#pool.onReady(connection, peerHello);
     this.#dispatchWaiting();
   }
 

@@ -14,7 +14,7 @@ const OFFSETS_MS = new WeakMap<Layout, number>();
 /** Returns the time for the call ID of a request, or undefined if it takes none. */
 export function callTimeOf(backend: RequestBackend, request: ClientRequest): number | undefined {
   const layout = backend.layout?.();
-  if (!takesCallId(request, layout?.catalogue ?? catalogueOf(backend))) return undefined;
+  if (!takesCallId(request, catalogueOf(backend))) return undefined;
   return wallMsOf(backend) + ((layout && OFFSETS_MS.get(layout)) ?? 0);
 }
 

@@ -13,7 +13,8 @@
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure, CallOutcome } from "../../core/retry/call-outcome.ts";
-import { Retries } from "../../core/retry/retries.ts";
+import { isRefusedByDynamo, Retries } from "../../core/retry/retries.ts";
+import type { BucketKind } from "../../core/model/ring/catalogue.ts";
 import { bucketOf } from "../../core/model/ring/key.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
 import {
@@ -59,7 +60,16 @@ export interface ResultHandler<T> {
   readonly reject: (reason: unknown) => void;
 }
 
+/** Checks the first response to a linearizable handle, whose client may have an outdated layout. */
+export interface KindCheck {
+  /** False for a linearizable handle until a response has confirmed its kind. */
+  readonly isVerified: boolean;
+  /** Throws `KIND_MISMATCH` if an unverified handle turns out to have a Dynamo bucket. */
+  verify(provenKind?: BucketKind): void;
+}
+
 export class Call<T> implements QueuedCall {
+  kindCheck: KindCheck | undefined = undefined;
   readonly #scope: CallScope;
   #request: ClientRequest;
   readonly #caller: ResultHandler<T>;
@@ -139,7 +149,10 @@ export class Call<T> implements QueuedCall {
   }
 
   get #callMs(): number | undefined {
-    return callTimeOf(this.#scope.backend, this.#request);
+    const { backend } = this.#scope;
+    // A Dynamo bucket refuses a write with a call ID, so an unverified handle cannot change it.
+    const needsId = this.kindCheck?.isVerified === false;
+    return callTimeOf(backend, this.#request) ?? (needsId ? wallMsOf(backend) : undefined);
   }
 
   #submit(request: ClientRequest): void {
@@ -154,6 +167,7 @@ export class Call<T> implements QueuedCall {
     if (outcome.kind === "failed" && !this.#isResult(outcome)) return this.#onFailed(outcome);
     this.#cleanUp(true);
     try {
+      this.kindCheck?.verify(this.#request.call && "linearizable");
       if (outcome.kind === "failed") caller.resolve(caller.readConflict!(outcome.context));
       else caller.resolve(caller.read(outcome, this.#request));
     } catch (error) {
@@ -169,6 +183,12 @@ export class Call<T> implements QueuedCall {
   }
 
   #onFailed(failure: CallFailure): void {
+    try {
+      if (isRefusedByDynamo(failure)) this.kindCheck?.verify("dynamo");
+    } catch (error) {
+      this.#cleanUp(true);
+      return this.#caller.reject(error);
+    }
     if (failure.code === "STALE_CALL") onStaleCall(this.#scope.backend, failure);
     const retries = (this.#retries ??= new Retries(
       this.#request,

@@ -94,7 +94,7 @@ export class Retries {
     this.#recordFailure(failure);
     const needsNewId = this.#call !== undefined && this.#failure!.code === "STALE_CALL";
     if (needsNewId && failure.needed > 0 && this.#renewalsLeft-- > 0) return 0;
-    if (needsNewId && failure.needed === 0) {
+    if (needsNewId && isRefusedByDynamo(failure)) {
       this.#call = undefined;
       return 0;
     }
@@ -184,6 +184,11 @@ export class Retries {
     const coversCall = failure.code === "OUTCOME_UNKNOWN" || failure.isSettled === true;
     if (coversCall || this.#failure?.code !== "OUTCOME_UNKNOWN") this.#failure = failure;
   }
+}
+
+/** Whether a write was refused for having a call ID, which means that it is for a Dynamo bucket. */
+export function isRefusedByDynamo({ code, needed }: CallFailure): boolean {
+  return code === "STALE_CALL" && needed === 0;
 }
 
 /** These failures guarantee that the request had no effect, so a retry is always safe. */

@@ -54,7 +54,7 @@ export const BUCKET_SETTINGS_ROUTES: readonly Route[] = [
     path: PATH,
     auth: "admin",
     name: "removeBucketSettings",
-    description: "Removes all settings of a bucket except kind, conflicts and group",
+    description: "Removes all settings of a bucket except kind, conflicts, r, w, quorums and group",
     parameters: [BUCKET, PATH_ENCODING],
     responses: RESPONSES,
     handle: async (request, ctx) => {

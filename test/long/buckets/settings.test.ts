@@ -247,7 +247,7 @@ test("settings: a restore brings them back, and keeps changed ones by default", 
   const kept = await dev.run(restore);
   assert.equal(kept.code, 7, kept.stderr);
   assert.match(kept.stdout, /1 already present.*settings of bucket saved skipped/s);
-  await saved.configure({ w: null, ttlMs: null });
+  await dev.json(["bucket", "unset", "saved"]);
   assert.deepEqual((await dev.json(restore))["settings"], [
     { bucket: "saved", result: "restored" },
   ]);

@@ -221,7 +221,7 @@ test("bucket move: only a call that names the group starts one", async () => {
     () => bucket.drop(),
   ];
   for (const remove of removals) {
-    await bucket.configure({ group: "kept", maxKeys: 1_000 });
+    await bucket.configure({ group: "kept", maxKeys: 1_000, w: null });
     await remove();
     assert.deepEqual(await bucket.configure({}), { kind: "dynamo", group: "kept" });
   }

@@ -1,9 +1,11 @@
 /** How handles check and declare the kind and the group of their buckets. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { json, type LinearizableBucket, open, resolver, text } from "gramme";
+import { json, type LinearizableBucket, open, resolver, type Store, text } from "gramme";
 import { connect } from "gramme/client";
 import { startCluster } from "../../support/clusters/api-cluster.ts";
+import { TcpProxy } from "../../support/faults/tcp-proxy.ts";
+import { at, freePorts } from "../../support/ports.ts";
 
 const NEWEST = { conflicts: "newest" } as const;
 const UNION = resolver<string[]>("union", (all) => [...new Set(all.flat())].sort());
@@ -89,6 +91,61 @@ test("kinds: a declaration moves no keys, and replaces no conflict rule", async 
   assert.equal(db.bucket("tags").settings().conflicts, "siblings");
 });
 
+test("kinds: a declaration changes no bucket that has settings, and not default", async () => {
+  await using db = await open({ memory: true });
+  await db.bucket("stated", text, { r: "all", w: "all" }).put("k", "v");
+  await db.bucket("implied").configure({ kind: "dynamo" });
+  await db.group("main").bucket("grouped").get("k");
+  const { epoch } = db.layout();
+  const changes = [{ r: 1 }, { w: 1 }, { conflicts: "siblings" }, { quorums: "strict" }] as const;
+  for (const name of ["stated", "implied", "grouped", "default"]) {
+    const handles = changes.map((options) => db.bucket(name, text, options));
+    for (const handle of [...handles, db.group("other").bucket(name, text, NEWEST)]) {
+      await assert.rejects(handle.get("k"), mismatch(new RegExp(`gramme bucket set ${name} `)));
+    }
+  }
+  const agreeing = db.bucket("stated", text, { ...NEWEST, quorums: "sloppy", w: "all" });
+  assert.deepEqual([await agreeing.get("k"), db.layout().epoch], ["v", epoch]);
+});
+
+test("kinds: one of two concurrent declarations that differ fails", async () => {
+  const calls = [1, 2].map((w) => cluster.stores[w]!.bucket("raced", text, { w }).get("k"));
+  await Promise.any(calls);
+  await assert.rejects(Promise.all(calls), mismatch(/gramme bucket set raced/));
+});
+
+test("kinds: a linearizable handle fails at its first call, even with an outdated layout", async (t) => {
+  const [port, proxyPort] = (await freePorts(2)) as [number, number];
+  await using db = await open({ node: { id: "n1", listen: at(port), partitions: 16 } });
+  const proxy = await TcpProxy.start(proxyPort, port);
+  t.after(() => proxy.close());
+  const calls: ((bucket: LinearizableBucket<string>, client: Store) => Promise<unknown>)[] = [
+    (bucket) => bucket.put("k", "v"),
+    (bucket) => bucket.get("k"),
+    (bucket) => bucket.count(),
+    (bucket) => bucket.watch(),
+    (bucket) => bucket.index("byN").count({}),
+    (bucket, client) => client.transaction((tx) => tx.in(bucket).put("k", "v")),
+    (bucket, client) => client.transaction((tx) => tx.in(bucket).get("k")),
+    (bucket, client) => Promise.all([client.get("ahead in the queue"), bucket.put("k", "v")]),
+  ];
+  for (const fault of ["goDead", "cut"] as const) {
+    for (const [index, call] of calls.entries()) {
+      await using client = await connect([at(proxyPort)], { inFlightMax: 1 });
+      proxy[fault]();
+      const views = db.bucket(`${fault}${index}`, text, NEWEST);
+      await views.configure({ indexes: { byN: { paths: ["n"] } } });
+      const outdated = client.bucket(views.name, text);
+      assert.deepEqual(outdated.settings(), {});
+      proxy.revive();
+      const refusal = mismatch(/--kind linearizable/);
+      await assert.rejects(call(outdated, client), refusal, `${fault}: ${String(call)}`);
+      await assert.rejects(outdated.put("k", "v"), refusal);
+      assert.equal(await views.get("k"), undefined);
+    }
+  }
+});
+
 test("kinds: JavaScript callers get the remedy for a feature of the other kind", async () => {
   await using db = await open({ memory: true });
   const locks = db.bucket("locks", text);
@@ -138,7 +195,7 @@ test("kinds: a handle that has worked keeps working through a change of kind or 
   assert.deepEqual([await orders.count(), orders.settings()], [4, {}]);
 });
 
-test("kinds: a write after a drop declares the bucket again", async () => {
+test("kinds: a drop keeps the settings that a handle has declared", async () => {
   await using client = await connect(cluster.addresses);
   const tags = client.bucket("dropped", text, { conflicts: "siblings", quorums: "strict" });
   await tags.put("k", "old");

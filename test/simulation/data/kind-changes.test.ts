@@ -321,13 +321,6 @@ for (const nodes of [1, 3, 5]) {
   });
 }
 
-test("declaration: it replaces neither strict quorums nor the conflict rule of default", () => {
-  const { catalogue } = new Simulation({ seed: 1, nodes: 1 }).layout;
-  assert.match(catalogue.checkDeclaration(BUCKET, TO_DYNAMO) ?? "", /quorums: strict/);
-  assert.match(catalogue.checkDeclaration("default", SIBLINGS) ?? "", /conflicts: newest/);
-  assert.equal(catalogue.checkDeclaration("default", { quorums: "strict" }), undefined);
-});
-
 test("declaration: deleted and expired keys do not stop it", () => {
   const sim = start();
   const client = sim.client("c", { bucket: "linearizable" });

@@ -18,7 +18,14 @@ import { readListedValue, type ListedRead, NEVER_SEEN } from "../listed-value.ts
 import { fencingTokenOf, receiptOf } from "../../request/receipt.ts";
 import type { Resolver } from "../../request/resolver.ts";
 import { resolveWith } from "../../request/resolver.ts";
-import { checkScanOptions, GONE, Scan, type ScanDeps, type ScanOptions } from "../scan.ts";
+import {
+  checkScanOptions,
+  GONE,
+  Scan,
+  type ScanDeps,
+  type ScanOptions,
+  type ScanPages,
+} from "../scan.ts";
 import type { Siblings } from "../single-key.ts";
 import { type BucketRef, type KeyRef, keyRequest, sendRequest, startCall } from "../key-request.ts";
 import type { UserKey } from "../../request/user-key.ts";
@@ -80,6 +87,11 @@ export class BucketAccess<V> {
   /** See {@link Declaration.ready}. */
   ready(options: CallOptions): Promise<void> | undefined {
     return this.#declaration?.ready(options);
+  }
+
+  /** See {@link Declaration.verify}. */
+  verify(): void {
+    this.#declaration?.verify();
   }
 
   /** Like `ready`, but only for a handle that has settings to declare. */
@@ -151,7 +163,15 @@ export class BucketAccess<V> {
       if (options.r !== undefined && this.kind === "linearizable") throw levelMismatch(this.name);
     };
     const ready = (): Promise<void> | undefined => this.ready({ signal: options.signal });
-    return new Scan({ pages, bucket: this.name, withTypes, read, assertOpen, ready }, options);
+    const page: ScanPages["page"] = async (request) => {
+      const listed = await pages.page(request);
+      this.verify();
+      return listed;
+    };
+    return new Scan(
+      { pages: { page }, bucket: this.name, withTypes, read, assertOpen, ready },
+      options,
+    );
   }
 
   getLocal(key: UserKey): Promise<V | undefined> | undefined {
@@ -168,6 +188,7 @@ export class BucketAccess<V> {
     const value = backend.readLocal(at);
     if (value === undefined) return undefined;
     return new Promise((resolve) => {
+      this.verify();
       resolve(value === null ? undefined : decodeWith(this.codec, value, at));
     });
   }

@@ -74,7 +74,10 @@ export class BucketFeeds<V> {
     };
     const source = { ...journals, bucket: this.#access.name, rules, leaseMs, consumer, contents };
     const ready = (): Promise<void> | undefined => this.#access.ready({ signal: options.signal });
-    return new Changes<V, Keys>({ ...source, ready, read }, options);
+    return new Changes<V, Keys>(
+      { ...source, ready, verify: () => this.#access.verify(), read },
+      options,
+    );
   }
 
   async *#contents({ prefix, signal }: ChangesOptions): AsyncGenerator<readonly KeyChange[]> {

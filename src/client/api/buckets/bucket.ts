@@ -697,11 +697,10 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   }
 
   /**
-   * Deletes all keys like `clear`, removes the settings except the bucket's kind, conflict rule and
-   * group, and returns the
-   * number of keys deleted. A bucket with settings needs the `admin` grant. Stop its writers first,
-   * and repeat the call if it fails. In a Dynamo bucket, the deletes use `each-quorum`, whatever
-   * levels are declared.
+   * Deletes all keys like `clear`, removes the settings except those that a handle can declare, and
+   * returns the number of keys deleted. A bucket with settings needs the `admin` grant. Stop its
+   * writers first, and repeat the call if it fails. In a Dynamo bucket, the deletes use
+   * `each-quorum`, whatever levels are declared.
    */
   async drop(options: DropOptions = {}): Promise<number> {
     checkNames("drop", options, DROP_OPTIONS);
@@ -734,7 +733,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     );
     if (!isDeclared) return deleted;
     await bucket.configure(removalOf(this.name, this.settings()));
-    // The next call of a handle must notice that it has to declare the bucket again.
+    // `settings` must not show the removed settings.
     await backend.refreshLayout?.();
     return deleted;
   }

@@ -6,8 +6,8 @@
  *                                     ├──▶ it has the other kind ──────────▶ KIND_MISMATCH
  *                                     └──▶ it lacks the handle's settings ─▶ declare them
  *
- * Later calls keep working through a change of kind or group. Only if the settings were removed,
- * as by `gramme bucket unset`, does the handle declare them again.
+ * The cached catalogue may be outdated, so the first response to a linearizable handle is checked
+ * too (see `verify`). Later calls keep working through any change of the settings.
  */
 import {
   type BucketKind,
@@ -17,7 +17,7 @@ import {
 } from "../../../core/model/ring/catalogue.ts";
 import { DEADLINE_MS_DEFAULT, lastStartMs } from "../../../core/retry/retries.ts";
 import type { RequestBackend } from "../../request/backend.ts";
-import { aborted } from "../../request/call.ts";
+import { aborted, type KindCheck } from "../../request/call.ts";
 import type { CallOptions } from "../../request/call-options.ts";
 import { sleep, SYSTEM_CLOCK } from "../../request/clock.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
@@ -34,7 +34,7 @@ export interface StatedSettings extends Pick<BucketSettings, "conflicts" | "r" |
 export type Confirm = (bucket: string, stated: StatedSettings) => Promise<void>;
 
 export interface Declarer {
-  /** Adds settings to the catalogue. It must not change the kind of a bucket that has keys. */
+  /** Adds a bucket to the catalogue. It must not change one that has settings or keys. */
   declare(bucket: string, settings: BucketSettings): Promise<unknown>;
 }
 
@@ -76,20 +76,18 @@ export class Declarations {
 }
 
 /** What one handle states about its bucket. */
-export class Declaration {
+export class Declaration implements KindCheck {
   readonly store: Declarations;
   readonly #bucket: string;
   readonly stated: StatedSettings;
   #isConfirmed = false;
-  /** Set if declaring again was refused, as for a bucket that has left its group with its keys. */
-  #isOverruled = false;
-  /** The catalogue of the last check, so that a call usually costs one comparison. */
-  #checked: Catalogue | undefined = undefined;
+  #isVerified: boolean;
 
   constructor(store: Declarations, bucket: string, stated: StatedSettings) {
     this.store = store;
     this.#bucket = bucket;
     this.stated = stated;
+    this.#isVerified = stated.kind === "dynamo";
   }
 
   get kind(): BucketKind {
@@ -102,13 +100,25 @@ export class Declaration {
 
   /** Whether a call can start at once. */
   get holds(): boolean {
+    if (this.#isConfirmed) return true;
     const catalogue = this.store.backend.layout?.()?.catalogue;
-    if (catalogue === this.#checked || !catalogue || this.#isOverruled) return this.#isConfirmed;
-    const holds = this.#isConfirmed
-      ? !wasRemoved(catalogue, this.#bucket, this.stated)
-      : agrees(catalogue, this.#bucket, this.stated);
-    if (holds) this.#accept();
-    return holds;
+    this.#isConfirmed = catalogue !== undefined && agrees(catalogue, this.#bucket, this.stated);
+    return this.#isConfirmed;
+  }
+
+  get isVerified(): boolean {
+    return this.#isVerified;
+  }
+
+  /**
+   * Must follow each response. A node sends a changed catalogue before its later responses, so the
+   * cached one now has the kind with which the node has served the request.
+   */
+  verify(provenKind?: BucketKind): void {
+    if (this.#isVerified) return;
+    const kind = provenKind ?? this.store.backend.layout?.()?.catalogue.kindOf(this.#bucket);
+    this.#isVerified = this.#isConfirmed = kind !== "dynamo";
+    if (!this.#isVerified) throw otherKind(this.#bucket, this.stated);
   }
 
   /** Returns undefined if a call can start at once, and otherwise what it must wait for. */
@@ -134,18 +144,8 @@ export class Declaration {
   }
 
   async #confirm(): Promise<void> {
-    try {
-      await this.store.confirm(this.#bucket, this.stated);
-    } catch (error) {
-      if (!this.#isConfirmed || !GrammeError.is(error) || error.retryable) throw error;
-      this.#isOverruled = true;
-    }
-    this.#accept();
-  }
-
-  #accept(): void {
+    await this.store.confirm(this.#bucket, this.stated);
     this.#isConfirmed = true;
-    this.#checked = this.store.backend.layout?.()?.catalogue;
   }
 }
 
@@ -182,24 +182,7 @@ function settingsToDeclare(bucket: string, { kind, ...others }: StatedSettings):
 }
 
 function agrees(catalogue: Catalogue, bucket: string, stated: StatedSettings): boolean {
-  const current: BucketSettings = {
-    conflicts: "newest",
-    quorums: "sloppy",
-    ...catalogue.get(bucket),
-    kind: catalogue.kindOf(bucket),
-  };
-  return Object.entries(stated).every(([name, value]) => {
-    return current[name as keyof StatedSettings] === value;
-  });
-}
-
-/** Whether settings are missing, although nobody has given the bucket another kind. */
-function wasRemoved(catalogue: Catalogue, bucket: string, stated: StatedSettings): boolean {
-  const current = catalogue.get(bucket) ?? {};
-  if ((current.kind ?? stated.kind) !== stated.kind || agrees(catalogue, bucket, stated)) {
-    return false;
-  }
-  return Object.keys(settingsToDeclare(bucket, stated)).some((name) => !(name in current));
+  return catalogue.differenceFrom(bucket, stated) === undefined;
 }
 
 export function otherKind(bucket: string, stated: StatedSettings): GrammeError {

@@ -138,6 +138,7 @@ export async function readStatus<V>(source: IndexSource<V>, name: string): Promi
   await ask(source.rows(), page, TIMEOUT_MS, () => false);
   const { progress } = page;
   if (page.responseCount === 0) throw noQuorum(name);
+  source.ref.declaration?.verify();
   return { paths: index.paths, unique: isVerified(index), isReady: progress === 1, progress };
 }
 
@@ -170,6 +171,7 @@ export async function readPage<V>(
     const rows = source.rows();
     const page = new IndexPage(rows.layout(), wanted.selection, wanted.after, wanted.limit);
     await ask(rows, page, Math.max(1, endsAt - performance.now()), () => page.isCovered);
+    if (page.responseCount > 0) source.ref.declaration?.verify();
     if (page.isCovered) return page;
     const pauseMs = RETRY_PAUSES_MS[attempt] ?? Infinity;
     if (performance.now() + pauseMs >= endsAt) {
@@ -242,7 +244,9 @@ async function reconnectIfUnknown<V>(
 ): Promise<void> {
   await ready(options);
   if (rows().layout().catalogue.get(bucket)?.indexes?.[name] !== undefined) return;
-  await outsideCallback(() => read(toFullKey(bucket, "any"), options)).catch(() => undefined);
+  await outsideCallback(() => read(toFullKey(bucket, "any"), options)).catch((error: unknown) => {
+    if (GrammeError.is(error, "KIND_MISMATCH")) throw error;
+  });
 }
 
 function definitionOf<V>(

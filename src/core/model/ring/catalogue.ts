@@ -369,19 +369,26 @@ export class Catalogue {
     );
   }
 
+  /** Describes the first setting that the change would alter, even if it is only a default. */
+  differenceFrom(bucket: string, change: BucketSettingsChange): string | undefined {
+    const implied: BucketSettings = { conflicts: "newest", quorums: "sloppy" };
+    const current = withDefaults(bucket, { ...implied, ...this.get(bucket) });
+    const name = SETTING_NAMES.find(
+      (each) => change[each] !== undefined && change[each] !== current[each],
+    );
+    if (name === undefined) return undefined;
+    if (current[name] === undefined) return `without the setting ${name}`;
+    return `with the setting ${name}: ${JSON.stringify(current[name])}`;
+  }
+
   /**
-   * Returns an error message if a declaration would replace the bucket's kind, conflict rule,
-   * quorums or group. Other clients rely on those, so only an explicit change may do that.
+   * Returns an error message if a declaration would change a bucket that exists, because other
+   * clients rely on it. A bucket without settings exists if it has keys, which only a move detects.
    */
   checkDeclaration(bucket: string, change: BucketSettingsChange): string | undefined {
-    // Every client uses the bucket `default` without a declaration.
-    const implied: BucketSettings = bucket === DEFAULT_BUCKET ? { conflicts: "newest" } : {};
-    for (const name of ["kind", "conflicts", "quorums", "group"] as const) {
-      const current = this.get(bucket)?.[name] ?? implied[name];
-      if (current === undefined || change[name] === undefined || change[name] === current) continue;
-      return `bucket ${bucket} already has the setting ${name}: ${current}`;
-    }
-    return undefined;
+    if (bucket !== DEFAULT_BUCKET && this.get(bucket) === undefined) return undefined;
+    const difference = this.differenceFrom(bucket, change);
+    return difference && `bucket ${bucket} already exists ${difference}`;
   }
 
   /** Returns an error message if a bucket's default quorum needs more replicas than these. */
@@ -475,7 +482,7 @@ export function replacementBy(settings: BucketSettings): BucketSettingsChange {
 }
 
 /**
- * Returns the change that removes all settings except `kind`, `conflicts` and `group`, on which the
+ * Returns the change that removes all settings except those that a handle can declare, on which the
  * clients of the bucket rely. It removes those too if they only state the default.
  */
 export function removalOf(bucket: string, settings: BucketSettings): BucketSettingsChange {
@@ -484,6 +491,9 @@ export function removalOf(bucket: string, settings: BucketSettings): BucketSetti
     ...replacementBy({}),
     kind: settings.kind === kind ? null : undefined,
     conflicts: settings.conflicts === "newest" ? null : undefined,
+    r: undefined,
+    w: undefined,
+    quorums: settings.quorums === "sloppy" ? null : undefined,
     group: settings.group === group ? null : undefined,
   };
 }

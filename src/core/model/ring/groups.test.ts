@@ -91,7 +91,7 @@ test("kinds: the settings of the new kind apply with the switch, and no others",
   const refused = withBucketSettings(switched, "b", { kind: "linearizable" });
   assert.match("problem" in refused ? refused.problem : "", /only a Dynamo .* conflicts, w,/);
   const removed = valid(withBucketSettings(switched, "b", removalOf("b", siblings)));
-  assert.deepEqual(removed.catalogue.get("b"), { kind: "dynamo", conflicts: "siblings" });
+  assert.deepEqual(removed.catalogue.get("b"), siblings);
 });
 
 test("kinds: a declaration replaces no stated setting, and cancels no move", () => {
