@@ -115,9 +115,8 @@ test("bucket move: a node hides misplaced rows, and delays a restore while close
   const store = await connect(cluster.addresses);
   const rows = await connectToCluster(cluster.addresses, undefined);
   t.after(() => Promise.all([store.close(), rows.close()]).then(() => cluster.stop()));
-  await declareDynamo(rows, "copy");
   const { host } = cluster.nodes[0]!;
-  const { partitioner, catalogue } = host.layout();
+  const { partitioner } = host.layout();
   await Promise.all(["kept", "old"].map((key) => store.put(key, 1)));
   // A real move erases its misplaced rows too soon to examine them.
   const old = keyOf("default", "old");
@@ -130,8 +129,9 @@ test("bucket move: a node hides misplaced rows, and delays a restore while close
   });
   const { dir, keys } = await backUp(rows);
   assert.equal(keys, 1);
+  await declareDynamo(rows, "copy");
 
-  const moveOf = t.mock.method(catalogue, "moveOf", () => ({ stage: "closed" }));
+  const moveOf = t.mock.method(host.layout().catalogue, "moveOf", () => ({ stage: "closed" }));
   const responses: string[] = [];
   const backend = copyBackend(rows, async (node, request, timeoutMs) => {
     const response = await rows.copy(node, request, timeoutMs);
