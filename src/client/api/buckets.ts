@@ -124,7 +124,7 @@ export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
   close(): Promise<void> {
     this.#scope.isClosed = true;
     const { journals, backend, queue } = this.#scope;
-    const close = (): Promise<void> => queue.whenEmpty(() => backend.close());
+    const close = (): Promise<void> => queue.close(() => backend.close());
     const drain = (): Promise<void> => this.#declarations.whenStarted()?.then(close) ?? close();
     // Named consumers commit their cursors first.
     this.#closing ??= journals?.feeds.close().then(drain) ?? drain();

@@ -59,7 +59,6 @@ export const DEFAULT_REMOTE_OPTIONS: RemoteOptions = {
   frameBytesMax: 256 * MIB,
   reconnectDelayMsMin: 50,
   reconnectDelayMsMax: 1_000,
-  drainMs: 5_000,
 };
 
 /** The inclusive range of a numeric option. */

@@ -13,11 +13,14 @@ export interface CallLimits {
   readonly inFlightMax: number;
   /** The limit for running and waiting calls together. A sole call may exceed it. */
   readonly inFlightBytesMax: number;
+  /** The time for which the running calls of a closing store go on, with their retries. */
+  readonly drainMs: number;
 }
 
 export const DEFAULT_CALL_LIMITS: CallLimits = {
   inFlightMax: 1_024,
   inFlightBytesMax: 256 * 1024 * 1024,
+  drainMs: 5_000,
 };
 
 /** Half of what a node admits by default. */
@@ -42,6 +45,8 @@ export interface QueuePlace {
 }
 
 export class CallQueue {
+  /** Whether the backend has begun to close, so that no call can be retried. */
+  isClosed = false;
   readonly #limits: CallLimits;
   readonly #clock: ClientClock;
   #first: QueuePlace | undefined = undefined;
@@ -51,6 +56,7 @@ export class CallQueue {
   #waitingBytes = 0;
   #progressAt = Number.NEGATIVE_INFINITY;
   #onEmpty: (() => void) | undefined = undefined;
+  #onIdle: (() => void) | undefined = undefined;
 
   constructor(limits: CallLimits = DEFAULT_CALL_LIMITS, clock: ClientClock = SYSTEM_CLOCK) {
     this.#limits = limits;
@@ -84,6 +90,7 @@ export class CallQueue {
   finish(request: ClientRequest, wasServed: boolean): void {
     this.#running--;
     this.#runningBytes -= sizeOf(request);
+    if (this.#running === 0) this.#onIdle?.();
     if (this.#first === undefined) return;
     const now = this.#clock.now();
     if (wasServed) this.#progressAt = now;
@@ -103,10 +110,20 @@ export class CallQueue {
     }
   }
 
-  /** Runs `close` as soon as no call waits. */
-  async whenEmpty(close: () => Promise<void>): Promise<void> {
+  /** Runs `closeBackend` once all calls have started, and have ended or had `drainMs` to end. */
+  async close(closeBackend: () => Promise<void>): Promise<void> {
     if (this.#first !== undefined) await new Promise<void>((resolve) => (this.#onEmpty = resolve));
-    return close();
+    if (this.#running > 0) {
+      await new Promise<void>((resolve) => {
+        const cancelTimer = this.#clock.after(this.#limits.drainMs, resolve);
+        this.#onIdle = () => {
+          cancelTimer();
+          resolve();
+        };
+      });
+    }
+    this.isClosed = true;
+    return closeBackend();
   }
 
   get #hasRoom(): boolean {

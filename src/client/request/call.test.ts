@@ -66,7 +66,7 @@ test("call: retries until it succeeds, and reports the failure at its deadline",
 
 test("call: a queued call is not sent if it expires, is aborted or does not fit", async () => {
   const backend = new ScriptedBackend((_request, index) => (index === 0 ? "silence" : STORED));
-  const queue = new CallQueue({ inFlightMax: 1, inFlightBytesMax: 10_000 });
+  const queue = new CallQueue({ inFlightMax: 1, inFlightBytesMax: 10_000, drainMs: 0 });
   const scope = { ...scopeFor(backend), queue };
   const large = { ...PUT, value: new Uint8Array(10_000) };
   const controller = new AbortController();
@@ -234,4 +234,21 @@ test("call: a closed store neither sends nor retries requests", async () => {
   scope.isClosed = true;
   await assert.rejects(promise, { code: "QUORUM_NOT_MET" });
   assert.equal(other.requests.length, 1);
+});
+
+test("call: a closing store retries its pending calls, but only for drainMs", async () => {
+  for (const [failures, drainMs, expected] of [
+    [2, 60_000, "stored"],
+    [Infinity, 20, "QUORUM_NOT_MET"],
+  ] as const) {
+    let attempts = 0;
+    const backend = new ScriptedBackend(() => (attempts++ < failures ? NO_QUORUM : STORED));
+    const queue = new CallQueue({ inFlightMax: 1, inFlightBytesMax: 10_000, drainMs });
+    const scope = { backend, queue, retryBudget: retryBudget(), isClosed: false };
+    const result = call(backend, PUT, {}, scope).catch(({ code }) => code);
+    scope.isClosed = true;
+    await queue.close(async () => {});
+    const attemptsAtClose = attempts;
+    assert.deepEqual([await result, attempts], [expected, attemptsAtClose]);
+  }
 });

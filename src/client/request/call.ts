@@ -199,8 +199,13 @@ export class Call<T> implements QueuedCall {
     ));
     const clock = clockOf(this.#scope);
     const waitMs = retries.waitMsAfter(failure, clock.now(), clock.random());
-    if (waitMs === undefined || this.#scope.isClosed) return this.#fail(retries.failure);
+    if (waitMs === undefined || !this.#canRetry) return this.#fail(retries.failure);
     this.#cancelRetry = clock.after(waitMs, () => this.#retry(retries));
+  }
+
+  /** A store that is closing takes no new calls, but its queue lets the earlier ones finish. */
+  get #canRetry(): boolean {
+    return !(this.#scope.queue ?? this.#scope).isClosed;
   }
 
   #retry(retries: Retries): void {
@@ -208,7 +213,7 @@ export class Call<T> implements QueuedCall {
     const clock = clockOf(this.#scope);
     const callMs = this.#callMs ?? wallMsOf(this.#scope.backend);
     const request = retries.next(clock.now(), callMs, clock.random());
-    if (request === undefined || this.#scope.isClosed) return this.#fail(retries.failure);
+    if (request === undefined || !this.#canRetry) return this.#fail(retries.failure);
     this.#submit(request);
   }
 

@@ -21,6 +21,13 @@ test("bursts: an embedded store completes 100,000 puts, even if it is closed at 
   await Promise.all([...putMany(store, 100_000), store.close()]);
 });
 
+test("bursts: the first puts of a store survive 1.5 s of synchronous work and a close", async () => {
+  const store = await open({ memory: true });
+  const puts = putMany(store, 2_000);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_500);
+  await Promise.all([...puts, store.close()]);
+});
+
 test("bursts: a remote store completes 100,000 puts, unless its options limit the queue", async (t) => {
   const cluster = await LocalCluster.start({ count: 1 });
   t.after(() => cluster.stop());
