@@ -28,7 +28,8 @@ import { inspect, parseArgs } from "node:util";
 /** These take minutes. They start first so that they do not run alone at the end. */
 const SLOWEST = [/^test\/long\/docs\//, /^test\/simulation\/(injected-bugs|seeds)\//];
 /** These run one by one at the end, because a node that other tests stall counts as failed. */
-const EXCLUSIVE = /^test\/\w+\/linearizability\/(exactly-once|racing-writes|rolling-restart)\b/;
+const EXCLUSIVE =
+  /^test\/(\w+\/linearizability\/(exactly-once|racing-writes|rolling-restart)|nightly\/cluster\/regions)\b/;
 /** The files that share one process with the rest of their folder. */
 const SHARED =
   /^(src|scripts|test\/quick\/(chaos|consensus|replication|simulator)|test\/simulation)\//;

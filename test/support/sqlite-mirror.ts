@@ -39,7 +39,9 @@ async function main([path, ...addresses]: readonly string[]): Promise<void> {
   const save = db.prepare("REPLACE INTO progress VALUES (1, ?)");
   const cursor = db.prepare("SELECT cursor FROM progress").all()[0]?.["cursor"];
   const store = await connect(addresses, { connectTimeoutMs: 60_000 });
-  const feed = store.bucket("mirrored", text).changes({ cursor, snapshot: true });
+  const feed = store
+    .bucket("mirrored", text, { conflicts: "newest" })
+    .changes({ cursor, snapshot: true });
   for await (const batch of feed.batches()) {
     db.exec("BEGIN");
     for (const change of batch.changes) {

@@ -13,8 +13,8 @@ export interface Period {
   calls: number;
   longestMs: number;
   longestCall: string;
-  /** The writes to the Dynamo bucket that were in flight on the faulty node. */
-  unknown: number;
+  /** The durations of the Dynamo writes that were in flight on the faulty node. */
+  readonly unknownMs: number[];
   readonly failed: string[];
   readonly wrong: string[];
 }
@@ -53,7 +53,7 @@ export class CallLog {
       calls: 0,
       longestMs: 0,
       longestCall: "",
-      unknown: 0,
+      unknownMs: [],
       failed: [],
       wrong: [],
     });
@@ -89,22 +89,21 @@ export class CallLog {
 
   /**
    * Returns whether a write to the Dynamo bucket was acknowledged. Its outcome may be unknown only
-   * if the faulty node is one of the key's replicas, which coordinate. Its duration does not count.
+   * if the faulty node has coordinated it. The client chooses the first replica that it can reach,
+   * so that must be the faulty one. The duration of such a write is recorded separately.
    */
   async dynamoWrite(
     name: string,
     replicas: readonly string[],
     reply: Promise<unknown>,
   ): Promise<boolean> {
-    const faultyBefore = this.faultyNode;
+    const [faultyBefore, startedAt] = [this.faultyNode, performance.now()];
     const isAcknowledged = reply.then(
       () => true,
       (error: unknown) => {
         if (!GrammeError.is(error, "OUTCOME_UNKNOWN")) throw error;
-        if (!replicas.some((node) => node === faultyBefore || node === this.faultyNode)) {
-          throw error;
-        }
-        this.period.unknown++;
+        if (replicas[0] !== faultyBefore && replicas[0] !== this.faultyNode) throw error;
+        this.period.unknownMs.push(Math.round(performance.now() - startedAt));
         return false;
       },
     );

@@ -223,10 +223,10 @@ async function stopAll(callers: readonly RoutineCaller[]): Promise<void> {
 }
 
 function describePeriod(period: Period): string {
-  const { name, calls, unknown, failed, wrong, longestMs, longestCall } = period;
+  const { name, calls, unknownMs, failed, wrong, longestMs, longestCall } = period;
   const summary =
     `${name}: ${calls} calls, ${failed.length} failed, ${wrong.length} wrong, ` +
-    `${unknown} Dynamo writes unknown; ` +
+    `${unknownMs.length} Dynamo writes unknown within ${Math.max(0, ...unknownMs)} ms; ` +
     `the longest took ${Math.round(longestMs)} ms (${longestCall})`;
   return [summary, ...failed.slice(0, EXAMPLES), ...wrong.slice(0, EXAMPLES)].join("\n  ");
 }
