@@ -27,6 +27,9 @@ export function withRegions(drawn: RunOptions): RunOptions {
     simulation.config?.requestTimeoutMs ?? 1_000,
     10 * regionDelayMs,
   );
+  // A region has 10 s to catch up after a cut, so its hints must not wait for all of that time.
+  const { hintDeliveryDelayMs: delayMs } = simulation.config ?? {};
+  const hints = delayMs === undefined ? {} : { hintDeliveryDelayMs: Math.min(delayMs, 3_000) };
   const isLinearizable = workload.buckets.includes("linearizable");
   const [r, w] = [workload.r.flatMap(regionalLevels), workload.w.flatMap(regionalLevels)];
   return {
@@ -38,7 +41,7 @@ export function withRegions(drawn: RunOptions): RunOptions {
       replicas,
       regions: Array.from({ length: nodes }, (_, index) => NAMES[index % count]!),
       regionDelayMs,
-      config: { ...simulation.config, r: level, w: level, requestTimeoutMs },
+      config: { ...simulation.config, ...hints, r: level, w: level, requestTimeoutMs },
     },
     workload: { ...workload, r, w },
     nemesis: {

@@ -109,8 +109,7 @@ export const RUN_KINDS: Readonly<Record<RunKind, KindOfRun>> = {
   overwrites: {
     description: "overwrite values, counters and sets through lagging nodes with skewed clocks",
     share: 0.2,
-    // A region must catch up sooner than its late hints allow.
-    excludes: ["linearizable", "long-faults", "regions"],
+    excludes: ["linearizable", "long-faults"],
     apply: withOverwrites,
   },
   blocking: {
