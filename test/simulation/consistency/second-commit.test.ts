@@ -8,7 +8,7 @@ import { detached } from "#src/core/node/messages.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { keyIn, type OperationOptions } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
-import type { KeyCommand, Step } from "#src/sim/cluster/commands.ts";
+import type { KeyCommand, SimulatedCommand, Step } from "#src/sim/cluster/commands.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 import { deltaOf, valueOf } from "../../support/simulator/checks/storage/stored-records.ts";
@@ -55,7 +55,7 @@ class StaleCoordinator {
   /** The numbers of the dots that each value has had. */
   readonly #dots: Map<string, Set<number>> = new Map();
 
-  constructor(missed: KeyCommand, aheadMs: number) {
+  constructor(missed: SimulatedCommand, aheadMs: number) {
     const { sim } = this;
     sim.observe({
       onSend: (_from, _to, message) => {
@@ -171,6 +171,28 @@ test("second commit: a replica that is refilling does not hide a missed value", 
   stopDropping();
   sim.runFor(2_000);
   run.expect();
+});
+
+test("second commit: a missed TTL does not apply to the new value", () => {
+  const expire = {
+    kind: "mutate",
+    key,
+    type: undefined,
+    steps: [{ kind: "expire-after", ms: 3_000 }],
+  } as const;
+  const run = new StaleCoordinator({ kind: "script", commands: [OLD, expire], commits: true }, 0);
+  run.succeed(run.client.put(key, "100"));
+  run.expect("100");
+});
+
+test("second commit: a strict batch has none, so it fails unless it can read a quorum", () => {
+  const { sim } = new StaleCoordinator(OLD, 0);
+  for (const node of ["n2", "n3"]) sim.node(node).crash();
+  sim.node("n2").restart("lost");
+  sim.runFor(200);
+  const commands = [{ kind: "put", key, value: "new", ttlMs: 1_000 }] as const;
+  const batch = new CommandClient(sim, "strict").run({ kind: "batch", commands }, "n1");
+  assert.equal(batch?.call.code, "QUORUM_NOT_MET");
 });
 
 test("second commit: a put does not write again if another write has removed what it missed", () => {

@@ -226,6 +226,18 @@ export class WriteEvidence {
       this.#dropped.set(placeOf(node, key), { at, values });
       if (record.isTombstone && (this.#undecided.get(key) ?? 0) > 0) this.#addDeleted(key, values);
       this.#resolvePendingDot(placeOf(node, key), record);
+      const { isLinearizable } = this.#run.layout.catalogue.rulesOf(key);
+      if (isLinearizable) this.#onChosen(key, record, before);
+    }
+  }
+
+  /** No node reports the dot of a log entry whose leader has lost its term before applying it. */
+  #onChosen(key: Key, record: CausalRecord, before: CausalRecord): void {
+    for (const dot of record.dots.filter((each) => !this.#isKnown(each))) {
+      const rows = this.#run.holders(key).all.map((node) => this.#rowsOf(node).get(key));
+      const dots = [before, ...rows].flatMap((row) => row?.dots ?? []);
+      const priorValues = dots.filter((each) => isSuperseded(record, each)).map(valueOf);
+      this.#addMinted(dot, { priorValues, unstoredValues: [] });
     }
   }
 

@@ -49,7 +49,14 @@ import { IndexChecks } from "./index-checks.ts";
 import { damagedRow } from "./local-rows.ts";
 import { expiredMeanwhile } from "./command-plan.ts";
 import { type AdmittedRequest, emptyReceipt } from "../operation.ts";
-import { type Commit, type Plan, type PlannedWrite, planTimeOf, writeTimeOf } from "./plan.ts";
+import {
+  type Commit,
+  type Plan,
+  mustSeeEarlierWrites,
+  type PlannedWrite,
+  planTimeOf,
+  writeTimeOf,
+} from "./plan.ts";
 import type { DeclaredRange } from "./prepared-range.ts";
 import { NO_READS, type PreparedRow, type Reads } from "./prepare.ts";
 import { commandRunOf, runOnView } from "../reads/read-outcomes.ts";
@@ -101,7 +108,7 @@ export class BatchPlan implements Plan {
       return { keys: used, ranges: this.#ranges, entries, needsQuorum: true };
     }
     const keys = new Set<Key>();
-    let needsQuorum = false;
+    let needsQuorum = mustSeeEarlierWrites(write.admitted);
     for (const item of items) {
       const row = write.keys.row(item.key);
       const isRequired =

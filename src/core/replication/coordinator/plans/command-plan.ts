@@ -48,7 +48,13 @@ import {
   fullReceipt,
   withReceipt,
 } from "../operation.ts";
-import { type PlannedWrite, planTimeOf, type Commit, type Plan } from "./plan.ts";
+import {
+  mustSeeEarlierWrites,
+  type PlannedWrite,
+  planTimeOf,
+  type Commit,
+  type Plan,
+} from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
 import { bitCount } from "../../../base/bit-count.ts";
 import { commandRunOf, replyOutcome, runOnView } from "../reads/read-outcomes.ts";
@@ -76,11 +82,11 @@ export class CommandPlan implements Plan {
   /** The chunks that the latest commit empties, if it is not the last one. */
   #removed: readonly RowChange[] | undefined = undefined;
 
-  constructor({ request, rules, rowId, readNeeded, writePrimaries }: AdmittedRequest) {
+  constructor(admitted: AdmittedRequest) {
+    const { request, rowId } = admitted;
     const call = (this.#call = callOfWrite(request));
-    // A refilling replica would acknowledge the commit, although the reply may repeat a number.
-    const isStrict = !rules.keepsSiblings && readNeeded > 1 && writePrimaries >= readNeeded;
-    const needsQuorum = isStrict || commandOf(call).onlyAdds?.(call.input) !== true;
+    const needsQuorum =
+      mustSeeEarlierWrites(admitted) || commandOf(call).onlyAdds?.(call.input) !== true;
     this.#reads = { keys: [rowId.key], needsQuorum };
   }
 

@@ -84,6 +84,16 @@ export interface Acknowledgments {
 }
 
 /**
+ * Whether a write under the rule `newest` has a strict quorum, and so must not go on without its
+ * read. A refilling replica serves no reads, but would acknowledge the commit. An increment could
+ * then repeat a number, and a batch could leave a value that returns when its successor expires.
+ */
+export function mustSeeEarlierWrites(admitted: AdmittedRequest): boolean {
+  const { rules, readNeeded, writePrimaries } = admitted;
+  return !rules.keepsSiblings && readNeeded > 1 && writePrimaries >= readNeeded;
+}
+
+/**
  * The time as of which a plan sees values as expired. It is the earlier of two readings, because a
  * clock that has just run ahead would make the plan replace live values.
  */

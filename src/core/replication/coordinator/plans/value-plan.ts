@@ -10,7 +10,8 @@
  *
  * The second commit usually writes the value again, under a new dot and with a later time. It
  * cannot just remove the missed values, because two concurrent puts would then remove each other.
- * `#resolveConflict` has the exceptions.
+ * Removing only the older ones is not enough: the new dot also tells a concurrent put, which has
+ * missed the first one, that it has nothing left to replace. `#resolveConflict` has the exceptions.
  */
 import type { Instant } from "../../../base/instant.ts";
 import { compareActors } from "../../../model/causality/actor.ts";
