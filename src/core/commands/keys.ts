@@ -63,7 +63,7 @@ export const SUMMARY: Implementation<typeof SUMMARY_SIGNATURE> = {
   run: summaryOf,
 };
 
-/** It has its own name, because it may ignore the bucket's mode. See `protocol/replica-poll.ts`. */
+/** It has its own name, because it may ignore the bucket's kind. See `protocol/replica-poll.ts`. */
 export const POLL: Implementation<typeof POLL_SIGNATURE> = { ...POLL_SIGNATURE, run: summaryOf };
 
 /** Returns what `WATCH` compares. See `key-version.ts`. */

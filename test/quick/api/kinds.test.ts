@@ -91,7 +91,7 @@ test("kinds: a declaration moves no keys, and replaces no conflict rule", async 
   assert.equal(db.bucket("tags").settings().conflicts, "siblings");
 });
 
-test("kinds: a declaration changes no bucket that has settings, and not default", async () => {
+test("kinds: a declaration changes no bucket that has a kind or a group, and not default", async () => {
   await using db = await open({ memory: true });
   await db.bucket("stated", text, { r: "all", w: "all" }).put("k", "v");
   await db.bucket("implied").configure({ kind: "dynamo" });
@@ -106,6 +106,21 @@ test("kinds: a declaration changes no bucket that has settings, and not default"
   }
   const agreeing = db.bucket("stated", text, { ...NEWEST, quorums: "sloppy", w: "all" });
   assert.deepEqual([await agreeing.get("k"), db.layout().epoch], ["v", epoch]);
+});
+
+test("kinds: a declaration keeps the other settings of an empty bucket", async () => {
+  await using db = await open({ memory: true });
+  await db.bucket("orders").configure({ ttlMs: 60_000 });
+  await db.group("shop").bucket("orders").put("k", 1);
+  assert.deepEqual(db.bucket("orders").settings(), { ttlMs: 60_000, group: "shop" });
+});
+
+test("kinds: configure can make the change that its handle states", async () => {
+  await using db = await open({ memory: true });
+  await db.bucket("carts", json(), NEWEST).put("ada", ["tea"]);
+  const carts = db.bucket("carts", json<string[]>(), { merge: UNION });
+  await carts.configure({ conflicts: "siblings" });
+  assert.deepEqual(await carts.get("ada"), ["tea"]);
 });
 
 test("kinds: one of two concurrent declarations that differ fails", async () => {

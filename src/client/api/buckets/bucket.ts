@@ -232,7 +232,14 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
       throw invalidOption("onProgress", "a function", onProgress);
     }
     // Other settings may depend on the kind and the group that this handle declares.
-    if (change?.kind === undefined && change?.group === undefined) await this.#access.declare();
+    if (change?.kind === undefined && change?.group === undefined) {
+      try {
+        await this.#access.declare();
+      } catch (error) {
+        // The bucket exists with other settings, which this call may be about to change.
+        if (!GrammeError.is(error, "KIND_MISMATCH")) throw error;
+      }
+    }
     return this.#configure(change, options, onProgress);
   }
 

@@ -34,7 +34,7 @@ export interface StatedSettings extends Pick<BucketSettings, "conflicts" | "r" |
 export type Confirm = (bucket: string, stated: StatedSettings) => Promise<void>;
 
 export interface Declarer {
-  /** Adds a bucket to the catalogue. It must not change one that has settings or keys. */
+  /** Adds a bucket to the catalogue. It must not change one that has a kind, a group or keys. */
   declare(bucket: string, settings: BucketSettings): Promise<unknown>;
 }
 

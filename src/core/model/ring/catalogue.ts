@@ -383,10 +383,12 @@ export class Catalogue {
 
   /**
    * Returns an error message if a declaration would change a bucket that exists, because other
-   * clients rely on it. A bucket without settings exists if it has keys, which only a move detects.
+   * clients rely on it. A bucket without a stated kind or group exists if it has keys, which only a
+   * move detects.
    */
   checkDeclaration(bucket: string, change: BucketSettingsChange): string | undefined {
-    if (bucket !== DEFAULT_BUCKET && this.get(bucket) === undefined) return undefined;
+    const { kind, group } = this.get(bucket) ?? {};
+    if (bucket !== DEFAULT_BUCKET && kind === undefined && group === undefined) return undefined;
     const difference = this.differenceFrom(bucket, change);
     return difference && `bucket ${bucket} already exists ${difference}`;
   }

@@ -162,7 +162,7 @@ export function withLost(
  * only starts that move, and the caller repeats the change after it.
  *
  * With `ifEmpty`, the change is a declaration. It moves only a bucket without live keys, and it
- * neither changes a bucket that has settings nor cancels a move.
+ * neither changes a bucket with a stated kind or group nor cancels a move.
  */
 export function withBucketSettings(
   layout: Layout,
