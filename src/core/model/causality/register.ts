@@ -315,7 +315,7 @@ export function ttlPayload(expiresMs: number): Uint8Array {
 }
 
 /** Returns the latest expiry among the record's `KEY_TTL` dots, or Infinity if it has none. */
-export function keyExpiryOf({ dots }: CausalRecord): number {
+export function keyExpiryOf({ dots }: Pick<CausalRecord, "dots">): number {
   let endMs = Number.NEGATIVE_INFINITY;
   for (const dot of dots) {
     if (dot.kind === KEY_TTL) endMs = Math.max(endMs, new ByteReader(dot.payload).u48());

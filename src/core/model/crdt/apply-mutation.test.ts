@@ -5,8 +5,8 @@ import { utf8Decode, utf8Encode } from "../../base/utf8.ts";
 import type { Actor } from "../causality/actor.ts";
 import { highestDotOf } from "../causality/context.ts";
 import { decodeRecord, encodeRecord } from "../causality/record-codec.ts";
-import { EMPTY_RECORD, type CausalRecord } from "../causality/record.ts";
-import { isDead } from "../causality/register.ts";
+import { EMPTY_RECORD, EXPIRING, putDelta, type CausalRecord } from "../causality/record.ts";
+import { expiringPayload, isDead } from "../causality/register.ts";
 import type { DataType } from "./data-type.ts";
 import { historyOf } from "./key-version.ts";
 import type { Arithmetic } from "./increment.ts";
@@ -170,6 +170,17 @@ test("crdt: a key TTL expires all parts, and a later write starts an empty key",
   copies.change(2, "hash", add("fn", 1));
   assert.deepEqual(copies.parts("hash"), ["n1"]);
   assert.equal(effectiveExpiryOf(copies.sync(), copies.wallMs), Number.POSITIVE_INFINITY);
+});
+
+test("crdt: an increment does not bring back a value with a TTL that was deleted concurrently", () => {
+  const copies = new Replicas();
+  const payload = expiringPayload({ ms: NOW, tick: 0 }, NOW + 100, utf8Encode("40"));
+  copies.receive(2, putDelta([], { ...actorOf(2), n: 1, kind: EXPIRING, path: "", payload }));
+  copies.sync();
+  for (const amount of [1, 1]) copies.change(0, "text", add("", amount));
+  assert.equal(utf8Decode(visibleText(copies.records[0]!, NOW)!), "42");
+  copies.change(1, undefined, clear);
+  assert.deepEqual([copies.text(), effectiveExpiryOf(copies.sync(), NOW)], ["2", NOW + 100]);
 });
 
 test("crdt: a relative TTL starts now, and the expiry is capped at 2^48 - 1", () => {

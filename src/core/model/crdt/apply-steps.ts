@@ -36,6 +36,7 @@ import {
   expiringPayload,
   expiryOf,
   isExpired,
+  keyExpiryOf,
   isDead,
   distinctPayload,
   nextTime,
@@ -184,7 +185,7 @@ class DeltaBuilder {
   }
 
   #add({ path, amount }: Extract<ViewStep, { kind: "add" }>): IncrementError | undefined {
-    if (path === "") this.#promoteValueTtl();
+    if (path === "") this.#shareValueTtl();
     const dots = this.#dotsAt(path);
     const parts = new CausalRecord(this.#record.context, dots, this.#record.resets);
     const last = activeChain(parts, dots, this.#author);
@@ -201,6 +202,19 @@ class DeltaBuilder {
     this.#cover(TTL_PATH);
     if (untilMs === 0) return;
     this.#mint(TTL_PATH, KEY_TTL, ttlPayload(Math.min(untilMs, EXPIRY_MS_MAX)));
+  }
+
+  /**
+   * Lets increments expire with the value to which they add. The value keeps its dot, because a copy
+   * would survive a concurrent delete. Only concurrent TTLs that differ need the values rewritten.
+   */
+  #shareValueTtl(): void {
+    const expiries = this.#dotsAt("").map(expiryOf).filter(Number.isFinite);
+    if (expiries.length === 0) return;
+    const ttls = this.#dotsAt(TTL_PATH);
+    const untilMs = ttls.length > 0 ? keyExpiryOf({ dots: ttls }) : expiries[0]!;
+    if (expiries.some((each) => each !== untilMs)) this.#promoteValueTtl();
+    else if (ttls.length === 0) this.#mint(TTL_PATH, KEY_TTL, ttlPayload(untilMs));
   }
 
   /**
