@@ -150,6 +150,10 @@ export class QueueWorkers {
     const entry = this.#pushes.get(key)!(this.#random.pick(sim.members))?.call;
     if (!isAsleep || entry?.status !== "ok") return undefined;
     const isTried = (): boolean => this.#triedAt.get(key)! >= entry.invokedAt;
+    // During the push, a worker may have begun to try its other list, and it finishes that first.
+    const isBusy = (wait: Wait): boolean =>
+      wait.isRunning && wait.keys.includes(key) && wait.gateway.waits.has(wait);
+    sim.runUntil(() => isTried() || !waits.some(isBusy), { within: DRAIN_WITHIN_MS });
     if (sim.runUntil(isTried, { within: WAKE_WITHIN_MS })) return undefined;
     return `the push to ${key} at ${entry.invokedAt} ms woke no worker in ${WAKE_WITHIN_MS} ms`;
   }

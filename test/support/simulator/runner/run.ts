@@ -633,12 +633,16 @@ class Run {
     // Skip the wait if the run has already failed.
     if (this.#findings.length > 0) return;
     const sim = this.#sim;
-    this.#until(() => sim.tombstones.length + sim.prunableRows.length === 0, GC_WITHIN_MS);
+    // One node collects all keys of a group, and some runs allow only one key per round.
+    const { keysMax = Infinity, gcEpochMs = 0 } = this.#options.simulation.tombstoneGc ?? {};
+    const rounds = new Set(sim.tombstones.map(({ key }) => key)).size / keysMax;
+    const withinMs = Math.max(GC_WITHIN_MS, Math.ceil(rounds * gcEpochMs));
+    this.#until(() => sim.tombstones.length + sim.prunableRows.length === 0, withinMs);
     for (const { node, key } of sim.prunableRows) {
-      this.#report("liveness", "leaks", `${node} has not pruned ${key} after ${GC_WITHIN_MS} ms`);
+      this.#report("liveness", "leaks", `${node} has not pruned ${key} after ${withinMs} ms`);
     }
     for (const { node, key } of sim.collectableTombstones) {
-      const detail = `${node} still has the tombstone of ${key} after ${GC_WITHIN_MS} ms`;
+      const detail = `${node} still has the tombstone of ${key} after ${withinMs} ms`;
       this.#report("liveness", "leaks", detail);
     }
   }
