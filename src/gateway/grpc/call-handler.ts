@@ -64,6 +64,8 @@ const UNAUTHENTICATED_BYTES_MAX = 4_096;
 const UNAUTHENTICATED_CALLS_MAX = 8;
 /** The approximate size of the objects that Connect allocates for a call. */
 const CONNECT_CALL_BYTES = 64 * 1024;
+/** Until a response is sent, Connect keeps its message, the encoding of that, and the frame. */
+const RESPONSE_COPIES = 3;
 /** This call never ends, so it counts as unauthenticated even on a gateway without tokens. */
 const HEALTH_WATCH = "/grpc.health.v1.Health/Watch";
 const OWN_METHOD = /^\/gramme\.v1\.\w+\/(\w{1,64})$/;
@@ -317,7 +319,7 @@ function countBodies(
   const write = response.write.bind(response);
   let lastBytes = 0;
   response.write = (chunk, ...rest) => {
-    lease.add(chunk.length - lastBytes);
+    lease.add(RESPONSE_COPIES * (chunk.length - lastBytes));
     lastBytes = chunk.length;
     return write(chunk, ...rest);
   };
