@@ -173,6 +173,19 @@ test("second commit: a replica that is refilling does not hide a missed value", 
   run.expect();
 });
 
+test("second commit: a concurrent increment does not keep the sum that the put has missed", () => {
+  const [increment] = MISSED["a counter"]!;
+  const run = new StaleCoordinator(increment, 0);
+  const finish = run.startPut("100");
+  const stopDropping = dropMessages(run.sim, (_message, to) => to === "n1");
+  const commands = new CommandClient(run.sim, "strict");
+  const node = run.sim.replicas(keyIn("strict", key)).find((each) => each !== "n1")!;
+  assert.equal(commands.run(increment, node, { forwarded: true })?.status, "ok");
+  stopDropping();
+  run.succeed(finish());
+  run.expect("100");
+});
+
 test("second commit: a missed TTL does not apply to the new value", () => {
   const expire = {
     kind: "mutate",
@@ -223,12 +236,13 @@ test("second commit: a put that another node has replaced writes again to beat a
   assert.equal(run.timesWritten("new"), 2);
 });
 
-test("second commit: the outcome is unknown if a later put of the node leaves the missed value", () => {
+test("second commit: a put writes again if a later put of the node leaves the missed value", () => {
   const run = new StaleCoordinator(OLD, AHEAD_MS);
   const finish = run.startPut("first");
   run.succeed(run.client.put(key, "second", { context: run.ownContext() }));
-  assert.equal(finish().entry.code, "OUTCOME_UNKNOWN");
-  run.expect("old", "second");
+  run.succeed(finish());
+  // The two puts overlap, so the first may be the later one.
+  run.expect("first");
 });
 
 test("second commit: the outcome is unknown if the put cannot read a quorum", () => {

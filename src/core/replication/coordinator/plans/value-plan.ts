@@ -21,7 +21,7 @@ import {
   contains,
   joinContexts,
 } from "../../../model/causality/context.ts";
-import { resetsFor, resetsForOtherActors } from "../../../model/causality/counter.ts";
+import { decodeCount, resetsFor, resetsForOtherActors } from "../../../model/causality/counter.ts";
 import { compareTimes, type HybridTime } from "../../../model/causality/hybrid-time.ts";
 import {
   CausalRecord,
@@ -175,20 +175,20 @@ export class ValuePlan implements Plan {
    * newest value. It does not reach a value from a faster clock, a counter or a collection. The put
    * then writes again after all, which is allowed because it has not responded. But if this node
    * has replaced it with a later value, the two may be a pipeline, whose order must hold. The later
-   * put has missed the same data, so this one waits for it.
+   * put has missed the same data, so this one waits for it. It writes again only if that data
+   * stays, as it does if the later write was no overwrite.
    */
   #resolveConflict(
     write: PlannedWrite,
     conflict: Conflict,
     record: CausalRecord,
-  ): Commit | Failed | undefined {
+  ): Commit | undefined {
     const { env, admitted } = write;
     // A replica could not tell what the put has missed, so that may be anything in the quorum.
     if (conflict.seen.length === 0) conflict.seen = record.context;
     const own = conflict.delta.dots.find((dot) => isValue(dot, ""))!;
     const isOwnOrLater = (dot: Dot): boolean => compareActors(dot, own) === 0 && dot.n >= own.n;
-    const isMissed = (dot: Dot): boolean =>
-      contains(conflict.seen, dot, dot.n) && !isOwnOrLater(dot);
+    const isMissed = (dot: Dot): boolean => hasSeenPartOf(conflict.seen, dot) && !isOwnOrLater(dot);
     const isReplaced = isRemoved(own, record);
     const isPipelined = contains(record.context, own, own.n + 1);
     const staying = isReplaced || isPipelined ? record.dots.filter((dot) => !isMissed(dot)) : [];
@@ -196,10 +196,7 @@ export class ValuePlan implements Plan {
       return !isMissed(dot) || !staying.some((other) => isOlderValue(dot, other));
     });
     const isDone = !kept.some(isMissed) && !clearsChunks(write, this.#item, record);
-    if (!isDone && !(isReplaced && isPipelined)) return undefined;
-    if (!isDone && conflict.waitsLeft-- === 0) {
-      return failed("CONFLICT", "a later write replaced the put, but not the values before it");
-    }
+    if (!isDone && !(isReplaced && isPipelined && conflict.waitsLeft-- > 0)) return undefined;
     // This also stores the removals that the read has found, which too few replicas may have.
     const delta = new CausalRecord(record.context, kept, record.resets);
     return {
@@ -226,6 +223,13 @@ export function storedOutcome(
   const context = contextFor(env, request, delta.context);
   if (request.ignoresContext) return { kind: "stored", context, receipt };
   return { kind: "stored", context, receipt, version: versionOfDots(delta) };
+}
+
+/** The dot of an increment includes the sum of the earlier dots of its chain. */
+function hasSeenPartOf(context: CausalContext, dot: Dot): boolean {
+  if (dot.kind !== COUNT) return contains(context, dot, dot.n);
+  const entry = context.find((each) => compareActors(each, dot) === 0);
+  return entry !== undefined && (entry.ahead.at(-1) ?? entry.n) >= decodeCount(dot).since;
 }
 
 function isRemoved(dot: Dot, { context, dots }: CausalRecord): boolean {
