@@ -116,3 +116,26 @@ test("vector pruning: a replica that misses the last step of a round is repaired
   stop();
   assert.ok(isPruned(sim));
 });
+
+for (const repair of ["another read", "anti-entropy"]) {
+  test(`vector pruning: entries that a read repair restores are pruned after ${repair}`, () => {
+    const sim = cluster();
+    crashAndPut(sim, 5);
+    sim.runFor(100);
+    const last = sim.replicas(ID)[2]!;
+    const stop = dropMessages(sim, (message, to) => {
+      return (
+        to === last && message.kind === "tombstone-gc" && message.payload.kind === "gc-collect"
+      );
+    });
+    assert.ok(sim.runUntil(() => sim.eventCount("vector-pruned") === 2, { within: ROUNDS_MS }));
+    done(sim, sim.client("c").get(KEY, { node: last, r: "all" }));
+    stop();
+    sim.runFor(500);
+    assert.deepEqual(entryCounts(sim), [5, 5, 1]);
+    if (repair === "another read") assert.deepEqual(valuesOf(sim), ["v4"]);
+    else sim.runUntil(() => sim.isConverged(ID), { within: sim.config.antiEntropyIntervalMs });
+    assert.ok(isPruned(sim));
+    assert.deepEqual(valuesOf(sim), ["v4"]);
+  });
+}

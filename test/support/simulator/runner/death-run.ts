@@ -215,6 +215,18 @@ export class Deaths {
       if (!sim.isRebalanced || sim.hints.length > 0) return false;
       return this.#problems().length === 0 && sim.members.every((id) => sim.node(id).hasLayoutVote);
     });
+    // A read that overlaps pruning can restore the pruned entries on only some replicas. They then
+    // differ until the next read, because anti-entropy may come later than the deadline.
+    let prunedBeforeReads: number | undefined;
+    this.#expect("all replicas have each key", () => {
+      const pruned = sim.eventCount("vector-pruned");
+      if (pruned !== prunedBeforeReads) this.#expectValues();
+      prunedBeforeReads = pruned;
+      return keys.every((key) => sim.isConverged(key));
+    });
+  }
+
+  #expectValues(): void {
     for (const [key, value] of this.#values) {
       const get = this.#call(`a get of ${key}`, (node) =>
         this.#client.get(key, { node, r: "all" }),
@@ -224,7 +236,6 @@ export class Deaths {
       const detail = `${key} has ${found ?? "no value"}, but must have ${value ?? "none"}`;
       this.#finding = { verdict: "safety", detail };
     }
-    this.#expect("all replicas have each key", () => keys.every((key) => sim.isConverged(key)));
   }
 
   #problems(): readonly string[] {
