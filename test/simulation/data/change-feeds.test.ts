@@ -8,7 +8,11 @@ import { clientRequest } from "#src/core/protocol/requests.ts";
 import { decodeEntries } from "#src/core/replication/journal/entry.ts";
 import type { Step } from "#src/sim/cluster/commands.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
-import { FeedConsumer, SIMULATED_RETENTION_MS } from "#src/sim/cluster/journal-clients.ts";
+import {
+  ContinuousBackup,
+  FeedConsumer,
+  SIMULATED_RETENTION_MS,
+} from "#src/sim/cluster/journal-clients.ts";
 import { storedParts } from "#src/sim/cluster/stored-parts.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { patchMethod } from "../../support/simulator/bugs/patch.ts";
@@ -178,10 +182,10 @@ test("change feeds: each expiry in a linearizable bucket arrives once, with a po
 });
 
 /** Returns a cluster with a linearizable bucket whose key "k" has the value "old". */
-function withCommitLog() {
+function withCommitLog(config: { antiEntropyIntervalMs?: number } = {}) {
   const bucket = "linearizable";
   const buckets = { [bucket]: { journal: { retentionMs: SIMULATED_RETENTION_MS } } } as const;
-  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, wire: true, buckets });
+  const sim = new Simulation({ seed: 1, nodes: 3, replicas: 3, wire: true, buckets, config });
   const replicas = sim.replicas(keyIn(bucket, "k"));
   const put = (value: string) => sim.client(value).put("k", value, { bucket, node: replicas[0]! });
   const open = (): FeedConsumer => new FeedConsumer(sim, new Random(1), bucket);
@@ -221,4 +225,19 @@ test("change feeds: a commit from before the start does not arrive with its late
   const consumer = open();
   assert.equal(consumer.record.openedAt, sim.now);
   assert.deepEqual(sequencesOf(sim, consumer), []);
+});
+
+test("backups: a linearizable row arrives only with its commit, even if a replica is repaired", () => {
+  const { sim, put } = withCommitLog({ antiEntropyIntervalMs: 10_000 });
+  const key = keyIn("linearizable", "k");
+  const behind = sim.replicas(key)[2]!;
+  const { record } = new ContinuousBackup(sim, new Random(1), 0);
+  sim.runFor(10_000);
+  const before = sim.row(behind, key);
+  dropMessages(sim, ({ kind }, to) => kind === "commit-log" && to === behind);
+  const { sequence } = done(sim, put("new")).entry.receipt!;
+  sim.runFor(120_000);
+  assert.notDeepEqual(sim.row(behind, key), before);
+  const sequences = new Set(record.entries.map(({ commit }) => commit?.sequence));
+  assert.deepEqual([...sequences], [sequence]);
 });

@@ -75,7 +75,7 @@ export class JournalAppender {
 
   /** Whether the key's bucket has a feed that gets its changes from the commit logs. */
   hasCommitFeed(key: Key): boolean {
-    return this.hasFeed(key) && this.#isLinearizable(bucketOf(key));
+    return this.hasFeed(key) && this.#isLinearizable(key);
   }
 
   /** Returns the stamp for the messages of a write that has started at `startedAt`. */
@@ -97,11 +97,11 @@ export class JournalAppender {
     canUseReserve = true,
   ): boolean {
     const time = stamp > OLDEST_STAMP ? this.#set.timeOfWrite() : this.#set.time();
-    let selection = this.#select(rows);
-    if (commit === undefined && stamp === NO_STAMP) {
-      // The commits of a linearizable bucket already show every state that a repair could copy.
-      selection = selection.filter(([{ name }]) => !this.#isLinearizable(name));
-    }
+    // The commits of a linearizable bucket show every state that a repair could copy. A repaired
+    // row could also reach a backup before the other rows of its commit.
+    const isCopy = commit === undefined && stamp === NO_STAMP;
+    const isOmitted = isCopy && rows.every(({ key }) => this.#isLinearizable(key));
+    const selection = isOmitted ? [] : this.#select(rows);
     if (selection.length === 0) return writes.length === 0 || effects.persist(writes, token);
     const isCombined = this.#combine(selection, time);
     if (isCombined && writes.length > 0 && !effects.persist(writes, token)) return false;
@@ -186,8 +186,8 @@ export class JournalAppender {
     for (const journal of journals) if (journal.hasEmptyTail) this.#set.trim(journal, journal.last);
   }
 
-  #isLinearizable(journal: string): boolean {
-    return journal !== ALL_BUCKETS && this.#deps.layout().catalogue.rules(journal).isLinearizable;
+  #isLinearizable(key: Key): boolean {
+    return this.#deps.layout().catalogue.rules(bucketOf(key)).isLinearizable;
   }
 
   /** Call this for every completed write, whoever has started it. */
