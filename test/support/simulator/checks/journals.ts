@@ -38,6 +38,7 @@ import { partPath } from "#src/core/model/crdt/data-type.ts";
 import { bucketOf, type Key, headerKeyOf } from "#src/core/model/ring/key.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
 import type { Level } from "#src/core/protocol/requests.ts";
+import { type JournalEntry, NO_STAMP } from "#src/core/replication/journal/entry.ts";
 import { decodeRow } from "#src/core/storage/row.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
@@ -424,15 +425,22 @@ class RestoreChecker extends BaseChecker {
     }
   }
 
-  /** Reads can repair the rows of a failed batch one by one, before a crash erases its entry. */
+  /**
+   * Reads can repair the rows of a failed batch one by one, before a crash erases its entry. The
+   * whole batch then reaches the other replicas after such a repair, or never.
+   */
   #wasLostInCrash({ entries }: ArchiveRecord, put: HistoryEntry, other: HistoryEntry): boolean {
     if (put.status === "ok" || !this.#evidence.hasRestarts) return false;
-    return !entries.some(({ rows }) => {
-      const names = rows.flatMap(({ key, record }) => {
-        return valueDots(decodeRecord(record)!).map((dot) => valueName(key, dot));
+    const shows = ({ rows }: JournalEntry, each: HistoryEntry): boolean =>
+      rows.some(({ key, record }) => {
+        return valueDots(decodeRecord(record)!).some(
+          (dot) => valueName(key, dot) === putName(each),
+        );
       });
-      return names.includes(putName(put)) && names.includes(putName(other));
-    });
+    const copies = entries.filter((entry) => shows(entry, put));
+    const [first] = copies.toSorted((left, right) => left.time - right.time);
+    const isRepairedFirst = put.bucket !== "linearizable" && first?.stamp === NO_STAMP;
+    return isRepairedFirst || !copies.some((entry) => shows(entry, other));
   }
 
   /** Whether the state has the put's value, or one that has replaced it. */
