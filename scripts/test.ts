@@ -29,7 +29,7 @@ import { inspect, parseArgs } from "node:util";
 const SLOWEST = [/^test\/long\/docs\//, /^test\/simulation\/(injected-bugs|seeds)\//];
 /** These run one by one at the end, because a node that other tests stall counts as failed. */
 const EXCLUSIVE =
-  /^test\/(\w+\/linearizability\/(exactly-once|racing-writes|rolling-restart)|nightly\/cluster\/regions)\b/;
+  /\/(linearizability\/(exactly-once|racing-writes|rolling-restart)|nightly\/cluster\/regions)\b/;
 /** The files that share one process with the rest of their folder. */
 const SHARED =
   /^(src|scripts|test\/quick\/(chaos|consensus|replication|simulator)|test\/simulation)\//;

@@ -205,7 +205,7 @@ class DeltaBuilder {
   }
 
   /**
-   * Lets increments expire with the value to which they add. The value keeps its dot, because a copy
+   * Lets increments expire together with their value. The value keeps its dot, because a copy
    * would survive a concurrent delete. Only concurrent TTLs that differ need the values rewritten.
    */
   #shareValueTtl(): void {

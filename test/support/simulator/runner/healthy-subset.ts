@@ -156,7 +156,7 @@ export class HealthySubset {
     if (readable < primaries || !areAllReadable) {
       return `${readable} of ${available.length} replicas can read the row`;
     }
-    // A strict overwrite must replace a value that a refilling replica has lost, and that may now be
+    // A strict overwrite must replace a value that a refilling replica has lost, and that may be
     // only on an excluded one. Its success would violate `replaced-values`.
     if (copies < quorum && primaries > 1) return `${copies} of ${quorum} copies are left`;
     // An overwrite that meets a value that its coordinator lacks must read the key.
