@@ -69,6 +69,13 @@ export function isComparable([name, ...args]: readonly string[], isScripted: boo
 }
 
 export function isSameReply(name: string, got: Reply, expected: Reply): boolean {
+  // Redis 7.0 keeps even a small set in a hash table, whose random seed decides where a page ends.
+  if (name === "SSCAN" && Array.isArray(expected) && expected[1] !== '"0') {
+    const [all, page] = [got[2], expected[2]];
+    return (
+      Array.isArray(all) && Array.isArray(page) && page.slice(1).every((each) => all.includes(each))
+    );
+  }
   const [ours, theirs] = [got, expected].map((reply) => JSON.stringify(normal(name, reply)));
   if (ours === theirs) return true;
   // The two servers read their clocks at different times.
