@@ -432,7 +432,11 @@ export abstract class Subsystems {
             (each) => this.layout.isOwner(this.id, each) && this.#lostKeys.affects(each),
           ).length > 0,
         canMoveWithout: (bucket, absent) => this.#canMoveWithout(bucket, absent),
-        merge: (...row) => this.#rowAccess.mergeCopy(...row, false) !== "rejected",
+        merge: (...row) => {
+          const { rejectedCount } = this.replica;
+          if (this.#rowAccess.mergeCopy(...row, false) === "rejected") return "later";
+          return this.replica.rejectedCount === rejectedCount ? "stored" : "full";
+        },
         completeLog: this.#rowAccess.completeLog,
         callFences: () => ({
           logFenceMs: this.logs.latestMs,

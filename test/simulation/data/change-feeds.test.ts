@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import { WallTime } from "#src/core/base/wall-time.ts";
+import { DynamoFilter } from "#src/core/feed/dynamo-filter.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { decodeEntries } from "#src/core/replication/journal/entry.ts";
 import type { Step } from "#src/sim/cluster/commands.ts";
@@ -240,4 +241,40 @@ test("backups: a linearizable row arrives only with its commit, even if a replic
   assert.notDeepEqual(sim.row(behind, key), before);
   const sequences = new Set(record.entries.map(({ commit }) => commit?.sequence));
   assert.deepEqual([...sequences], [sequence]);
+});
+
+test("change feeds: a write that only one replica has arrives after a move has copied it", () => {
+  const bucket = "siblings";
+  const sim = new Simulation({
+    seed: 1,
+    nodes: 5,
+    replicas: 3,
+    buckets: { [bucket]: { journal: { retentionMs: SIMULATED_RETENTION_MS } } },
+    config: { hintedHandoff: false, antiEntropyIntervalMs: 600_000 },
+  });
+  const consumer = new FeedConsumer(sim, new Random(1), bucket);
+  sim.runFor(10_000);
+  const keys = Array.from({ length: 20 }, (_, index) => `k${index}`);
+  const heal = dropMessages(sim, ({ kind }) => kind === "write");
+  // The feed reads each key, as it does for a late entry. A majority can lack the write.
+  const undo = patchMethod(DynamoFilter.prototype, "judge", (judge) => {
+    return function (this: DynamoFilter, entry) {
+      const verdict = judge.call(this, entry);
+      return verdict && { ...verdict, read: "always" };
+    };
+  });
+  for (const key of keys) sim.client(key).put(key, "v", { bucket, w: 1 });
+  sim.runFor(60_000);
+  undo();
+  heal();
+  const missed = (): number => {
+    const changes = consumer.record.writes.flatMap((write) => write.changes);
+    const last = new Map(changes.map(({ key, kind }) => [key, kind]));
+    return keys.filter((key) => last.get(keyIn(bucket, key)) !== "value").length;
+  };
+  assert.ok(missed() > 0);
+  sim.changeBucket(bucket, { group: "main" }, "n1");
+  sim.runFor(90_000);
+  assert.equal(sim.layout.catalogue.groupOf(bucket), "main");
+  assert.equal(missed(), 0);
 });

@@ -229,7 +229,8 @@ export class Replica {
   /** Caches the last row read, because a row is usually written in the same input that reads it. */
   #lastKey: Key | undefined = undefined;
   #lastRow: RowRead = undefined;
-  #rejectedCount = 0;
+  /** The number of writes that a full disk has rejected. */
+  rejectedCount = 0;
   /** Whether the disk has rejected the last write of `storeRows`. Its waiter learns that later. */
   wasRejected = false;
   /** See `ChosenRows.skippedChanges`. */
@@ -646,9 +647,9 @@ export class Replica {
       plain.set(key, { partition, key, row: wrapRecord(0, record), before });
       return false;
     });
-    const rejectedBefore = this.#rejectedCount;
+    const rejectedBefore = this.rejectedCount;
     if (plain.size > 0) this.#persistPlain([...plain.values()]);
-    const isStored = others.every(merge) && this.#rejectedCount === rejectedBefore;
+    const isStored = others.every(merge) && this.rejectedCount === rejectedBefore;
     // A row that needed no change may not be durable yet, so this waits for all earlier writes.
     const onCompleted: OnCompleted = (now, result) => done(now, isStored && result === "durable");
     this.#effects.persist([barrier], this.#completions.tokenFor({ onCompleted }));
@@ -918,7 +919,7 @@ export class Replica {
       entry === undefined
         ? this.#effects.persist(writes, token)
         : this.#journals.persist(this.#effects, writes, token, entry);
-    if (!isStored) this.#rejectedCount++;
+    if (!isStored) this.rejectedCount++;
     return isStored;
   }
 

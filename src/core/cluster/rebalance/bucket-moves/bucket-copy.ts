@@ -7,6 +7,10 @@
  * Every member does this, so each future owner gets every version that any member has. That also
  * holds for a row that keeps its partition, which is how a change of kind makes the replicas equal.
  * Nothing is persisted: after a restart, the member sends its rows again.
+ *
+ * The present owners of a row of a Dynamo bucket get it too. They journal a version that they have
+ * missed, which makes a change feed read the key again. A copy has no journal entry, so it would
+ * otherwise make a write visible that the feed's last read has missed.
  */
 import { SLICE_ROWS } from "../../../base/background-scheduler.ts";
 import type { Instant } from "../../../base/instant.ts";
@@ -96,7 +100,8 @@ export class BucketCopy {
     const target = targetOf(layout, key);
     if (layout.partitioner.of(key) !== partition || target === undefined) return;
     this.#damaged.delete(key);
-    for (const owner of layout.owners(target)) {
+    const present = layout.catalogue.rulesOf(key).isLinearizable ? [] : layout.owners(partition);
+    for (const owner of new Set([...layout.owners(target), ...present])) {
       const push = this.#pushTo(now, owner);
       this.#hasOverflowed ||= push.size + this.#damaged.size >= UNSENT_MAX;
       if (!this.#hasOverflowed) push.add(now, key);

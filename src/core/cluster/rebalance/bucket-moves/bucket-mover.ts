@@ -23,6 +23,7 @@ import { BucketCopy, type BucketCopyDeps } from "./bucket-copy.ts";
 import { BucketWalk } from "./bucket-walk.ts";
 import type { MoveState } from "../messages.ts";
 import type { RebalanceDeps } from "../rebalance-deps.ts";
+import type { RowStore } from "../row-store.ts";
 import type { SystemRows } from "../system-rows.ts";
 
 /** What the other subsystems of the node know about the writes of a bucket. */
@@ -34,8 +35,8 @@ export interface BucketWrites {
   callFences(): CallFences;
   /** Whether the other members have every write that has met the level of the bucket. */
   canMoveWithout(bucket: string, absent: readonly NodeId[]): boolean;
-  /** Merges a row that keeps its partition, as a repair does. Returns false if it cannot yet. */
-  merge(partition: number, key: Key, record: Uint8Array): boolean;
+  /** Merges a record into the present row of its key, as a repair does. */
+  merge: RowStore["storeCopy"];
   /** See `CommitLogs.complete`. */
   completeLog(now: Instant, partition: number): boolean;
 }
@@ -163,10 +164,24 @@ export class BucketMover {
   store(partition: number, key: Key, record: Uint8Array): boolean {
     const { layout, rows } = this.#deps;
     if (targetOf(layout(), key) !== partition) return true;
-    const result = rows.storeCopy(partition, key, record);
+    return this.#isStored(key, rows.storeCopy(partition, key, record));
+  }
+
+  #isStored(key: Key, result: ReturnType<RowStore["storeCopy"]>): boolean {
     const local = this.#moves.get(bucketOf(key));
     if (local !== undefined && result === "full") local.isFull = true;
     return result === "stored";
+  }
+
+  /** Merges a record into each row of its key that this member holds, now or after the switch. */
+  #receive(key: Key, record: Uint8Array): boolean {
+    const { self, writes } = this.#deps;
+    const layout = this.#deps.layout();
+    const [present, target] = [layout.partitioner.of(key), targetOf(layout, key)!];
+    const isStored =
+      !layout.isHolder(self, present) || this.#isStored(key, writes.merge(present, key, record));
+    const needsCopy = target !== present && layout.isHolder(self, target);
+    return isStored && (!needsCopy || this.store(target, key, record));
   }
 
   /** Whether the rows have every write of the bucket that this member knows. */
@@ -191,7 +206,7 @@ export class BucketMover {
   }
 
   #sinkFor(startedAt: number): PushSink | undefined {
-    const { layout, systemRows, writes } = this.#deps;
+    const { layout, systemRows } = this.#deps;
     const [bucket] = [...this.#moves].find(([, { move }]) => move.startedAt === startedAt) ?? [];
     if (bucket === undefined) return undefined;
     return {
@@ -199,11 +214,7 @@ export class BucketMover {
       store: (now, rows, done) => {
         for (const { key, record } of rows) {
           if (layout().catalogue.moveOf(key)?.startedAt !== startedAt) return done(now, false);
-          const target = targetOf(layout(), key)!;
-          const isStored = layout().partitioner.isMisplaced(target, key)
-            ? this.store(target, key, record)
-            : writes.merge(target, key, record);
-          if (!isStored) return done(now, false);
+          if (!this.#receive(key, record)) return done(now, false);
         }
         systemRows.putVital("taken", new Uint8Array(1), (at, result) => {
           done(at, result === "durable" && this.#moves.get(bucket)?.isFull !== true);
