@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { failed } from "#src/core/protocol/outcomes.ts";
 import { loadLuaEngine } from "#src/gateway/redis/lua/lua-engine.ts";
-import { isSliceOver } from "#src/gateway/redis/lua/time-slice.ts";
+import { isSliceOver } from "#src/net/time-slice.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import type { Grant } from "#src/net/auth/grant.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";

@@ -1,7 +1,7 @@
 /** The scripting commands. `lua/` has the interpreter, and `session/isolation.ts` runs a script. */
 import { binaryToBytes } from "../../../core/base/utf8.ts";
 import { loadLuaEngine } from "../lua/lua-engine.ts";
-import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
+import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";
 import { parseInteger, parseOption } from "../../../core/commands/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";

@@ -7,7 +7,7 @@ import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { ErrorReply, type RespReply } from "../../../core/commands/reply.ts";
 import { loadLuaModules, type LuaModules, ScriptLimitError } from "./lua-state.ts";
 import { type LuaScript, type ScriptHost, ScriptSandbox } from "./script-sandbox.ts";
-import { isSliceOver, nextSlice } from "./time-slice.ts";
+import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";
 
 export { type ScriptHost, ScriptLimitError };
 

@@ -8,7 +8,7 @@
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
 import { withoutUnknownEscapes } from "./escapes.ts";
 import { readLuaBinary } from "./lua-binary.ts";
-import { isSliceOver } from "./time-slice.ts";
+import { isSliceOver } from "../../../net/time-slice.ts";
 
 /** A script exceeded one of its limits. The message is the text of an error reply. */
 export class ScriptLimitError extends Error {

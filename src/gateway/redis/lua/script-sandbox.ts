@@ -22,7 +22,7 @@ import {
 import { MATH } from "./math.ts";
 import { PRELUDE } from "./prelude.ts";
 import { STRUCT } from "./struct.ts";
-import { isSliceOver, nextSlice } from "./time-slice.ts";
+import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";
 
 /** What a script runs against. */
 export interface ScriptHost {

@@ -29,7 +29,7 @@ import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import type { ListenerStats } from "./listener-stats.ts";
 import type { Receipts } from "./receipts.ts";
 import { type SessionOptions, withOptions } from "./session-options.ts";
-import { isSliceOver, nextSlice } from "../lua/time-slice.ts";
+import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";
 import { type Task, waitFor } from "./task.ts";
 import { toGrammeError } from "../../../client/request/gramme-error.ts";
 import { CLEAR } from "../../../core/commands/keys.ts";

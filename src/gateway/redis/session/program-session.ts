@@ -20,7 +20,7 @@ import { accessOf } from "../../../net/auth/token-access.ts";
 import { allows, type Permission, requiredPermissions } from "../../../net/auth/grant.ts";
 import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
 import { loadLuaEngine, type LuaEngine, ScriptLimitError } from "../lua/lua-engine.ts";
-import { extendSlice, isSliceOver, nextSlice } from "../lua/time-slice.ts";
+import { extendSlice, isSliceOver, nextSlice } from "../../../net/time-slice.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { toErrorReply } from "../resp/redis-error.ts";
