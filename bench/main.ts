@@ -17,6 +17,8 @@ import {
   withDataDirectory,
 } from "./stores/comparison.ts";
 import { benchFailover, formatFailover, publishFailover } from "./stores/failover.ts";
+import { ACTIONS } from "./turns/actions.ts";
+import { benchTurns, formatTurns, type TurnsResult } from "./turns/turns.ts";
 
 const { values, positionals } = parseArgs({
   options: {
@@ -26,6 +28,7 @@ const { values, positionals } = parseArgs({
     rate: { type: "string" },
     "large-dir": { type: "string" },
     baseline: { type: "string" },
+    checkout: { type: "string" },
     "cpu-prof": { type: "string" },
     "no-redis": { type: "boolean", default: false },
     "no-record": { type: "boolean", default: false },
@@ -66,6 +69,17 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
   },
   async jobs() {
     console.log(formatJobs(await benchJobs(plan.rounds, values["cpu-prof"], values.baseline)));
+  },
+  async turns() {
+    const { baseline, "cpu-prof": profileDir } = values;
+    const results: TurnsResult[] = [];
+    for (const action of select(chosen, Object.keys(ACTIONS))) {
+      console.error(`measuring ${action}`);
+      results.push(await benchTurns(action, values.checkout, profileDir));
+      if (baseline === undefined) continue;
+      results.push({ ...(await benchTurns(action, baseline)), name: `${action}, baseline` });
+    }
+    console.log(formatTurns(results));
   },
   async sizes() {
     const own = { ...plan, perSecond: flag("rate", 1_000) };

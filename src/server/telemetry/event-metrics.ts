@@ -137,6 +137,10 @@ function members(registry: MetricRegistry): Handlers {
     "Other known members by liveness state, which does not affect partition ownership",
     "state",
   );
+  const suspicions = registry.counter(
+    "gramme_suspicions_total",
+    "Times that this node has learned that another member is suspected of having failed",
+  );
   const recount = (): void => {
     count.clear();
     for (const state of ["alive", "suspect", "dead", "left"] as const) {
@@ -145,6 +149,7 @@ function members(registry: MetricRegistry): Handlers {
   };
   return {
     "member-changed": ({ member, state }) => {
+      if (state === "suspect") suspicions.add(1);
       states.set(member, state);
       recount();
     },

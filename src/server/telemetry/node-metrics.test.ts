@@ -49,7 +49,7 @@ const EVENTS: readonly NodeEvent[] = [
     kind: "member-changed",
     member: N2,
     before: undefined,
-    state: "alive",
+    state: "suspect",
     generation: 1,
     incarnation: 1,
     by: "gossip",
