@@ -67,8 +67,10 @@ export class NamedConsumer {
   readonly replaysKey: string;
   readonly #deps: ConsumerDeps;
   readonly #bucket: string;
+  /** All keys start with this. Its last slash keeps a grant from covering a longer name. */
+  readonly #prefix: string;
   readonly #key: string;
-  /** It exists while the lease is held. Its hash tag puts it into the partition of `#key`. */
+  /** It exists while the lease is held. It has the hash tag, and so the partition, of `#key`. */
   readonly #heldKey: string;
 
   constructor(deps: ConsumerDeps, bucket: string, name: string) {
@@ -82,15 +84,16 @@ export class NamedConsumer {
     this.clock = deps.clock;
     this.#deps = deps;
     this.#bucket = bucket;
-    this.#key = `${bucket}/${name}`;
-    this.#heldKey = `${this.#key}/held/{${this.#key}}`;
-    this.lettersPrefix = `${this.#key}/${DEAD_LETTERS_TAG}`;
-    this.replaysKey = `${this.#key}/replays/${DEAD_LETTERS_TAG}`;
+    this.#prefix = `${bucket}/${name}/`;
+    this.#key = `${this.#prefix}state/{${bucket}/${name}}`;
+    this.#heldKey = `${this.#prefix}held/{${bucket}/${name}}`;
+    this.lettersPrefix = this.#prefix + DEAD_LETTERS_TAG;
+    this.replaysKey = `${this.#prefix}replays/${DEAD_LETTERS_TAG}`;
   }
 
   /** Returns the text with which the keys of the markers start. */
   prefixOf({ generation }: ConsumerState): string {
-    return `${this.#key}/${generation}/`;
+    return `${this.#prefix}${generation}/`;
   }
 
   /** Creates the consumer unless it exists, and returns its cursor. */
@@ -168,7 +171,7 @@ export class NamedConsumer {
     }
     for (const key of letters) await states.delete(key);
     // Without a state, this finishes a removal that has failed.
-    await states.clear({ prefix: first ? this.prefixOf(first.state) : `${this.#key}/` });
+    await states.clear({ prefix: first ? this.prefixOf(first.state) : this.#prefix });
     await this.#removeLag();
     return first !== undefined;
   }

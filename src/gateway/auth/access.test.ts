@@ -28,6 +28,14 @@ test("grants: valid grants round-trip and invalid ones are rejected", () => {
   }
 });
 
+test("tokens: a grant for a consumer cannot cover one with a longer name", () => {
+  for (const prefix of ["_consumers/a/idx", "_consumers/a"]) {
+    const { problem } = parseGrant(`read ${prefix}*`) as { problem: string };
+    assert.ok(problem.endsWith(`use "read ${prefix}/*"`), problem);
+    assert.deepEqual(parseGrant(`read ${prefix}/*`), { permission: "read", prefix: `${prefix}/` });
+  }
+});
+
 test("tokens: a batch of checks takes a turn only if its token may write", (t) => {
   const path = join(temporaryDirectory(t), "tokens");
   const token = tokenOf("shop", generateToken("shop"), ["read *", "write carts/*"]);

@@ -2,7 +2,7 @@
  * Grants: the permissions of a token, each written as one line.
  *
  *     read carts/*             get, scan and query keys in the bucket carts
- *     write carts/user:7*      put, delete and mutate plain keys with this prefix
+ *     write carts/user:7:*     put, delete and mutate plain keys with this prefix
  *     read orders/["ada"]      read the tuple keys that start with these whole parts
  *     read *                   read in every bucket
  *     monitor                  read status and metrics
@@ -12,6 +12,7 @@
  * response reveals the stored value. There are no deny rules: anything not granted is forbidden.
  */
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
+import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
 import { bucketOf, type Key, kindOf } from "../../core/model/ring/key.ts";
 import {
   checkTuple,
@@ -51,14 +52,19 @@ export function parseGrant(scope: string): Grant | { readonly problem: string } 
   if (scope === "monitor" || scope === "admin") return { permission: scope, prefix: "" };
   const match = GRANT_PATTERN.exec(scope);
   if (match !== null) {
-    return { permission: match[1] as Permission, prefix: toBinary(match[2] ?? "") };
+    const [, permission, prefix = ""] = match;
+    if (prefix.startsWith(`${CONSUMERS_BUCKET}/`) && !prefix.endsWith("/")) {
+      const problem = `the grant "${scope}" would also cover consumers with longer names`;
+      return { problem: `${problem}; use "${permission} ${prefix}/*"` };
+    }
+    return { permission: permission as Permission, prefix: toBinary(prefix) };
   }
   const [, permission, bucket = "", parts = ""] = TUPLE_GRANT_PATTERN.exec(scope) ?? [];
   const tuple = parseParts(parts);
   if (checkTuple(bucket, tuple) === undefined) {
     return { permission: permission as Permission, prefix: tupleKeyOf(bucket, tuple as Tuple) };
   }
-  const known = `"read *", "write carts/user:7*", 'read orders/["ada"]', "monitor" or "admin"`;
+  const known = `"read *", "write carts/user:7:*", 'read orders/["ada"]', "monitor" or "admin"`;
   return { problem: `a grant must look like ${known}, got ${JSON.stringify(scope)}` };
 }
 

@@ -33,7 +33,10 @@ export function checkBulkPermission(
         return check("admin") ?? check("read");
       }
       if (request.consumer !== "") {
-        const denial = check("write", `${CONSUMERS_BUCKET}/${request.journal}/${request.consumer}`);
+        const denial = check(
+          "write",
+          `${CONSUMERS_BUCKET}/${request.journal}/${request.consumer}/`,
+        );
         // The removal of a consumer reads nothing.
         if (denial !== undefined || isReportOnly(request)) return denial;
       }

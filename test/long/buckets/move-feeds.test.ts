@@ -34,8 +34,9 @@ class Fixture {
     using feed = it.source.changes({ consumer: "worker", snapshot });
     await feed.start();
     const records = db.bucket("_consumers", json());
-    const state = await records.get(`${it.source.name}/worker`);
-    it.rewind = () => records.put(`${it.source.name}/worker`, state);
+    const key = `${it.source.name}/worker/state/{${it.source.name}/worker}`;
+    const state = await records.get(key);
+    it.rewind = () => records.put(key, state);
     return it;
   }
 

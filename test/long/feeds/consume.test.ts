@@ -38,7 +38,7 @@ class Fixture {
   readonly source: LinearizableBucket<number> = db.bucket(randomUUID(), json(v.number()));
   readonly target: LinearizableBucket<number> = db.bucket<number>(randomUUID());
   readonly failures: string[] = [];
-  readonly #key: string = `${this.source.name}/worker`;
+  readonly #key: string = `${this.source.name}/worker/state/{${this.source.name}/worker}`;
   #firstState: unknown;
 
   static async create(snapshot = false): Promise<Fixture> {
@@ -65,7 +65,7 @@ class Fixture {
   /** Leaves the consumer as if its process had died before it committed a cursor. */
   async rewind(): Promise<void> {
     await records.put(this.#key, this.#firstState);
-    await records.clear({ prefix: `${this.#key}/held/` });
+    await records.clear({ prefix: `${this.source.name}/worker/held/` });
   }
 
   async copies(): Promise<number[]> {
@@ -385,8 +385,8 @@ test("consume: with the documented grants, it outlasts an outage without a dead 
     "read orders/*",
     "read totals/*",
     "write totals/*",
-    "read _consumers/orders/worker*",
-    "write _consumers/orders/worker*",
+    "read _consumers/orders/worker/*",
+    "write _consumers/orders/worker/*",
   ].map((line) => parseGrant(line) as Grant);
   writeTokens(tokens, [{ name: "worker", hash: hashToken(token), grants, expiresMs: undefined }]);
   const listen = at((await freePorts(1))[0]!);

@@ -20,7 +20,7 @@ const GRANTS = {
   root: ["read *", "write *", "admin"],
   narrow: ["read orders/a*"],
   revoked: ["read orders/*"],
-  worker: ["read jobs/*", "read _consumers/jobs/worker*", "write _consumers/jobs/worker*"],
+  worker: ["read jobs/*", "read _consumers/jobs/worker/*", "write _consumers/jobs/worker/*"],
 };
 type Caller = keyof typeof GRANTS;
 
