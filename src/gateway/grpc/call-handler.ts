@@ -19,8 +19,7 @@ import type { Socket } from "node:net";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { parseTimeout } from "@connectrpc/connect/protocol-grpc";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
-import { parseAddress } from "../../net/tcp/address.ts";
-import { isLoopback } from "../../net/tcp/loopback.ts";
+import type { HostCheck } from "../backend/host-check.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { authInterceptor, initialCallValues } from "./call-auth.ts";
@@ -45,8 +44,8 @@ interface CallDeps {
   readonly connections: GatewayConnections;
   readonly limits: GrpcLimits;
   readonly authenticator: Authenticator;
-  /** True if only clients on this machine are allowed. */
-  readonly isLocal: boolean;
+  /** HTTP/2 needs no such check, because browsers use it only over TLS. */
+  readonly hosts: HostCheck;
   readonly onBug: (error: unknown) => void;
 }
 
@@ -228,7 +227,7 @@ export class GrpcCallHandler {
 
   #onRequest(request: IncomingMessage, response: ServerResponse): void {
     const { socket } = request;
-    const { isLocal, backend, connections, authenticator } = this.#deps;
+    const { hosts, backend, connections, authenticator } = this.#deps;
     const connection = connections.find(socket);
     if (connection === undefined) return void socket.destroy();
     const { authorization } = request.headers;
@@ -246,7 +245,7 @@ export class GrpcCallHandler {
       if (backend.readiness.leaving.aborted) socket.end();
       else if (!socket.destroyed) this.#idleSockets.add(socket);
     });
-    if (isLocal && !isLocalHostHeader(request.headers.host)) response.writeHead(MISDIRECTED).end();
+    if (!hosts.accepts(request)) response.writeHead(MISDIRECTED).end();
     else whenFirstInLine(response, () => this.#handle(request, response));
   }
 }
@@ -348,16 +347,6 @@ function dropDistantDeadline(headers: IncomingHttpHeaders): void {
   const { timeoutMs = 0 } = parseTimeout(typeof timeout === "string" ? timeout : null, Infinity);
   if (timeoutMs > TIMER_MS_MAX) delete headers["grpc-timeout"];
   if (Number(headers["connect-timeout-ms"]) > TIMER_MS_MAX) delete headers["connect-timeout-ms"];
-}
-
-/**
- * Guards against DNS rebinding. A web page in a local browser can point its own host name at this
- * address, but it cannot send a loopback name as `Host`. HTTP/2 needs no such check: browsers use
- * it only over TLS, and the node's certificate does not cover the attacker's name.
- */
-function isLocalHostHeader(host = "localhost"): boolean {
-  const address = parseAddress(/:[0-9]+$/.test(host) ? host : `${host}:80`);
-  return !("problem" in address) && isLoopback(address.host);
 }
 
 /**

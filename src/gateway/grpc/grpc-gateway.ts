@@ -15,6 +15,7 @@ import {
   type GatewayConfig,
   type GatewaySettings,
 } from "../backend/gateway-settings.ts";
+import { HostCheck } from "../backend/host-check.ts";
 import { acceptTls, closeWithin, listenAt } from "../backend/listening.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
 import type { SecureAcceptor } from "../../net/tcp/security.ts";
@@ -52,7 +53,7 @@ export class GrpcGateway {
   }
 
   private constructor({ server, config, limits, onBug }: GrpcGatewayDeps) {
-    const { address, authenticator, isLocal } = config;
+    const { address, authenticator } = config;
     this.address = formatAddress(address);
     this.#server = server;
     this.#drainMs = limits.drainMs;
@@ -67,7 +68,7 @@ export class GrpcGateway {
       backend: this.#backend,
       authenticator,
       limits,
-      isLocal,
+      hosts: new HostCheck(config),
       onBug,
     });
     server.on("connection", (socket) => {

@@ -71,6 +71,8 @@ export const CHANGES_ROUTES: readonly Route[] = [
     method: "GET",
     path: "/v1/changes/{bucket}",
     auth: "token",
+    // It creates a named consumer, and takes its lease.
+    changesState: true,
     name: "followChanges",
     description: "Streams the changes of a bucket that has the setting `journal`",
     parameters: [
@@ -128,6 +130,8 @@ export const CHANGES_ROUTES: readonly Route[] = [
     method: "GET",
     path: "/v1/watch/{bucket}",
     auth: "token",
+    // It turns the journal on.
+    changesState: true,
     name: "watchBucket",
     description: "Streams the changes of any bucket from now on",
     parameters: PARAMETERS,

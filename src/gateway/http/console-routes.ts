@@ -65,7 +65,8 @@ export async function consoleFile(name: string, acceptEncoding = ""): Promise<Ht
     files.delete(name);
     throw error;
   });
-  const headers = { "content-security-policy": POLICY, "referrer-policy": "no-referrer" };
+  // Over plain HTTP, `Referer` shows the gateway that a watch comes from its own console.
+  const headers = { "content-security-policy": POLICY, "referrer-policy": "same-origin" };
   return /\bgzip\b(?!;\s*q=0(\.0*)?\s*(,|$))/.test(acceptEncoding)
     ? { status: 200, type, headers: { ...headers, "content-encoding": "gzip" }, body: gzipped }
     : { status: 200, type, headers, body: plain };

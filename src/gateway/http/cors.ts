@@ -1,8 +1,9 @@
 /**
- * Lets the pages of listed origins call the gateway. Cookies are never allowed, because the gateway
+ * Decides which web pages may call the gateway. Cookies are never allowed, because the gateway
  * reads a token only from the `Authorization` header.
  */
 import type { IncomingMessage } from "node:http";
+import { HttpError } from "./http-error.ts";
 import { RESPONSE_HEADERS } from "./request-options.ts";
 import type { HttpResponse } from "./response.ts";
 import type { Route } from "./route.ts";
@@ -48,4 +49,29 @@ export class Cors {
     };
     return { ...response, headers };
   }
+}
+
+/**
+ * Without tokens, any page in an operator's browser can reach the gateway. Such a page cannot read
+ * the response, so this refuses the requests that have an effect.
+ */
+export function assertSameSite(request: IncomingMessage, route: Route): void {
+  if ((route.method === "GET" && route.changesState !== true) || !isCrossSite(request)) return;
+  throw new HttpError(
+    "FORBIDDEN",
+    "a gateway without tokens does not accept changes or feeds from pages of other sites",
+    "Serve the page from the same site as the gateway, or add its origin to --http-cors-origins",
+  );
+}
+
+function isCrossSite({ method, headers }: IncomingMessage): boolean {
+  // Unlike `Origin`, this header does not depend on the `Host` that a proxy forwards.
+  const site = headers["sec-fetch-site"];
+  if (site !== undefined) return site === "cross-site";
+  // Browsers send it only to HTTPS and loopback URLs. For other URLs, they name the page.
+  const page = headers.origin ?? headers.referer;
+  if (page !== undefined) return !URL.canParse(page) || new URL(page).host !== headers.host;
+  // A page can hide its name in a GET, such as that of an image, but not the browser's name.
+  const isRead = method === "GET" || method === "HEAD";
+  return isRead && headers["user-agent"]?.startsWith("Mozilla/") === true;
 }

@@ -1,5 +1,6 @@
 /** Tests the HTTP gateway with a standalone node, using `fetch` and raw sockets. */
 import assert from "node:assert/strict";
+import { get, type IncomingMessage } from "node:http";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -517,6 +518,16 @@ test("http: a non-loopback Host header is rejected", async () => {
   assert.match(await raw([`GET /healthz HTTP/1.0\r\n\r\n`]), /^HTTP\/1.1 200 /);
 });
 
+test("http: anonymous access, as in the image, keeps the check against DNS rebinding", async (t) => {
+  const open = await HttpGateway.listen({ listen: "127.0.0.1:0", allowAnonymous: true });
+  t.after(() => open.close());
+  const statusOf = async (host: string): Promise<number | undefined> => {
+    const sent = get(`http://${open.address}/healthz`, { headers: { host }, agent: false });
+    return ((await once(sent, "response")) as [IncomingMessage])[0].resume().statusCode;
+  };
+  assert.deepEqual([await statusOf("evil.example"), await statusOf("gramme-0:7480")], [421, 200]);
+});
+
 test("http: a page of another site cannot write, and a stored value is sandboxed", async () => {
   const put = async (site: string): Promise<number> => {
     const init = { method: "PUT", body: "<script>", headers: { "sec-fetch-site": site } };
@@ -526,6 +537,27 @@ test("http: a page of another site cannot write, and a stored value is sandboxed
   const { headers } = await request("/v1/kv/pages/a");
   assert.equal(headers.get("content-security-policy"), "sandbox");
   assert.equal(headers.get("x-content-type-options"), "nosniff");
+});
+
+test("http: a page of another site cannot start a feed, with any headers that it can send", async () => {
+  const statusOf = async (line: string, ...headers: string[]): Promise<string> => {
+    const lines = [`${line} HTTP/1.1`, "host: localhost:1", "connection: close", ...headers];
+    return (await raw([`${lines.join("\r\n")}\r\n\r\n`])).split(" ")[1]!;
+  };
+  // The cursor is invalid, so a request that passes the check ends at once.
+  const feeds = ["/v1/changes/a?consumer=b&cursor=x", "/v1/watch/a?cursor=x"];
+  const lines = ["PUT /v1/kv/pages/b", ...feeds.flatMap((url) => [`GET ${url}`, `HEAD ${url}`])];
+  const browser = "user-agent: Mozilla/5.0";
+  for (const line of lines) {
+    const foreign = ["sec-fetch-site: cross-site", "origin: http://evil.example", "origin: null"];
+    for (const header of foreign) assert.equal(await statusOf(line, browser, header), "403", line);
+    assert.equal((await statusOf(line, browser)) === "403", !line.startsWith("PUT"), line);
+    for (const header of ["sec-fetch-site: same-origin", "referer: http://localhost:1/"]) {
+      assert.notEqual(await statusOf(line, browser, header), "403", line);
+    }
+    assert.notEqual(await statusOf(line, "user-agent: curl/8"), "403", line);
+  }
+  assert.equal(await statusOf("GET /healthz", "sec-fetch-site: cross-site"), "200");
 });
 
 test("http: invalid HTTP closes the connection and does not affect later requests", async () => {

@@ -11,8 +11,7 @@
 import { type IncomingMessage, createServer, type Server, type ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { pipeline, Readable } from "node:stream";
-import { formatAddress, LOCAL_ADDRESS, parseAddress } from "../../net/tcp/address.ts";
-import { isLoopback } from "../../net/tcp/loopback.ts";
+import { formatAddress, LOCAL_ADDRESS } from "../../net/tcp/address.ts";
 import type { SecureAcceptor } from "../../net/tcp/security.ts";
 import { validate } from "../../server/config/setting.ts";
 import { ORIGINS } from "../../server/config/value-schemas.ts";
@@ -27,10 +26,11 @@ import {
   type GatewayConfig,
   type HttpSettings,
 } from "../backend/gateway-settings.ts";
+import { HostCheck } from "../backend/host-check.ts";
 import { acceptTls, closeWithin, listenAt } from "../backend/listening.ts";
 import { GatewayConnections, whenFirstInLine } from "../backend/gateway-connections.ts";
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
-import { Cors } from "./cors.ts";
+import { assertSameSite, Cors } from "./cors.ts";
 import { HttpError, errorResponse } from "./http-error.ts";
 import { HTTP_LIMITS, type HttpLimits } from "./http-limits.ts";
 import { BYTES_TYPE, type HttpResponse } from "./response.ts";
@@ -47,6 +47,7 @@ interface HttpGatewayDeps extends Required<Pick<HttpOptions, "onBug" | "groupMet
   readonly server: Server;
   readonly config: GatewayConfig;
   readonly cors: Cors;
+  readonly hosts: HostCheck;
   readonly limits: HttpLimits;
   readonly metrics: NodeMetrics;
 }
@@ -57,6 +58,11 @@ const NO_ROUTE = "none";
 /** The status label when the client disconnected before the response. */
 const NO_STATUS = "none";
 const INTERNAL = new HttpError("INTERNAL", "internal error", "Check the node's log");
+const WRONG_HOST = new HttpError(
+  "WRONG_HOST",
+  "a gateway without tokens does not accept this name in the Host header, to prevent DNS rebinding",
+  "Use the gateway's IP address, set --tokens, or add the origin of the URL to --http-cors-origins",
+);
 
 export class HttpGateway {
   /** The bound address, with the actual port. */
@@ -66,7 +72,7 @@ export class HttpGateway {
   readonly #limits: HttpLimits;
   readonly #authenticator: Authenticator;
   readonly #cors: Cors;
-  readonly #isLocal: boolean;
+  readonly #hosts: HostCheck;
   readonly #onBug: (error: unknown) => void;
   readonly #metrics: NodeMetrics;
   readonly #scrape: () => string | Promise<string>;
@@ -75,8 +81,6 @@ export class HttpGateway {
   readonly #connections: GatewayConnections;
   /** Connections that have not sent a request yet. They are closed immediately at shutdown. */
   readonly #unusedSockets: Set<Socket> = new Set();
-  /** The last `Host` header that passed the loopback check, cached to avoid parsing it again. */
-  #knownHost = "";
   #closing: Promise<void> | undefined = undefined;
 
   private constructor(deps: HttpGatewayDeps) {
@@ -87,7 +91,7 @@ export class HttpGateway {
     this.#server = server;
     this.address = formatAddress(config.address);
     this.#authenticator = config.authenticator;
-    this.#isLocal = config.isLocal;
+    this.#hosts = deps.hosts;
     this.#limits = limits;
     this.#onBug = onBug;
     // Node.js gets the first chance to report a header timeout with a 408 response.
@@ -232,16 +236,16 @@ export class HttpGateway {
     lease: BufferLease,
   ): Promise<HttpResponse> {
     try {
-      this.#assertLocalHost(request);
+      if (!this.#hosts.accepts(request)) throw WRONG_HOST;
       const preflight = this.#cors.preflight(request);
       if (preflight !== undefined) return preflight;
-      if (this.#authenticator.file === undefined && !this.#cors.allows(request)) {
-        assertNotCrossSite(request);
-      }
       const { route, pathParams, query } = this.#router.find(
         request.method ?? "",
         request.url ?? "",
       );
+      if (this.#authenticator.file === undefined && !this.#cors.allows(request)) {
+        assertSameSite(request, route);
+      }
       const header = (name: string): string | undefined => {
         const value = request.headers[name];
         return typeof value === "string" ? value : undefined;
@@ -263,25 +267,6 @@ export class HttpGateway {
       return errorResponse(INTERNAL)!;
     }
   }
-
-  /**
-   * Guards against DNS rebinding. A web page in a local browser can point its own host name at this
-   * address, but it cannot send a loopback name as `Host`.
-   */
-  #assertLocalHost({ headers: { host = "" } }: IncomingMessage): void {
-    // Browsers always send `Host`, so a request without it is safe.
-    if (!this.#isLocal || host === "" || host === this.#knownHost) return;
-    const address = parseAddress(/:[0-9]+$/.test(host) ? host : `${host}:80`);
-    if (!("problem" in address) && isLoopback(address.host)) {
-      this.#knownHost = host;
-      return;
-    }
-    throw new HttpError(
-      "WRONG_HOST",
-      "the Host header must be a loopback name or address, to prevent DNS rebinding",
-      `Send the request to ${this.address}, or make your proxy set Host to localhost`,
-    );
-  }
 }
 
 function createDeps(
@@ -289,7 +274,8 @@ function createDeps(
   options: HttpOptions,
 ): Omit<HttpGatewayDeps, "metrics"> {
   const { corsOrigins = [], ...shared } = settings;
-  const cors = new Cors(validate(ORIGINS, corsOrigins, "http.corsOrigins"), ROUTES);
+  const origins = validate(ORIGINS, corsOrigins, "http.corsOrigins");
+  const cors = new Cors(origins, ROUTES);
   const config = resolveGatewayConfig("http", shared, options);
   const limits = { ...HTTP_LIMITS, ...options.limits };
   const server = createServer({
@@ -301,20 +287,15 @@ function createDeps(
   });
   server.setTimeout(limits.idleMs);
   const { onBug = () => {}, groupMetrics } = options;
-  return { server, config, cors, limits, onBug, groupMetrics };
-}
-
-/**
- * Without tokens, any page in an operator's browser can reach the gateway. Only browsers send
- * `Sec-Fetch-Site`, and unlike `Origin` it does not depend on the `Host` that a proxy forwards.
- */
-function assertNotCrossSite({ method, headers }: IncomingMessage): void {
-  if (method === "GET" || method === "HEAD" || headers["sec-fetch-site"] !== "cross-site") return;
-  throw new HttpError(
-    "FORBIDDEN",
-    "a gateway without tokens does not accept changes from pages of other sites",
-    "Serve the page from the same site as the gateway, or add its origin to --http-cors-origins",
-  );
+  return {
+    server,
+    config,
+    cors,
+    hosts: new HostCheck(config, origins),
+    limits,
+    onBug,
+    groupMetrics,
+  };
 }
 
 function write(response: ServerResponse, result: HttpResponse, isLast: boolean): void {

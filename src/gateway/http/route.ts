@@ -51,6 +51,8 @@ export interface Route {
   readonly path: string;
   /** The credential required when the gateway has a token file. */
   readonly auth: AuthRequirement;
+  /** Set for a GET that has an effect, so that pages of other sites may not send it. */
+  readonly changesState?: true;
   /** The OpenAPI `operationId`, which generated clients use as the method name. */
   readonly name: string;
   readonly description: string;
