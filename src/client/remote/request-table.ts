@@ -7,7 +7,8 @@
  */
 import { Deadline, type DeadlineTarget, DeadlineWheel } from "../../core/base/deadlines.ts";
 import { IdTable } from "../../core/base/id-table.ts";
-import { agedBy } from "../../core/protocol/call-id.ts";
+import { tokenName } from "../../net/auth/token.ts";
+import { agedBy, callerOf, withCaller } from "../../core/protocol/call-id.ts";
 import { forwardRequest } from "../../core/protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import {
@@ -109,6 +110,11 @@ export class RequestTable<Route = undefined> implements TickTask {
   /** The owner may add its own deadlines. */
   readonly wheel: DeadlineWheel = new DeadlineWheel();
   readonly #limits: RemoteOptions;
+  /**
+   * A node without tokens does not overwrite this. While a cluster enables tokens, a call thus has
+   * the same caller on the nodes that have restarted and on the others.
+   */
+  readonly #caller: number;
   readonly #tick: Tick;
   readonly #keepAlive: KeepAlive = new KeepAlive();
   readonly #timer: DeadlineTimer = new DeadlineTimer(() => this.#onTimer());
@@ -124,6 +130,7 @@ export class RequestTable<Route = undefined> implements TickTask {
   /** The owner must arrange for `onTickEnd` to run as the first task of `tick`. */
   constructor(limits: RemoteOptions, tick: Tick) {
     this.#limits = limits;
+    this.#caller = limits.token === undefined ? 0 : callerOf(tokenName(limits.token)!);
     this.#tick = tick;
   }
 
@@ -193,7 +200,7 @@ export class RequestTable<Route = undefined> implements TickTask {
     const timeoutMs = Math.max(1, Math.round(pending.respondBy - now));
     const { sentId: id, request } = pending;
     const heldMs = this.#timeoutMsOf(request) - timeoutMs;
-    const call = request.call && agedBy(request.call, heldMs);
+    const call = request.call && withCaller(agedBy(request.call, heldMs), this.#caller);
     try {
       connection.send(
         forwardRequest(withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false, call })),

@@ -1,9 +1,10 @@
 /** The time, timers and randomness that the API uses. A simulated backend supplies its own. */
+import { secureRandom } from "../../net/auth/secure-random.ts";
 
 export interface ClientClock {
   /** Returns a monotonic time in milliseconds. */
   now(): number;
-  /** Returns a uniform random number in [0, 1). */
+  /** Returns a uniform random number in [0, 1). Call IDs use it, so it must be unpredictable. */
   random(): number;
   /** Calls `action` after `ms` milliseconds. Returns a function that cancels the call. */
   after(ms: number, action: () => void): () => void;
@@ -11,7 +12,7 @@ export interface ClientClock {
 
 export const SYSTEM_CLOCK: ClientClock = {
   now: () => performance.now(),
-  random: () => Math.random(),
+  random: secureRandom,
   after(ms, action) {
     const timer = setTimeout(action, ms);
     return () => clearTimeout(timer);

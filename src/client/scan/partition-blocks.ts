@@ -2,6 +2,7 @@
  * Reads the rows of partitions as streams of blocks (see `core/stream/`). Each message of the
  * receiver is a request, and the responses carry those of the sender.
  */
+import { secureRandom } from "../../net/auth/secure-random.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { type Block, type BlockRow, sizeOfRows } from "../../core/stream/block.ts";
 import type { ReceiverMessage, SenderMessage } from "../../core/stream/messages.ts";
@@ -68,7 +69,7 @@ export class PartitionBlocks {
   #depsOf(send: StreamReceiverDeps["send"]): StreamReceiverDeps {
     return {
       send,
-      nextId: () => Math.floor(Math.random() * Number.MAX_SAFE_INTEGER),
+      nextId: () => Math.floor(secureRandom() * Number.MAX_SAFE_INTEGER),
       windowBytes: (now) => this.#window.share(now, this.#streamCount),
       blockBytes: (now) => this.#window.blockBytes(now),
       // A backup keeps the values of its time, whatever is deleted later.

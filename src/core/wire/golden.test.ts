@@ -958,7 +958,7 @@ function logMessages(): readonly LogMessage[] {
     rows: [{ key: keyOf("a", "b"), delta: Uint8Array.of(1, 2), result: Uint8Array.of(3) }],
     stamp: 5,
   };
-  const call = { timeMs: 8, nonce: 6, isResent: true, ageMs: 0 };
+  const call = { timeMs: 8, nonce: 6, caller: 5, keyHash: 4, isResent: true, ageMs: 0 };
   const tail = { ballot, sequence: 300, entry, previous: NO_ENTRY };
   const [vote, request] = [
     { partition: 9, ballot },

@@ -19,7 +19,7 @@ import { IdTable } from "../../core/base/id-table.ts";
 import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/admin.ts";
 import { statsWithoutSystemRows } from "../../core/cluster/rebalance/system-rows.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { asLocal } from "../../core/protocol/call-id.ts";
+import { asLocal, type CallId, callerOf, withCaller } from "../../core/protocol/call-id.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
@@ -293,6 +293,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   #grace: { readonly writes: readonly OpenRequest[]; readonly endsAt: number } | undefined;
   #refusedAt = Number.NEGATIVE_INFINITY;
   readonly #open: IdTable<OpenRequest> = new IdTable(0, REQUEST_ID_END);
+  /** The `CallId.caller` of each token that has written, by its name. */
+  readonly #callers: Map<string, number> = new Map();
   /** The requests that the node still runs although their clients have left. They may be slow. */
   readonly #abandoned: Map<number, OpenRequest> = new Map();
   readonly #eventListeners: Set<(event: NodeEvent) => void> = new Set();
@@ -966,13 +968,21 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #start(id: number, request: ClientRequest, timeoutMs: number): void {
-    const call = this.#isLocalCall(this.#open.get(id)!) ? asLocal(request.call!) : undefined;
+    const call = request.call && this.#callIdOf(request.call, this.#open.get(id)!);
     const count = this.#batch.push(
       withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false, call }),
     );
     // The memory budget and the gate must see a large row before they admit the next request.
     const isLarge = payloadBytes(request) > BATCHED_BYTES_MAX;
     if (count === BATCH_REQUESTS_MAX || isLarge) this.#startBatch();
+  }
+
+  /** Sets `CallId.caller` and `CallId.isLocal`, for the requests of every port. */
+  #callIdOf(sent: CallId, open: OpenRequest): CallId {
+    const { token } = open.client;
+    if (token !== undefined && !this.#callers.has(token)) this.#callers.set(token, callerOf(token));
+    const call = token === undefined ? sent : withCaller(sent, this.#callers.get(token)!);
+    return this.#isLocalCall(open) ? asLocal(call) : call;
   }
 
   /** See `CallId.isLocal`. */

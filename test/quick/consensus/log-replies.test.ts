@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RETENTION_MS, ReplyStore } from "#src/core/replication/coordinator/log/reply-store.ts";
 import { commandRequest } from "#src/core/protocol/requests.ts";
+import type { Key } from "#src/core/model/ring/key.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import { encodeScript } from "#src/sim/cluster/script.ts";
 import { callCluster, resent } from "../../support/scenarios/log-calls.ts";
@@ -269,5 +270,47 @@ test("rule L25: a resent call whose reply is not chosen runs again in the next t
   const again = send(first, "getdel", { call: resent(newCall()) });
   cut.release();
   assert.equal(resultOf(again), "1");
+  check();
+});
+
+for (const nodes of [3, 5]) {
+  test(`rule L41: another token or key neither gets nor stops a call, on ${nodes} nodes`, () => {
+    const { sim, first, second, third, key, newCall, ask, check } = callCluster({ nodes });
+    const { partitioner } = sim.layout;
+    const otherKey = Array.from({ length: 10_000 }, (_, at) => `${key}${at}` as Key).find(
+      (each) => partitioner.of(each) === partitioner.of(key),
+    )!;
+    const call = { ...newCall(), caller: 1 };
+    // These requests come before the call, and the third node forwards them.
+    assert.equal(ask(third, "incr", { call: resent({ ...call, caller: 2 }) }), 1);
+    assert.equal(ask(third, "incrby 10", { call: resent(call), key: otherKey }), 10);
+    assert.equal(ask(first, "incr", { call }), 2);
+    sim.node(first).crash();
+    assert.equal(ask(second, "incr", { call: resent({ ...call, caller: 3 }) }), 3);
+    assert.equal(ask(second, "incr", { call: resent(call) }), 2);
+    assert.equal(ask(second, "incrby 10", { call: resent(call), key: otherKey }), 10);
+    check();
+  });
+}
+
+test("rule L41: the commands of a group have one reply for each token", () => {
+  const { first, newCall, send, resultOf, ask, check } = callCluster();
+  const call = newCall();
+  const calls = [1, 2, 3].map((caller) => ({ ...call, caller }));
+  const group = calls.map((each) => send(first, "incr", { call: each }, 0));
+  assert.deepEqual(group.map(resultOf), [1, 2, 3]);
+  assert.equal(group[1]!.token, group[2]!.token);
+  const again = calls.map((each) => ask(first, "incr", { call: resent(each) }));
+  assert.deepEqual(again, [1, 2, 3]);
+  check();
+});
+
+test("rule L41: a leader that searches other nodes keeps the calls of two tokens apart", () => {
+  const { second, call, send, resultOf, hold, check } = withMissedCall();
+  const responses = hold({ kind: "log-reply-response" });
+  const calls = [call, { ...call, caller: 2 }];
+  const requests = calls.map((each) => send(second, "incr", { call: resent(each) }));
+  responses.release();
+  assert.deepEqual(requests.map(resultOf), [3, 8]);
   check();
 });

@@ -66,7 +66,14 @@ test("commit logs: a bucket that moves gets a fence after all tokens and calls i
   a.write("x");
   const term = a.logs.termOf(PARTITION)!;
   assert.equal(b.logs.latestMs, Math.ceil((term.token + 1 + DIRECT_TOKENS) / 1_000));
-  const call = { timeMs: 2 * b.logs.latestMs, nonce: 1, isResent: false, ageMs: 0 };
+  const call = {
+    timeMs: 2 * b.logs.latestMs,
+    nonce: 1,
+    caller: 0,
+    keyHash: 0,
+    isResent: false,
+    ageMs: 0,
+  };
   a.write("y", [{ call, outcome: new Uint8Array(1) }]);
   assert.equal(b.logs.latestMs, call.timeMs);
 });
@@ -169,7 +176,7 @@ test("rule L16: the repair of a damaged row ends the term", () => {
 test("commit logs: the messages of one tick share an envelope of at most 128 KiB", () => {
   const cluster = new SteppedLogs();
   const [a, b] = cluster.nodes;
-  const call = { timeMs: 1, nonce: 1, isResent: false, ageMs: 0 };
+  const call = { timeMs: 1, nonce: 1, caller: 0, keyHash: 0, isResent: false, ageMs: 0 };
   a.write("x", [{ call, outcome: new Uint8Array(50 * 1_024) }]);
   const message = { kind: "log-state-request", partition: PARTITION, epoch: 1, id: 1 } as const;
   cluster.envelopeCount = 0;

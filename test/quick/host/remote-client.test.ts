@@ -433,7 +433,7 @@ test("remote client: a graceful stop fails no write in either kind of bucket", a
   await cluster.stop();
 });
 
-const CALL = { timeMs: 1, nonce: 2, isResent: false, ageMs: 0 };
+const CALL = { timeMs: 1, nonce: 2, caller: 0, keyHash: 0, isResent: false, ageMs: 0 };
 const WRITE = {
   operation: "put",
   key: keyOf("linearizable", "a"),

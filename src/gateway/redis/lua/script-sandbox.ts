@@ -1,4 +1,5 @@
 /** Runs one script at a time in its own Lua state, and provides the `redis` library. */
+import { secureRandom } from "../../../net/auth/secure-random.ts";
 import { createHash } from "node:crypto";
 import { binaryToBytes, fromBinary } from "../../../core/base/utf8.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
@@ -278,9 +279,10 @@ export class ScriptSandbox {
         lua.push(REDIS_VERSION.split(".").reduce((sum, part) => sum * 256 + Number(part), 0));
         return 2;
       },
-      // Redis uses the generator of `lrand48`.
+      // Redis uses the generator of `lrand48`. Its output reveals its seed, which must
+      // therefore say nothing about other random numbers of this process.
       random: (lua, count) => {
-        this.#random ??= seeded(Math.random() * 2 ** 32);
+        this.#random ??= seeded(secureRandom() * 2 ** 32);
         this.#random = BigInt.asUintN(48, this.#random * 0x5_deec_e66dn + 11n);
         const fraction = (Number(this.#random >> 17n) % RANDOM_MAX) / RANDOM_MAX;
         const low = count === 2 ? Math.trunc(lua.numberArgument(1)) : 1;

@@ -7,7 +7,7 @@ import { clientRequest } from "../../../protocol/requests.ts";
 import { checkMoveFence, decodeReply, encodeReply, unknownCall } from "./calls.ts";
 
 function deleteAt(timeMs: number, isResent = false) {
-  const call = { timeMs, nonce: 1, isResent, ageMs: 0 };
+  const call = { timeMs, nonce: 1, caller: 0, keyHash: 0, isResent, ageMs: 0 };
   return clientRequest({ operation: "delete", key: "b/k" as Key, call });
 }
 

@@ -6,7 +6,7 @@ import { type CallId, writeCallId } from "../../../protocol/call-id.ts";
 import { REPLY_HEAD_BYTES, ReplyStore, repliesBytes, RETENTION_MS } from "./reply-store.ts";
 
 function callAt(timeMs: number, nonce = 0, isResent = true): CallId {
-  return { timeMs, nonce, isResent, ageMs: 0 };
+  return { timeMs, nonce, caller: 0, keyHash: 0, isResent, ageMs: 0 };
 }
 
 /** The payload of each reply repeats its token. */
@@ -114,7 +114,14 @@ test("reply store: malformed replies end a search", () => {
 });
 
 test("reply store: the size of replies is never underestimated", () => {
-  const call = { timeMs: 1, nonce: 1, isResent: true, ageMs: 2 ** 27 - 1 };
+  const call = {
+    timeMs: 1,
+    nonce: 1,
+    caller: 2 ** 48 - 1,
+    keyHash: 1,
+    isResent: true,
+    ageMs: 2 ** 27 - 1,
+  };
   const bytes = repliesBytes([{ call, outcome: new Uint8Array(200) }]);
   const { length } = encode([[call, 1]], 200);
   assert.ok(bytes >= length && bytes <= 200 + REPLY_HEAD_BYTES);

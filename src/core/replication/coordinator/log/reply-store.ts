@@ -9,11 +9,17 @@
 import { assert } from "../../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
-import { type CallId, isSameCall, readCallId, type CallReply } from "../../../protocol/call-id.ts";
+import {
+  CALL_ID_BYTES_MAX,
+  type CallId,
+  isSameCall,
+  readCallId,
+  type CallReply,
+} from "../../../protocol/call-id.ts";
 
 export const RETENTION_MS = 60_000;
 /** The most bytes that a reply needs beside its payload. */
-export const REPLY_HEAD_BYTES = 31;
+export const REPLY_HEAD_BYTES: number = CALL_ID_BYTES_MAX + 13;
 const BYTES_MAX = 32 * 1024 * 1024;
 /** A block is forgotten as a whole, so it takes replies only for this part of the retention. */
 const BLOCK = { ratio: 1 / 16, bytes: 8 * 1024, overheadBytes: 400 };

@@ -23,7 +23,15 @@ const LAYOUT = {
 
 /** Entry n has one call, with the time 10 n and the nonce 0. Its token and its outcome are n. */
 function callOf(sequence: number, changes: Partial<CallId> = {}): CallId {
-  return { timeMs: 10 * sequence, nonce: 0, isResent: true, ageMs: 0, ...changes };
+  return {
+    timeMs: 10 * sequence,
+    nonce: 0,
+    caller: 0,
+    keyHash: 0,
+    isResent: true,
+    ageMs: 0,
+    ...changes,
+  };
 }
 
 function replyOf(sequence: number): ReplyLookup {
@@ -145,6 +153,8 @@ test("stored replies: a response counts only for its call, its kind of request a
   const other = new TestNode([1, 2, 3, 4]);
   for (const [answered, partition] of [
     [callOf(3, { nonce: 1 }), 0],
+    [callOf(3, { caller: 1 }), 0],
+    [callOf(3, { keyHash: 1 }), 0],
     [callOf(4), 0],
     // A node does not look for the replies of a first request.
     [callOf(3, { isResent: false }), 0],

@@ -193,5 +193,6 @@ export function encodeReplies(
 }
 
 function nameOf({ partition, call }: Omit<ReplyRequest, "kind">): string {
-  return `${partition} ${call.timeMs} ${call.nonce} ${call.isResent}`;
+  const { timeMs, nonce, caller, keyHash, isResent } = call;
+  return `${partition} ${timeMs} ${nonce} ${caller} ${keyHash} ${isResent}`;
 }

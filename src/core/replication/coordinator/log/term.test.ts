@@ -222,7 +222,7 @@ test("term: a range waits while one of its keys has a pending change, and later 
 
 test("term: it finds a call among its proposals, whichever of two requests comes first", () => {
   const callOf = (timeMs: number, isResent = false): CallId => {
-    return { timeMs, nonce: timeMs, isResent, ageMs: 0 };
+    return { timeMs, nonce: timeMs, caller: 0, keyHash: 0, isResent, ageMs: 0 };
   };
   const node = new ScriptedLeader().lead();
   const outcome = new Uint8Array();

@@ -12,12 +12,18 @@ import { bucketOf, isKeyspace, type Key, kindOf } from "../../../model/ring/key.
 import type { Layout } from "../../../model/ring/layout.ts";
 import { NAMED_LEVELS_TEXT } from "../../../model/ring/level.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
+import { boundToKey } from "../../../protocol/call-id.ts";
 import type { ForwarderDigest } from "../../../protocol/messages.ts";
 import { type Failed, failed } from "../../../protocol/outcomes.ts";
 import { checkRangePrefix } from "../../../protocol/range.ts";
 import { checkBody } from "../../../protocol/request-body.ts";
 import { excessValueBytes, payloadBytes } from "../../../protocol/request-size.ts";
-import { type ClientRequest, isReadOnly, type Level } from "../../../protocol/requests.ts";
+import {
+  type ClientRequest,
+  isReadOnly,
+  type Level,
+  withCallId,
+} from "../../../protocol/requests.ts";
 import { rulesOf, withBucketDefaults } from "../bucket-rules.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { checkMoveFence, unknownCall } from "../log/calls.ts";
@@ -42,7 +48,9 @@ export function admit(
   const isInternal = received.forwarded && forwarder === undefined;
   const settings = isInternal ? undefined : env.layout().catalogue.of(key);
   const rules = rulesOf(env.layout(), received);
-  const request = settings === undefined ? received : withBucketDefaults(received, settings);
+  // Rule L41: A token's grants cover keys, so a call must not find a reply about another key.
+  const bound = received.call ? withCallId(received, boundToKey(received.call, key)) : received;
+  const request = settings === undefined ? bound : withBucketDefaults(bound, settings);
   const partition = env.layout().partitioner.of(key);
   const bytes = key.length + payloadBytes(request) + request.context.length;
   const timeoutMs = timeoutMsOf(request, env.config);

@@ -9,7 +9,7 @@
  */
 import type { LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import type { CallId } from "#src/core/protocol/call-id.ts";
+import { boundToKey, type CallId } from "#src/core/protocol/call-id.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import { decodeReply, STORED_IN_PART } from "#src/core/replication/coordinator/log/calls.ts";
@@ -140,11 +140,12 @@ class LogResponsesChecker extends LogChecker implements LogListener {
     if (!this.counts(layout.partitioner.of(request.key) === partition)) return;
     this.logs.update();
     this.#tokens.set(partition, Math.max(token, this.#tokens.get(partition) ?? 0));
-    const reply = request.call && this.#replies.get(nameOfCall(request.call));
+    const call = request.call && nameOfCall(boundToKey(request.call, request.key));
+    const reply = call === undefined ? undefined : this.#replies.get(call);
     if (reply?.token === token) return;
     const what = `${node} answered a ${request.operation} of ${request.key}`;
     const isLocal = request.call?.isLocal === true && layout.nodes.length === 1;
-    if (isLocal) this.#localCalls.add(nameOfCall(request.call));
+    if (isLocal) this.#localCalls.add(call!);
     if (layout.nodes.length === 1) this.#checkReserved(node, partition, token);
     const needsReply =
       request.call?.isResent === true || (request.call && !isLocal && outcome.kind === "stored");
@@ -178,8 +179,8 @@ class LogResponsesChecker extends LogChecker implements LogListener {
   }
 }
 
-function nameOfCall({ timeMs, nonce }: CallId): string {
-  return `${timeMs} ${nonce}`;
+function nameOfCall({ timeMs, nonce, caller, keyHash }: CallId): string {
+  return `${timeMs} ${nonce} ${caller} ${keyHash}`;
 }
 
 /** A removal of a large collection takes several commits, and each has a reply of its call. */
