@@ -464,6 +464,54 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="writes-stalled"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="writes-stalled"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeWritesStalled, eval_time: 0m, exp_alerts: [] }
+      - alertname: GrammeWritesStalled
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: gramme }
+            exp_annotations:
+              summary: Writes time out, because too many disks are stalled.
+              runbook: docs/reference/alerts.md#grammewritesstalled
+
+  - interval: 1m
+    input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="requests-failing"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="requests-failing"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeMostRequestsFailing, eval_time: 0m, exp_alerts: [] }
+      - alertname: GrammeMostRequestsFailing
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: gramme }
+            exp_annotations:
+              summary: Most reads or most writes fail or hang.
+              runbook: docs/reference/alerts.md#grammemostrequestsfailing
+
+  - interval: 1m
+    input_series:
+      - series: gramme_problems{job="gramme", instance="db0", code="disk-stalled"}
+        values: 1x30
+      - series: gramme_problems{job="gramme-other", instance="db1", code="disk-stalled"}
+        values: 0x30
+    alert_rule_test:
+      - { alertname: GrammeDiskStalled, eval_time: 1m, exp_alerts: [] }
+      - alertname: GrammeDiskStalled
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gramme }
+            exp_annotations:
+              summary: The disk of a node is stalled.
+              runbook: docs/reference/alerts.md#grammediskstalled
+
+  - interval: 1m
+    input_series:
       - series: gramme_problems{job="gramme", instance="db0", code="votes-lost"}
         values: 1x30
       - series: gramme_problems{job="gramme-other", instance="db1", code="votes-lost"}

@@ -45,6 +45,14 @@ groups:
           summary: "Writes fail, because too few replicas have space."
           runbook: docs/reference/alerts.md#grammewritesblocked
 
+      - alert: GrammeWritesStalled
+        expr: max by (namespace, job) (gramme_problems{code="writes-stalled"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Writes time out, because too many disks are stalled."
+          runbook: docs/reference/alerts.md#grammewritesstalled
+
       - alert: GrammeVotesLost
         expr: max by (namespace, job) (gramme_problems{code="votes-lost"}) > 0
         for: 2m
@@ -97,6 +105,14 @@ groups:
         annotations:
           summary: "More than 1% of the requests on {{ $labels.instance }} fail."
           runbook: docs/reference/alerts.md#grammerequestsfailing
+
+      - alert: GrammeMostRequestsFailing
+        expr: max by (namespace, job) (gramme_problems{code="requests-failing"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Most reads or most writes fail or hang."
+          runbook: docs/reference/alerts.md#grammemostrequestsfailing
 
       - alert: GrammeOverloaded
         expr: |-
@@ -170,6 +186,14 @@ groups:
         annotations:
           summary: "A node responds much more slowly than the others."
           runbook: docs/reference/alerts.md#grammenodeslow
+
+      - alert: GrammeDiskStalled
+        expr: max by (namespace, job) (gramme_problems{code="disk-stalled"}) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of a node is stalled."
+          runbook: docs/reference/alerts.md#grammediskstalled
 
       - alert: GrammeDiskSlow
         expr: gramme_disk_degraded == 1

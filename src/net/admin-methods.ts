@@ -139,6 +139,8 @@ interface Audited<Params, Result> extends Omit<Unaudited<Params, Result>, "isAud
 
 interface AdminApi {
   "work.status": Unaudited<NoParams, WorkReport, "monitor">;
+  /** Returns once the member's status shows whether its disk is stalled now. */
+  "disk.probe": Unaudited<NoParams, NoParams, "monitor">;
   "events.list": Unaudited<
     EventFilter & { readonly limit?: Count | undefined },
     EventList,

@@ -5,6 +5,7 @@ import { nodeName } from "../../core/model/ring/node-id.ts";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/reports/safe-to-stop.ts";
+import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {
@@ -25,7 +26,7 @@ const POLL_INTERVAL_MS = 250;
 const EXTRA_HELP = `
 A node is safe to stop if all its partitions and the layout voters keep their quorums without it,
 no replica is being refilled from it, and no layout change is in progress. A replica that is full,
-damaged or cut off does not count.
+damaged or cut off does not count, and neither does one whose disk is stalled.
 
 Exit codes: 0 safe, 2 usage error or unknown node, 3 not safe or the cluster is unreachable.`;
 
@@ -42,7 +43,7 @@ export function defineSafeToStop(command: Command): void {
     const endsAt = performance.now() + (flags.wait ?? 0);
     const verdict = await withCluster(flags, async (client) => {
       for (;;) {
-        const latest = await check(client, id);
+        const latest = await check(client, id, flags.timeout);
         if (latest.safe || performance.now() >= endsAt) return latest;
         await sleep(POLL_INTERVAL_MS);
       }
@@ -54,14 +55,18 @@ export function defineSafeToStop(command: Command): void {
   });
 }
 
-async function check(client: RemoteClient, name: string): Promise<StopVerdict> {
+async function check(client: RemoteClient, name: string, timeoutMs: number): Promise<StopVerdict> {
   const layout = client.layout();
   const id = layout.nodeNamed(name)?.id;
   if (id === undefined) {
     const names = [...layout.workers.keys()].map(nodeName).join(", ");
     throw new CommandError(EXIT.usage, `${name} is not a member`, `use one of ${names}`);
   }
-  const replies = await queryAllNodes(layout.nodes, (node) => client.status(node));
+  const replies = await queryAllNodes(layout.nodes, async (node) => {
+    // An idle node would not know yet that its disk has just stalled.
+    const probed = await client.admin(node, "disk.probe", {}, timeoutMs);
+    return probed.kind === "failed" ? (probed as CallFailure) : client.status(node);
+  });
   return checkSafeToStop(
     layout,
     id,

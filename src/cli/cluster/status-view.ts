@@ -40,7 +40,13 @@ const LEGEND = [
   "A pair is one partition compared with one other replica. Pairs are verified automatically.",
 ].join("\n");
 /** No key is in two of these problems. */
-const QUORUM_PROBLEMS = ["quorum-lost", "logs-lost", "votes-lost", "writes-blocked"];
+const QUORUM_PROBLEMS = [
+  "quorum-lost",
+  "logs-lost",
+  "votes-lost",
+  "writes-blocked",
+  "writes-stalled",
+];
 
 /** Formats the verdict, its problems, and one table of the nodes. */
 export function formatStatus(
@@ -54,10 +60,12 @@ export function formatStatus(
   const lacking = problems
     .filter(({ id }) => QUORUM_PROBLEMS.includes(id))
     .reduce((sum, { share }) => sum + share, 0);
+  const hasFailures = problems.some(({ code }) => code === "requests-failing");
+  const keys = lacking === 0 ? "all keys have a quorum" : `${formatShare(lacking)} have no quorum`;
   return [
     `${colorize(VERDICT_COLORS[verdict.level], verdict.level)}: ` +
       `${up} of ${cluster.nodes.length} nodes up, ` +
-      (lacking === 0 ? "all keys have a quorum" : `${formatShare(lacking)} have no quorum`),
+      (hasFailures ? "but requests fail" : keys),
     ...formatProblems(cluster),
     `cluster ${colorize("bold", clusterId)}, epoch ${epoch}: ${describeReplicas(layout)}, ` +
       `${formatCount(partitionCount, "partition")} (${strategy})`,

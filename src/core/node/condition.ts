@@ -1,7 +1,7 @@
 /**
  * What a member can do right now, as far as it knows itself. Every judgment of health starts from
- * these fields. A member sends them to its peers when they change, so they name no key, and they
- * stay the same while nothing is wrong.
+ * these fields. A member sends them to its peers when they change, so they name no key, and all
+ * but the request counts stay the same while nothing is wrong.
  */
 import { formatCount } from "../base/format-count.ts";
 import { nodeName } from "../model/ring/node-id.ts";
@@ -16,6 +16,15 @@ export type Shortage = "disk" | "memory";
 
 export type DefaultLevel = NodeConfig["r"];
 
+/** What has become of the recent requests that clients have sent to a member. */
+export interface RequestCounts {
+  /** This includes results that are not the cluster's fault, such as a conflict. */
+  readonly succeeded: number;
+  readonly failed: number;
+  /** The requests that are still open after the default timeout. */
+  readonly overdue: number;
+}
+
 /** The fields that the core knows. */
 export interface CoreCondition {
   readonly id: string;
@@ -27,7 +36,13 @@ export interface CoreCondition {
   readonly full: Shortage | null;
   /** Whether the member responds much more slowly than the others. */
   readonly isSlow: boolean;
+  /** Whether its disk is so much slower than the others that it leaves coordination to them. */
   readonly isDiskSlow: boolean;
+  /**
+   * How long the oldest pending write has waited, or how long the last one took, if that is half of
+   * the request timeout or more. The disk is then stalled. Otherwise this is 0.
+   */
+  readonly stalledWriteMs: number;
   /** The kinds of background work whose backlog slows down writes. */
   readonly stalledBy: readonly string[];
   /** The partitions that the member has yet to refill. */
@@ -80,9 +95,13 @@ export interface NodeCondition extends CoreCondition {
   readonly isMemoryLow: boolean;
   /** Whether the member has just refused requests for lack of capacity. */
   readonly isOverloaded: boolean;
+  readonly recentReads: RequestCounts;
+  readonly recentWrites: RequestCounts;
   /** Null unless the member's certificate expires soon, or has expired. */
   readonly certificate: { readonly expiresAt: string; readonly hasExpired: boolean } | null;
 }
+
+export const NO_REQUESTS: RequestCounts = { succeeded: 0, failed: 0, overdue: 0 };
 
 /** A running member without any problem, in a cluster with three replicas. */
 export const HEALTHY: Omit<NodeCondition, "id"> = {
@@ -92,6 +111,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   full: null,
   isSlow: false,
   isDiskSlow: false,
+  stalledWriteMs: 0,
   stalledBy: [],
   refilling: [],
   refillBlockers: [],
@@ -113,12 +133,31 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   volatileHints: 0,
   isMemoryLow: false,
   isOverloaded: false,
+  recentReads: NO_REQUESTS,
+  recentWrites: NO_REQUESTS,
   certificate: null,
 };
 
 const GC_LAG_REPORTED_MS = 30_000;
 /** A slow replica causes hints in normal operation, so a node may be delivering this many. */
 const ROUTINE_HINTS_MAX = 100;
+
+/**
+ * Returns the end of a sentence that says why a member does not count for writes, or undefined if
+ * it counts. The verdict, `safe-to-stop`, the restart gate and readiness all use this rule.
+ */
+export function writeDefectOf({
+  full,
+  stalledWriteMs,
+}: Pick<CoreCondition, "full" | "stalledWriteMs">): string | undefined {
+  if (stalledWriteMs > 0) return "has a stalled disk";
+  if (full === null) return undefined;
+  return full === "disk" ? "has a full disk" : "is out of memory";
+}
+
+export function mostlyFail({ succeeded, failed, overdue }: RequestCounts): boolean {
+  return failed + overdue > succeeded;
+}
 
 export function keyHashOf(key: Key): number {
   return hash32OfString(key, 0) >>> 0;

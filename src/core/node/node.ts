@@ -377,6 +377,7 @@ export class Node extends Subsystems {
       full: this.deps.rows.isFull === true ? "disk" : null,
       isSlow: this.slowNodes.isSlow(now, id),
       isDiskSlow: disk.isDegraded,
+      stalledWriteMs: this.load.disk.stalledWriteMs(now),
       stalledBy: shares.flatMap(({ kind, writeStall }) => (writeStall > 0 ? [kind] : [])),
       refilling:
         remaining === 0 ? [] : partitionsWhere(layout, (each) => this.layouts.isRefilling(each)),

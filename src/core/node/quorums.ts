@@ -6,7 +6,7 @@ import type { Layout } from "../model/ring/layout.ts";
 import { isLocalLevel, levelCount } from "../model/ring/level.ts";
 import { type NodeId, nodeOf } from "../model/ring/node-id.ts";
 import { regionsOf } from "../model/ring/regions.ts";
-import type { DefaultLevel, NodeCondition } from "./condition.ts";
+import { type DefaultLevel, type NodeCondition, writeDefectOf } from "./condition.ts";
 
 export interface QuorumRule {
   /** Like a request, the rule applies it to the replicas that each partition has right now. */
@@ -158,7 +158,9 @@ export class Replicas {
     this.#refilling.get(member)?.has(partition) === false;
 
   readonly writes = (member: string): boolean =>
-    this.runs(member) && this.get(member)!.full === null;
+    this.runs(member) && writeDefectOf(this.get(member)!) === undefined;
+
+  readonly isStalled = (member: string): boolean => (this.get(member)?.stalledWriteMs ?? 0) > 0;
 
   readonly votes = (member: string, partition: number): boolean =>
     this.#recovering.get(member)?.has(partition) === false;

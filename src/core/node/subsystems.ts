@@ -692,6 +692,11 @@ export abstract class Subsystems {
       self: deps.id,
       effects: deps.effects,
       deadlines: this.deadlines,
+      completions: this.completions,
+      config: deps.config,
+      probeWrite: BARRIER_WRITE,
+      isFull: () => deps.rows.isFull === true,
+      replicas: () => this.layout.ownersEach,
       members: () => this.layout.nodes.map(({ id }) => id),
       isConnected: (node) => this.peers.isConnected(node),
     });

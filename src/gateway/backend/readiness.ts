@@ -55,7 +55,7 @@ export class Readiness {
     if (host.state !== "running") return [`the node is ${host.state}`];
     const isMember = host.layout().node(host.id) !== undefined;
     if (!isMember) return [`${host.id} is not a member of the cluster`];
-    return [...(this.#startup?.reasons ?? []), ...host.health.shortageReasons()];
+    return [...(this.#startup?.reasons ?? []), ...host.health.storageReasons()];
   }
 
   /** Liveness: false only after the node has stopped. */

@@ -245,6 +245,12 @@ export const METHOD_SCHEMAS = {
     params: v.strictObject({}),
     result: WorkReport,
   },
+  "disk.probe": {
+    permission: "monitor",
+    isAudited: false,
+    params: v.strictObject({}),
+    result: v.object({}),
+  },
   "events.list": {
     permission: "monitor",
     isAudited: false,

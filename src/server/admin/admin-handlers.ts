@@ -75,6 +75,7 @@ function createHandlers(host: Host): AdminHandlers {
   const queueChange = createChangeQueue(host);
   return {
     "work.status": () => reportWork(host),
+    "disk.probe": () => host.probeDisk().then(() => ({})),
     "events.list": ({ limit = EVENTS_MAX, ...filter }) => host.log.list(limit, filter),
     "history.list": ({ span }) => ({ readings: host.history.list(span) }),
     "top.report": async ({ keys, slowRequests }) => ({
@@ -158,6 +159,7 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "slow-requests.reset": () => ({}),
     "keys.count": () => ({ counts: null }),
     "hints.list": hints,
+    "disk.probe": () => ({}),
     "hints.deliver": hints,
     "hints.drop": hints,
     "repair.status": repair,

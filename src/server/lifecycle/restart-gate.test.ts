@@ -86,6 +86,14 @@ test("restart gate: a pod waits for a full member, unless it is full itself", as
   assert.deepEqual(await run([full, full, { ...full, signalAt: 0 }]), [0]);
 });
 
+test("restart gate: a pod waits for a member with a stalled disk, unless it has one too", async () => {
+  const stalled = { healthyAt: MINUTE_MS, before: { stalledWriteMs: 500 } };
+  const full = { healthyAt: MINUTE_MS, before: { full: "disk" } } as const;
+  assert.deepEqual(await run([stalled, {}, { signalAt: 0 }]), [MINUTE_MS]);
+  assert.deepEqual(await run([stalled, {}, { ...full, signalAt: 0 }]), [MINUTE_MS]);
+  assert.deepEqual(await run([stalled, full, { ...stalled, signalAt: 0 }]), [0]);
+});
+
 test("restart gate: deleting the unhealthy pod does not end the wait of another", async () => {
   const refilling = { healthyAt: Infinity, before: REFILLING, signalAt: MINUTE_MS };
   assert.deepEqual(await run([refilling, {}, { signalAt: 0 }]), [0, 30 * MINUTE_MS]);

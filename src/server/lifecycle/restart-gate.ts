@@ -12,7 +12,7 @@
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { isOtherNode, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
-import { HEALTHY, type NodeCondition } from "../../core/node/condition.ts";
+import { HEALTHY, type NodeCondition, writeDefectOf } from "../../core/node/condition.ts";
 import { checkSafeToStop } from "../../core/node/reports/safe-to-stop.ts";
 
 export interface RestartGateDeps {
@@ -84,7 +84,9 @@ export class RestartGate {
 /**
  * Returns the reasons against a stop that end when the other members are healthy. Waiting does not
  * help a cluster that always needs every replica, and a layout change continues after a restart.
- * Writes do not depend on a full node, so the rollout that gives all nodes more space can go on.
+ * Writes do not depend on a node that is full or has a stalled disk, so the rollout that gives all
+ * nodes more space or better disks can go on. A full node still stores deletes, so it waits for a
+ * member whose disk is stalled.
  */
 function temporaryReasons(
   layout: Layout,
@@ -97,8 +99,12 @@ function temporaryReasons(
     return { ...HEALTHY, id, r, w, volatileHints };
   });
   const lasting = checkSafeToStop(layout, own.id, healthy).reasons;
-  const isFull = members.some(({ id, full }) => full !== null && nodeOf(id) === nodeOf(own.id));
-  const judged = isFull ? members.map((each) => ({ ...each, full: null })) : members;
+  const workers = members.filter(({ id }) => nodeOf(id) === nodeOf(own.id));
+  const ignored: Partial<NodeCondition> = {
+    ...(workers.some((each) => writeDefectOf(each) !== undefined) && { full: null }),
+    ...(workers.some((each) => each.stalledWriteMs > 0) && { stalledWriteMs: 0 }),
+  };
+  const judged = members.map((each) => ({ ...each, ...ignored }));
   const { reasons } = checkSafeToStop(layout, own.id, judged);
   return reasons.filter((reason) => !lasting.includes(reason));
 }

@@ -288,6 +288,7 @@ async function serve(
       JSON.stringify(isAdmin ? statusOf(peers) : withoutKeys(statusOf(peers))),
   });
   host.attach(transport);
+  host.probesIdleDisk = true;
   host.processCondition = () => ({
     waitsFor: readiness.reasons,
     isWaitingToStop: restartGate.isWaiting,

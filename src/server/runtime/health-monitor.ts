@@ -5,7 +5,8 @@
  *                            ▼
  *     conditions of the peers ──▶ assessCluster ──▶ metrics, problem-started, problem-ended
  *
- * The conditions of a healthy cluster do not change, so it sends almost no messages for this.
+ * The conditions of a healthy cluster do not change, so it sends almost no messages for this. The
+ * request counts change all the time, so they are sent only while most requests of a member fail.
  */
 import { isDeepStrictEqual } from "node:util";
 import * as v from "valibot";
@@ -14,7 +15,13 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
 import { type NodeId, nodeOf, workerOf } from "../../core/model/ring/node-id.ts";
 import { assessCluster, type ClusterHealth } from "../../core/node/reports/cluster-health.ts";
-import type { NodeCondition, Shortage } from "../../core/node/condition.ts";
+import {
+  mostlyFail,
+  NO_REQUESTS,
+  type NodeCondition,
+  type Shortage,
+  writeDefectOf,
+} from "../../core/node/condition.ts";
 import type { ConditionMessage } from "../../core/node/messages.ts";
 import type { Problem, ProblemCode } from "../../core/node/reports/problems.ts";
 import type { NodeEvent } from "./events.ts";
@@ -23,8 +30,10 @@ export interface HealthMonitorDeps {
   readonly self: NodeId;
   readonly layout: () => Layout;
   readonly condition: () => NodeCondition;
-  /** The field `full` of the condition, which is cheaper to get. */
-  readonly shortage: () => Shortage | null;
+  /** Returns two fields of the condition, which are cheaper to get. */
+  readonly storage: () => Pick<NodeCondition, "full" | "stalledWriteMs">;
+  /** See `Host.probeDisk`. */
+  readonly probeDisk: () => Promise<void>;
   readonly isConnected: (peer: NodeId) => boolean;
   readonly send: (to: NodeId, message: ConditionMessage) => void;
   readonly emit: (event: NodeEvent) => void;
@@ -65,6 +74,7 @@ const STARTUP_CODES: ReadonlySet<ProblemCode> = new Set([
 const NAMES = v.array(v.string());
 const PARTITIONS = v.array(v.number());
 const LEVEL = v.union([v.picklist(NAMED_LEVELS), v.number()]);
+const REQUESTS = v.object({ succeeded: v.number(), failed: v.number(), overdue: v.number() });
 const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   id: v.string(),
   r: LEVEL,
@@ -73,6 +83,7 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   full: v.nullable(v.picklist(["disk", "memory"])),
   isSlow: v.boolean(),
   isDiskSlow: v.boolean(),
+  stalledWriteMs: v.number(),
   stalledBy: NAMES,
   refilling: PARTITIONS,
   refillBlockers: NAMES,
@@ -96,6 +107,8 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   volatileHints: v.number(),
   isMemoryLow: v.boolean(),
   isOverloaded: v.boolean(),
+  recentReads: REQUESTS,
+  recentWrites: REQUESTS,
   certificate: v.nullable(v.object({ expiresAt: v.string(), hasExpired: v.boolean() })),
 });
 
@@ -154,25 +167,28 @@ export class HealthMonitor {
   }
 
   /**
-   * Returns the reason that a full node is not ready, so that a rollout stops at it and a load
-   * balancer avoids it. There is none unless another node of its region can take the requests,
-   * because reads and deletes must still reach the cluster.
+   * Returns the reason that a node which does not count for writes is not ready, so that a rollout
+   * stops at it and a load balancer avoids it. There is none unless another node of its region can
+   * take the requests, because reads and deletes must still reach the cluster.
    */
-  shortageReasons(): readonly string[] {
-    const { self, shortage } = this.#deps;
-    const sibling = [...this.fullPeers].find(([id]) => nodeOf(id) === nodeOf(self));
-    const full = shortage() ?? sibling?.[1];
-    if (full === undefined) return [];
+  storageReasons(): readonly string[] {
+    const { self, storage } = this.#deps;
+    const siblings = [...this.#peers.values()].filter(({ id }) => nodeOf(id) === nodeOf(self));
+    const defective = [storage(), ...siblings].find((each) => writeDefectOf(each) !== undefined);
+    if (defective === undefined) return [];
     const layout = this.#deps.layout();
     const isUsable = (id: NodeId): boolean => {
       const peer = this.#deps.isConnected(id) ? this.#peers.get(id) : undefined;
-      return peer?.state === "running" && peer.full === null && peer.waitsFor.length === 0;
+      if (peer?.state !== "running") return false;
+      return writeDefectOf(peer) === undefined && peer.waitsFor.length === 0;
     };
     const unusable = new Set(layout.nodes.flatMap(({ id }) => (isUsable(id) ? [] : nodeOf(id))));
     const hasAlternative = [...layout.workers.keys()].some((node) => {
       return !unusable.has(node) && layout.regionOf(node) === layout.regionOf(self);
     });
     if (!hasAlternative) return [];
+    const { full } = defective;
+    if (full === null) return ["the disk is stalled"];
     return [full === "disk" ? "the disk is full" : "the stored rows do not fit into --max-memory"];
   }
 
@@ -183,7 +199,10 @@ export class HealthMonitor {
     return partitions.filter((partition) => affected.has(partition));
   }
 
-  /** Returns this node's condition, and the current ones of the peers that respond in time. */
+  /**
+   * Returns this node's condition, and the current ones of the peers that respond in time. Each
+   * peer probes its disk before it responds.
+   */
   async poll(): Promise<readonly [NodeCondition, ...NodeCondition[]]> {
     const id = ++this.#lastPollId;
     const peers = this.#connected();
@@ -206,12 +225,22 @@ export class HealthMonitor {
   receive(from: NodeId, { id, isRequest, json }: ConditionMessage): void {
     const condition = parseCondition(json);
     if (condition?.id !== from || this.#deps.layout().node(from) === undefined) return;
+    const wasFailing = isFailing(this.#peers.get(from));
     // A repeated condition keeps its identity, so that the cluster is not assessed again.
     if (!isDeepStrictEqual(condition, this.#peers.get(from))) this.#peers.set(from, condition);
     if (condition.full === null) this.fullPeers.delete(from);
     else this.fullPeers.set(from, condition.full);
+    // The peers cannot judge those failures without the counts of this node.
+    if (isFailing(condition) && !wasFailing) this.checkSoon();
     if (!isRequest) return this.#polls.get(id)?.(from);
-    if (id > 0 || this.#own === undefined) this.#refresh();
+    if (id > 0) return void this.#respondToPoll(from, id);
+    if (this.#own === undefined) this.#refresh();
+    this.#send(from, id, false);
+  }
+
+  async #respondToPoll(from: NodeId, id: number): Promise<void> {
+    await this.#deps.probeDisk();
+    this.#refresh();
     this.#send(from, id, false);
   }
 
@@ -275,7 +304,11 @@ export class HealthMonitor {
   }
 
   /** Returns this node's condition, and sends it if it has changed. */
-  #refresh(own: NodeCondition = this.#deps.condition()): NodeCondition {
+  #refresh(current: NodeCondition = this.#deps.condition()): NodeCondition {
+    const needsCounts = [current, ...this.#conditionsOf(this.#connected())].some(isFailing);
+    const own = needsCounts
+      ? current
+      : { ...current, recentReads: NO_REQUESTS, recentWrites: NO_REQUESTS };
     const [json, now] = [JSON.stringify(own), performance.now()];
     if (json !== this.#sent.json) this.#own = own;
     else if (now < this.#sent.at + REPEAT_MS) return this.#own!;
@@ -296,6 +329,11 @@ export class HealthMonitor {
   #conditionsOf(peers: readonly NodeId[]): readonly NodeCondition[] {
     return peers.flatMap((peer) => this.#peers.get(peer) ?? []);
   }
+}
+
+/** Most requests of a cluster can fail only if that is true of at least one member. */
+function isFailing(member: NodeCondition | undefined): boolean {
+  return member !== undefined && [member.recentReads, member.recentWrites].some(mostlyFail);
 }
 
 function fieldsOf({ code, message, nodes }: Problem): {

@@ -403,3 +403,19 @@ test("host: a disk that is too full to trim a journal is not asked again on ever
   for (let turn = 0; turn < 100; turn++) await endOfTick();
   assert.ok(rejected > 0 && rejected < 50, `${rejected} writes were rejected`);
 });
+
+test("host: counts the requests that fail, and those that are open after the timeout", async (t) => {
+  const { host } = hostOf(2);
+  host.condition();
+  await settled(host, put);
+  assert.equal(host.condition().recentWrites.failed, 1);
+  const id = host.submit({ ...put, timeoutMs: 60_000 }, () => {});
+  assert.equal(host.condition().recentWrites.overdue, 0);
+  const later = performance.now() + 1_001;
+  t.mock.method(performance, "now", () => later);
+  assert.deepEqual(host.condition().recentWrites, { succeeded: 0, failed: 1, overdue: 1 });
+  host.cancel(id);
+  assert.deepEqual(host.condition().recentWrites, { succeeded: 0, failed: 2, overdue: 0 });
+  t.mock.restoreAll();
+  await host.close();
+});

@@ -86,6 +86,8 @@ import { ReadingHistory, takeReading } from "./reading-history.ts";
 import { SlowRequests } from "./slow-requests.ts";
 import type { OverlayService } from "./overlay-service.ts";
 import { SubscriberCounts } from "./subscriber-counts.ts";
+import { RecentRequests } from "./recent-requests.ts";
+import { timeoutMsOf } from "../../core/replication/coordinator/request-timeout.ts";
 import { RequestStats } from "./request-stats.ts";
 import { MemoryBudget } from "./memory-budget.ts";
 import { type GatedRequest, RequestGate, LARGE_BYTES_MIN } from "./request-gate.ts";
@@ -265,6 +267,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly health: HealthMonitor;
   /** Returns the parts of the condition that only the code around the host knows. */
   processCondition: () => Partial<ProcessCondition> = () => ({});
+  /** Set for a node that listens. An application's own store writes nothing while it is idle. */
+  probesIdleDisk = false;
   readonly subscribers: SubscriberCounts = new SubscriberCounts();
   /** Runs `CLIENT` commands on the standalone Redis listener, if there is one. */
   redisClients: AdminHandlers["clients.command"] | undefined = undefined;
@@ -281,6 +285,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   onStopped: (() => void) | undefined = undefined;
   /** The timeout of requests that do not set their own. */
   requestTimeoutMs: number;
+  readonly #recentReads: RecentRequests = new RecentRequests();
+  readonly #recentWrites: RecentRequests = new RecentRequests();
   readonly #gate: RequestGate;
   readonly #node: Node;
   readonly #engine: Engine;
@@ -385,7 +391,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       self: this.id,
       layout: () => this.layout(),
       condition: () => this.condition(),
-      shortage: () => this.shortage,
+      storage: () => ({
+        full: this.shortage,
+        stalledWriteMs: this.#node.load.disk.stalledWriteMs(performance.now()),
+      }),
+      probeDisk: () => this.probeDisk(),
       isConnected: (peer) => this.isConnected(peer),
       send: (to, message) => this.send(to, message),
       emit: (event) => this.emit(event),
@@ -537,6 +547,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const space = this.#identityStore?.measureSpace();
     this.#isDeviceFull = space !== undefined && space.freeBytes < DEVICE_FULL_BYTES;
     const core = this.input((node, now) => node.condition(now));
+    // Only a write can show that a stall has ended.
+    if ((this.probesIdleDisk || core?.stalledWriteMs !== 0) && this.#canProbeDisk) {
+      this.input((node, now) => node.load.disk.probeIfIdle(now));
+    }
     const isVolatile = this.#identityStore === undefined;
     const hints = isVolatile ? this.hints({ kind: "list" }).targets : [];
     return {
@@ -548,11 +562,48 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       isOverloaded:
         performance.now() <
         Math.max(this.#refusedAt, this.#node.coordinator.capacity.refusedAt) + OVERLOAD_REPORT_MS,
+      ...this.#recentRequests(),
       isMemoryLow: this.#stopped === undefined && this.memory.checkLow(),
       state: this.#isSuspended ? "waiting" : state,
       volatileHints: hints.reduce((sum, { keys }) => sum + keys, 0),
       ...this.processCondition(),
     };
+  }
+
+  #recentRequests(): Pick<NodeCondition, "recentReads" | "recentWrites"> {
+    const now = performance.now();
+    const overdue = { reads: 0, writes: 0 };
+    for (const id of this.#open.ids()) {
+      const open = this.#open.get(id)!;
+      if (!this.#isOverdue(open, now)) continue;
+      overdue[isReadOnly(open.request.operation) ? "reads" : "writes"]++;
+    }
+    return {
+      recentReads: { ...this.#recentReads.read(now), overdue: overdue.reads },
+      recentWrites: { ...this.#recentWrites.read(now), overdue: overdue.writes },
+    };
+  }
+
+  /** A longer timeout of the client does not matter, because its request hangs all the same. */
+  #isOverdue({ request, arrival }: OpenRequest, now: number): boolean {
+    const waitedMs = now - arrival.at;
+    if (waitedMs <= this.requestTimeoutMs) return false;
+    return waitedMs > timeoutMsOf({ ...request, timeoutMs: 0 }, this.#node.coordinator.config);
+  }
+
+  #recentOf({ request }: OpenRequest): RecentRequests {
+    return isReadOnly(request.operation) ? this.#recentReads : this.#recentWrites;
+  }
+
+  /** Resolves once the condition shows whether the disk is stalled now. See `DiskHealth.probe`. */
+  probeDisk(): Promise<void> {
+    if (!this.#canProbeDisk) return Promise.resolve();
+    return new Promise((done) => this.input((node, now) => node.load.disk.probe(now, done)));
+  }
+
+  get #canProbeDisk(): boolean {
+    const hasSpace = this.#identityStore !== undefined && !this.#isDeviceFull;
+    return hasSpace && this.#isStarted && this.state === "running";
   }
 
   /** Asks the other members for their conditions, and decides whether this node can stop now. */
@@ -701,7 +752,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if ((this.#engine.rowLength?.(partition, key) ?? 0) >= SMALL_ROW_BYTES) return undefined;
     try {
       const value = this.#node.readLocal(now, { partition, key });
-      if (value !== undefined) this.hotKeys.count(now, key, false);
+      if (value === undefined) return undefined;
+      this.hotKeys.count(now, key, false);
+      this.#recentReads.onSucceeded();
       return value;
     } catch (error) {
       this.#crash(error);
@@ -797,9 +850,16 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       for (const listener of this.#requestListeners) listener(event);
       return;
     }
-    if (event.kind === "peer-connected") this.health.onPeerConnected(event.peer);
+    if (event.kind === "peer-connected") this.#onPeerConnected(event.peer);
     if (event.kind === "peer-lost") this.subscribers.onPeerLost(event.peer);
     for (const listener of this.#eventListeners) listener(event);
+  }
+
+  /** Requests that have failed without this peer, as during a start, may succeed from now on. */
+  #onPeerConnected(peer: NodeId): void {
+    this.#recentReads.reset(this.#inputAt);
+    this.#recentWrites.reset(this.#inputAt);
+    this.health.onPeerConnected(peer);
   }
 
   // End of the tick
@@ -1041,8 +1101,10 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   #abandon(ids: readonly number[]): void {
+    const abandonedAt = performance.now();
     for (const id of ids) {
       const open = this.#open.get(id);
+      if (open && this.#isOverdue(open, abandonedAt)) this.#recentOf(open).onGivenUp();
       if (open?.state === "running") this.#abandoned.set(id, open);
       this.#take(id);
     }
@@ -1099,6 +1161,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   #deliver(id: number, open: OpenRequest, outcome: Outcome): void {
     const { valueBytes } = open;
+    if (outcome.kind === "failed") this.#recentOf(open).onFailed(outcome);
+    else this.#recentOf(open).onSucceeded();
     open.requester?.onHeld?.(-valueBytes, valueBytes - open.bytes);
     open.requester?.onOutcome(open.requestId, outcome, open.request.operation);
     if (open.callback !== undefined) this.#callbacks.push(id, open.callback, outcome);

@@ -56,7 +56,7 @@ export function buildNodeStatus(
     pid: process.pid,
     state: condition.state,
     restoreCheck,
-    notReady: [...condition.waitsFor, ...host.health.shortageReasons()],
+    notReady: [...condition.waitsFor, ...host.health.storageReasons()],
     condition,
     damagedKeys: (host.input((node) => node.damagedRows()) ?? [])
       .slice(0, DAMAGED_KEYS_MAX)

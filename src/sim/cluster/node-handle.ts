@@ -271,6 +271,11 @@ export class NodeHandle {
     this.#faults.slow(syncMs);
   }
 
+  /** Makes an idle node time a write. With `done`, any node does so, and then calls it. */
+  probeDisk(done?: () => void): void {
+    this.#deps.host.probeDisk(done);
+  }
+
   /** Undoes `slowDisk`. */
   resetDiskSpeed(): void {
     this.#faults.resetSpeed();

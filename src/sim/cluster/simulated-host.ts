@@ -342,6 +342,18 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     });
   }
 
+  /** Does what a server does every second or, with `done`, when it is asked about a stop. */
+  probeDisk(done?: () => void): void {
+    this.#storageInput(() => {
+      const node = this.#node;
+      if (node === undefined) return;
+      const now = this.#scheduler.now + this.#originMs;
+      if (done === undefined) node.load.disk.probeIfIdle(now);
+      else node.load.disk.probe(now, done);
+      this.#afterInput(node);
+    });
+  }
+
   watchKey(key: Key, action: WatchAction): void {
     this.#storageInput(() => {
       const node = this.#node;

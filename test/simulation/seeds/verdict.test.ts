@@ -19,10 +19,10 @@ for (const [at, fault] of VERDICT_FAULTS.entries()) {
         // A short sweep has the fault alone on three nodes, and its last pair on five.
         if (!IS_FULL_SWEEP && seed !== (nodes === 3 ? 0 : cases.length - 1)) return [];
         const damages = faults.some((each) => each.startsWith("damage"));
-        return FRAGILE_BUCKETS.slice(0, damages ? undefined : 1).flatMap((bucket) => {
+        return FRAGILE_BUCKETS.slice(0, damages ? undefined : 1).flatMap((fragileBucket) => {
           const sim = new Simulation(verdictCluster(seed, nodes));
           sim.runFor(1_000);
-          return checkVerdict(sim, new Random(seed), faults, bucket).slice(0, 2);
+          return checkVerdict(sim, new Random(seed), faults, { fragileBucket }).slice(0, 2);
         });
       }),
     );

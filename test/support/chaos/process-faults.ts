@@ -1,6 +1,6 @@
 /**
  * Preloaded into a node with `node --import`. Applies the `ProcessFaults` that the parent sends
- * over IPC.
+ * over IPC. Without IPC, each line of stdin has them as JSON, and is echoed once they apply.
  *
  * A real slow disk would need a dedicated block device, and the effect on the node is the same: the
  * callback runs later. The kernel has one wall clock for all processes, so a clock jump changes
@@ -8,6 +8,7 @@
  */
 import * as fs from "node:fs";
 import { createRequire, syncBuiltinESMExports } from "node:module";
+import { createInterface } from "node:readline";
 
 export interface ProcessFaults {
   /** The delay of every asynchronous sync and append. Most appends include their sync. */
@@ -24,11 +25,20 @@ const changeable = createRequire(import.meta.url)("node:fs") as {
 let syncMs = 0;
 let clockOffsetMs = 0;
 
-process.on("message", (message) => {
-  const faults = message as ProcessFaults;
+function setFaults(faults: ProcessFaults): void {
   syncMs = faults.syncMs ?? syncMs;
   clockOffsetMs = faults.clockOffsetMs ?? clockOffsetMs;
-});
+}
+
+if (process.send !== undefined) {
+  process.on("message", (message) => setFaults(message as ProcessFaults));
+} else {
+  createInterface(process.stdin).on("line", (line) => {
+    setFaults(JSON.parse(line) as ProcessFaults);
+    process.stdout.write(`${line}\n`);
+  });
+  process.stdin.unref();
+}
 
 const trueNow = Date.now.bind(Date);
 Date.now = () => trueNow() + clockOffsetMs;

@@ -72,6 +72,40 @@ test("cluster health: full nodes do not count toward the write quorum", () => {
   assert.match(judge({}, null, { full: "disk" }), /^unavailable, writes-blocked/);
 });
 
+test("cluster health: stalled disks do not count toward the write quorum, and are named", () => {
+  const stalled = { stalledWriteMs: 1_500, isOverloaded: true, isDiskSlow: true };
+  assert.equal(judge({}, {}, stalled), "degraded, disk-stalled n2");
+  const two = assess([{ isOverloaded: true }, stalled, stalled]);
+  assert.equal(summarize(two), "unavailable, writes-stalled, disk-stalled n1, disk-stalled n2");
+  assert.match(two.verdict.headline, /for all keys, because the disks of n1.* n2 are stalled/);
+  assert.doesNotMatch(two.problems.map(({ nextStep }) => nextStep).join(), /add nodes/);
+  assert.match(judge(stalled, stalled, stalled), /^unavailable, writes-stalled/);
+  for (const other of [null, { full: "disk" }] as const) {
+    assert.match(assess([{}, other, stalled]).verdict.headline, /the disk of n2 is stalled/);
+  }
+  const regions = ["eu", "eu", "eu", "us", "us", "us"];
+  const regional = assess([{}, stalled, stalled, {}, {}, {}], regions);
+  assert.match(summarize(regional), /^unavailable, writes-stalled eu, disk-stalled n1/);
+});
+
+test("cluster health: is unavailable if most recent reads or writes fail or hang", () => {
+  const writes = (succeeded: number, failed: number, overdue = 0): State => ({
+    recentReads: { succeeded: 10_000, failed: 0, overdue: 0 },
+    recentWrites: { succeeded, failed, overdue },
+  });
+  assert.equal(judge(writes(0, 9), {}, {}), "healthy");
+  assert.equal(judge(writes(0, 50), writes(50, 0), {}), "healthy");
+  const { verdict, problems } = assess([writes(0, 5), writes(1, 0, 5), writes(8, 0)]);
+  assert.deepEqual(
+    problems.map(({ code, nodes }) => [code, nodes]),
+    [["requests-failing", ["n0", "n1"]]],
+  );
+  assert.equal(verdict.level, "unavailable");
+  assert.match(verdict.headline, /^Most of the recent writes through n0.* n1 fail or hang/);
+  assert.match(judge(writes(0, 50), {}, null), /^unavailable, requests-failing, node-down/);
+  assert.doesNotMatch(judge(writes(0, 50), null, null), /requests-failing/);
+});
+
 test("cluster health: votes count only where linearizable buckets are in use", () => {
   const recovering = { recoveringLogs: [0] };
   assert.equal(judge({}, recovering, recovering), "healthy");

@@ -11,7 +11,12 @@ import type { Layout } from "../../model/ring/layout.ts";
 import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
 import { ALL_BUCKETS } from "../../replication/journal/entry.ts";
 import type { ClusterVerdict, MemberPresence } from "./cluster-view.ts";
-import type { DefaultLevel, NodeCondition } from "../condition.ts";
+import {
+  type DefaultLevel,
+  mostlyFail,
+  type NodeCondition,
+  type RequestCounts,
+} from "../condition.ts";
 import {
   formatShare,
   type Problem,
@@ -60,6 +65,8 @@ const CAUSED_BY_ABSENCE: readonly ProblemCode[] = [
   "node-down",
 ];
 const LINK_PROBLEMS_MAX = 10;
+/** Fewer failed requests than this say too little about a cluster. */
+export const FAILED_REQUESTS_MIN = 10;
 
 /**
  * `conditions` holds the members that responded. No other member counts as usable. `sizes` has the
@@ -104,6 +111,9 @@ export function damagedKeys(
   return [...keys.values()];
 }
 
+/** Returns the message for the affected keys, and for their holders that do not count. */
+type ShortageText = (keys: string, members: readonly string[]) => string;
+
 /** A partition must meet all of these rules. */
 type Rules = readonly QuorumRule[];
 
@@ -139,6 +149,7 @@ class Assessment {
     this.#checkQuorums();
     this.#checkRegions();
     this.#checkDamage();
+    this.#checkRequests();
     this.#checkLinks();
     this.#checkJournals();
     this.#checkHints();
@@ -187,8 +198,8 @@ class Assessment {
 
   /** Each partition is reported with the first rule that it fails. */
   #checkQuorums(): void {
-    const { all, runs, reads, writes, votes, running } = this.#replicas;
-    const report = (code: ProblemCode, rules: Rules, text: (keys: string) => string): void => {
+    const { all, runs, reads, writes, votes, running, isStalled } = this.#replicas;
+    const report = (code: ProblemCode, rules: Rules, text: ShortageText): void => {
       const partitions = this.#lacking(rules).filter((each) => !this.#unavailable.has(each));
       for (const partition of partitions) this.#unavailable.add(partition);
       this.#addShortage(code, "", rules[0]!, partitions, text);
@@ -214,16 +225,56 @@ class Assessment {
         return `Requests to linearizable buckets fail for ${keys}, because ${cause}.`;
       });
     }
-    if (running.every(({ full }) => full === null)) return;
-    report("writes-blocked", rulesOf(usesLogs ? [...w, "quorum"] : w, writes), (keys) => {
+    if (running.every(({ id }) => writes(id))) return;
+    const levels: readonly DefaultLevel[] = usesLogs ? [...w, "quorum"] : w;
+    // The next rule reports the partitions that would be writable if no disk were stalled.
+    const hasSpace = (id: string): boolean => writes(id) || isStalled(id);
+    report("writes-blocked", rulesOf(levels, hasSpace), (keys) => {
       return `Writes that add data fail for ${keys}, because too few replicas have space.`;
     });
+    report("writes-stalled", rulesOf(levels, writes), (keys, members) => {
+      return `Writes time out, or nearly do, for ${keys}, because ${this.#stalledDisks(members)}.`;
+    });
+  }
+
+  #stalledDisks(members: readonly string[]): string {
+    const nodes = [...new Set(members.filter(this.#replicas.isStalled).map(nodeOf))].sort();
+    const names = formatNames(nodes);
+    return nodes.length === 1
+      ? `the disk of ${names} is stalled`
+      : `the disks of ${names} are stalled`;
+  }
+
+  /**
+   * The other checks predict failures from known causes, and this one reports those that remain.
+   * Reads and writes are judged apart, so that many reads cannot hide that all writes fail.
+   */
+  #checkRequests(): void {
+    if ([...this.#problems.values()].some(({ level }) => level === "critical")) return;
+    const { running } = this.#replicas;
+    const failing = (["recentReads", "recentWrites"] as const).filter((kind) => {
+      const sum = (count: keyof RequestCounts): number =>
+        running.reduce((total, member) => total + member[kind][count], 0);
+      const [succeeded, failed, overdue] = [sum("succeeded"), sum("failed"), sum("overdue")];
+      return failed + overdue >= FAILED_REQUESTS_MIN && mostlyFail({ succeeded, failed, overdue });
+    });
+    if (failing.length === 0) return;
+    const nodes = running
+      .filter((member) => failing.some((kind) => mostlyFail(member[kind])))
+      .map(({ id }) => id)
+      .sort();
+    const kinds = failing.map((kind) => (kind === "recentReads" ? "reads" : "writes"));
+    const requests = `${kinds.join(" and ")} through ${formatNames(nodes)}`;
+    const message = `Most of the recent ${requests} fail or hang.`;
+    this.#add("requests-failing", "", nodes, message, 0);
   }
 
   #checkRegions(): void {
     const layout = this.#layout;
-    const { reads, writes, running } = this.#replicas;
+    const { reads, writes, running, isStalled } = this.#replicas;
     const counts: QuorumRule["counts"] = (id, partition) => reads(id, partition) && writes(id);
+    const countsOrIsStalled: QuorumRule["counts"] = (id, partition) =>
+      reads(id, partition) && (writes(id) || isStalled(id));
     for (const region of layout.regions) {
       const rule = { level: "quorum", region, counts } as const;
       const partitions = this.#lacking([rule]);
@@ -231,8 +282,14 @@ class Assessment {
       if (layout.regions.length < 2 || !stays(layout, region)) continue;
       // Clients leave a region that is down as a whole, so only a partial failure affects requests.
       if (running.some(({ id }) => layout.regionOf(id as NodeId) === region)) {
-        this.#addShortage("quorum-lost", region, rule, partitions, (keys) => {
+        const lost = new Set(this.#lacking([{ ...rule, counts: countsOrIsStalled }]));
+        this.#addShortage("quorum-lost", region, rule, [...lost], (keys) => {
           return `Region ${region} has no local quorum for ${keys}.`;
+        });
+        const stalled = partitions.filter((partition) => !lost.has(partition));
+        this.#addShortage("writes-stalled", region, rule, stalled, (keys, members) => {
+          const cause = this.#stalledDisks(members);
+          return `Region ${region} has no local quorum for writes of ${keys}, because ${cause}.`;
         });
       } else {
         const nodes = layout.nodes.filter((node) => node.region === region).map(({ id }) => id);
@@ -281,12 +338,12 @@ class Assessment {
 
   /** The first owner that can vote leads the log. If it is slow or full, the next one may lead. */
   #possibleLeaders(partition: number): readonly NodeCondition[] {
-    const { votes, links } = this.#replicas;
+    const { votes, links, writes } = this.#replicas;
     const voters = this.#layout
       .owners(partition)
       .filter((id) => votes(id, partition) && links.coordinates(id))
       .map((id) => this.#replicas.get(id)!);
-    const last = voters.findIndex((each) => !each.isSlow && !each.isDiskSlow && each.full === null);
+    const last = voters.findIndex((each) => !each.isSlow && !each.isDiskSlow && writes(each.id));
     return last < 0 ? voters : voters.slice(0, last + 1);
   }
 
@@ -376,6 +433,10 @@ class Assessment {
     const { full, refillBlockers, damaged, stalledBy, certificate, gcDelay } = member;
     const waits = member.waitsFor.join("; ");
     if (member.state === "waiting") return add("restore-check", `is waiting: ${waits}`);
+    if (member.stalledWriteMs > 0) {
+      const seconds = (member.stalledWriteMs / 1_000).toFixed(1);
+      add("disk-stalled", `has a stalled disk, on which a write has waited for ${seconds} s`);
+    } else if (member.isDiskSlow) add("disk-slow", "has a slow disk");
     if (full === "disk") add("disk-full", "has a full disk, and stores no more data");
     if (full === "memory") add("memory-full", "is out of memory, and stores no new keys");
     else if (member.isMemoryLow) add("memory-low", "is running out of memory for its keys");
@@ -392,9 +453,12 @@ class Assessment {
     }
     if (member.clockProblem !== "") add("clock-wrong", member.clockProblem);
     if (member.isSlow) add("node-slow", "responds slowly");
-    if (member.isDiskSlow) add("disk-slow", "has a slow disk");
-    if (member.isOverloaded) add("overloaded", "is overloaded, and refuses some requests");
-    if (stalledBy.length > 0) {
+    // Work piles up behind a stalled disk. The advice to add nodes would then be wrong.
+    const waitsForDisks = member.stalledWriteMs > 0 || this.#problems.has("writes-stalled");
+    if (member.isOverloaded && !waitsForDisks) {
+      add("overloaded", "is overloaded, and refuses some requests");
+    }
+    if (stalledBy.length > 0 && !waitsForDisks) {
       add("write-stall", `slows down writes, because its ${stalledBy[0]} backlog keeps growing`);
     }
     if (certificate?.hasExpired === true) add("certificate-expired", "has an expired certificate");
@@ -420,14 +484,14 @@ class Assessment {
     subject: string,
     { counts }: QuorumRule,
     partitions: readonly number[],
-    text: (keys: string) => string,
+    text: ShortageText,
   ): void {
     if (partitions.length === 0) return;
     const { partitionCount } = this.#layout;
     const nodes = partitions.flatMap((partition) =>
       this.#layout.holders(partition).all.filter((id) => !counts(id, partition)),
     );
-    const message = text(partitions.length === partitionCount ? "all keys" : "some keys");
+    const message = text(partitions.length === partitionCount ? "all keys" : "some keys", nodes);
     this.#add(code, subject, nodes, message, this.#shareOf(partitions));
   }
 

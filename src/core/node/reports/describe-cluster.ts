@@ -44,6 +44,7 @@ const LINKS_MAX = 100;
 const TRANSFERS_MAX = 256;
 const WAITS_MAX = 5;
 const MISSES_WRITES: ReadonlySet<ProblemCode> = new Set([
+  "disk-stalled",
   "disk-full",
   "memory-full",
   "rows-damaged",

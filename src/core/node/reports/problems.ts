@@ -11,14 +11,17 @@ export type ProblemLevel = (typeof PROBLEM_LEVELS)[number];
 export type ProblemCode =
   | "quorum-lost"
   | "writes-blocked"
+  | "writes-stalled"
   | "votes-lost"
   | "logs-lost"
   | "keys-damaged"
+  | "requests-failing"
   | "region-down"
   | "node-down"
   | "link-down"
   | "feeds-waiting"
   | "backups-waiting"
+  | "disk-stalled"
   | "disk-full"
   | "memory-full"
   | "refill-blocked"
@@ -75,6 +78,11 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
     "WritesBlocked",
     "Give the full nodes more space, or delete keys. Reads and deletes still work.",
   ),
+  "writes-stalled": kind(
+    "critical",
+    "WritesStalled",
+    "Check those disks and their I/O limits, and stop no node whose disk works.",
+  ),
   "votes-lost": kind(
     "critical",
     "VotesLost",
@@ -90,11 +98,21 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
     "KeysDamaged",
     "Run gramme repair. If no copy is readable, add --discard-damaged, and write the keys again.",
   ),
+  "requests-failing": kind(
+    "critical",
+    "MostRequestsFailing",
+    "Look at the errors that clients get, at the other problems, and at the logs of those nodes.",
+  ),
   "region-down": kind("warning", "PeerUnreachable", "Start the region, or repair its network."),
   "node-down": kind("warning", "PeerUnreachable", "Start the node, or check its machine."),
   "link-down": kind("warning", "PeerUnreachable", "Check the network, DNS and the certificates."),
   "feeds-waiting": kind("warning", "PeerUnreachable", "Start or reconnect those nodes."),
   "backups-waiting": kind("warning", "PeerUnreachable", "Start or reconnect those nodes."),
+  "disk-stalled": kind(
+    "warning",
+    "DiskStalled",
+    "Check the kernel log, the disk and its I/O limits. If the disk has failed, replace the node.",
+  ),
   "disk-full": kind("warning", "DiskFull", "Enlarge the volume, add nodes, or delete keys."),
   "memory-full": kind("warning", "OutOfMemory", MORE_MEMORY),
   "refill-blocked": kind(

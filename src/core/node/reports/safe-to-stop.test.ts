@@ -46,6 +46,15 @@ test("safe to stop: a replica that is full, damaged or cut off does not count", 
   assert.deepEqual(reasons({ full: "disk" }, {}, {}), []);
 });
 
+test("safe to stop: a replica with a stalled disk counts neither for writes nor as a voter", () => {
+  assert.deepEqual(reasons({}, {}, { stalledWriteMs: 500 }), [
+    "16 partitions would have no quorum",
+    "n2 has a stalled disk",
+    "only 1 of 3 layout voters would remain",
+  ]);
+  assert.deepEqual(reasons({ stalledWriteMs: 500 }, {}, {}), []);
+});
+
 test("safe to stop: needs a quorum in the node's own region", () => {
   const nodes = ["e0", "e1", "e2", "u0", "u1", "u2"].map((name) => {
     const region = name < "u" ? "eu" : "us";

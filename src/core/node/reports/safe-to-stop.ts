@@ -2,7 +2,7 @@
 import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
-import type { DefaultLevel, NodeCondition } from "../condition.ts";
+import { type DefaultLevel, type NodeCondition, writeDefectOf } from "../condition.ts";
 import { lacksQuorum, levelsOf, partitionsWhere, type QuorumRule, Replicas } from "../quorums.ts";
 import { formatCount } from "../../base/format-count.ts";
 
@@ -29,7 +29,9 @@ export function checkSafeToStop(
   ] as const);
   const reasons = partitionReasons(layout, node, remaining, [...levels]);
   const voters: readonly string[] = allVoters(layout.voters);
-  const voting = remaining.running.filter(({ id, hasVote }) => hasVote && voters.includes(id));
+  const voting = remaining.running.filter(({ id, hasVote }) => {
+    return hasVote && voters.includes(id) && !remaining.isStalled(id);
+  });
   if (voters.includes(node) && 2 * voting.length <= voters.length) {
     reasons.push(`only ${voting.length} of ${voters.length} layout voters would remain`);
   }
@@ -95,7 +97,7 @@ function defectOf(replicas: Replicas, id: string, partition: number): string | u
   if (member.state !== "running") return `is ${member.state}`;
   if (member.waitsFor.length > 0) return `is not ready (${member.waitsFor.join("; ")})`;
   if (!replicas.reads(id, partition)) return "is refilling";
-  if (!replicas.writes(id)) return member.full === "disk" ? "has a full disk" : "is out of memory";
+  if (!replicas.writes(id)) return writeDefectOf(member);
   if (member.usesLogs && !replicas.votes(id, partition)) {
     return "is recovering the logs of linearizable buckets";
   }

@@ -5,6 +5,9 @@ import { nodeId } from "../../model/ring/node-id.ts";
 import type { CoreEvent } from "../../node/events.ts";
 import type { Message } from "../../node/messages.ts";
 import { type DiskHealthMessage, diskHealthMessage } from "../../protocol/messages.ts";
+import { BARRIER_WRITE } from "../../cluster/rebalance/system-rows.ts";
+import { Completions } from "../../protocol/completions.ts";
+import { DEFAULT_CONFIG } from "../../protocol/config.ts";
 import { DiskHealth, DiskLatency } from "./disk-health.ts";
 
 const [A, B, C] = ["a", "b", "c"].map(nodeId) as [
@@ -19,20 +22,30 @@ class Fixture {
   readonly events: CoreEvent[] = [];
   readonly sent: Message[] = [];
   readonly health: DiskHealth;
+  readonly completions = new Completions();
+  /** The tokens of the pending probes. */
+  readonly probes: number[] = [];
+  isFull = false;
   now = 1_000;
-  #token = 0;
+  /** These tokens differ from those of the probes. */
+  #token = 1_000_000;
 
   constructor() {
     this.health = new DiskHealth({
       self: A,
       deadlines: this.deadlines,
+      completions: this.completions,
+      config: DEFAULT_CONFIG,
+      probeWrite: BARRIER_WRITE,
+      isFull: () => this.isFull,
+      replicas: () => 3,
       members: () => [A, B, C],
       isConnected: (node) => node !== C,
       effects: {
         send: (_to, message) => this.sent.push(message),
         emit: (event) => this.events.push(event),
         contact: () => assert.fail("unexpected contact"),
-        persist: () => assert.fail("unexpected persist"),
+        persist: (_writes, token) => this.probes.push(token) > 0,
         reply: () => assert.fail("unexpected reply"),
       },
     });
@@ -47,6 +60,16 @@ class Fixture {
       this.health.onDurable(this.now, token);
       if (latencyMs < 1) this.pass(1);
     }
+  }
+
+  completeProbe(): void {
+    const token = this.probes.shift()!;
+    this.health.onDurable(this.now, token);
+    this.completions.deliver(this.now, token, "durable");
+  }
+
+  get stalledMs(): number {
+    return this.health.stalledWriteMs(this.now);
   }
 
   pass(ms: number): void {
@@ -127,4 +150,79 @@ test("disk health: a pending write counts before it completes, and an idle disk 
   latency.onDurable(5_000, 1);
   assert.equal(latency.latencyMs(5_000), 625);
   assert.equal(latency.latencyMs(15_001), 0);
+});
+
+test("disk health: a disk is stalled from half of the timeout, until a write is in time", () => {
+  const fixture = new Fixture();
+  fixture.write(1, 499);
+  assert.deepEqual([fixture.stalledMs, fixture.probes.length], [0, 0]);
+  fixture.write(1, 1_500);
+  assert.deepEqual([fixture.stalledMs, fixture.probes.length], [1_500, 1]);
+  fixture.pass(2_000);
+  assert.equal(fixture.stalledMs, 2_000);
+  fixture.completeProbe();
+  assert.deepEqual([fixture.stalledMs, fixture.probes.length], [2_000, 0]);
+  fixture.health.probeIfIdle(fixture.now);
+  fixture.pass(1);
+  fixture.completeProbe();
+  assert.deepEqual([fixture.stalledMs, fixture.probes.length], [0, 0]);
+});
+
+test("disk health: only an idle disk with space gets a probe, and one at a time", () => {
+  const fixture = new Fixture();
+  const probesAfter = (ms: number): number => {
+    fixture.pass(ms);
+    fixture.health.probeIfIdle(fixture.now);
+    return fixture.probes.length;
+  };
+  fixture.write(1, 1);
+  assert.equal(probesAfter(1_000), 0);
+  fixture.isFull = true;
+  assert.equal(probesAfter(1_000), 0);
+  fixture.isFull = false;
+  assert.deepEqual([probesAfter(0), probesAfter(5_000), fixture.stalledMs], [1, 1, 5_000]);
+});
+
+test("disk health: a probe ends at the limit if it hangs, even behind a write that does not", () => {
+  const fixture = new Fixture();
+  const seen: number[] = [];
+  const probe = (): void => fixture.health.probe(fixture.now, () => seen.push(fixture.stalledMs));
+  fixture.health.onSubmitted(fixture.now, 77);
+  probe();
+  fixture.health.onDurable(fixture.now, 77);
+  fixture.pass(499);
+  assert.equal(seen.length, 0);
+  fixture.pass(1);
+  probe();
+  assert.deepEqual([seen, fixture.probes.length], [[500, 500], 1]);
+  fixture.completeProbe();
+  probe();
+  fixture.completeProbe();
+  assert.deepEqual(seen, [500, 500, 0]);
+});
+
+test("disk health: a stalled disk is degraded within seconds, if the others form a quorum", () => {
+  for (const [peerMs, kinds] of [
+    [0, ["disk-degraded"]],
+    [900, []],
+  ] as const) {
+    const fixture = new Fixture();
+    for (let second = 0; second < 6; second++) {
+      fixture.health.onPeerReport(fixture.now, B, diskHealthMessage(peerMs, false));
+      fixture.health.probeIfIdle(fixture.now);
+      fixture.pass(1_000);
+    }
+    assert.deepEqual(fixture.kinds, kinds);
+  }
+});
+
+test("disk health: one slow write does not degrade an idle disk whose probes are fast", () => {
+  const fixture = new Fixture();
+  fixture.write(1, 2_000);
+  for (let second = 0; second < 30; second++) {
+    fixture.health.probeIfIdle(fixture.now);
+    if (fixture.probes.length > 0) fixture.completeProbe();
+    fixture.pass(1_000);
+  }
+  assert.deepEqual(fixture.events, []);
 });

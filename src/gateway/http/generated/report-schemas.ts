@@ -8,6 +8,12 @@ const DefaultLevel = v.union([v.number(), NamedLevel]);
 
 const Shortage = v.picklist(["disk", "memory"]);
 
+const RequestCounts = v.object({
+  succeeded: v.number(),
+  failed: v.number(),
+  overdue: v.number(),
+});
+
 const NodeCondition = v.object({
   id: v.string(),
   r: DefaultLevel,
@@ -16,6 +22,7 @@ const NodeCondition = v.object({
   full: v.union([Shortage, v.null()]),
   isSlow: v.boolean(),
   isDiskSlow: v.boolean(),
+  stalledWriteMs: v.number(),
   stalledBy: rules.list(v.string()),
   refilling: rules.list(v.number()),
   refillBlockers: rules.list(v.string()),
@@ -37,6 +44,8 @@ const NodeCondition = v.object({
   volatileHints: v.number(),
   isMemoryLow: v.boolean(),
   isOverloaded: v.boolean(),
+  recentReads: RequestCounts,
+  recentWrites: RequestCounts,
   certificate: v.union([v.object({
     expiresAt: v.string(),
     hasExpired: v.boolean(),
@@ -260,7 +269,7 @@ const ClusterVerdict = v.object({
   headline: v.string(),
 });
 
-const ProblemCode = v.picklist(["quorum-lost", "writes-blocked", "votes-lost", "logs-lost", "keys-damaged", "region-down", "node-down", "link-down", "feeds-waiting", "backups-waiting", "disk-full", "memory-full", "refill-blocked", "refilling", "restore-check", "logs-recovering", "rows-damaged", "clock-wrong", "node-slow", "disk-slow", "write-stall", "certificate-expired", "hints-waiting", "overloaded", "node-starting", "join-missing", "memory-low", "certificate-expiring", "tombstones-waiting"]);
+const ProblemCode = v.picklist(["quorum-lost", "writes-blocked", "writes-stalled", "votes-lost", "logs-lost", "keys-damaged", "requests-failing", "region-down", "node-down", "link-down", "feeds-waiting", "backups-waiting", "disk-stalled", "disk-full", "memory-full", "refill-blocked", "refilling", "restore-check", "logs-recovering", "rows-damaged", "clock-wrong", "node-slow", "disk-slow", "write-stall", "certificate-expired", "hints-waiting", "overloaded", "node-starting", "join-missing", "memory-low", "certificate-expiring", "tombstones-waiting"]);
 
 const ProblemLevel = v.picklist(["critical", "warning", "notice"]);
 
@@ -620,6 +629,7 @@ export const REPORT_SCHEMAS = {
   NamedLevel,
   DefaultLevel,
   Shortage,
+  RequestCounts,
   NodeCondition,
   RefillReport,
   PeerState,

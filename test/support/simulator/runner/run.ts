@@ -230,8 +230,9 @@ class Run {
     }
     this.#runCheckers();
     this.#expectReplacements(random.fork("deaths"));
-    const { verdictFaults } = this.#options;
-    const wrong = verdictFaults && checkVerdict(this.#sim, random.fork("verdict"), verdictFaults);
+    const { verdictFaults, verdictTiming: timing = "idle" } = this.#options;
+    const wrong =
+      verdictFaults && checkVerdict(this.#sim, random.fork("verdict"), verdictFaults, { timing });
     for (const detail of wrong ?? []) this.#report("safety", "health-verdict", detail);
     return this.#summary(nemesis);
   }

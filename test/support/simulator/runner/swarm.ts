@@ -18,7 +18,7 @@ import type { NemesisOptions, PartitionKind } from "./nemesis.ts";
 import type { NetworkOptions } from "#src/sim/cluster/network.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import type { CommandOptions, WorkloadOptions } from "./workload-options.ts";
-import type { VerdictFault } from "./verdict-check.ts";
+import type { VerdictFault, VerdictTiming } from "./verdict-check.ts";
 
 /** Everything that defines a run besides its seed. `drawRun` draws these options. */
 export interface RunOptions {
@@ -41,6 +41,7 @@ export interface RunOptions {
   readonly unavailableNodes?: number;
   /** Faults to inject at the end of the run, to check the verdict on the cluster. */
   readonly verdictFaults?: readonly VerdictFault[];
+  readonly verdictTiming?: VerdictTiming;
   /** How a node dies at the end of the run, which the cluster must then replace. */
   readonly deaths?: DeathOptions;
   /** The clients that send commands of every kind, beside those of `workload`. */

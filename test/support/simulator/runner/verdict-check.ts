@@ -6,18 +6,23 @@
  *
  * A probe reads and writes a key of each partition through each node, in an ordinary and in a
  * linearizable bucket. It knows no quorum rules. A partition must be reported as unavailable
- * exactly if one of its probes fails.
+ * exactly if one of its probes fails. Unless the check is asked to send writes during the 10 s, the
+ * cluster is idle then.
  */
 import type { Random } from "#src/core/base/random.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { assessCluster } from "#src/core/node/reports/cluster-health.ts";
+import { assessCluster, type ClusterHealth } from "#src/core/node/reports/cluster-health.ts";
 import { HEALTHY, type NodeCondition } from "#src/core/node/condition.ts";
 import { checkSafeToStop } from "#src/core/node/reports/safe-to-stop.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
+import type { SimulatedCommand } from "#src/sim/cluster/commands.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 
 export const VERDICT_FAULTS = [
+  "hang-disk",
+  "stall-disk",
+  "slow-disk",
   "crash",
   "pause",
   "isolate",
@@ -30,8 +35,19 @@ export const VERDICT_FAULTS = [
 ] as const;
 export type VerdictFault = (typeof VERDICT_FAULTS)[number];
 
+/**
+ *     idle      no requests arrive between the faults and the verdict
+ *     loaded    clients keep writing
+ *     sudden    `safe-to-stop` is asked right after the faults, and the verdict is not checked
+ */
+export const VERDICT_TIMINGS = ["idle", "loaded", "sudden"] as const;
+export type VerdictTiming = (typeof VERDICT_TIMINGS)[number];
+
 /** The time within which the verdict must be right. */
 const DETECTION_MS = 10_000;
+/** The time of a sync. Requests still succeed on a slow disk, and time out on the other two. */
+const SYNC_MS = { "hang-disk": 86_400_000, "stall-disk": 1_500, "slow-disk": 100 };
+const LOAD_INTERVAL_MS = 100;
 /** The key that the faults damage. It is only read, because a write would replace it. */
 const FRAGILE = "fragile";
 export const FRAGILE_BUCKETS = ["siblings", "linearizable"] as const;
@@ -47,9 +63,16 @@ export function checkVerdict(
   sim: Simulation,
   random: Random,
   faults: readonly VerdictFault[],
-  fragileBucket: FragileBucket = FRAGILE_BUCKETS[random.integer(FRAGILE_BUCKETS.length)]!,
+  {
+    fragileBucket = FRAGILE_BUCKETS[random.integer(FRAGILE_BUCKETS.length)]!,
+    timing = "idle",
+  }: { readonly fragileBucket?: FragileBucket; readonly timing?: VerdictTiming } = {},
 ): readonly string[] {
-  return new VerdictCheck(sim, random, fragileBucket).run(faults);
+  return new VerdictCheck(sim, random, fragileBucket).run(faults, timing);
+}
+
+function stalledNodes({ problems }: ClusterHealth): string {
+  return problems.flatMap(({ code, nodes }) => (code === "disk-stalled" ? nodes : [])).join();
 }
 
 class VerdictCheck {
@@ -70,8 +93,9 @@ class VerdictCheck {
     this.#clients = [new CommandClient(sim), new CommandClient(sim, "linearizable")];
   }
 
-  run(faults: readonly VerdictFault[]): readonly string[] {
+  run(faults: readonly VerdictFault[], timing: VerdictTiming): readonly string[] {
     const sim = this.#sim;
+    this.#probeIdleDisks();
     this.#fragileClient.run(
       { kind: "put", key: FRAGILE, value: "v" },
       this.#nodes[0]!,
@@ -80,13 +104,33 @@ class VerdictCheck {
     this.#compare("before the faults");
     sim.runFor(1_000);
     for (const [at, fault] of faults.entries()) this.#inject(fault, at);
-    // The model engine has no scrub, so only a read finds damage.
-    this.#readsFragileKey();
-    sim.runFor(DETECTION_MS);
-    const situation = `after ${faults.join(" and ")} on ${this.#nodes.join(", ")}`;
-    this.#compare(situation);
+    const situation = `${timing}, after ${faults.join(" and ")} on ${this.#nodes.join(", ")}`;
+    if (timing !== "sudden") {
+      // The model engine has no scrub, so only a read finds damage.
+      if (faults.some((each) => each.startsWith("damage"))) this.#readsFragileKey();
+      if (timing === "loaded") this.#writeFor(DETECTION_MS);
+      else sim.runFor(DETECTION_MS);
+      this.#compare(situation);
+    }
     this.#checkStop(situation);
     return this.#findings;
+  }
+
+  /** The health monitor of a server does this every second. */
+  #probeIdleDisks(): void {
+    for (const id of this.#responding()) this.#sim.node(id).probeDisk();
+    this.#sim.after(1_000, () => this.#probeIdleDisks());
+  }
+
+  #writeFor(durationMs: number): void {
+    for (let count = 0; count < durationMs / LOAD_INTERVAL_MS; count++) {
+      const entries = this.#responding();
+      for (const client of this.#clients) {
+        const put = { kind: "put", key: `{${count}}load`, value: "v" } as const;
+        client.send(put, entries[count % entries.length]!, {}, () => {});
+      }
+      this.#sim.runFor(LOAD_INTERVAL_MS);
+    }
   }
 
   #inject(fault: VerdictFault, at: number): void {
@@ -107,6 +151,10 @@ class VerdictCheck {
         return void sim.network.partition([id], [last], { direction: "one-way" });
       case "fill-disk":
         return sim.node(id).fillDisk();
+      case "hang-disk":
+      case "stall-disk":
+      case "slow-disk":
+        return sim.node(id).slowDisk(SYNC_MS[fault]);
       case "lose-disk":
         sim.node(id).crash();
         return sim.node(id).restart("lost");
@@ -124,13 +172,15 @@ class VerdictCheck {
     const failing = this.#probe();
     // A refill can end during the probes, and either result is then right.
     const after = assessCluster(layout, this.#conditions());
+    // The verdict must know of a stalled disk before any request reveals it.
+    const verdicts = stalledNodes(before) === stalledNodes(after) ? [before, after] : [before];
     const report = (text: string): void => {
       const problems = after.problems.map(({ id }) => id).join(", ");
       this.#findings.push(`${situation}: ${text}; the problems are ${problems || "none"}`);
     };
     for (let partition = 0; partition < layout.partitionCount; partition++) {
       const failure = failing.get(partition);
-      const isWrong = [before, after].every(({ unavailablePartitions }) => {
+      const isWrong = verdicts.every(({ unavailablePartitions }) => {
         return unavailablePartitions.includes(partition) !== (failure !== undefined);
       });
       if (isWrong) report(`in partition ${partition}, ${failure ?? "every probe succeeds"}`);
@@ -147,6 +197,11 @@ class VerdictCheck {
     const sim = this.#sim;
     const id = this.#responding().at(-1);
     if (id === undefined || this.#responding().length === 1) return;
+    let pending = this.#responding().length;
+    for (const each of this.#responding()) sim.node(each).probeDisk(() => pending--);
+    if (!sim.runUntil(() => pending === 0, { within: sim.config.requestTimeoutMs })) {
+      this.#findings.push(`${situation}: the probe of a disk does not end`);
+    }
     const conditions = this.#conditions();
     const { reasons } = checkSafeToStop(sim.layout, id, conditions);
     const isPredicted = reasons.some((reason) => reason.includes("partition"));
@@ -192,6 +247,14 @@ class VerdictCheck {
       .every(Boolean);
   }
 
+  /** A resent write can succeed on a stalled disk, but only after its first request timed out. */
+  #succeeds(client: CommandClient, command: SimulatedCommand, id: NodeId): boolean {
+    const sim = this.#sim;
+    const startedAt = sim.now;
+    const isOk = client.run(command, id)?.status === "ok";
+    return isOk && sim.now - startedAt < SYNC_MS["stall-disk"];
+  }
+
   /** Returns the first failure of each partition that has one. */
   #probe(): ReadonlyMap<number, string> {
     const { layout } = this.#sim;
@@ -208,7 +271,7 @@ class VerdictCheck {
         for (const command of [put, { kind: "get", key } as const]) {
           const failed = failing.has(partition)
             ? undefined
-            : entries.find((id) => client.run(command, id)?.status !== "ok");
+            : entries.find((id) => !this.#succeeds(client, command, id));
           if (failed === undefined) continue;
           const name = client.keyOf(key);
           failing.set(partition, `a ${command.kind} of ${name} through ${failed} fails`);
