@@ -10,7 +10,7 @@ import type { Layout } from "./core/model/ring/layout.ts";
 import type { NodeStatus } from "./core/node/reports/status.ts";
 import type { LocalValue } from "./core/protocol/outcomes.ts";
 import type { ClientRequest } from "./core/protocol/requests.ts";
-import { unavailable } from "./core/retry/call-outcome.ts";
+import { type CallFailure, unavailable } from "./core/retry/call-outcome.ts";
 import type { RunningNode } from "./server/lifecycle/start-node.ts";
 
 export interface StartedMember {
@@ -78,13 +78,16 @@ export class EmbeddedMember implements Backend, StoreRows {
     else this.#member.node.host.cancel(id);
   }
 
-  readonly copy: StoreRows["copy"] = async (...call) =>
-    this.#joining === undefined ? this.#member.rows.copy(...call) : JOINING;
+  readonly copy: StoreRows["copy"] = (...call) => this.#call((rows) => rows.copy(...call));
 
-  readonly admin: StoreRows["admin"] = async (node, method, params, timeoutMs) =>
-    this.#joining === undefined
-      ? this.#member.rows.admin(node, method, params, timeoutMs)
-      : JOINING;
+  readonly admin: StoreRows["admin"] = (node, method, params, timeoutMs) =>
+    this.#call((rows) => rows.admin(node, method, params, timeoutMs));
+
+  /** The rows of a replaced node are closed, but the caller should retry. */
+  async #call<Result>(send: (rows: StoreRows) => Promise<Result>): Promise<Result | CallFailure> {
+    const result = this.#joining === undefined ? await send(this.#member.rows) : JOINING;
+    return this.#joining === undefined ? result : JOINING;
+  }
 
   close(): Promise<void> {
     this.#closing ??= this.#close();

@@ -10,12 +10,13 @@ import { MemberRows } from "./client/remote/member-rows.ts";
 import type { RemoteClient } from "./client/remote/remote-client.ts";
 import { DEFAULT_REMOTE_OPTIONS } from "./client/remote/remote-options.ts";
 import type { Backend, OutcomeCallback } from "./client/request/backend.ts";
+import { CallRetries } from "./client/request/call-retries.ts";
 import type { Key } from "./core/model/ring/key.ts";
 import type { Layout } from "./core/model/ring/layout.ts";
 import type { NodeStatus } from "./core/node/reports/status.ts";
 import type { LocalValue } from "./core/protocol/outcomes.ts";
 import type { ClientRequest } from "./core/protocol/requests.ts";
-import { unavailable } from "./core/retry/call-outcome.ts";
+import { type CallFailure, unavailable } from "./core/retry/call-outcome.ts";
 import { Drain } from "./net/tcp/drain.ts";
 import { loadTelemetry } from "./net/telemetry.ts";
 import {
@@ -28,13 +29,11 @@ import { ensureDirectory } from "./server/disk/directory/ensure-directory.ts";
 import { resolveStandaloneSettings } from "./server/lifecycle/standalone-node.ts";
 import type { NodeEvent } from "./server/runtime/events.ts";
 import type { Host } from "./server/runtime/host.ts";
-import { LOCAL_TIMEOUT_MS } from "./server/transport/local-socket.ts";
 import { type DirectoryDelegate, SharedDirectory } from "./shared-directory.ts";
 
 /** The stores that are open or opening, by real path. */
 const stores = new Map<string, SharedStore>();
-/** Each attempt can meet another process that is just ending. */
-const ATTEMPTS_MAX = 8;
+const CLOSED: CallFailure = { ...unavailable("the store is closed"), isFinal: true };
 
 export async function openShared(
   dataDir: string,
@@ -157,36 +156,20 @@ class Handle implements Backend, StoreRows {
     this.#finish(id);
   }
 
-  readonly copy: StoreRows["copy"] = (node, request, timeoutMs) => {
-    return this.#repeatIfLost(async (rows) => {
-      if (this.#closing !== undefined) return unavailable("the store is closed");
-      return rows.copy(node, request, this.#timeoutMs(timeoutMs));
-    });
-  };
+  readonly copy: StoreRows["copy"] = async (...call) =>
+    this.#closing === undefined ? this.#shared.rows.copy(...call) : CLOSED;
 
-  readonly admin: StoreRows["admin"] = (node, method, params, timeoutMs) => {
-    return this.#repeatIfLost((rows) =>
-      rows.admin(node, method, params, this.#timeoutMs(timeoutMs)),
-    );
-  };
-
-  /** The bulk requests and admin methods of a store are all safe to repeat at the next node. */
-  async #repeatIfLost<Result>(call: (rows: StoreRows) => Promise<Result>): Promise<Result> {
-    for (let attempt = 1; ; attempt++) {
-      const { rows, client } = this.#shared;
-      const result = await call(rows);
-      const isLost = rows === client && !client.isConnected;
-      if (!isLost || attempt === ATTEMPTS_MAX) return result;
-    }
-  }
+  readonly admin: StoreRows["admin"] = async (node, method, params, timeoutMs) =>
+    this.#closing === undefined ? this.#shared.rows.admin(node, method, params, timeoutMs) : CLOSED;
 
   async status(): Promise<readonly NodeStatus[]> {
-    for (let attempt = 1; ; attempt++) {
+    for (const retries = new CallRetries(this); ;) {
       const { directory, client } = this.#shared;
       try {
         return directory.node ? [directory.node.status()] : await statuses(client!);
       } catch (error) {
-        if (client?.isConnected !== false || attempt === ATTEMPTS_MAX) throw error;
+        const isLost = client?.isConnected === false && this.#closing === undefined;
+        if (!isLost || !(await retries.wait())) throw error;
       }
     }
   }
@@ -204,11 +187,6 @@ class Handle implements Backend, StoreRows {
     // The last store still receives the events of the shutdown.
     if (delegates.size === 1) await this.#shared.close();
     else delegates.delete(this.#delegate);
-  }
-
-  /** A short timeout lets a client try another node, but there is no other node here. */
-  #timeoutMs(wantedMs: number): number {
-    return this.#shared.directory.node ? wantedMs : Math.max(wantedMs, LOCAL_TIMEOUT_MS);
   }
 
   #finish(id: number): void {

@@ -212,16 +212,16 @@ export class RoutedClient implements RequestBackend, ConnectionDelegate {
       const connection = this.#connectionTo(address);
       if (connection === undefined || connection === excluded) continue;
       if (!connection.isServing) connection.connect();
-      else if (connection.silentSince === undefined) return connection;
+      else if (connection.avoidedSince === undefined) return connection;
       // The nodes that fell silent later may only be waiting for the first.
-      else if (connection.silentSince > (silent?.silentSince ?? 0)) silent = connection;
+      else if (connection.avoidedSince > (silent?.avoidedSince ?? 0)) silent = connection;
     }
     return silent && (this.#anyResponsive(excluded) ?? silent);
   }
 
   #anyResponsive(excluded?: Connection): Connection | undefined {
     return [...this.#connections.values()].findLast(
-      (each) => each !== excluded && each.isServing && each.silentSince === undefined,
+      (each) => each !== excluded && each.isServing && each.avoidedSince === undefined,
     );
   }
 

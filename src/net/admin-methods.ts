@@ -208,6 +208,8 @@ interface AdminApi {
       readonly change: BucketSettingsChange;
       /** Makes the change a declaration. See `withBucketSettings`. */
       readonly ifEmpty?: boolean | undefined;
+      /** The result is `outdated` if the bucket may have got other settings after this epoch. */
+      readonly baseEpoch?: Count | undefined;
     },
     LayoutCommandResult | { readonly kind: "unchanged" | "moving"; readonly epoch: Count }
   >;

@@ -17,7 +17,7 @@ import { verifyBackup } from "#src/backup/archive/verify-backup.ts";
 import { DirectoryStore } from "#src/backup/storage/directory-store.ts";
 import { bucketOf } from "#src/cli/kv/scan.ts";
 import type { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
+import { EveryReplica } from "#src/backup/archive/every-replica.ts";
 import type { ConflictRule } from "#src/core/model/ring/catalogue.ts";
 import { until } from "./clusters/local-cluster.ts";
 
@@ -71,6 +71,6 @@ export async function restore(
   options: RestoreOptions & SnapshotOptions = {},
 ): Promise<RestoreReport> {
   await using snapshot = await Snapshot.load(await Archive.open(new DirectoryStore(dir)), options);
-  const calls = new RetryingCalls(backend, { timeoutMs: TIMEOUT_MS });
+  const calls = new EveryReplica(backend, TIMEOUT_MS);
   return await restoreBackup(calls, snapshot, options);
 }

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { PartitionBlocks } from "#src/client/scan/partition-blocks.ts";
 import { streamReplica } from "#src/client/scan/stream-replica.ts";
-import { RetryingCalls } from "#src/client/scan/retrying-calls.ts";
 import type { RowBackend } from "#src/client/scan/row-backend.ts";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
@@ -22,7 +21,7 @@ export function partitionBlocks(
 ): Promise<(readonly BlockRow[])[]> {
   const read = async (): Promise<(readonly BlockRow[])[]> => {
     const found: (readonly BlockRow[])[] = [];
-    const failure = await streamReplica(new RetryingCalls(client, { timeoutMs: 5_000 }), node, {
+    const failure = await streamReplica(client, node, {
       blocks: new PartitionBlocks(),
       partition,
       bucket,

@@ -12,7 +12,7 @@
 import { PartitionBlocks } from "../../client/scan/partition-blocks.ts";
 import type { ReadFailure } from "../../client/scan/read-replica.ts";
 import { type NodeSource, ReplicaWalker } from "../../client/scan/replica-walker.ts";
-import type { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import type { EveryReplica } from "./every-replica.ts";
 import { streamReplica } from "../../client/scan/stream-replica.ts";
 import { isTombstoneRecord } from "../../core/model/causality/record-codec.ts";
 import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
@@ -79,7 +79,7 @@ export function bucketsIn({ source }: Archive, { catalogue }: Layout): readonly 
 }
 
 export class BaseScan {
-  readonly #calls: RetryingCalls;
+  readonly #calls: EveryReplica;
   readonly #archive: Archive;
   readonly #base: BaseId;
   readonly #signal: AbortSignal;
@@ -99,7 +99,7 @@ export class BaseScan {
   #writing: Promise<void> = Promise.resolve();
 
   constructor(
-    calls: RetryingCalls,
+    calls: EveryReplica,
     archive: Archive,
     { base, signal, copysets }: ScanScope,
     options: BaseScanOptions,
@@ -108,8 +108,7 @@ export class BaseScan {
     this.#signal = signal;
     this.#copysets = copysets;
     this.#calls = calls;
-    // Its calls have already waited for each node, so the walker needs no time for retries.
-    this.#walker = new ReplicaWalker(calls.backend, 0);
+    this.#walker = new ReplicaWalker(calls);
     this.#archive = archive;
     this.#options = options;
   }
@@ -207,8 +206,7 @@ export class BaseScan {
       read: async ({ nodes }, source) => {
         const failure = await this.#readReplica(copy, source);
         if (failure === undefined) nodes.push(source.node);
-        // Hints also stand in for a replica that refuses the read, as during its refill.
-        return failure && { ...source, problem: failure.problem, isUnresponsive: true };
+        return failure && { ...source, ...failure };
       },
       needsHints: (layout) => replacedMembers(layout).length > 0,
       isEnough: (attempt) => {

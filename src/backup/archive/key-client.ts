@@ -1,7 +1,6 @@
 /**
- * Reads and writes single keys for a restore. It uses ordinary client requests with many more
- * retries, because a majority of replicas may be restarting. Once the retries run out, later
- * requests get one attempt each until one succeeds.
+ * Reads and writes single keys for a restore. It uses ordinary client requests. Once one of them
+ * has missed its deadline, later requests get one attempt each until one succeeds.
  */
 import { RECORD_QUERY, storedRecordOf } from "../../client/api/collections/collection-handle.ts";
 import type { Backend } from "../../client/request/backend.ts";
@@ -26,7 +25,6 @@ export interface BackupBackend extends Backend, RowBackend {}
 
 const TIMEOUT_MS = 5_000;
 const FAIL_FAST_TIMEOUT_MS = 1_000;
-const RETRIES = 50;
 
 export class KeyClient {
   readonly #backend: BackupBackend;
@@ -96,7 +94,7 @@ export class KeyClient {
     );
     const session = !this.isLinearizable(fields.key);
     const request = clientRequest({ ...fields, session, timeoutMs });
-    const retries = this.#isFailingFast ? 0 : RETRIES;
+    const retries = this.#isFailingFast ? 0 : undefined;
     try {
       const done = await new Promise<SuccessOutcome>((resolve, reject) => {
         const caller = { read: (outcome: SuccessOutcome) => outcome, resolve, reject };

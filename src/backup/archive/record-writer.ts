@@ -1,7 +1,6 @@
 /** Writes the records of a restore directly to the replicas of their Dynamo buckets. */
-import { setTimeout as sleep } from "node:timers/promises";
-import { MOVE_RETRY_DELAY_MS } from "../../client/scan/read-replica.ts";
-import type { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import { CallRetries } from "../../client/request/call-retries.ts";
+import type { EveryReplica } from "./every-replica.ts";
 import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
@@ -27,16 +26,15 @@ interface SentRecord extends BlockRow {
   readonly rejections: Map<NodeId, RestoreRejection>;
 }
 
-const MOVED_ATTEMPTS_MAX = 20;
 /** A size that every node accepts: the default value limit plus half of the frame allowance. */
 const SAFE_FRAME_BYTES: number = DEFAULT_CONFIG.valueBytesMax + FRAME_OVERHEAD_BYTES / 2;
 
 export class RecordWriter {
-  readonly #calls: RetryingCalls;
+  readonly #calls: EveryReplica;
   readonly #byReplicaCount: number[];
   readonly #rejections: Map<RestoreRejection, number> = new Map();
 
-  constructor(calls: RetryingCalls) {
+  constructor(calls: EveryReplica) {
     this.#calls = calls;
     this.#byReplicaCount = new Array<number>(calls.backend.layout().ownersEach + 1).fill(0);
   }
@@ -49,17 +47,20 @@ export class RecordWriter {
   /** Returns the keys of which a record is not durable on a majority, each with the reason. */
   async write(records: readonly BlockRow[]): Promise<ReadonlyMap<Key, RestoreRejection>> {
     const failures = new Map<Key, RestoreRejection>();
-    const writeBlock = async (block: readonly BlockRow[], attempts = 1): Promise<void> => {
-      const moved: BlockRow[] = [];
-      for (const sent of await this.#sendToHolders(block)) {
-        const reasons = [...sent.rejections.values()];
-        if (reasons.some(isMoved) && attempts < MOVED_ATTEMPTS_MAX) moved.push(sent);
-        else if (!this.#count(sent)) failures.set(headerKeyOf(sent.key), reasons[0]!);
+    const writeBlock = async (block: readonly BlockRow[]): Promise<void> => {
+      const retries = new CallRetries(this.#calls);
+      const hasMoved = ({ rejections }: SentRecord): boolean =>
+        [...rejections.values()].some(isMoved);
+      for (let left = block; left.length > 0;) {
+        const all = await this.#sendToHolders(left);
+        // The client learns the new layout meanwhile. Merging twice is harmless.
+        const isRepeated = all.some(hasMoved) && (await retries.wait());
+        left = isRepeated ? all.filter(hasMoved) : [];
+        for (const sent of all) {
+          if ((isRepeated && hasMoved(sent)) || this.#count(sent)) continue;
+          failures.set(headerKeyOf(sent.key), [...sent.rejections.values()][0]!);
+        }
       }
-      if (moved.length === 0) return;
-      // The client learns the new layout meanwhile. Merging twice is harmless.
-      await sleep(MOVE_RETRY_DELAY_MS);
-      await writeBlock(moved, attempts + 1);
     };
     await sendInBlocks(records, (row) => sizeOfRows([row]), writeBlock);
     return failures;
@@ -106,8 +107,8 @@ export class RecordWriter {
     const bytes = sizeOfRows(records);
     const label = `a record of ${bytes} bytes, which may exceed its request.valueBytesMax`;
     const response = await (bytes > SAFE_FRAME_BYTES
-      ? this.#calls.requestLarge(node, request, label)
-      : this.#calls.send(node, request));
+      ? this.#calls.copyLarge(node, request, label)
+      : this.#calls.copy(node, request));
     const results = response.kind === "merge-response" ? response.results : [];
     const reason = response.kind === "bulk-rejected" ? response.reason : "";
     for (const [index, { rejections }] of records.entries()) {

@@ -14,7 +14,7 @@
 import { randomBytes } from "node:crypto";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { PartitionKeys } from "../../client/scan/partition-keys.ts";
-import type { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import type { EveryReplica } from "./every-replica.ts";
 import { ScanFailure } from "../../client/scan/scan-failure.ts";
 import type { Actor } from "../../core/model/causality/actor.ts";
 import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
@@ -57,7 +57,7 @@ export interface RestoreReport extends WriteReport {
 }
 
 export async function restoreBackup(
-  calls: RetryingCalls<BackupBackend>,
+  calls: EveryReplica<BackupBackend>,
   snapshot: Snapshot,
   options: RestoreOptions,
 ): Promise<RestoreReport> {
@@ -83,7 +83,7 @@ export function assertExactIsSafe({ manifest }: Snapshot): void {
   );
 }
 
-async function addClusterKeys(calls: RetryingCalls, snapshot: Snapshot): Promise<void> {
+async function addClusterKeys(calls: EveryReplica, snapshot: Snapshot): Promise<void> {
   const { rows } = snapshot;
   const lister = new PartitionKeys(calls);
   const record = encodeRecord(EMPTY_RECORD);
@@ -136,7 +136,7 @@ class KeyRestore {
     epoch: 0,
   };
 
-  constructor(calls: RetryingCalls<BackupBackend>, snapshot: Snapshot, options: RestoreOptions) {
+  constructor(calls: EveryReplica<BackupBackend>, snapshot: Snapshot, options: RestoreOptions) {
     this.#options = options;
     this.#overwrite = options.overwrite === true || options.exact === true;
     this.#client = new KeyClient(calls.backend);

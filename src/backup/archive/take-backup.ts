@@ -6,7 +6,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { mapConcurrent } from "../../client/request/map-concurrent.ts";
-import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import { EveryReplica } from "./every-replica.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type Archive, DamagedObjectError } from "./archive.ts";
@@ -180,7 +180,7 @@ async function takeBase(
   const packs = objects.filter(({ kind, segment }) => kind === "pack" && segment > finished);
   // After a crash, the next process continues from the durable segment, so the base starts there.
   const base = { chain, segment: packs[0]?.segment ?? recorder.segment };
-  const calls = new RetryingCalls(backend, options);
+  const calls = new EveryReplica(backend, options.timeoutMs);
   const scope = { base, signal, copysets: () => recorder.copysets };
   const scanned = await new BaseScan(calls, archive, scope, options).run(packs.length);
   const time = await recorder.now();

@@ -5,7 +5,7 @@
 import type { Command } from "commander";
 import { runAudited } from "../../client/api/audited-operation.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
+import { EveryReplica } from "../../backup/archive/every-replica.ts";
 import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
 import { ensureDirectory } from "../../server/disk/directory/ensure-directory.ts";
 import { withCluster } from "../shared/cluster.ts";
@@ -144,7 +144,7 @@ async function restore(
   if (flags.prefix === undefined) await restoreKinds(client, declared, options);
   else await restoreKinds(client, snapshot.buckets, { dryRun: flags.dryRun });
   using progress = new TerminalProgress(flags.dryRun ? "keys compared" : "keys restored");
-  const calls = new RetryingCalls(client, { timeoutMs: flags.timeout });
+  const calls = new EveryReplica(client, flags.timeout);
   const onKey = (): void => progress.step(snapshot.rowCount);
   const report = await restoreBackup(calls, snapshot, { ...options, onKey });
   const settings = await restoreSettings(client, declared, options);

@@ -4,7 +4,6 @@ import { nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { readCopy } from "../../client/scan/read-replica.ts";
-import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import { siblingsOf } from "../../core/model/causality/register.ts";
@@ -84,8 +83,7 @@ async function fetchCopy(
     const problem = `--replica: ${replica} is not a replica of this key`;
     throw new CommandError(EXIT.usage, problem, `choose one of ${owners.map(nodeName).join(", ")}`);
   }
-  const calls = new RetryingCalls(client, { timeoutMs, triesMax: 1 });
-  const copy = await readCopy(calls, node, key);
+  const copy = await readCopy(client, node, key, timeoutMs);
   if (copy.kind === "unavailable") {
     const problem = `cannot read from ${replica}: ${copy.problem}`;
     throw new CommandError(EXIT.unavailable, problem, "check the node with gramme status");

@@ -5,7 +5,6 @@ import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { readReplica } from "../../client/scan/read-replica.ts";
-import { RetryingCalls } from "../../client/scan/retrying-calls.ts";
 import { compareCopies, type ReplicaCopy } from "../../client/scan/compare-copies.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { EMPTY_RECORD, KEY_TTL, type CausalRecord } from "../../core/model/causality/record.ts";
@@ -111,7 +110,6 @@ async function fetchHints(
   timeoutMs: number,
 ): Promise<ReadonlyMap<NodeId, CausalRecord>> {
   const { nodes, partitioner } = client.layout();
-  const calls = new RetryingCalls(client, { timeoutMs, triesMax: 1 });
   const query = {
     partitions: [partitioner.of(key)],
     isHinted: true,
@@ -121,7 +119,8 @@ async function fetchHints(
   const found = await Promise.all(
     nodes.map(async ({ id }) => {
       const hints: [NodeId, CausalRecord][] = [];
-      await readReplica(calls, id, {
+      await readReplica(client, id, {
+        timeoutMs,
         nextRequest: (epoch, position) => {
           return { kind: "keys-request", epoch, position, limit: 1, ...query };
         },

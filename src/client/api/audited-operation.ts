@@ -16,8 +16,6 @@ export interface AuditedOperation<Result> extends Pick<
   readonly outcomeOf?: (result: Result) => Pick<OperationReport, "keys" | "code">;
 }
 
-const REPORT_TIMEOUT_MS = 2_000;
-
 /** A store without nodes to report to, such as a simulated one, has no `backend`. */
 export async function runAudited<Result>(
   backend: AdminBackend | undefined,
@@ -27,9 +25,7 @@ export async function runAudited<Result>(
   const report = async (end: Omit<AdminParams<"audit.report">, "action">): Promise<void> => {
     const params = { ...operation, ...end };
     // Whatever keeps the report from a node, the operation's own requests give the better error.
-    await backend
-      ?.admin(undefined, "audit.report", params, REPORT_TIMEOUT_MS, client)
-      .catch(() => {});
+    await backend?.admin(undefined, "audit.report", params, undefined, client).catch(() => {});
   };
   await report({ result: "started" });
   let result: Result;

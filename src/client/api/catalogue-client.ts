@@ -6,6 +6,9 @@
  *        └───────────────────────────────────────────┘
  *
  * `layout.await` makes a change visible through every reachable node before the call returns.
+ *
+ * A node that was left behind may still run its request much later. Each request therefore has an
+ * epoch from before the end of its call, and cannot undo a change that was agreed after that.
  */
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
 import type {
@@ -17,18 +20,20 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
+import { SILENCE_MS } from "../../core/retry/retries.ts";
 import type { AdminMethod, AdminParams, AdminResult } from "../../net/admin-methods.ts";
+import { awaitNodes, CallRetries, unlessClosed } from "../request/call-retries.ts";
 import { GrammeError, kindMismatch } from "../request/gramme-error.ts";
 
 /** Calls admin methods on the members of a cluster. */
 export interface AdminBackend {
   layout(): Layout;
-  /** Uses any node if `node` is undefined. Rejects with FORBIDDEN if the token lacks the grant. */
+  /** Like `RowBackend.copy`, and uses any node if `node` is undefined. */
   admin<Method extends AdminMethod>(
     node: NodeId | undefined,
     method: Method,
     params: AdminParams<Method>,
-    timeoutMs: number,
+    timeoutMs?: number,
     /** The client for which a gateway calls its own node. */
     client?: RequestClient,
   ): Promise<AdminResult<Method> | CallFailure>;
@@ -36,11 +41,8 @@ export interface AdminBackend {
 
 type MoveEnd = Extract<AdminResult<"bucket.await">, { kind: "moved" | "canceled" }>;
 
-/** Longer than the node's own attempts to get the change agreed. */
-const CHANGE_TIMEOUT_MS = 10_000;
-const ADOPTION_TIMEOUT_MS = 1_000;
-const POLL_TIMEOUT_MS = 3_000;
-const FAILED_POLLS_MAX = 4;
+type ChangeResult = AdminResult<"bucket.change"> | CallFailure;
+type Agreed = Extract<ChangeResult, { kind: "agreed" | "unchanged" | "moving" }>;
 
 const MOVE_PROBLEMS: Record<MoveFailure["reason"], [GrammeError["code"], string, hint: string]> = {
   down: ["QUORUM_NOT_MET", "is down", "Restart, reconnect or remove that member"],
@@ -52,6 +54,10 @@ const MOVE_PROBLEMS: Record<MoveFailure["reason"], [GrammeError["code"], string,
 
 export class CatalogueClient {
   readonly #backend: AdminBackend;
+  /** The member that has served the last change. Undefined stands for any node. */
+  #proposer: NodeId | undefined = undefined;
+  /** How long that took. In a slow cluster, further proposals would only compete with the first. */
+  #proposalMs = 0;
 
   constructor(backend: AdminBackend) {
     this.#backend = backend;
@@ -102,26 +108,86 @@ export class CatalogueClient {
     }
     const planned = catalogue.with(bucket, change);
     if ("problem" in planned) throw invalid(planned.problem);
-    let result = await this.#agree("bucket.change", params, client);
-    while (result.kind === "moving") {
-      const end = await this.#awaitMove(bucket, result.epoch, onProgress);
-      if (end.kind === "canceled") {
-        const hasKeys = params.ifEmpty === true && end.failure?.reason === "has-keys";
-        throw hasKeys
-          ? refusedDeclaration(`bucket ${bucket} has keys`)
-          : canceled(bucket, end.failure);
+    const backend = this.#backend;
+    for (let [baseEpoch, retries] = [0, new CallRetries(backend)]; ;) {
+      baseEpoch = Math.max(baseEpoch, backend.layout().epoch);
+      const result = await this.#propose({ ...params, baseEpoch }, client);
+      if ("epoch" in result) baseEpoch = Math.max(baseEpoch, result.epoch);
+      if (!isAgreed(result)) {
+        if (result.kind === "rejected" || !(await retries.wait())) throw toError(result);
+      } else if (result.kind === "moving") {
+        const end = await this.#awaitMove(bucket, result.epoch, onProgress);
+        if (end.kind === "canceled") {
+          if (params.ifEmpty === true && end.failure?.reason === "has-keys") {
+            throw refusedDeclaration(`bucket ${bucket} has keys`);
+          }
+          // A repetition must not undo the cancellation by another change of the settings.
+          const mayPass =
+            params.ifEmpty ?? (end.failure?.reason === "down" || !!backend.layout().change);
+          if (mayPass && (await retries.wait())) continue;
+          throw canceled(bucket, end.failure);
+        }
+        await this.#awaitAdoption((baseEpoch = Math.max(baseEpoch, end.epoch)));
+        onProgress?.(1);
+        retries = new CallRetries(backend);
+      } else {
+        if (result.kind === "agreed") await this.#awaitAdoption(result.epoch);
+        const layout = backend.layout();
+        return { ...(layout.epoch >= result.epoch ? layout.catalogue : planned).get(bucket) };
       }
-      await this.#awaitAdoption(end.epoch);
-      onProgress?.(1);
-      result = await this.#agree("bucket.change", params, client);
     }
-    const layout = this.#backend.layout();
-    return { ...(layout.epoch >= result.epoch ? layout.catalogue : planned).get(bucket) };
   }
 
-  /** Sets `Catalogue.keyspaceEvents`. */
+  /** Sets `Catalogue.keyspaceEvents` through the node of a gateway. */
   async changeKeyspaceEvents(flags: string, client: RequestClient): Promise<void> {
-    await this.#agree("keyspace-events.change", { flags }, client);
+    const backend = this.#backend;
+    for (const retries = new CallRetries(backend); ;) {
+      const result = unlessClosed(
+        await backend.admin(undefined, "keyspace-events.change", { flags }, undefined, client),
+      );
+      if (result.kind === "agreed") return this.#awaitAdoption(result.epoch);
+      if (result.kind === "rejected" || !(await retries.wait())) throw toError(result);
+    }
+  }
+
+  /**
+   * Asks one node, and the next one as soon as that has failed or is late. A node that is cut off
+   * from the voters is not silent. A gateway has only its own node, which records its client.
+   */
+  #propose(params: AdminParams<"bucket.change">, client?: RequestClient): Promise<ChangeResult> {
+    const members = this.#backend.layout().nodes.map(({ id }) => id);
+    const hasChoice = client === undefined && members.length > 1;
+    const others = members.filter((id) => id !== this.#proposer).slice(-2);
+    const unasked = hasChoice ? [this.#proposer, ...others.reverse()] : [undefined];
+    let timer: NodeJS.Timeout | undefined;
+    let [openCount, isDone] = [0, false];
+    const lateMs = Math.max(SILENCE_MS, 2 * this.#proposalMs);
+    return new Promise<ChangeResult>((resolve, reject) => {
+      let failure: ChangeResult | undefined;
+      const ask = async (node: NodeId | undefined): Promise<void> => {
+        const sentAt = performance.now();
+        openCount++;
+        const result = await this.#backend.admin(node, "bucket.change", params, undefined, client);
+        openCount--;
+        if ("epoch" in unlessClosed(result) || result.kind === "rejected") {
+          if (!isDone) [this.#proposer, this.#proposalMs] = [node, performance.now() - sentAt];
+          return resolve(result);
+        }
+        // The response of a node says more than the lack of one.
+        if (failure?.kind !== "unknown" && result.kind !== "failed") failure = result;
+        if (unasked.length > 0 && !isDone) askNext();
+        else if (openCount === 0) resolve(failure ?? result);
+      };
+      const askNext = (): void => {
+        clearTimeout(timer);
+        ask(unasked.shift()).catch(reject);
+        if (unasked.length > 0) timer = setTimeout(askNext, lateMs);
+      };
+      askNext();
+    }).finally(() => {
+      clearTimeout(timer);
+      isDone = true;
+    });
   }
 
   /** Waits until any member has seen the cluster finish or cancel the move. */
@@ -131,50 +197,33 @@ export class CatalogueClient {
     onProgress: ((share: number) => void) | undefined,
   ): Promise<MoveEnd> {
     const backend = this.#backend;
-    for (let failures = 0; failures < FAILED_POLLS_MAX;) {
+    for (let retries = new CallRetries(backend); ;) {
       const shares: number[] = [];
       const end = await new Promise<MoveEnd | undefined>((resolve, reject) => {
         const polls = backend.layout().nodes.map(async ({ id }) => {
-          const state = await backend.admin(id, "bucket.await", { bucket, epoch }, POLL_TIMEOUT_MS);
+          const state = unlessClosed(await backend.admin(id, "bucket.await", { bucket, epoch }));
           if (state.kind === "moved" || state.kind === "canceled") resolve(state);
           if (state.kind === "moving") shares.push(state.share);
         });
         Promise.all(polls).then(() => resolve(undefined), reject);
       });
       if (end !== undefined) return end;
-      failures = shares.length === 0 ? failures + 1 : 0;
-      if (failures === 0) onProgress?.(Math.min(...shares));
+      if (shares.length > 0) {
+        onProgress?.(Math.min(...shares));
+        retries = new CallRetries(backend);
+      } else if (!(await retries.wait())) throw toError({ kind: "unknown" });
     }
-    throw toError({ kind: "unknown" });
   }
 
-  /** Returns once the reachable members have adopted the change. */
-  async #agree<Method extends "bucket.change" | "keyspace-events.change">(
-    method: Method,
-    params: AdminParams<Method>,
-    client: RequestClient | undefined,
-  ): Promise<{ readonly kind: string; readonly epoch: number }> {
+  #awaitAdoption(epoch: number): Promise<void> {
     const backend = this.#backend;
-    const result: AdminResult<"bucket.change"> | CallFailure = await backend.admin(
-      undefined,
-      method,
-      params,
-      CHANGE_TIMEOUT_MS,
-      client,
-    );
-    if (!("epoch" in result) || result.kind === "outdated") throw toError(result);
-    if (result.kind === "agreed") await this.#awaitAdoption(result.epoch);
-    return result;
+    const { nodes } = backend.layout();
+    return awaitNodes(nodes.map(({ id }) => backend.admin(id, "layout.await", { epoch })));
   }
+}
 
-  async #awaitAdoption(epoch: number): Promise<void> {
-    const backend = this.#backend;
-    await Promise.all(
-      backend.layout().nodes.map(({ id }) => {
-        return backend.admin(id, "layout.await", { epoch }, ADOPTION_TIMEOUT_MS);
-      }),
-    );
-  }
+function isAgreed(result: ChangeResult): result is Agreed {
+  return "epoch" in result && result.kind !== "outdated";
 }
 
 function canceled(bucket: string, failure: MoveFailure | undefined): GrammeError {

@@ -16,6 +16,7 @@ interface CountQuery {
   readonly keyspaces?: readonly string[];
   readonly partitions: readonly number[];
   readonly choose: ReplicaChoice;
+  /** How long to wait for the last replica of a partition, even if it is silent. */
   readonly timeoutMs: number;
 }
 
@@ -58,9 +59,12 @@ export async function countKeyspaces(
     }
     const asking = Array.from(assigned, async ([replica, its]) => {
       const params = { keyspaces, partitions: its };
-      const result = await members.admin(replica, "keys.count", params, timeoutMs);
+      const tried = [...failed, replica];
+      const isLast = its.some((each) => layout.owners(each).every((id) => tried.includes(id)));
+      const waitMs = isLast ? timeoutMs : undefined;
+      const result = await members.admin(replica, "keys.count", params, waitMs);
       const reported = "counts" in result ? result.counts : null;
-      if (reported === null) return count(its, [...failed, replica]);
+      if (reported === null) return count(its, tried);
       counts.push(...reported);
       if (reported.length === RESULT_ITEMS_MAX) for (const each of its) missing.push(each);
     });

@@ -5,7 +5,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { readListedValue, type ListedRead, NEVER_SEEN } from "./listed-value.ts";
 import { GONE } from "./scan.ts";
 
-const NOT_ENOUGH = new GrammeError("QUORUM_NOT_MET", "a replica is down");
+const NOT_ENOUGH = new GrammeError("QUORUM_NOT_MET", "a replica is down", { retryable: true });
 
 /** Runs `readListedValue` with reads that return these results in order. */
 async function valueFrom(

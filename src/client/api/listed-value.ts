@@ -10,7 +10,7 @@
  */
 import type { GetOptions } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import { sleep } from "../request/clock.ts";
+import { CallRetries } from "../request/call-retries.ts";
 import { GONE } from "./scan.ts";
 
 export const NEVER_SEEN: unique symbol = Symbol("never-seen");
@@ -18,28 +18,26 @@ export const NEVER_SEEN: unique symbol = Symbol("never-seen");
 /** The result of one read. */
 export type ListedRead<V> = V | typeof GONE | typeof NEVER_SEEN;
 
-/** The retries span a few seconds, which is enough for hints to reach a recovered replica. */
-const TRIES_MAX = 20;
-const RETRY_DELAY_MS = 250;
-
 export async function readListedValue<V>(
   options: GetOptions,
   read: (options: GetOptions) => Promise<ListedRead<V>>,
 ): Promise<V | typeof GONE> {
   // An explicit read level is respected: the read is not widened to all replicas.
   const hasExplicitLevel = options.r !== undefined || options.consistency !== undefined;
-  for (let tries = 1; ; tries++) {
+  for (let retries; ;) {
     const seen = await read(options).catch(goneIfCollection);
     if (seen !== NEVER_SEEN) return seen;
     if (hasExplicitLevel) return GONE;
+    retries ??= new CallRetries({}, options);
     try {
-      const resultFromAll = await read({ ...options, r: "all" }).catch(goneIfCollection);
+      // The first read succeeds as soon as the hints are delivered, so it is repeated too.
+      const resultFromAll = await read({ ...options, r: "all", retries: 0 }).catch(
+        goneIfCollection,
+      );
       return resultFromAll === NEVER_SEEN ? GONE : resultFromAll;
     } catch (error) {
-      const isReplicaDown = GrammeError.is(error, "QUORUM_NOT_MET");
-      if (!isReplicaDown || tries === TRIES_MAX) throw error;
+      if (!GrammeError.is(error) || !error.retryable || !(await retries.wait())) throw error;
     }
-    await sleep(RETRY_DELAY_MS);
   }
 }
 

@@ -27,6 +27,7 @@ import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
 import { FROM_NOW } from "../../core/replication/journal/reads.ts";
 import type { JournalResponse } from "../../core/wire/journal-codec.ts";
 import { aborted, closed } from "../request/call.ts";
+import { CallRetries } from "../request/call-retries.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 
@@ -55,12 +56,12 @@ export interface JournalBatch extends MergedEntries {
 
 /** `next` returns after this time even if it has nothing to report. */
 const HEARTBEAT_MS = 1_000;
-/** After `round`, a member counts as unreachable, but its response is still used. */
-const TIMEOUT_MS = { round: 1_000, request: 10_000 };
+/** No round depends on a waiting request, so its member is not probed meanwhile. */
+const WAITING_TIMEOUT_MS = 10_000;
+/** A member whose last read has failed is read at this interval. */
 const RETRY_MS = 250;
 /** Rounds start at least this far apart. The pause grows while entries wait for a member. */
 const PAUSE_MS = { min: 4, max: 100 };
-const OPEN_ATTEMPTS = 12;
 
 export class JournalReader {
   readonly #backend: RowBackend;
@@ -187,12 +188,12 @@ export class JournalReader {
   }
 
   async #positionNow(): Promise<FeedPosition> {
-    for (let attempt = 1; ; attempt++) {
+    for (const retries = new CallRetries(this.#backend, this.#options); ;) {
       const members = this.#members();
       const responses = await Promise.all(
         members.map((node) => {
           const read = { node, author: "", after: FROM_NOW, bytesMax: 0, knownStep: 0 } as const;
-          return this.#send(read, false, attempt * TIMEOUT_MS.round);
+          return this.#send(read, false);
         }),
       );
       const results = new Map(members.map((node, at) => [node, responses[at]]));
@@ -202,11 +203,11 @@ export class JournalReader {
       const position = JournalMerge.positionNow(journal, results, isLinearizable);
       const canStart = !needsQuorum || JournalMerge.hasQuorum(results);
       if (position !== undefined && canStart) return position;
-      if (attempt === OPEN_ATTEMPTS) {
+      if (this.#error !== undefined) throw this.#error;
+      if (!(await retries.wait())) {
         const problem = `too few members serve the journal ${journal}: ${this.#problem}`;
         throw new GrammeError("UNAVAILABLE", problem, { hint: "Check gramme status, and retry" });
       }
-      await this.pause(RETRY_MS);
     }
   }
 
@@ -231,7 +232,8 @@ export class JournalReader {
       if (retryAt === undefined) awaited.add(read);
       void this.#read(read).then(() => awaited.delete(read) && awaited.size === 0 && this.#wake());
     }
-    const endsAt = now + TIMEOUT_MS.round;
+    // A member that is even slower counts as unreachable, but its response is still used.
+    const endsAt = now + HEARTBEAT_MS;
     while (awaited.size > 0 && performance.now() < endsAt) {
       await this.#sleep(endsAt - performance.now());
     }
@@ -243,7 +245,7 @@ export class JournalReader {
   async #read(read: PlannedRead): Promise<void> {
     const epoch = this.#plannedEpoch;
     this.#reading.add(read.author || read.node);
-    const response = await this.#send(read, false, TIMEOUT_MS.request);
+    const response = await this.#send(read, false);
     this.#reading.delete(read.author || read.node);
     this.#onRead(read, response, epoch === this.#plannedEpoch);
   }
@@ -260,7 +262,7 @@ export class JournalReader {
       const { node, author } = read;
       if (author !== "" || this.#retryAt.has(node) || this.#waitingAt.has(node)) continue;
       this.#waitingAt.add(node);
-      void this.#send(read, true, TIMEOUT_MS.request).then((response) => {
+      void this.#send(read, true).then((response) => {
         this.#waitingAt.delete(node);
         // A node with too many waiting requests is read at a fixed rate instead.
         if (response === undefined) this.#pauseMs = PAUSE_MS.max;
@@ -279,13 +281,16 @@ export class JournalReader {
   async #send(
     { node, ...read }: PlannedRead,
     waits: boolean,
-    timeoutMs: number,
   ): Promise<JournalResponse | undefined> {
     const { journal, leaseMs, prefix = "" } = this.#options;
     const query = { journal, ...read, prefix, leaseMs, ...this.#report };
     try {
       const request = { kind: "journal-request", ...query, waits } as const;
-      const response = await this.#backend.copy(node, request, timeoutMs);
+      const response = await this.#backend.copy(
+        node,
+        request,
+        waits ? WAITING_TIMEOUT_MS : undefined,
+      );
       if (response.kind !== "journal-response") {
         this.#problem = response.kind === "failed" ? response.detail : `${node} is busy`;
         return undefined;

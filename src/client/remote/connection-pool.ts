@@ -94,7 +94,7 @@ export class ConnectionPool {
       const connection = this.#byNode.get(node);
       if (connection?.isServing !== true || connection === justFailed) {
         this.#directTo(node)?.connect();
-      } else if (connection.silentSince !== undefined) continue;
+      } else if (connection.avoidedSince !== undefined) continue;
       else if (connection.isIsolated) isolated ??= connection;
       else if (this.#isAvoided(request, connection, owners, now)) slow ??= connection;
       else return connection;
@@ -108,9 +108,9 @@ export class ConnectionPool {
       if (!connection.isServing) continue;
       if (connection === justFailed) last = connection;
       else if (!this.#isLocal(node)) remote ??= connection;
-      else if (connection.silentSince === undefined) return connection;
+      else if (connection.avoidedSince === undefined) return connection;
       // The nodes that fell silent later may only be waiting for the first.
-      else if (connection.silentSince > (silent?.silentSince ?? 0)) silent = connection;
+      else if (connection.avoidedSince > (silent?.avoidedSince ?? 0)) silent = connection;
     }
     if (silent !== undefined) return silent;
     if (remote === undefined) return last;
@@ -163,11 +163,11 @@ export class ConnectionPool {
     // Dial even if a relay is ready, so that a direct connection can take over.
     if (node !== undefined && !this.#isClosed) this.#directTo(node)?.connect();
     const ready = this.#readyTo(node);
+    if (node === undefined && ready?.isSilent !== false && !this.#isClosed) this.dialAll();
     if (ready !== undefined || this.#isClosed) {
       onReached(ready);
       return () => {};
     }
-    if (node === undefined) this.dialAll();
     const advance = (stage: Waiter["stage"]): void => {
       waiter.stage = stage;
       this.#check(waiter);
@@ -213,9 +213,14 @@ export class ConnectionPool {
       : `${problem}; relayed through ${describe(relayed)}`;
   }
 
+  /** Whether `reach` is waiting only for dials that are silent. */
+  isSilent(node: NodeId | undefined): boolean {
+    const routes = node ? [this.#directTo(node), this.#relayed.get(node)] : [...this.values()];
+    return routes.every((each) => each?.isDialing !== true || each.isSilent);
+  }
+
   anyReady(): Connection | undefined {
-    for (const connection of this.values()) if (connection.isReady) return connection;
-    return undefined;
+    return mostResponsive([...this.values()]);
   }
 
   /** Dials every known address. It is used when a request has no usable connection. */
@@ -290,7 +295,7 @@ export class ConnectionPool {
 
   #readyTo(node: NodeId | undefined): Connection | undefined {
     if (node === undefined) return this.anyReady();
-    return [this.#byNode.get(node), this.#relayed.get(node)].find((each) => each?.isReady);
+    return mostResponsive([this.#byNode.get(node), this.#relayed.get(node)]);
   }
 
   /**
@@ -323,8 +328,8 @@ export class ConnectionPool {
       return;
     }
     if (this.#cache.addressOf(node) === undefined) return settle(undefined);
-    const isDialing = this.#directTo(node)?.isDialing === true;
-    if (isDialing && stage === "new") return;
+    const { isDialing = false, isSilent = false } = this.#directTo(node) ?? {};
+    if (isDialing && !isSilent && stage === "new") return;
     const relayed = (waiter.relayed ??= this.#dialRelayed(node));
     if (relayed.isDialing) return;
     const isDown = !this.#isInside && stage === "overdue" && relayed.rejectionCode === UNREACHABLE;
@@ -341,7 +346,7 @@ export class ConnectionPool {
 
   /** Uses the IP addresses of open connections, because other slow lookups can delay a name. */
   #relays(): readonly Address[] {
-    const serving = [...this.#byNode.values()].filter(({ isServing }) => isServing);
+    const serving = [...this.#byNode.values()].filter((each) => each.isServing && !each.isSilent);
     const reached = serving.map(({ address: { host, port }, remoteHost }) => {
       return { host: remoteHost ?? host, port };
     });
@@ -363,7 +368,7 @@ export class ConnectionPool {
     for (const node of owners) {
       const other = this.#byNode.get(node);
       if (other === connection || other?.isServing !== true) continue;
-      if (other.silentSince !== undefined) continue;
+      if (other.avoidedSince !== undefined) continue;
       if (other.isIsolated || other.latencyTracker.isSlow) continue;
       otherMs = Math.min(otherMs, other.latencyTracker.expectedMs(now));
     }
@@ -382,6 +387,11 @@ export class ConnectionPool {
     }
     return connection;
   }
+}
+
+function mostResponsive(connections: readonly (Connection | undefined)[]): Connection | undefined {
+  const ready = connections.filter((each) => each?.isReady);
+  return ready.find((each) => !each!.isSilent) ?? ready[0];
 }
 
 /** A client does not know the default R of the nodes, and assumes that it is above one. */

@@ -89,8 +89,12 @@ export class Connection implements FrameHandler, DialDelegate {
   lossReason = "not tried yet";
   /** The code of the latest handshake rejection, until a handshake succeeds. */
   rejectionCode: string | undefined = undefined;
-  /** When requests left the node because it was silent. Its next response clears this. */
+  /** When requests for keys left the node because it was late. Its next response clears this. */
+  lateSince: number | undefined = undefined;
+  /** When the `SilenceDetector` found the node silent. Any frame or handshake clears this. */
   silentSince: number | undefined = undefined;
+  /** The shortest time that the handshake or a call has taken on this connection. */
+  roundTripMs = 0;
   readonly latencyTracker: LatencyTracker = new LatencyTracker();
   readonly #delegate: ConnectionDelegate;
   readonly #dialer: Dialer;
@@ -113,6 +117,20 @@ export class Connection implements FrameHandler, DialDelegate {
     this.address = address;
     this.#delegate = delegate;
     this.#dialer = new Dialer(delegate.socketEnv, delegate.limits, this);
+  }
+
+  get isSilent(): boolean {
+    return this.silentSince !== undefined;
+  }
+
+  /** Set while requests for keys prefer any other node. */
+  get avoidedSince(): number | undefined {
+    return this.lateSince ?? this.silentSince;
+  }
+
+  /** False if a lack of responses says nothing about the node. */
+  get canFallSilent(): boolean {
+    return true;
   }
 
   /** Whether the client closed the connection after a timeout. The node may just be overloaded. */
@@ -258,7 +276,7 @@ export class Connection implements FrameHandler, DialDelegate {
    */
   suspect(receivedBytesBefore: number): void {
     const { receivedBytes } = this;
-    if (receivedBytes !== receivedBytesBefore) return;
+    if (receivedBytes !== receivedBytesBefore || !this.canFallSilent) return;
     const now = performance.now();
     if (this.outboundBytes > 0 && this.#suspectBytes !== receivedBytes) {
       this.#suspectBytes = receivedBytes;
@@ -294,6 +312,8 @@ export class Connection implements FrameHandler, DialDelegate {
     this.#suspectBytes = -1;
     this.#timedOut = false;
     this.#hasClosed = false;
+    this.silentSince = undefined;
+    this.roundTripMs = performance.now() - this.dialedAt;
     this.#dialer.resetBackoff();
     this.rejectionCode = undefined;
     this.node = peerHello.nodeId as NodeId;
@@ -309,10 +329,11 @@ export class Connection implements FrameHandler, DialDelegate {
   // Frame callbacks
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    this.silentSince = undefined;
     if (kind === FRAME_KIND.statusResponse) return this.#onStatus(bytes, start, end);
     const message = decodeResponse(kind, new ByteReader(bytes, start, end));
     if (message?.kind === "forward-response") {
-      this.silentSince = undefined;
+      this.lateSince = undefined;
       this.#delegate.onResponse(this, message.id, message.outcome);
     } else if (message?.kind === "layout-response") {
       this.#isLayoutRequested = false;
@@ -354,7 +375,11 @@ export class Connection implements FrameHandler, DialDelegate {
     request: Request,
     onResponse: (response: CallResponse<Response>) => void,
   ): () => void {
-    const id = calls.send(request, this.#frames!.writer, onResponse);
+    const sentAt = performance.now();
+    const id = calls.send(request, this.#frames!.writer, (response) => {
+      if (response) this.roundTripMs = Math.min(this.roundTripMs, performance.now() - sentAt);
+      onResponse(response);
+    });
     return () => calls.abandon(id);
   }
 
@@ -370,7 +395,7 @@ export class Connection implements FrameHandler, DialDelegate {
     this.#writeCountAtLoss = this.nextWrite;
     this.#frames = undefined;
     this.#isReady = false;
-    this.silentSince = undefined;
+    this.lateSince = undefined;
     this.latencyTracker.onLost();
     this.lossReason = reason;
     this.#dialer.backOff();

@@ -44,7 +44,9 @@ export class LocalConnection extends Connection {
   }
 
   /** The kernel closes the connection when the other process ends, so a silent one is only busy. */
-  override suspect(): void {}
+  override get canFallSilent(): boolean {
+    return false;
+  }
 
   override end(reason: string): void {
     this.#isEnded = true;

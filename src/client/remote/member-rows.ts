@@ -11,9 +11,11 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { BulkResponse, BulkRequest, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
-import { ConnectError } from "./connect-error.ts";
+import { DEADLINE_MS_DEFAULT } from "../../core/retry/retries.ts";
+import { parseAddress } from "../../net/tcp/address.ts";
+import { DEFAULT_REMOTE_OPTIONS } from "./remote-options.ts";
 import { withTimeout } from "./with-timeout.ts";
-import { RemoteClient } from "./remote-client.ts";
+import { clientSocketEnv, RemoteClient } from "./remote-client.ts";
 import type { StoreRows } from "../api/store.ts";
 import type {
   AdminHandlers,
@@ -39,9 +41,6 @@ export interface LocalNodeRows {
   ): void;
 }
 
-/** Concurrent calls share the first connection attempt, so a short timeout must not end it. */
-const CONNECT_TIMEOUT_MS_MIN = 1_000;
-
 export class MemberRows implements StoreRows {
   readonly #local: LocalNodeRows;
   #peers: Promise<RemoteClient> | undefined = undefined;
@@ -63,15 +62,22 @@ export class MemberRows implements StoreRows {
   async copy(
     node: NodeId,
     request: BulkRequestBody,
-    timeoutMs: number,
+    timeoutMs?: number,
   ): Promise<BulkResponse | CallFailure> {
-    if (node === this.#local.host.id) return this.#copyLocal(request, timeoutMs);
-    return this.#call(timeoutMs, (client) => client.copy(node, request, timeoutMs));
+    const local = this.#local;
+    if (node !== local.host.id) {
+      return this.#call((client) => client.copy(node, request, timeoutMs));
+    }
+    // A stopped node would respond with "busy", although waiting for it cannot help.
+    if (local.host.state === "stopped") return this.#unavailable("the local node has stopped");
+    return callLocal(timeoutMs, (respond) => {
+      local.handleBulkRequest({ ...request, id: 0 }, { respond });
+    });
   }
 
   /** Returns the status of another member. */
   status(node: NodeId, timeoutMs: number): Promise<NodeStatus | CallFailure> {
-    return this.#call(timeoutMs, (client) => client.status(node, timeoutMs));
+    return this.#call((client) => client.status(node, timeoutMs));
   }
 
   /** Calls an admin method on a member, or on the local node if `node` is undefined. */
@@ -79,73 +85,60 @@ export class MemberRows implements StoreRows {
     node: NodeId | undefined,
     method: Method,
     params: AdminParams<Method>,
-    timeoutMs: number,
+    timeoutMs?: number,
     caller?: RequestClient,
   ): Promise<AdminResult<Method> | CallFailure> {
     if (node !== undefined && node !== this.#local.host.id) {
-      return this.#call(timeoutMs, (client) => client.admin(node, method, params, timeoutMs));
+      return this.#call((client) => client.admin(node, method, params, timeoutMs));
     }
-    const result = await withTimeout<AdminResult<Method>>(timeoutMs, (settle) => {
-      void Promise.resolve(this.#local.admin[method](params, caller)).then(settle);
-      return () => {};
+    return callLocal(timeoutMs, (respond) => {
+      void Promise.resolve(this.#local.admin[method](params, caller)).then(respond);
     });
-    return result ?? unavailable(`the local node did not respond within ${timeoutMs} ms`);
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    const peers = await this.#peers?.catch(() => undefined);
-    await peers?.close();
-  }
-
-  async #call<Result>(
-    timeoutMs: number,
-    send: (client: RemoteClient) => Promise<Result>,
-  ): Promise<Result | CallFailure> {
-    if (this.#isClosed) return unavailable("the store is closed");
-    try {
-      return await send(await this.#connected(Math.max(timeoutMs, CONNECT_TIMEOUT_MS_MIN)));
-    } catch (error) {
-      if (error instanceof ConnectError) return unavailable(error.message);
-      throw error;
-    }
-  }
-
-  async #copyLocal(
-    request: BulkRequestBody,
-    timeoutMs: number,
-  ): Promise<BulkResponse | CallFailure> {
-    // A stopped node would respond with "busy", which the caller retries for over a minute.
-    if (this.#local.host.state === "stopped") return unavailable("the local node has stopped");
-    const answer = await withTimeout<BulkResponse>(timeoutMs, (settle) => {
-      this.#local.handleBulkRequest({ ...request, id: 0 }, { respond: settle });
-      // Nothing needs to be canceled: a late response is ignored.
-      return () => {};
-    });
-    const problem = `the local node did not return its rows within ${timeoutMs} ms`;
-    return answer ?? unavailable(`${problem}; it may be overloaded`);
+    await (await this.#peers)?.close();
   }
 
   /** Shares the node's layout, because all addresses that the client knows may have changed. */
-  async #connected(connectTimeoutMs: number): Promise<RemoteClient> {
-    const client = await this.#connect(connectTimeoutMs);
+  async #call<Result>(
+    send: (client: RemoteClient) => Promise<Result>,
+  ): Promise<Result | CallFailure> {
+    const client = this.#isClosed ? undefined : await (this.#peers ??= this.#createClient());
+    if (client === undefined) return this.#unavailable("no address of another member is known");
     const layout = this.#local.layout();
     if (layout !== this.#sharedLayout) client.onLayout(layout);
     this.#sharedLayout = layout;
-    return client;
+    return send(client);
   }
 
-  #connect(connectTimeoutMs: number): Promise<RemoteClient> {
-    if (this.#peers !== undefined) return this.#peers;
-    const { nodes, clusterId } = this.#local.layout();
-    const peers = nodes.filter(({ id, address }) => id !== this.#local.host.id && address !== "");
-    const addresses = peers.map(({ address }) => address);
-    const options = { clusterId, connectTimeoutMs };
-    const { socketEnv, lookup } = this.#local;
-    const connecting = RemoteClient.connect(addresses, options, { ...socketEnv, lookup });
-    this.#peers = connecting;
-    // After a failure, the next call connects again.
-    connecting.catch(() => (this.#peers = undefined));
-    return connecting;
+  #createClient(): Promise<RemoteClient> | undefined {
+    const { host, socketEnv, lookup } = this.#local;
+    const seeds = this.#local.layout().nodes.flatMap(({ id, address: text }) => {
+      const address = parseAddress(text);
+      return id === host.id || "problem" in address ? [] : address;
+    });
+    if (seeds.length === 0) return undefined;
+    return clientSocketEnv({}, socketEnv).then((env) => {
+      return new RemoteClient(seeds, DEFAULT_REMOTE_OPTIONS, env, { lookup });
+    });
   }
+
+  #unavailable(problem: string): CallFailure {
+    if (!this.#isClosed) return unavailable(problem);
+    return { ...unavailable("the store is closed"), isFinal: true };
+  }
+}
+
+async function callLocal<Response>(
+  timeoutMs: number = DEADLINE_MS_DEFAULT,
+  send: (respond: (response: Response) => void) => void,
+): Promise<Response | CallFailure> {
+  const response = await withTimeout<Response>(timeoutMs, (respond) => {
+    send(respond);
+    // Nothing needs to be canceled: a late response is ignored.
+    return () => {};
+  });
+  return response ?? unavailable(`the local node did not respond within ${timeoutMs} ms`);
 }

@@ -13,7 +13,8 @@
  *
  * `status`, `copy` and `admin` address one node, directly or through a relay, and return a failure
  * if it is unavailable. They reject with FORBIDDEN if the token lacks a grant, because neither a
- * retry nor another node would help.
+ * retry nor another node would help. A node that is silent counts as unavailable, unless the caller
+ * passes a `timeoutMs` because it cannot do without that node.
  */
 import type { LookupFunction } from "node:net";
 import { assert } from "../../core/base/assert.ts";
@@ -24,6 +25,7 @@ import type { NodeStatus } from "../../core/node/reports/status.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
+import { DEADLINE_MS_DEFAULT } from "../../core/retry/retries.ts";
 import { isOverload, Throttle } from "../../core/retry/throttle.ts";
 import type { AdminFrame } from "../../core/wire/admin.ts";
 import { type ForbiddenResponse, UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
@@ -189,7 +191,10 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
   }
 
   /** Returns the status of a node, or of any connected node if `node` is undefined. */
-  async status(node?: NodeId, timeoutMs?: number): Promise<NodeStatus | CallFailure> {
+  async status(
+    node?: NodeId,
+    timeoutMs: number = this.limits.connectTimeoutMs,
+  ): Promise<NodeStatus | CallFailure> {
     const reply = await this.#call<string>(node, timeoutMs, (to, settle) => {
       const { receivedBytes } = to;
       to.requestStatus(settle);
@@ -207,7 +212,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
   async copy(
     node: NodeId,
     request: BulkRequestBody,
-    timeoutMs: number,
+    timeoutMs?: number,
   ): Promise<BulkResponse | CallFailure> {
     const reply = await this.#call<BulkResponse>(node, timeoutMs, (to, settle) =>
       to.requestCopy(request, settle),
@@ -229,7 +234,7 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     node: NodeId | undefined,
     method: Method,
     params: AdminParams<Method>,
-    timeoutMs: number,
+    timeoutMs?: number,
   ): Promise<AdminResult<Method> | CallFailure> {
     const reply = await this.#call<AdminFrame>(node, timeoutMs, (to, settle) =>
       to.requestAdmin({ method, json: JSON.stringify(params) }, settle),
@@ -447,34 +452,45 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     this.socketEnv.tick.schedule();
   }
 
-  /**
-   * Reaches a node and sends one call. `send` returns a function that abandons the call. The
-   * default timeout is `connectTimeoutMs`.
-   */
+  /** Reaches a node and sends one call. `send` returns a function that abandons the call. */
   async #call<Response>(
     node: NodeId | undefined,
     timeoutMs: number | undefined,
     send: (to: Connection, settle: (response: CallResponse<Response>) => void) => () => void,
   ): Promise<{ readonly connection: Connection; readonly response: Response } | CallFailure> {
-    let sent: { connection: Connection; receivedBytes: number; abandon(): void } | undefined;
-    const limitMs = timeoutMs ?? this.limits.connectTimeoutMs;
-    const response = await withTimeout<Response | ForbiddenResponse>(limitMs, (settle) => {
-      const cancel = this.#pool.reach(node, (connection) => {
-        if (connection === undefined) return settle(undefined);
-        const { receivedBytes } = connection;
-        sent = { connection, receivedBytes, abandon: send(connection, settle) };
-      });
-      return () => {
-        if (sent === undefined) return cancel();
-        sent.abandon();
-        // No request for a key would reveal that the relay has died.
-        const { connection, receivedBytes } = sent;
-        if (connection instanceof RelayedConnection) connection.suspect(receivedBytes);
-      };
-    });
+    const limitMs = timeoutMs ?? Math.max(DEADLINE_MS_DEFAULT, this.limits.requestTimeoutMs);
     const late = `no response ${timeoutMs === undefined ? "in time" : `within ${timeoutMs} ms`}`;
-    if (sent === undefined) return unavailable(this.#pool.describeFailure(node, late));
-    const { connection } = sent;
+    let connection: Connection | undefined;
+    let unwatch: (() => void) | undefined;
+    const response = await withTimeout<Response | ForbiddenResponse>(limitMs, (settle) => {
+      let abandon: (() => void) | undefined;
+      const cancel = this.#pool.reach(node, (reached) => {
+        if ((connection = reached) === undefined) return settle(undefined);
+        if (timeoutMs === undefined && connection.isSilent) return settle(undefined);
+        const [to, { receivedBytes }] = [connection, connection];
+        const forget = send(to, settle);
+        abandon = () => {
+          forget();
+          // No request for a key would reveal that the relay has died.
+          if (to instanceof RelayedConnection) to.suspect(receivedBytes);
+        };
+      });
+      const onCheck = (): void => {
+        if (!(connection?.isSilent ?? this.#pool.isSilent(node))) return;
+        (abandon ?? cancel)();
+        settle(undefined);
+      };
+      if (timeoutMs === undefined) {
+        unwatch = this.#silence.watch({ connection: () => connection, onCheck });
+        onCheck();
+      }
+      return () => (abandon ?? cancel)();
+    });
+    unwatch?.();
+    if (response === undefined && this.#closing !== undefined) {
+      return { ...unavailable(CLIENT_CLOSED), isFinal: true };
+    }
+    if (connection === undefined) return unavailable(this.#pool.describeFailure(node, late));
     if (isForbidden(response)) {
       throw new GrammeError(response.isRateLimited ? "OVERLOADED" : "FORBIDDEN", response.message);
     }

@@ -256,10 +256,10 @@ export class RequestTable<Route = undefined> implements TickTask {
 
   /** Closes the connection unless it receives something before the request would time out. */
   expectResponse({ respondBy }: PendingRequest<Route>, connection: Connection): void {
-    const { silentSince, receivedBytes } = connection;
+    const { lateSince, receivedBytes } = connection;
     const onDeadline = (): void => {
-      if (connection.silentSince !== silentSince) return;
-      connection.silentSince = undefined;
+      if (connection.lateSince !== lateSince) return;
+      connection.lateSince = undefined;
       connection.suspect(receivedBytes);
     };
     this.wheel.set(new Deadline({ onDeadline }), respondBy + GRACE_MS);

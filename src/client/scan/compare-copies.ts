@@ -1,6 +1,5 @@
 /** Reads each replica's copy of a key and compares the copies, without repairing them. */
 import { readCopy, readReplica, type StoredCopy } from "./read-replica.ts";
-import { RetryingCalls } from "./retrying-calls.ts";
 import type { RowBackend } from "./row-backend.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
@@ -52,11 +51,10 @@ export async function compareCopies(
 ): Promise<readonly ReplicaCopy[]> {
   const layout = rows.layout();
   const { owners, all } = layout.holders(layout.partitioner.of(key));
-  const calls = new RetryingCalls(rows, { timeoutMs, triesMax: 1 });
-  const copies = await Promise.all(all.map((node) => readCopy(calls, node, key)));
+  const copies = await Promise.all(all.map((node) => readCopy(rows, node, key, timeoutMs)));
   let compared = compareRecords(copies, hinted);
   if (compared.some(({ record }) => record !== undefined && hasMarker(record))) {
-    const listings = await Promise.all(all.map((node) => listChunks(calls, node, key)));
+    const listings = await Promise.all(all.map((node) => listChunks(rows, node, key, timeoutMs)));
     compared = compareChunks(compared, listings);
   }
   return all.map((node, at) => ({ node, isPending: !owners.includes(node), ...compared[at]! }));
@@ -82,8 +80,13 @@ function compareRecords(
   });
 }
 
-async function listChunks(calls: RetryingCalls, node: NodeId, key: Key): Promise<ChunkListing> {
-  const partition = calls.backend.layout().partitioner.of(key);
+async function listChunks(
+  rows: RowBackend,
+  node: NodeId,
+  key: Key,
+  timeoutMs: number,
+): Promise<ChunkListing> {
+  const partition = rows.layout().partitioner.of(key);
   const query = {
     partitions: [partition],
     isHinted: false,
@@ -93,7 +96,8 @@ async function listChunks(calls: RetryingCalls, node: NodeId, key: Key): Promise
   };
   const records = new Map<Key, CausalRecord | undefined>();
   let end: Key | undefined;
-  const failure = await readReplica(calls, node, {
+  const failure = await readReplica(rows, node, {
+    timeoutMs,
     nextRequest: (epoch, position) => ({ kind: "keys-request", epoch, position, ...query }),
     onSlice: (slice) => {
       for (const chunk of slice.records) records.set(chunk.key, decodeRecord(chunk.record));

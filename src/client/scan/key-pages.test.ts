@@ -48,6 +48,23 @@ for (const reason of ["not-owner", "busy"] as const) {
   });
 }
 
+for (const [state, response] of [
+  ["never responds", new Promise<never>(() => {})],
+  ["is refilling", { kind: "bulk-rejected", id: 1, reason: "refilling", epoch: 1 }],
+  ["has an old layout", { kind: "bulk-rejected", id: 1, reason: "not-owner", epoch: 0 }],
+] as const) {
+  test(`key pages: a listing leaves a replica behind that ${state}`, async (t) => {
+    // An open request of a real backend keeps the process alive.
+    const keepAlive = setInterval(() => {}, 1_000);
+    t.after(() => clearInterval(keepAlive));
+    const { rows, keys } = rowsWith(2);
+    rows.put("b/hinted" as Key, [OWNERS[0]!], [OWNERS[1]!]);
+    const copy = rows.copy.bind(rows);
+    rows.copy = async (node, request) => (node === OWNERS[0] ? response : copy(node, request));
+    assert.equal(await new KeyPages(rows).count({ bucket: "b" }), keys.length + 1);
+  });
+}
+
 test("key pages: a small bucket takes one request per node", async () => {
   const { rows } = rowsWith(2);
   assert.equal((await listAll(rows, 100)).length, 2);

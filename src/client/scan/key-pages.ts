@@ -21,7 +21,6 @@ import {
 } from "../../core/storage/key-listing.ts";
 import type { KeyUnion } from "./key-union.ts";
 import { PartitionKeys } from "./partition-keys.ts";
-import { RetryingCalls } from "./retrying-calls.ts";
 import { isLocalLevel } from "../../core/model/ring/level.ts";
 import type { RowBackend } from "./row-backend.ts";
 
@@ -65,9 +64,6 @@ export interface KeyPage {
   readonly next: Key | undefined;
 }
 
-/** A node that serves many listings at once can be slow to respond to each. */
-const NODE_TIMEOUT_MS = 3_000;
-const TRIES_MAX = 2;
 /** A sample of this size estimates the count to about 1%. */
 const SAMPLE_KEYS_MIN = 20_000;
 const SAMPLE_PARTITIONS_MIN = 8;
@@ -75,14 +71,11 @@ const SAMPLE_MS_MAX = 5_000;
 
 export class KeyPages {
   readonly #backend: RowBackend;
-  readonly #calls: RetryingCalls;
   readonly #partitions: PartitionKeys;
 
   constructor(backend: RowBackend) {
     this.#backend = backend;
-    const retryOptions = { timeoutMs: NODE_TIMEOUT_MS, triesMax: TRIES_MAX, failFast: true };
-    this.#calls = new RetryingCalls(backend, retryOptions);
-    this.#partitions = new PartitionKeys(this.#calls);
+    this.#partitions = new PartitionKeys(backend);
   }
 
   /** Rejects with a ScanFailure if too few nodes are reachable. */

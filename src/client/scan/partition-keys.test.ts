@@ -6,7 +6,6 @@ import type { Key } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { listingPosition, parseListingPosition } from "../../core/storage/key-listing.ts";
 import { PartitionKeys } from "./partition-keys.ts";
-import { RetryingCalls } from "./retrying-calls.ts";
 import { ScanFailure } from "./scan-failure.ts";
 import { OTHERS, OWNERS, FakeRows } from "./fake-rows.fixture.ts";
 
@@ -15,13 +14,9 @@ const [D, E] = OTHERS as [NodeId, NodeId];
 const RUNS = 100;
 const KEYS = 12;
 
-function keysOf(rows: FakeRows): PartitionKeys {
-  return new PartitionKeys(new RetryingCalls(rows, { timeoutMs: 10, pauseMs: 0, triesMax: 1 }), 0);
-}
-
 /** Lists all partitions, a few rows at a time. */
 async function listed(rows: FakeRows, r: Level = "default"): Promise<readonly Key[]> {
-  const lister = keysOf(rows);
+  const lister = new PartitionKeys(rows);
   const all = [...Array(rows.layout().partitionCount).keys()];
   const keys: Key[] = [];
   for (let from = ""; from < listingPosition(all.length);) {
@@ -33,6 +28,7 @@ async function listed(rows: FakeRows, r: Level = "default"): Promise<readonly Ke
       limit: 4,
       withTuples: true,
       r,
+      timeoutMs: 1,
     });
     keys.push(...union.present());
     from = union.end;

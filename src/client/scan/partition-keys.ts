@@ -7,6 +7,7 @@ import {
   listingPosition,
   parseListingPosition,
 } from "../../core/storage/key-listing.ts";
+import type { RetryOptions } from "../request/call-retries.ts";
 import { KeyUnion } from "./key-union.ts";
 import { readReplica } from "./read-replica.ts";
 import {
@@ -15,29 +16,25 @@ import {
   type NodeSource,
   ReplicaWalker,
 } from "./replica-walker.ts";
-import type { RetryingCalls } from "./retrying-calls.ts";
+import type { RowBackend } from "./row-backend.ts";
 import { ScanFailure } from "./scan-failure.ts";
 
-/** Allows for nodes that are restarting, or that have recovered but were not rechecked yet. */
-const RETRY_WINDOW_MS = 3_000;
-
-export interface KeyListing extends KeySelection {
+export interface KeyListing extends KeySelection, RetryOptions {
   /** The position at which the listing starts. It is not after the first partition. */
   readonly from: string;
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r: Level;
   /** Whether the bucket is known to have sloppy quorums, even if no node says so. */
   readonly isSloppy?: boolean;
-  readonly signal?: AbortSignal | undefined;
 }
 
 export class PartitionKeys {
-  readonly #calls: RetryingCalls;
+  readonly #rows: RowBackend;
   readonly #walker: ReplicaWalker;
 
-  constructor(calls: RetryingCalls, retryWindowMs: number = RETRY_WINDOW_MS) {
-    this.#calls = calls;
-    this.#walker = new ReplicaWalker(calls.backend, retryWindowMs);
+  constructor(rows: RowBackend) {
+    this.#rows = rows;
+    this.#walker = new ReplicaWalker(rows);
   }
 
   /**
@@ -46,10 +43,12 @@ export class PartitionKeys {
    * bucket again if it has moved meanwhile.
    */
   async list(listing: KeyListing): Promise<KeyUnion> {
-    const { partitions, r } = listing;
+    const { partitions, r, signal, timeoutMs } = listing;
     const { result, incomplete } = await this.#walker.walk<KeyUnion>({
       partitions,
       r,
+      signal,
+      timeoutMs,
       sources: "replicas-and-hints",
       begin: (layout) => new KeyUnion(layout.partitioner, listingPosition(partitions.at(-1)! + 1)),
       read: (union, source) => this.#read(listing, union, source),
@@ -64,14 +63,15 @@ export class PartitionKeys {
   async #read(
     listing: KeyListing,
     union: KeyUnion,
-    { node, partitions, isHinted }: NodeSource,
+    { node, partitions, isHinted, isLeft }: NodeSource,
   ): Promise<NodeFailure | undefined> {
     const { prefix, withTuples, signal } = listing;
     const query = { kind: "keys-request", partitions, isHinted, prefix, withTuples } as const;
     let { from, limit } = listing;
-    const failure = await readReplica(this.#calls, node, {
+    const failure = await readReplica(this.#rows, node, {
       nextRequest: (epoch) => ({ ...query, epoch, position: binaryToBytes(from), limit }),
       signal,
+      isLeft,
       onSlice: (slice) => union.add(slice),
       stopsAfter: ({ records, damaged, next }) => {
         from = bytesToBinary(next);

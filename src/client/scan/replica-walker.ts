@@ -13,16 +13,19 @@
  * afterwards. Each node gets one request for all its partitions.
  *
  * With strict quorums, the replicas alone have every such write, so only they need to respond.
+ *
+ * A replica counts as down if it is silent, is refilling, or responds long after enough others.
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { isLocalLevel, levelCount } from "../../core/model/ring/level.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Level } from "../../core/protocol/requests.ts";
-import { sleep } from "../request/clock.ts";
-import { MOVE_RETRY_DELAY_MS, MOVES_MAX, type ReadFailure } from "./read-replica.ts";
+import { SILENCE_MS } from "../../core/retry/retries.ts";
+import { awaitNodes, CallRetries, type RetryOptions } from "../request/call-retries.ts";
+import type { ReadFailure } from "./read-replica.ts";
 import type { RowBackend } from "./row-backend.ts";
 
-export interface ReplicaWalk<Result> {
+export interface ReplicaWalk<Result> extends RetryOptions {
   readonly partitions: readonly number[];
   /** The number of replicas that suffices. The default is as many as needed to miss no key. */
   readonly r: Level;
@@ -35,7 +38,10 @@ export interface ReplicaWalk<Result> {
   isStrict?(result: Result): boolean;
   /** Whether the other members list their hints although every replica responds. */
   needsHints?(layout: Layout): boolean;
-  /** Decides in place of `r` whether an attempt suffices although some nodes have failed. */
+  /**
+   * Decides in place of `r` whether an attempt suffices although some nodes have failed. Such a
+   * walk leaves the waiting for nodes to `read`, and starts again only for a later layout.
+   */
   isEnough?(result: Result): boolean;
 }
 
@@ -43,6 +49,8 @@ export interface NodeSource {
   readonly node: NodeId;
   readonly partitions: readonly number[];
   readonly isHinted: boolean;
+  /** Whether the walk has gone on without the node. The read must then not change the result. */
+  readonly isLeft: () => boolean;
 }
 
 export interface NodeFailure extends ReadFailure {
@@ -63,15 +71,16 @@ export interface IncompletePartition extends PartitionSources {
   readonly failures: readonly NodeFailure[];
 }
 
+/** A replica that was down gets only this much longer than the others. */
+const RETURN_MS = 50;
+
 export class ReplicaWalker {
   readonly #backend: RowBackend;
-  readonly #retryWindowMs: number;
   /** Replicas that did not respond. Listings of their partitions read hints from the start. */
   readonly #unresponsive: Set<NodeId> = new Set();
 
-  constructor(backend: RowBackend, retryWindowMs: number) {
+  constructor(backend: RowBackend) {
     this.#backend = backend;
-    this.#retryWindowMs = retryWindowMs;
   }
 
   /** `incomplete` is the first partition for which too few nodes were read. */
@@ -80,15 +89,18 @@ export class ReplicaWalker {
   ): Promise<{ readonly result: Result; readonly incomplete?: IncompletePartition }> {
     const { partitions, r } = walk;
     const withHints = walk.sources === "replicas-and-hints";
-    const deadlineAt = performance.now() + this.#retryWindowMs;
-    for (let moves = 0; ;) {
+    for (const retries = new CallRetries(this.#backend, walk); ;) {
       const layout = this.#backend.layout();
       const sources = partitions.map((each) => this.#sourcesOf(layout, each, walk));
       const result = walk.begin(layout);
-      const failures = [
-        ...(await this.#read(sources, walk, result, true)),
-        ...(await this.#read(sources, walk, result, false)),
-      ];
+      const failures = await this.#read(sources, walk, result, true);
+      const canDoWithout = (late: readonly NodeFailure[]): boolean =>
+        sources.every(({ partition, owners, others = [] }) => {
+          const its = [...failures, ...late].filter((each) => each.partitions.includes(partition));
+          return isComplete(layout, r, { partition, owners, others }, its);
+        });
+      const mayLeave = walk.isEnough === undefined ? canDoWithout : undefined;
+      failures.push(...(await this.#read(sources, walk, result, false, mayLeave)));
       const isStrict = walk.isStrict?.(result) === true;
       const failuresOf = ({ partition, owners }: PartitionSources): readonly NodeFailure[] =>
         failures.filter(({ node, partitions: unread }) => {
@@ -103,18 +115,15 @@ export class ReplicaWalker {
       const incomplete = { ...first, failures: failuresOf(first) };
       if (first !== sources[0]) return { result, incomplete };
       // If a replica has just become unresponsive, the next attempt includes hints.
-      const isDown = incomplete.failures.every((each) => each.isUnresponsive);
+      const isDown = incomplete.failures.every((each) => !each.isOutdated);
       if (withHints && first.others === undefined && isDown) {
         // A concurrent walk may have read another partition from these nodes meanwhile.
         for (const { node } of incomplete.failures) this.#unresponsive.add(node);
         continue;
       }
-      // Nodes recover, and a moved partition soon appears in the layout.
-      const isLate = performance.now() >= deadlineAt;
-      await sleep(MOVE_RETRY_DELAY_MS);
-      const { owners } = this.#sourcesOf(this.#backend.layout(), first.partition, walk);
-      const isMoved = owners.join() !== first.owners.join() && ++moves < MOVES_MAX;
-      if (isLate && !isMoved) return { result, incomplete };
+      const isMoved = !isDown || this.#backend.layout().epochOf(first.partition) > layout.epoch;
+      const mayRetry = isMoved || walk.isEnough === undefined;
+      if (!mayRetry || !(await retries.wait())) return { result, incomplete };
     }
   }
 
@@ -142,7 +151,8 @@ export class ReplicaWalker {
     walk: ReplicaWalk<Result>,
     result: Result,
     isHinted: boolean,
-  ): Promise<readonly NodeFailure[]> {
+    canDoWithout?: (failures: readonly NodeFailure[]) => boolean,
+  ): Promise<NodeFailure[]> {
     const byNode = new Map<NodeId, number[]>();
     for (const { partition, owners, others = [] } of sources) {
       for (const node of isHinted ? others : owners) {
@@ -150,17 +160,32 @@ export class ReplicaWalker {
         byNode.get(node)!.push(partition);
       }
     }
-    const reads: Promise<NodeFailure | undefined>[] = [];
+    // A node counts as failed until it has been read.
+    const failures = new Map<NodeId, NodeFailure>();
+    const open = new Set<NodeId>();
+    const reads: Promise<void>[] = [];
+    let isOver = false;
     for (const [node, partitions] of byNode) {
-      const read = walk.read(result, { node, partitions, isHinted }).then((failure) => {
-        if (failure?.isUnresponsive === true) this.#unresponsive.add(node);
-        else if (!isHinted) this.#unresponsive.delete(node);
-        return failure;
+      failures.set(node, { node, partitions, problem: `${node} is slow`, isOutdated: false });
+      open.add(node);
+      const source = { node, partitions, isHinted, isLeft: () => isOver };
+      const read = walk.read(result, source).then((failure) => {
+        if (failure?.isOutdated === false) this.#unresponsive.add(node);
+        else if (!isHinted && !isOver) this.#unresponsive.delete(node);
+        open.delete(node);
+        if (failure === undefined) failures.delete(node);
+        else failures.set(node, failure);
       });
       reads.push(read);
-      if (walk.sources === "one-replica" && (await read) === undefined) break;
+      if (walk.sources === "one-replica" && (await read.then(() => !failures.has(node)))) break;
     }
-    return (await Promise.all(reads)).filter((failure) => failure !== undefined);
+    await awaitNodes(reads, () => {
+      if (open.size === 0 || canDoWithout?.([...failures.values()]) !== true) return Infinity;
+      return [...open].every((node) => this.#unresponsive.has(node)) ? RETURN_MS : SILENCE_MS;
+    });
+    isOver = true;
+    for (const node of open) this.#unresponsive.add(node);
+    return [...failures.values()];
   }
 }
 
@@ -177,7 +202,7 @@ function isComplete(
   if (r !== "default" && isMet(layout, r, owners, responded)) return true;
   return (
     others !== undefined &&
-    ofOwners.every(({ isUnresponsive }) => isUnresponsive) &&
+    ofOwners.every(({ isOutdated }) => !isOutdated) &&
     failures.length < (owners.length >> 1) + 1 &&
     (r !== "each-quorum" || layout.regions.length < 2)
   );

@@ -8,10 +8,13 @@ export interface RowBackend {
   /** The region to which the local levels refer. */
   readonly region?: string;
   layout(): Layout;
-  /** Rejects with FORBIDDEN if the token of a remote client does not allow the request. */
+  /**
+   * Fails as soon as the node is silent. A caller that cannot do without the node passes the time
+   * that it waits instead. Rejects with FORBIDDEN if the token does not allow the request.
+   */
   copy(
     node: NodeId,
     request: BulkRequestBody,
-    timeoutMs: number,
+    timeoutMs?: number,
   ): Promise<BulkResponse | CallFailure>;
 }

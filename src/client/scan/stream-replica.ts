@@ -2,8 +2,8 @@
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { BlockRow } from "../../core/stream/block.ts";
 import type { PartitionBlocks } from "./partition-blocks.ts";
-import { failureOf, type ReadFailure, sendToReplica } from "./read-replica.ts";
-import type { RetryingCalls } from "./retrying-calls.ts";
+import { type ReadFailure, sendToReplica } from "./read-replica.ts";
+import type { RowBackend } from "./row-backend.ts";
 
 export interface RowStreamPlan {
   readonly blocks: PartitionBlocks;
@@ -18,29 +18,26 @@ export interface RowStreamPlan {
 
 /** Returns undefined if the partition was read completely. */
 export async function streamReplica(
-  calls: RetryingCalls,
+  backend: RowBackend,
   owner: NodeId,
   { blocks, partition, bucket, isHinted, onRows }: RowStreamPlan,
 ): Promise<ReadFailure | undefined> {
   const ended = new AbortController();
+  const { signal } = ended;
   let failure: ReadFailure | undefined;
   const stream = blocks.read(async (message) => {
     const request = { kind: "rows-request", partition, bucket, isHinted, message } as const;
-    const response = await sendToReplica(
-      calls,
-      owner,
-      (epoch) => ({ ...request, epoch }),
-      ended.signal,
-    );
-    if (response.kind === "blocks-response") return response.messages;
-    failure = failureOf(owner, response);
+    const requestAt = (epoch: number) => ({ ...request, epoch });
+    const response = await sendToReplica(backend, owner, requestAt, "blocks-response", { signal });
+    if (!("problem" in response)) return response.messages;
+    failure = response;
     return [{ kind: "stream-rejected", id: message.id }];
   });
   try {
     let next = await stream.next();
     for (; next.done !== true; next = await stream.next()) await onRows(next.value);
     if (next.value) return undefined;
-    return failure ?? { problem: `${owner} rejected the request: damaged`, isUnresponsive: false };
+    return failure ?? { problem: `${owner} rejected the request: damaged`, isOutdated: false };
   } finally {
     // Credits that are being retried are no longer needed.
     ended.abort();

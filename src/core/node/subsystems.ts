@@ -77,6 +77,9 @@ import { Streams } from "../stream/streams.ts";
 import type { ReplacementEnv } from "../cluster/rebalance/replacement/replacer.ts";
 import { partitionsWhere } from "./quorums.ts";
 
+/** Keeps the pings to a peer going. Its owner polls for the verdict. */
+const PROBING = { isRelayed: false, onSilent: (): void => {} };
+
 export abstract class Subsystems {
   readonly id: NodeId;
   generation: number;
@@ -437,6 +440,11 @@ export abstract class Subsystems {
           if (this.#rowAccess.mergeCopy(...row, false) === "rejected") return "later";
           return this.replica.rejectedCount === rejectedCount ? "stored" : "full";
         },
+        probe: (now, peer) => {
+          this.coordinator.silence.watch(now, peer, PROBING);
+          return this.peers.isSilent(peer);
+        },
+        endProbe: (peer) => this.coordinator.silence.unwatch(peer, PROBING),
         completeLog: this.#rowAccess.completeLog,
         callFences: () => ({
           logFenceMs: this.logs.latestMs,

@@ -121,9 +121,15 @@ export class IndexPage {
     return this.#results.size;
   }
 
-  /** The mean progress of the members that have responded, from 0 to 1. */
+  /**
+   * The mean progress of the members that have responded, from 0 to 1. A member with an old layout
+   * may be cut off and never learn of the index, so it counts only while the page needs it.
+   */
   get progress(): number {
-    const results = [...this.#results.values()];
+    const isCounted = ({ epoch }: IndexResult): boolean =>
+      epoch >= this.query.epoch || !this.isCovered;
+    const all = [...this.#results.values()];
+    const results = all.some(isCounted) ? all.filter(isCounted) : all;
     return results.reduce((sum, each) => sum + each.progress, 0) / COMPLETE / (results.length || 1);
   }
 

@@ -7,6 +7,8 @@
  * The policy performs no I/O, so the client library and the simulator run the same code. It is
  * created at the first failure, so a successful call does not pay for it.
  *
+ * `RetrySchedule` has the rule for every call. `Retries` adds what a request for a key needs.
+ *
  * The delay is the node's `retryAfterMs` plus a growing backoff with full jitter, which keeps
  * clients that failed together from retrying together.
  *
@@ -41,6 +43,8 @@ const COLLECTION_WAIT_MS_MAX = 300_000;
 /** The backoff lengthens a call by at most this fraction of the time that it has been failing. */
 const BACKOFF_RATIO = 1 / 4;
 const ATTEMPT_MS = 1_000;
+/** A call that can do without a node waits this long for it. */
+export const SILENCE_MS = 400;
 
 /** How late in its timeout a call may start an attempt. A later one risks an unknown outcome. */
 export function lastStartMs(timeoutMs: number): number {
@@ -52,12 +56,48 @@ export function retryBudget(): RatioBudget {
   return new RatioBudget(RETRY_RATIO, RETRY_BURST);
 }
 
+/** The delays between the attempts of one call, and the time at which the attempts end. */
+export class RetrySchedule {
+  readonly #deadlineAt: Instant;
+  #firstFailedAt: Instant | undefined = undefined;
+
+  /** `deadlineAt` is Infinity if the call has no timeout. */
+  constructor(deadlineAt: Instant) {
+    this.#deadlineAt = deadlineAt;
+  }
+
+  /**
+   * Returns the delay before the next attempt, or undefined if that would start too late.
+   * `fraction` is a uniform random number in [0, 1).
+   */
+  waitMsAfter(now: Instant, fraction: number, terms: RetryTerms = {}): number | undefined {
+    const { retryAfterMs = 0, initialMs = BACKOFF_MS_INITIAL, reservedMs = 0 } = terms;
+    const firstFailedAt = (this.#firstFailedAt ??= now);
+    const backoffMs = Math.min(BACKOFF_MS_MAX, initialMs + (now - firstFailedAt) * BACKOFF_RATIO);
+    const waitMs = retryAfterMs + fraction * backoffMs;
+    const startBy =
+      this.#deadlineAt === Infinity
+        ? firstFailedAt + (terms.deadlineMs ?? DEADLINE_MS_DEFAULT)
+        : this.#deadlineAt - reservedMs;
+    return now + waitMs + 1 <= startBy ? waitMs : undefined;
+  }
+}
+
+interface RetryTerms {
+  readonly retryAfterMs?: number;
+  readonly initialMs?: number;
+  /** The time at the end of a timeout in which no attempt starts. */
+  readonly reservedMs?: number;
+  /** How long a call without a timeout is retried after its first failure. */
+  readonly deadlineMs?: number;
+}
+
 export class Retries {
   readonly #request: ClientRequest;
   readonly #deadlineAt: Instant;
   readonly #budget: RatioBudget;
   readonly #retriesMax: number | undefined;
-  #firstFailedAt: Instant | undefined = undefined;
+  readonly #schedule: RetrySchedule;
   #call: CallId | undefined;
   #callMadeAt: Instant;
   #retries = 0;
@@ -84,6 +124,7 @@ export class Retries {
     this.#call = request.call;
     this.#retriesMax = retriesMax;
     this.#deadlineAt = deadlineAt;
+    this.#schedule = new RetrySchedule(deadlineAt);
   }
 
   /**
@@ -133,12 +174,19 @@ export class Retries {
   }
 
   #waitMsWithinDeadline(failure: CallFailure, now: Instant, fraction: number): number | undefined {
-    const failingMs = now - (this.#firstFailedAt ??= now);
+    const { code, detail, retryAfterMs } = failure;
     const isOverBudget = this.#failure!.code === "OVERLOADED" && !this.#budget.take();
-    const initialMs = isOverBudget ? OVER_BUDGET_BACKOFF_MS : BACKOFF_MS_INITIAL;
-    const backoffMs = Math.min(BACKOFF_MS_MAX, initialMs + failingMs * BACKOFF_RATIO);
-    const waitMs = failure.retryAfterMs + fraction * backoffMs;
-    return now + waitMs + 1 <= this.#startBy(failure, now) ? waitMs : undefined;
+    const isResend = this.#call !== undefined && this.#failure!.code === "OUTCOME_UNKNOWN";
+    // One read repair either replaces a damaged row or finds no intact copy.
+    if (code === "DAMAGED" && this.#retries > 0 && !isResend) return undefined;
+    const { timeoutMs } = this.#request;
+    const isLoading = detail.includes(COLLECTION_BUSY_DETAIL);
+    return this.#schedule.waitMsAfter(now, fraction, {
+      retryAfterMs,
+      initialMs: isOverBudget ? OVER_BUDGET_BACKOFF_MS : BACKOFF_MS_INITIAL,
+      reservedMs: isResend ? 0 : timeoutMs - lastStartMs(timeoutMs),
+      deadlineMs: isLoading ? COLLECTION_WAIT_MS_MAX : DEADLINE_MS_DEFAULT,
+    });
   }
 
   #waitMsWithinCount(failure: CallFailure, now: Instant, fraction: number): number | undefined {
@@ -148,19 +196,6 @@ export class Retries {
     if (this.#isThrottled) return undefined;
     this.#backoffMs = Math.min(BACKOFF_MS_MAX, 2 * this.#backoffMs);
     return waitMs;
-  }
-
-  /** Returns the latest time for the next attempt. */
-  #startBy({ code, detail }: CallFailure, now: Instant): Instant {
-    const isResend = this.#call !== undefined && this.#failure!.code === "OUTCOME_UNKNOWN";
-    // One read repair either replaces a damaged row or finds no intact copy.
-    if (code === "DAMAGED" && this.#retries > 0 && !isResend) return now;
-    const { timeoutMs } = this.#request;
-    if (timeoutMs > 0) {
-      return this.#deadlineAt - (isResend ? 0 : timeoutMs - lastStartMs(timeoutMs));
-    }
-    const isLoading = detail.includes(COLLECTION_BUSY_DETAIL);
-    return this.#firstFailedAt! + (isLoading ? COLLECTION_WAIT_MS_MAX : DEADLINE_MS_DEFAULT);
   }
 
   #mayRetry({ code, isFinal, isSettled }: CallFailure): boolean {

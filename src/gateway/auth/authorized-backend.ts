@@ -96,7 +96,7 @@ export class AuthorizedRows implements RowBackend {
   async copy(
     node: NodeId,
     request: BulkRequestBody,
-    timeoutMs: number,
+    timeoutMs?: number,
   ): ReturnType<RowBackend["copy"]> {
     throwRejection(checkBulkPermission(this.#access, request));
     if (request.kind === "index-request") assertWithinRate(this.#access);

@@ -439,6 +439,7 @@ export const METHOD_SCHEMAS = {
       bucket: v.string(),
       change: rules.BUCKET_SETTINGS_CHANGE,
       ifEmpty: v.optional(v.boolean()),
+      baseEpoch: v.optional(rules.COUNT),
     }),
     result: v.union([LayoutCommandResult, v.object({
       kind: v.picklist(["unchanged", "moving"]),

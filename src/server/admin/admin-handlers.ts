@@ -61,6 +61,8 @@ const NO_TOP_REPORT: MemberTopReport = {
 };
 
 const NO_CLIENTS = { count: 0, lines: [], next: 0 };
+/** The node cannot take part in a vote now, but another node may. */
+const NO_VOTER = { kind: "unavailable", needed: 1, got: 0 } as const;
 
 export function createAdminHandlers(host: Host): AdminHandlers {
   return withAudit(createHandlers(host), (event) => host.emit(event));
@@ -119,7 +121,7 @@ function createHandlers(host: Host): AdminHandlers {
       return {};
     },
     "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
-    "bucket.change": (params) => changeBucket(queueChange, params),
+    "bucket.change": (params) => changeBucket(host, queueChange, params),
     "bucket.await": ({ bucket, epoch }) => awaitMove(host, bucket, epoch),
     "keyspace-events.change": ({ flags }) =>
       queueChange((layout) => withKeyspaceEvents(layout, flags)),
@@ -176,7 +178,7 @@ export function createSuspendedAdminHandlers(generation: number, problem: string
     "layout.maintenance": layout,
     "layout.standby": () => ({}),
     "layout.await": () => ({ epoch: 0 }),
-    "bucket.change": layout,
+    "bucket.change": () => NO_VOTER,
     "bucket.await": layout,
     "keyspace-events.change": layout,
     "subscribers.report": () => ({ isApplied: false }),
@@ -328,12 +330,21 @@ function controlChange(
 }
 
 async function changeBucket(
+  host: Host,
   queueChange: ChangeQueue,
-  { bucket, change, ifEmpty = false }: AdminParams<"bucket.change">,
+  { bucket, change, ifEmpty = false, baseEpoch }: AdminParams<"bucket.change">,
 ): Promise<AdminResult<"bucket.change">> {
-  let kind: "agreed" | "moving" | "unchanged" = "agreed";
+  // A node that is cut off would judge the change by settings that the caller knows to be outdated.
+  if (baseEpoch !== undefined && (await awaitEpoch(host, baseEpoch)) < baseEpoch) return NO_VOTER;
+  let kind: "agreed" | "moving" | "unchanged" | "outdated" = "agreed";
   const result = await queueChange((layout) => {
     const next = withBucketSettings(layout, bucket, change, ifEmpty);
+    // The caller may have finished through another node, and then made a later change.
+    const isOvertaken = host.node.layouts.settings.changedAt(bucket) > (baseEpoch ?? Infinity);
+    if (isOvertaken && !ifEmpty && next !== layout) {
+      kind = "outdated";
+      return undefined;
+    }
     if ("problem" in next) return next;
     // Many clients declare a bucket at once, and their ballots would delay the steps of its move.
     const needsVote = !ifEmpty || next !== layout;

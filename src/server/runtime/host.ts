@@ -178,6 +178,7 @@ export interface NodeQueries extends Pick<
     "isBehind" | "isRefilling" | "isStaleDataHandedOver" | "refillReport" | "report" | "sentBytes"
   > & {
     readonly misplaced: Pick<Node["layouts"]["misplaced"], "mayHave">;
+    readonly settings: Pick<Node["layouts"]["settings"], "changedAt">;
     readonly mover: Pick<Node["layouts"]["mover"], "shareOf">;
   };
   readonly load: Pick<Node["load"], "report">;

@@ -7,6 +7,7 @@ import { connect } from "node:net";
 import { join } from "node:path";
 import type { Readable, Writable } from "node:stream";
 import { test, type TestContext } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
 import { open } from "#src/index.ts";
 import { temporaryDirectory } from "#src/server/disk/temporary-directory.fixture.ts";
@@ -160,6 +161,33 @@ test("calls go on after the holder was killed, even before the process has notic
   assert.deepEqual(await Promise.all([db.counter("n").add(), db.get("first")]), [2, 1]);
   assert.equal((await db.status())[0]!.storage!.boot, "unclean");
   assert.equal(socketsIn(dataDir).length, 1);
+});
+
+test("a kill of the holder fails only the Dynamo writes that it has received", async (t) => {
+  const dataDir = temporaryDirectory(t);
+  const holder = await hold(t, { dataDir });
+  await using first = await open({ dataDir });
+  await using second = await openCopy({ dataDir });
+  const stores = [first, second];
+  const counters = stores.flatMap((db, at) => {
+    return [0, 1, 2, 3].map((each) => db.bucket("calls").counter(`${at} ${each}`));
+  });
+  for (const counter of counters) await counter.add();
+  // The holder acts on some of these writes before it stops, and on the others never.
+  const added = counters.map((counter) => counter.add());
+  await nextTurn();
+  await nextTurn();
+  holder.kill("SIGSTOP");
+  const resent = counters.map((counter, at) => added[at]!.then(() => counter.add()));
+  const others = stores.map((db) => db.bucket("calls").count());
+  const unknown = stores.map((db) => assert.rejects(db.put("k", 1), { code: "OUTCOME_UNKNOWN" }));
+  await nextTurn();
+  await nextTurn();
+  holder.kill("SIGKILL");
+  await Promise.all(unknown);
+  await Promise.all(stores.map((db) => db.put("not sent before", 1)));
+  assert.deepEqual(new Set(await Promise.all(resent)), new Set([3]));
+  assert.deepEqual(await Promise.all(others), [counters.length, counters.length]);
 });
 
 test("processes and a thread open a new directory at once, and end in any order", async (t) => {

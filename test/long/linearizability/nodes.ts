@@ -37,6 +37,7 @@ export function cutLinks(
 ): void {
   const ports = cluster.addresses.map((address) => Number(address.split(":")[1]));
   for (const node of ports.keys()) {
+    if (!cluster.isRunning(node)) continue;
     const blocked: BlockedPorts = {
       to: ports.filter((_, other) => isCut(node, other)),
       from: ports.filter((_, other) => isCut(other, node)),

@@ -3,9 +3,12 @@
  */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
+import { MemberRows } from "#src/client/remote/member-rows.ts";
+import { PartitionKeys } from "#src/client/scan/partition-keys.ts";
 import { temporaryDirectory } from "#src/server/disk/temporary-directory.fixture.ts";
 import { type DynamoBucket, open, text, type Store } from "gramme";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
+import { eventually } from "../../support/eventually.ts";
 
 const COUNT = 150;
 const DELETED = 50;
@@ -67,10 +70,13 @@ test("scan: an empty replica does not count toward the quorum", async (t) => {
   await cluster.nodes[0]!.stop();
   await cluster.nodes[2]!.stop();
   await cluster.startNode(2);
-  await assert.rejects(textsOf(db).keys().toArray(), {
-    code: "QUORUM_NOT_MET",
-    message: /n3 rejected the request: refilling/,
-  });
+  // The refill does without the stopped node before the default deadline of a scan ends.
+  const rows = new MemberRows(cluster.nodes[1]!);
+  t.after(() => rows.close());
+  const listing = { partitions: [0], prefix: "texts/", withTuples: false, from: "", limit: 1 };
+  const list = () => new PartitionKeys(rows).list({ ...listing, r: "default", timeoutMs: 1 });
+  const message = /QUORUM_NOT_MET: .*n3 rejected the request: refilling/;
+  await eventually("n3 is refilling", () => assert.rejects(list(), { message }));
 });
 
 test("scan: losing one node mid-scan loses no key, and losing two of three fails a quorum scan", async (t) => {

@@ -339,6 +339,21 @@ test("declaration: it does not wait for a member that has just failed", () => {
   assert.ok(sim.now - startedAt < 500, `it took ${sim.now - startedAt} ms`);
 });
 
+for (const nodes of [3, 5]) {
+  test(`declaration: on ${nodes} nodes, it leaves a silent member behind, even the leader`, () => {
+    for (const silent of ["n1", "n3"]) {
+      for (const delayMs of [0, 15, 30, 45]) {
+        const sim = start({ nodes });
+        const startedAt = sim.now;
+        sim.after(delayMs, () => sim.node(silent).pause());
+        const begin = (): void => sim.declareBucket("linearizable", SIBLINGS, "n2");
+        assert.equal(awaitMove(sim, "linearizable", begin), undefined);
+        assert.ok(sim.now - startedAt < 1_000, `${silent}: it took ${sim.now - startedAt} ms`);
+      }
+    }
+  });
+}
+
 for (const hasKeys of [false, true]) {
   test(`declaration: during a layout change, it ${hasKeys ? "finds a key" : "succeeds"}`, () => {
     for (const delayMs of [20, 150, 300, 450, 600]) {

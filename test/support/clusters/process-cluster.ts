@@ -71,6 +71,10 @@ export class ProcessCluster implements AsyncDisposable {
     return path;
   }
 
+  isRunning(index: number): boolean {
+    return this.#running.has(index);
+  }
+
   running(index: number): RunningProcess {
     return this.#running.get(index)!;
   }

@@ -15,11 +15,11 @@ import {
   type Catalogue,
   DEFAULT_BUCKET,
 } from "../../../core/model/ring/catalogue.ts";
-import { DEADLINE_MS_DEFAULT, lastStartMs } from "../../../core/retry/retries.ts";
+import { lastStartMs } from "../../../core/retry/retries.ts";
 import type { RequestBackend } from "../../request/backend.ts";
 import { aborted, type KindCheck } from "../../request/call.ts";
 import type { CallOptions } from "../../request/call-options.ts";
-import { sleep, SYSTEM_CLOCK } from "../../request/clock.ts";
+import { SYSTEM_CLOCK } from "../../request/clock.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { outsideCallback } from "../../request/running-callback.ts";
 import { timedOut } from "../../request/time-budget.ts";
@@ -34,11 +34,9 @@ export interface StatedSettings extends Pick<BucketSettings, "conflicts" | "r" |
 export type Confirm = (bucket: string, stated: StatedSettings) => Promise<void>;
 
 export interface Declarer {
-  /** Adds a bucket to the catalogue. It must not change one that has a kind, a group or keys. */
+  /** Adds a bucket, with retries. It must not change one that has a kind, a group or keys. */
   declare(bucket: string, settings: BucketSettings): Promise<unknown>;
 }
-
-const RETRY_MS = 200;
 
 /** The declarations of one store. Concurrent calls share one, even through different handles. */
 export class Declarations {
@@ -156,24 +154,14 @@ export async function confirmInCatalogue(
   bucket: string,
   stated: StatedSettings,
 ): Promise<void> {
-  const clock = backend.clock ?? SYSTEM_CLOCK;
-  const endsAt = clock.now() + DEADLINE_MS_DEFAULT;
-  for (let isDeclared = false; ;) {
-    await backend.refreshLayout?.();
-    const { catalogue } = backend.layout!()!;
-    if (isDeclared || agrees(catalogue, bucket, stated)) return;
-    if ((catalogue.get(bucket)?.kind ?? stated.kind) !== stated.kind) {
-      throw otherKind(bucket, stated);
-    }
-    try {
-      await declarer.declare(bucket, settingsToDeclare(bucket, stated));
-      isDeclared = true;
-    } catch (error) {
-      if (!GrammeError.is(error)) throw error;
-      if (!error.retryable || clock.now() >= endsAt) throw refused(bucket, stated, error);
-      await sleep(RETRY_MS * (0.5 + clock.random()), clock);
-    }
-  }
+  await backend.refreshLayout?.();
+  const { catalogue } = backend.layout!()!;
+  if (agrees(catalogue, bucket, stated)) return;
+  if ((catalogue.get(bucket)?.kind ?? stated.kind) !== stated.kind) throw otherKind(bucket, stated);
+  await declarer.declare(bucket, settingsToDeclare(bucket, stated)).catch((error: unknown) => {
+    throw GrammeError.is(error) ? refused(bucket, stated, error) : error;
+  });
+  await backend.refreshLayout?.();
 }
 
 /** A bucket needs no entry in the catalogue for the kind that follows from its name. */

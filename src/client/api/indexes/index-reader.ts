@@ -24,6 +24,7 @@ import {
   invalidOption,
 } from "../../request/call-options.ts";
 import { aborted } from "../../request/call.ts";
+import { CallRetries, unlessClosed } from "../../request/call-retries.ts";
 import { sleep } from "../../request/clock.ts";
 import { GrammeError, levelMismatch } from "../../request/gramme-error.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
@@ -52,9 +53,6 @@ const RANGE_OPTIONS = new Set([...COUNT_OPTIONS, "reverse", "limit", "cursor"]);
 const READY_OPTIONS = new Set(["signal", "onProgress"]);
 const START = "start";
 const PAGE_KEYS = 256;
-const TIMEOUT_MS = 3_000;
-/** The pauses cover the spread of a new layout, and the build of a small index. */
-const RETRY_PAUSES_MS = [10, 40, 150, 400];
 const POLL_MS = { first: 5, max: 250 };
 
 /** `returned` is the number of matches that already count toward the limit. */
@@ -134,12 +132,16 @@ export async function readStatus<V>(source: IndexSource<V>, name: string): Promi
   await reconnectIfUnknown(source, name, {});
   const index = definitionOf(source, name);
   const selection = { ...selectionOf(source, name, {}), to: "" };
-  const page = new IndexPage(source.rows().layout(), selection, undefined, 1);
-  await ask(source.rows(), page, TIMEOUT_MS, () => false);
-  const { progress } = page;
-  if (page.responseCount === 0) throw noQuorum(name);
-  source.ref.declaration?.verify();
-  return { paths: index.paths, unique: isVerified(index), isReady: progress === 1, progress };
+  const retries = new CallRetries(source.rows());
+  do {
+    const page = new IndexPage(source.rows().layout(), selection, undefined, 1);
+    await ask(source.rows(), page, () => false);
+    if (page.responseCount === 0) continue;
+    source.ref.declaration?.verify();
+    const { progress } = page;
+    return { paths: index.paths, unique: isVerified(index), isReady: progress === 1, progress };
+  } while (await retries.wait());
+  throw noQuorum(name);
 }
 
 export async function awaitReady<V>(
@@ -163,21 +165,17 @@ export async function readPage<V>(
   source: IndexSource<V>,
   name: string,
   wanted: { selection: IndexSelection; after: string | undefined; limit: number },
-  { signal, timeoutMs = TIMEOUT_MS }: GetOptions,
+  options: GetOptions,
 ): Promise<IndexPage> {
-  const endsAt = performance.now() + timeoutMs;
-  for (let attempt = 0; ; attempt++) {
-    if (signal?.aborted === true) throw aborted(signal);
+  const endsAt = performance.now() + (options.timeoutMs ?? Infinity);
+  for (const retries = new CallRetries(source.rows(), options); ;) {
     const rows = source.rows();
     const page = new IndexPage(rows.layout(), wanted.selection, wanted.after, wanted.limit);
-    await ask(rows, page, Math.max(1, endsAt - performance.now()), () => page.isCovered);
+    await ask(rows, page, () => page.isCovered, endsAt);
     if (page.responseCount > 0) source.ref.declaration?.verify();
     if (page.isCovered) return page;
-    const pauseMs = RETRY_PAUSES_MS[attempt] ?? Infinity;
-    if (performance.now() + pauseMs >= endsAt) {
-      throw page.responseCount > 0 && page.progress < 1 ? notReady(name, page) : noQuorum(name);
-    }
-    await sleep(pauseMs);
+    if (await retries.wait()) continue;
+    throw page.responseCount > 0 && page.progress < 1 ? notReady(name, page) : noQuorum(name);
   }
 }
 
@@ -281,23 +279,28 @@ function entryOf(option: string, values: unknown, paths: readonly string[]): str
   );
 }
 
-/** Resolves once `isEnough` holds, or every member has responded or failed. */
+/** Resolves once `isEnough` holds, every member has responded or failed, or the time is up. */
 function ask(
   rows: RowBackend,
   page: IndexPage,
-  timeoutMs: number,
   isEnough: () => boolean,
+  endsAt = Infinity,
 ): Promise<void> {
   const request = { kind: "index-request", ...page.query } as const;
-  return new Promise((resolve, reject) => {
-    let isDone = false;
+  let isDone = false;
+  let timer: NodeJS.Timeout | undefined;
+  return new Promise<void>((resolve, reject) => {
+    if (endsAt < Infinity) timer = setTimeout(resolve, Math.max(1, endsAt - performance.now()));
     const asked = page.members.map(async (member) => {
-      const response = await rows.copy(member, request, timeoutMs);
+      const response = unlessClosed(await rows.copy(member, request));
       if (isDone || response.kind !== "index-response") return;
       page.add(member, response);
       if ((isDone = isEnough())) resolve();
     });
     Promise.all(asked).then(() => resolve(), reject);
+  }).finally(() => {
+    isDone = true;
+    clearTimeout(timer);
   });
 }
 

@@ -53,6 +53,7 @@ import {
   type ProgressMessage,
 } from "./messages.ts";
 import type { RebalanceWait } from "./next-step.ts";
+import { SettingsHistory } from "./settings-history.ts";
 import { SystemRows } from "./system-rows.ts";
 import { decodeSubject } from "./transfers/partition-subject.ts";
 import type { RowStore } from "./row-store.ts";
@@ -124,6 +125,7 @@ export class ClusterLayout implements Subsystem {
     "layout-request": (_now, from) => this.#deps.effects.send(from, layoutResponse(this.current)),
     "layout-response": (now, _from, { layout }) => this.onLayoutReceived(now, layout),
   };
+  readonly settings: SettingsHistory;
   readonly mover: BucketMover;
   readonly misplaced: MisplacedRows;
   readonly #deps: ClusterLayoutDeps;
@@ -155,8 +157,10 @@ export class ClusterLayout implements Subsystem {
     this.#systemRows = this.#createSystemRows();
     const downtime = (this.#downtime = new DowntimeTracker(config.downTimeoutMs, isUp));
     this.#persisted = new PersistedLayout(deps.layout, this.#systemRows, (now, before) => {
+      this.settings.onAdopted(this.current, before);
       this.#onAdopted(now, before);
     });
+    this.settings = new SettingsHistory(this.current);
     const layout = (): Layout => this.current;
     const send = (to: NodeId, message: LayoutMessage): void => this.#send(to, message);
     const shared = { self, config, rows, systemRows: this.#systemRows, effects, send, isUp };
@@ -206,6 +210,7 @@ export class ClusterLayout implements Subsystem {
     this.#replacer = this.#createReplacer({ ...shared, downtime }, firstId);
     this.#leader = new RebalanceLeader({
       ...shared,
+      isSilent: (member) => this.mover.isSilent(member),
       replacer: this.#replacer,
       register: this.#register,
       layout,

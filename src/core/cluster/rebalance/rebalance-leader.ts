@@ -10,8 +10,7 @@ import { withVoters } from "../../model/ring/changes/change-steps.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { nextVoters } from "../../model/ring/voters.ts";
-import { BucketMoveLeader } from "./bucket-moves/bucket-move-leader.ts";
-import type { DowntimeTracker } from "./replacement/downtime-tracker.ts";
+import { BucketMoveLeader, type BucketMoveLeaderDeps } from "./bucket-moves/bucket-move-leader.ts";
 import type { LayoutConfig } from "./layout-config.ts";
 import type { LayoutAgreement, LayoutRegister } from "./layout-register.ts";
 import type { MoveReport, ProgressMessage } from "./messages.ts";
@@ -24,14 +23,12 @@ import {
 import { describeRemoval } from "./replacement/replacement-decision.ts";
 import type { Replacer } from "./replacement/replacer.ts";
 
-export interface RebalanceLeaderDeps {
+export interface RebalanceLeaderDeps extends BucketMoveLeaderDeps {
   readonly self: NodeId;
   readonly config: LayoutConfig;
   readonly register: LayoutRegister;
   readonly replacer: Replacer;
   readonly layout: () => Layout;
-  readonly isUp: (peer: NodeId) => boolean;
-  readonly downtime: DowntimeTracker;
   /** Sends the current layout to a member that seems to have missed it. */
   readonly resendLayout: (member: NodeId) => void;
   /** Called with the layout that the voters agreed on. */
@@ -177,9 +174,9 @@ export class RebalanceLeader {
   }
 
   get isLeading(): boolean {
-    const { layout, self, isUp } = this.#deps;
+    const { layout, self, isUp, isSilent } = this.#deps;
     const voters = layout().voters.flat().sort();
-    return voters.find((voter) => voter === self || isUp(voter)) === self;
+    return voters.find((voter) => voter === self || (isUp(voter) && !isSilent(voter))) === self;
   }
 
   #next(now: Instant): Layout | undefined {

@@ -13,6 +13,8 @@ export interface Period {
   calls: number;
   longestMs: number;
   longestCall: string;
+  /** The longest duration of each kind of call that is not for a key. */
+  readonly slowestMs: Map<string, number>;
   /** The durations of the Dynamo writes that were in flight on the faulty node. */
   readonly unknownMs: number[];
   readonly failed: string[];
@@ -53,6 +55,7 @@ export class CallLog {
       calls: 0,
       longestMs: 0,
       longestCall: "",
+      slowestMs: new Map(),
       unknownMs: [],
       failed: [],
       wrong: [],
@@ -108,6 +111,15 @@ export class CallLog {
       },
     );
     return this.blockingCall(name, isAcknowledged);
+  }
+
+  /** Like `expect`, for a call that is not for a key. */
+  async timed(kind: string, reply: Promise<unknown>, expected: unknown): Promise<void> {
+    const startedAt = performance.now();
+    this.compare(kind, await this.blockingCall(kind, reply), expected);
+    const { slowestMs } = this.period;
+    const ms = Math.round(performance.now() - startedAt);
+    slowestMs.set(kind, Math.max(ms, slowestMs.get(kind) ?? 0));
   }
 
   async expect(name: string, reply: Promise<unknown>, expected: unknown): Promise<void> {

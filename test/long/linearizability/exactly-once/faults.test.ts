@@ -1,20 +1,20 @@
 /** A short version of `npm run test:exactly-once`, with real processes and default settings. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CLIENT_KINDS, NODE_FAULTS, runFaults } from "./run-faults.ts";
+import { DEFAULT_CLIENTS, DEFAULT_FAULTS, runFaults } from "./run-faults.ts";
 
 const PLAN = {
   nodes: 3,
   callsPerFault: 0,
   concurrency: Infinity,
-  clients: CLIENT_KINDS,
+  clients: DEFAULT_CLIENTS,
 };
 
 test("exactly once: no call fails or acts twice when one node fails", async (t) => {
   const lines: string[] = [];
   const { failed, wrong } = await runFaults({
     ...PLAN,
-    faults: Object.keys(NODE_FAULTS).map((kind) => ({ kind, ms: 1_500 })),
+    faults: DEFAULT_FAULTS.map((kind) => ({ kind, ms: 1_500 })),
     isControl: false,
     print: (line) => lines.push(line),
   });

@@ -2,13 +2,21 @@
 import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
 import { integer, NODES_MIN, refuse } from "../flags.ts";
-import { CLIENT_KINDS, NODE_FAULTS, runFaults } from "./run-faults.ts";
+import {
+  CLIENT_KINDS,
+  DEFAULT_CLIENTS,
+  DEFAULT_FAULTS,
+  NODE_FAULTS,
+  runFaults,
+} from "./run-faults.ts";
 
 const FAULT_MS = { min: 200, max: 4_000, long: 30_000 };
 /** It has no common factor with the number of kinds, so each kind gets a long fault. */
 const LONG_FAULT_EVERY = 17;
 /** In nine faults of ten, the longest call must take less than this. */
 const LONGEST_CALL_MS = 400;
+/** No fault may make a call that is not for a key longer by more than this. */
+const DELAY_MS_MAX = 2_000;
 
 const { values } = parseArgs({
   options: {
@@ -16,8 +24,8 @@ const { values } = parseArgs({
     faults: { type: "string", default: "100" },
     calls: { type: "string", default: "1000000" },
     concurrency: { type: "string", default: "8" },
-    kinds: { type: "string", default: Object.keys(NODE_FAULTS).join() },
-    clients: { type: "string", default: CLIENT_KINDS.join() },
+    kinds: { type: "string", default: DEFAULT_FAULTS.join() },
+    clients: { type: "string", default: DEFAULT_CLIENTS.join() },
     control: { type: "boolean", default: false },
   },
 });
@@ -29,7 +37,7 @@ const kinds = among("--kinds", values.kinds, Object.keys(NODE_FAULTS));
 const clients = among("--clients", values.clients, CLIENT_KINDS);
 
 for (const nodes of sizes) {
-  const { faults, failed, wrong } = await runFaults({
+  const { baseline, faults, failed, wrong } = await runFaults({
     nodes,
     faults: Array.from({ length: count }, (_, index) => ({
       kind: kinds[index % kinds.length]!,
@@ -49,12 +57,20 @@ for (const nodes of sizes) {
   const [median, p90, max] = [0.5, 0.9, 1].map(
     (rank) => longest[Math.ceil(rank * longest.length) - 1],
   );
-  const isClean = failed.length + wrong.length === 0 && p90! < LONGEST_CALL_MS;
+  const slowest = [...baseline.slowestMs].map(([kind, without]) => {
+    const ms = Math.max(...faults.map(({ slowestMs }) => slowestMs.get(kind) ?? 0));
+    return { kind, without, ms };
+  });
+  const isPrompt = slowest.every(({ ms, without }) => ms <= without + DELAY_MS_MAX);
+  const isClean = failed.length + wrong.length === 0 && p90! < LONGEST_CALL_MS && isPrompt;
   console.log(
     `${isClean ? "ok" : "FAILED"}: ${nodes} nodes, ${faults.length} faults, ${calls} calls, ` +
       `${failed.length} failed, ${wrong.length} wrong\n  the longest call of a fault: median ` +
       `${median} ms, p90 ${p90} ms (must be under ${LONGEST_CALL_MS}), maximum ${max} ms`,
   );
+  for (const { kind, without, ms } of slowest) {
+    console.log(`  the slowest ${kind}: ${without} ms without a fault, ${ms} ms with one`);
+  }
   if (!isClean) process.exitCode = 1;
 }
 

@@ -11,7 +11,7 @@ import { connect, json, type Store } from "gramme/client";
 import type { Redis } from "ioredis";
 import { gramme, type RunningProcess } from "../../../support/clusters/cli.ts";
 import { eventually } from "../../../support/eventually.ts";
-import type { GrowingCluster } from "../../../support/clusters/growing-cluster.ts";
+import { type GrowingCluster, output } from "../../../support/clusters/growing-cluster.ts";
 import { redisConnection } from "../clients.ts";
 import {
   cutLinks,
@@ -20,7 +20,8 @@ import {
   startDefaultNodes,
   STEP_WITHIN_MS,
 } from "../nodes.ts";
-import { CallLog, type Period, RoutineCaller } from "./callers.ts";
+import { bucketRoutines, redisScanRoutine } from "./bucket-calls.ts";
+import { CallLog, type Period, type Routine, RoutineCaller } from "./callers.ts";
 import { dynamoRoutines, REDIS_ROUTINES, typeScriptRoutines } from "./routines.ts";
 
 export interface FaultRunPlan {
@@ -36,6 +37,8 @@ export interface FaultRunPlan {
 }
 
 export interface FaultRunReport {
+  /** The calls before the first fault. */
+  readonly baseline: Period;
   readonly faults: readonly Period[];
   readonly failed: readonly string[];
   readonly wrong: readonly string[];
@@ -43,8 +46,11 @@ export interface FaultRunReport {
 
 type NodeFault = (cluster: GrowingCluster, node: number, ms: number) => Promise<void>;
 
-/** The first two are the TypeScript client, in a bucket of that kind. */
-export const CLIENT_KINDS: readonly string[] = ["dynamo", "linearizable", "redis"];
+/**
+ * The first two are the TypeScript client, in a bucket of that kind. The last makes the calls that
+ * are not for a key.
+ */
+export const CLIENT_KINDS: readonly string[] = ["dynamo", "linearizable", "redis", "buckets"];
 
 export const NODE_FAULTS: Readonly<Record<string, NodeFault>> = {
   async kill(cluster, node, ms) {
@@ -65,7 +71,25 @@ export const NODE_FAULTS: Readonly<Record<string, NodeFault>> = {
     await cluster.running(node).stop();
     await cluster.start(node);
   },
+  /** The node dies for good, and the next unused one takes its place. */
+  async replace(cluster, node, ms) {
+    const spare = membersOf(cluster).at(-1)! + 1;
+    const live = cluster.addresses[membersOf(cluster).find((each) => each !== node)!]!;
+    await output(cluster.launch(spare, ["--join", live]), /layout apply/);
+    await cluster.kill(node);
+    await sleep(ms);
+    const change = ["--add", `n${spare}=${cluster.addresses[spare]}`, "--remove", `n${node}`];
+    const args = ["layout", "apply", ...change, "--force", "--node", live];
+    const { code, stderr } = await gramme(args, { withinMs: STEP_WITHIN_MS });
+    assert.equal(code, 0, stderr);
+  },
 };
+
+export const DEFAULT_CLIENTS: readonly string[] = CLIENT_KINDS.filter((each) => each !== "buckets");
+/** A replacement takes the Redis clients of its node away, and with them their final checks. */
+export const DEFAULT_FAULTS: readonly string[] = Object.keys(NODE_FAULTS).filter(
+  (each) => each !== "replace",
+);
 
 const BLIND_RESEND = fileURLToPath(new URL("./blind-resend.js", import.meta.url));
 /** One fault in this many hits a random node, and the others the leader of the Redis database. */
@@ -79,49 +103,55 @@ const EXAMPLES = 5;
 export async function runFaults(plan: FaultRunPlan): Promise<FaultRunReport> {
   const nodes = await startDefaultNodes(
     plan.nodes,
-    plan.nodes,
+    plan.nodes + plan.faults.filter(({ kind }) => kind === "replace").length,
     plan.isControl ? BLIND_RESEND : undefined,
   );
   const { cluster } = nodes;
   const log = new CallLog(plan.concurrency);
   const faults: Period[] = [];
   const boots = new Map<RunningProcess, number>();
-  const recordBoot = (node: number): void => void boots.set(cluster.running(node), node);
-  const redis = plan.clients.includes("redis")
-    ? nodes.redisPorts.map((port, node) => new RedisCallers(log, port, node))
-    : [];
+  const recordBoots = (): void => {
+    for (const node of membersOf(cluster)) boots.set(cluster.running(node), node);
+  };
+  const redis = nodes.redisPorts
+    .slice(0, plan.nodes)
+    .map((port, node) => new RedisCallers(log, port, node, plan.clients));
   const callers = redis.flatMap((each) => each.callers);
   let store: Store | undefined;
-  log.begin("start");
+  let baseline = log.begin("start");
   try {
-    for (const node of cluster.addresses.keys()) recordBoot(node);
-    store = await connect(cluster.addresses);
-    const native = typeScriptCallers(log, store, plan.clients);
-    callers.push(...native);
+    recordBoots();
+    store = await connect(cluster.addresses.slice(0, plan.nodes));
     await recovered(nodes);
+    const native = await typeScriptCallers(log, store, plan.clients);
+    callers.push(...native);
     for (const caller of native) caller.start();
     for (const each of redis) await each.start();
     await progress(log.period, plan.callsPerFault);
+    plan.print(describePeriod(log.period));
+    await progress((baseline = log.begin("no fault")), 0);
     for (const [index, { kind, ms }] of plan.faults.entries()) {
       if (log.period.wrong.length > 0) break;
       if ((index + 1) % LAYOUT_CHANGE_EVERY === 0) await changeLayout(cluster, index);
       const leader = Number(store.bucket("db0", json()).ownersOf("counter")[0]!.slice(1));
-      const node = (index + 1) % RANDOM_NODE_EVERY === 0 ? randomInt(plan.nodes) : leader;
+      const random = membersOf(cluster)[randomInt(plan.nodes)]!;
+      const node = (index + 1) % RANDOM_NODE_EVERY === 0 ? random : leader;
       await redis[node]?.stop();
       plan.print(describePeriod(log.period));
       faults.push(log.begin(`${new Date().toISOString()} ${kind} n${node} for ${ms} ms`));
       log.faultyNode = kind === "restart" ? undefined : `n${node}`;
       await NODE_FAULTS[kind]!(cluster, node, ms);
-      recordBoot(node);
+      recordBoots();
       await recovered(nodes);
       log.faultyNode = undefined;
-      await redis[node]?.start();
+      if (cluster.isRunning(node)) await redis[node]?.start();
       await progress(log.period, plan.callsPerFault);
     }
     await stopAll(callers);
     plan.print(describePeriod(log.period));
     log.begin("final checks");
-    for (const caller of callers) caller.start();
+    for (const caller of native) caller.start();
+    for (const node of membersOf(cluster)) await redis[node]?.start();
     await stopAll(callers);
     await log.runFinalChecks();
   } catch (error) {
@@ -134,7 +164,7 @@ export async function runFaults(plan: FaultRunPlan): Promise<FaultRunReport> {
   const failed = log.periods.flatMap((period) => period.failed);
   const wrong = log.periods.flatMap((period) => period.wrong);
   if (failed.length + wrong.length > 0 && !plan.isControl) plan.print(`see ${saveLogs(boots)}`);
-  return { faults, failed, wrong };
+  return { baseline, faults, failed, wrong };
 }
 
 /** The Redis clients of one node. They rest while that node has a fault. */
@@ -142,14 +172,19 @@ class RedisCallers {
   readonly callers: readonly RoutineCaller[];
   readonly #connections: Redis[] = [];
 
-  constructor(log: CallLog, port: number, node: number) {
+  constructor(log: CallLog, port: number, node: number, clients: readonly string[]) {
     const open = (): Redis => {
       this.#connections.push(redisConnection(port));
       return this.#connections.at(-1)!;
     };
-    this.callers = Object.entries(REDIS_ROUTINES).map(
-      ([name, routine]) => new RoutineCaller(log, `redis-n${node}-${name}`, routine(open(), open)),
-    );
+    const routines: [string, Routine][] = [];
+    for (const [name, routine] of clients.includes("redis") ? Object.entries(REDIS_ROUTINES) : []) {
+      routines.push([name, routine(open(), open)]);
+    }
+    if (clients.includes("buckets")) routines.push(["scans", redisScanRoutine(open())]);
+    this.callers = routines.map(([name, routine]) => {
+      return new RoutineCaller(log, `redis-n${node}-${name}`, routine);
+    });
   }
 
   async start(): Promise<void> {
@@ -166,17 +201,19 @@ class RedisCallers {
   }
 }
 
-function typeScriptCallers(
+async function typeScriptCallers(
   log: CallLog,
   store: Store,
   clients: readonly string[],
-): RoutineCaller[] {
+): Promise<RoutineCaller[]> {
   const callers: RoutineCaller[] = [];
   for (const kind of clients.filter((each) => each !== "redis")) {
     const routines =
       kind === "dynamo"
         ? dynamoRoutines(store)
-        : typeScriptRoutines(store.bucket("calls", json<number>()));
+        : kind === "buckets"
+          ? await bucketRoutines(store)
+          : typeScriptRoutines(store.bucket("calls", json<number>()));
     for (const [name, routine] of Object.entries(routines)) {
       callers.push(new RoutineCaller(log, `${kind}-${name}`, routine));
       // Two callers make the transactions conflict.
@@ -187,14 +224,15 @@ function typeScriptCallers(
 }
 
 /** Gives the first node another weight, which moves partitions to it or away from it. */
-async function changeLayout({ addresses }: GrowingCluster, index: number): Promise<void> {
+async function changeLayout(cluster: GrowingCluster, index: number): Promise<void> {
+  const first = membersOf(cluster)[0]!;
   const args = [
     "layout",
     "apply",
     "--weight",
-    `n0=${1 + ((index + 1) % 2)}`,
+    `n${first}=${1 + ((index + 1) % 2)}`,
     "--node",
-    addresses[0]!,
+    cluster.addresses[first]!,
   ];
   const { code, stderr } = await gramme(args, { withinMs: STEP_WITHIN_MS });
   assert.equal(code, 0, stderr);
@@ -209,8 +247,12 @@ function cut(isCut: (node: number, from: number, to: number) => boolean): NodeFa
   };
 }
 
-async function recovered({ httpPorts }: DefaultNodes): Promise<void> {
-  await Promise.all(httpPorts.map((_, node) => safeToStop(httpPorts, node)));
+function membersOf(cluster: GrowingCluster): number[] {
+  return cluster.indices.filter((node) => cluster.isRunning(node));
+}
+
+async function recovered({ cluster, httpPorts }: DefaultNodes): Promise<void> {
+  await Promise.all(membersOf(cluster).map((node) => safeToStop(httpPorts, node)));
 }
 
 async function progress(period: Period, callsMin: number): Promise<void> {
@@ -228,7 +270,11 @@ function describePeriod(period: Period): string {
     `${name}: ${calls} calls, ${failed.length} failed, ${wrong.length} wrong, ` +
     `${unknownMs.length} Dynamo writes unknown within ${Math.max(0, ...unknownMs)} ms; ` +
     `the longest took ${Math.round(longestMs)} ms (${longestCall})`;
-  return [summary, ...failed.slice(0, EXAMPLES), ...wrong.slice(0, EXAMPLES)].join("\n  ");
+  const slowest = [...period.slowestMs].map(([kind, ms]) => `${kind} ${ms} ms`).sort();
+  const times = slowest.length === 0 ? [] : [`the slowest: ${slowest.join(", ")}`];
+  return [summary, ...times, ...failed.slice(0, EXAMPLES), ...wrong.slice(0, EXAMPLES)].join(
+    "\n  ",
+  );
 }
 
 function saveLogs(boots: ReadonlyMap<RunningProcess, number>): string {

@@ -18,18 +18,23 @@ import { STALL_MS } from "./bucket-mover.ts";
 import type { MoveReport } from "../messages.ts";
 import type { RebalanceDeps } from "../rebalance-deps.ts";
 
+export interface BucketMoveLeaderDeps extends Pick<RebalanceDeps, "isUp" | "downtime"> {
+  /** See `BucketMover.isSilent`. */
+  readonly isSilent: (member: NodeId) => boolean;
+}
+
 /** This is less than the time for which a client retries a write by default. */
 const CLOSED_MS_MAX = 8_000;
 
 export class BucketMoveLeader {
-  readonly #deps: Pick<RebalanceDeps, "isUp" | "downtime">;
+  readonly #deps: BucketMoveLeaderDeps;
   /** By `stageAt`, which is distinct for each stage of each move. */
   readonly #reports: Map<number, Map<NodeId, MoveReport>> = new Map();
   /** Both are by `startedAt`. */
   #knownSince: ReadonlyMap<number, Instant> = new Map();
   #closedSince: ReadonlyMap<number, Instant> = new Map();
 
-  constructor(deps: Pick<RebalanceDeps, "isUp" | "downtime">) {
+  constructor(deps: BucketMoveLeaderDeps) {
     this.#deps = deps;
   }
 
@@ -94,15 +99,15 @@ export class BucketMoveLeader {
    * member may have writes with a low level, so the move first gives it time to return.
    */
   #absentOf(now: Instant, layout: Layout, bucket: string, { stageAt }: BucketMove): NodeId[] {
-    const { isUp, downtime } = this.#deps;
+    const { isUp, isSilent, downtime } = this.#deps;
     const { isLinearizable } = layout.catalogue.rules(bucket);
     const ids = layout.nodes.map(({ id }) => id);
-    const reports = ids.flatMap((id) =>
-      isUp(id) ? (this.#reports.get(stageAt)?.get(id) ?? []) : [],
-    );
+    const reportOf = (id: NodeId): MoveReport | undefined =>
+      isUp(id) ? this.#reports.get(stageAt)?.get(id) : undefined;
     return ids.filter((id) => {
-      const isDown = downtime.isLongDown(now, id) || (isLinearizable && !isUp(id));
-      return isDown && reports.every(({ absent }) => absent.includes(id));
+      const isDown =
+        downtime.isLongDown(now, id) || (isLinearizable && (!isUp(id) || isSilent(id)));
+      return isDown && ids.every((by) => by === id || reportOf(by)?.absent.includes(id) !== false);
     });
   }
 

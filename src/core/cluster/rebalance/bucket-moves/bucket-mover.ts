@@ -37,6 +37,9 @@ export interface BucketWrites {
   canMoveWithout(bucket: string, absent: readonly NodeId[]): boolean;
   /** Merges a record into the present row of its key, as a repair does. */
   merge: RowStore["storeCopy"];
+  /** Pings the peer until `endProbe`, and returns whether it is silent now. */
+  probe(now: Instant, peer: NodeId): boolean;
+  endProbe(peer: NodeId): void;
   /** See `CommitLogs.complete`. */
   completeLog(now: Instant, partition: number): boolean;
 }
@@ -70,6 +73,8 @@ interface LocalMove {
 const CHECK_MS = 20;
 /** A member gives up after this long without progress. */
 export const STALL_MS = 60_000;
+/** A peer that misses its pings for this long counts as absent, although it is still connected. */
+const SILENT_MS = 200;
 const RESTARTS_PER_MEMBER = 4;
 /** A key that seems live may have been deleted. Its tombstone arrives within this time. */
 const TOMBSTONE_WAIT_MS = 500;
@@ -79,6 +84,9 @@ export class BucketMover {
   #moves: ReadonlyMap<string, LocalMove> = new Map();
   #checkAt: Instant = Infinity;
   #wasLayoutChanging = false;
+  /** Since when each probed peer has been silent, or Infinity. */
+  readonly #silentSince: Map<NodeId, Instant> = new Map();
+  #probedAt: Instant = 0;
 
   constructor(deps: BucketMoverDeps) {
     this.#deps = deps;
@@ -95,6 +103,11 @@ export class BucketMover {
   /** Returns how much of its rows this member has sent, from 0 to 1. */
   shareOf(bucket: string): number {
     return this.#moves.get(bucket)?.copy.share ?? 1;
+  }
+
+  /** Whether a declaration has waited long enough for a member that is connected but silent. */
+  isSilent(member: NodeId): boolean {
+    return this.#probedAt >= (this.#silentSince.get(member) ?? Infinity) + SILENT_MS;
   }
 
   /** An earlier boot may have passed a write on after the fence. */
@@ -132,6 +145,7 @@ export class BucketMover {
       if (moves.get(bucket)?.copy !== copy) copy.close(now);
     }
     this.#moves = moves;
+    this.#probe(now);
     this.#checkAt = now;
   }
 
@@ -157,7 +171,25 @@ export class BucketMover {
     for (const { copy } of this.#moves.values()) if (now >= copy.dueAt) copy.advance(now);
     if (now < this.#checkAt) return;
     this.#checkAt = now + CHECK_MS;
+    this.#probe(now);
     for (const [bucket, local] of this.#moves) this.#report(now, bucket, local);
+  }
+
+  /** A call waits for a declaration, and the connection to a silent peer lasts for seconds. */
+  #probe(now: Instant): void {
+    const { self, writes, layout } = this.#deps;
+    const isDeclaring = [...this.#moves.values()].some(({ move }) => move.ifEmpty);
+    const peers = isDeclaring ? layout().nodes.flatMap(({ id }) => (id === self ? [] : id)) : [];
+    for (const peer of this.#silentSince.keys()) {
+      if (peers.includes(peer)) continue;
+      writes.endProbe(peer);
+      this.#silentSince.delete(peer);
+    }
+    for (const peer of peers) {
+      const since = Math.min(now, this.#silentSince.get(peer) ?? now);
+      this.#silentSince.set(peer, writes.probe(now, peer) ? since : Infinity);
+    }
+    this.#probedAt = now;
   }
 
   /** Merges a misplaced row if a move needs it. Returns false if that is not possible right now. */
@@ -225,7 +257,8 @@ export class BucketMover {
 
   #report(now: Instant, bucket: string, local: LocalMove): void {
     const { self, config, layout, writes, send, isUp } = this.#deps;
-    const down = layout().nodes.flatMap(({ id }) => (id === self || isUp(id) ? [] : id));
+    const isDown = (id: NodeId): boolean => id !== self && (!isUp(id) || this.isSilent(id));
+    const down = layout().nodes.flatMap(({ id }) => (isDown(id) ? id : []));
     // A row that only an absent member has would reach a linearizable bucket without its log.
     const mayLeaveOut = down.length > 0 && !becomesLinearizable(local.move);
     const absent =
