@@ -74,8 +74,8 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     const { baseline, "cpu-prof": profileDir } = values;
     const results: TurnsResult[] = [];
     for (const action of select(chosen, Object.keys(ACTIONS))) {
-      console.error(`measuring ${action}`);
       results.push(await benchTurns(action, values.checkout, profileDir));
+      console.error(formatTurns(results).split("\n").at(-1));
       if (baseline === undefined) continue;
       results.push({ ...(await benchTurns(action, baseline)), name: `${action}, baseline` });
     }

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { connect as connectHttp2 } from "node:http2";
 import { connect } from "node:net";
 import { Queue } from "bullmq";
+import { connect as connectNative } from "#src/client/index.ts";
 import { type Command, RespClient } from "../stores/resp-client.ts";
 
 /** The ports of the node that receives the action, and a token that may read and write. */
@@ -52,6 +53,21 @@ export const ACTIONS: Readonly<Record<string, Action>> = {
     const requests = `${request}\r\n`.repeat(FLOOD_BYTES / request.length);
     const text = `${requests}${request}Connection: close\r\n\r\n`;
     return times(FLOOD_CONNECTIONS, () => send(target.http, text, false));
+  },
+
+  async "token-native"({ native, token, defer }) {
+    const stores = await times(8, () => connectNative([`${HOST}:${native}`], { token }));
+    defer(() => all(stores.map((store) => store.close())));
+    return () => all(stores.map((store) => all(range(4_000).map((at) => store.put(`${at}`, at)))));
+  },
+
+  async ranges(target) {
+    const clients = await times(FLOOD_CONNECTIONS, () => logIn(target));
+    const keys = range(20).map((at) => `ranking:${at}`);
+    const members = range(200).flatMap((at) => [`${at}`, `member:${at}`]);
+    for (const key of keys) await clients[0]!.command("ZADD", key, ...members);
+    const reads = range(100).map((at) => ["ZRANGE", keys[at % keys.length]!, "0", "-1"]);
+    return () => all(clients.map((client) => client.commands(reads, false)));
   },
 
   async del(target) {

@@ -34,7 +34,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/gateway/redis": ["*", "commands", "session", "lua", "resp"],
   "src/server": ["lifecycle", "transport telemetry", "admin", "runtime", "config", "disk", "*"],
   "src/client": ["*", "remote", "api", "journal", "scan", "request"],
-  "src/net": ["tls *", "generated", "tcp", "auth", "fs"],
+  "src/net": ["tls *", "time-slice.ts", "generated", "tcp", "auth", "fs"],
   "src/sim": ["*", "playground", "subsystems", "cluster", "storage"],
   "src/core": [
     "wire",

@@ -1,10 +1,11 @@
 /** The exception with which a command fails, and the texts that several commands share. */
+import { ExpectedError } from "../base/expected-error.ts";
 
 /**
  * With the default code, the message is the error reply of Redis, such as "ERR syntax error". With
  * any other code, or without such a first word, it is the detail of a failure.
  */
-export class CommandFailure extends Error {
+export class CommandFailure extends ExpectedError {
   override readonly name = "CommandFailure";
   readonly code: "INVALID_REQUEST" | "WRONG_TYPE" | "NOT_A_NUMBER" | "VALUE_TOO_LARGE";
 

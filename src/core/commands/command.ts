@@ -61,6 +61,8 @@ export interface CommandTraits<Input> extends SignatureTraits<Input> {
   readonly readsWholeKey?: true;
   /** It may work long and write nothing. An atomic batch cannot yield, and so refuses it. */
   readonly isCostly?: true;
+  /** Returns how many parts a short input may read, if that can be a whole page. */
+  readsParts?(input: Input): number;
   /** Returns the length to which a short input may grow the value, for quotas and memory. */
   padsTo?(input: Input): number;
   /** Whether it shows no more of the key than a put or a delete, and so needs no read grant. */

@@ -43,6 +43,11 @@ export const READ_PARTS: Implementation<typeof READ_PARTS_SIGNATURE> = {
 
 export const READ_RANGE: Implementation<typeof READ_RANGE_SIGNATURE> = {
   ...READ_RANGE_SIGNATURE,
+  readsParts: ({ range }) => {
+    // The length follows from two ranks only if both count from the same end.
+    const isKnown = range.by === "rank" && range.start < 0 === range.stop < 0;
+    return Math.min(range.limit ?? Infinity, isKnown ? range.stop - range.start + 1 : Infinity);
+  },
   run(view, { dataType, range }, context) {
     checkRange(range);
     context.expect(dataType);
@@ -65,6 +70,7 @@ export const READ_RANK: Implementation<typeof READ_RANK_SIGNATURE> = {
 /** See `rowPage`. It includes the claimed elements of a list. */
 export const READ_ROWS: Implementation<typeof READ_ROWS_SIGNATURE> = {
   ...READ_ROWS_SIGNATURE,
+  readsParts: () => PAGE_PARTS_MAX,
   run(view, { dataType, cursor }, context) {
     context.expect(dataType);
     return { summary: summaryOf(view), ...rowPage(view, cursor, PAGE_PARTS_MAX) };
@@ -74,6 +80,7 @@ export const READ_ROWS: Implementation<typeof READ_ROWS_SIGNATURE> = {
 /** Returns the key's history, and the parts of its first rows by name. */
 export const READ_WHOLE_KEY: Implementation<typeof READ_WHOLE_KEY_SIGNATURE> = {
   ...READ_WHOLE_KEY_SIGNATURE,
+  readsParts: () => PAGE_PARTS_MAX,
   readsWholeKey: true,
   run(view) {
     const { parts, cursor } = rowPage(view, 0, PAGE_PARTS_MAX);
@@ -85,6 +92,7 @@ export const READ_WHOLE_KEY: Implementation<typeof READ_WHOLE_KEY_SIGNATURE> = {
 /** Returns up to `count` distinct parts, which are those that `POP` would remove. */
 export const PEEK: Implementation<typeof PEEK_SIGNATURE> = {
   ...PEEK_SIGNATURE,
+  readsParts: ({ count }) => count,
   run(view, { dataType, from, count }, context) {
     context.expect(dataType);
     const summary = summaryOf(view);

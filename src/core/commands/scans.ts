@@ -1,7 +1,7 @@
 /** `HSCAN`, `SSCAN` and `ZSCAN`, and the arguments that they share with `SCAN`. */
 import { binaryToBytes, bytesToBinary } from "../base/utf8.ts";
 import type { DataType } from "../model/crdt/data-type.ts";
-import { rowPage } from "../model/crdt/part-pages.ts";
+import { PAGE_PARTS_MAX, rowPage } from "../model/crdt/part-pages.ts";
 import { optionValue, parseChoice, parseInteger, parseOption } from "./arguments.ts";
 import { CommandFailure, SYNTAX_ERROR } from "./command-failure.ts";
 import { type Operands, type RedisCommand, redisCommand } from "./command.ts";
@@ -16,7 +16,7 @@ export function scanCommand(
   format?: (value: Uint8Array) => RespReply,
 ): RedisCommand {
   return redisCommand(
-    { name, arity: -3, effect: "read", summary },
+    { name, arity: -3, effect: "read", summary, readsParts: () => PAGE_PARTS_MAX },
     (view, operands, context): RespReply => {
       const start = parseCursor(operands[0]!);
       context.expect(dataType);

@@ -2,6 +2,7 @@
 import type { AtomicItem } from "./atomic-batch.ts";
 import type { ClientRequest } from "./requests.ts";
 import { commandOf } from "../commands/table.ts";
+import { PAGE_PARTS_MAX } from "../model/crdt/part-pages.ts";
 import { bodyBytes } from "./request-size.ts";
 
 /** The approximate memory of one part besides its name and value. */
@@ -15,6 +16,17 @@ export function heldBytes(request: ClientRequest): number {
   if (request.body === undefined) return request.value.length;
   const padding = Math.min(paddedBytes(request), PADDING_BYTES_MAX);
   return request.value.length + bodyBytes(request, DECODED_PART_BYTES) + padding;
+}
+
+/**
+ * Estimates the memory of the parts that a query reads. The length of the key's row does not show
+ * them, because a large collection keeps its parts in chunks.
+ */
+export function pageBytes(request: ClientRequest): number {
+  if (request.operation !== "query") return 0;
+  const parts = commandOf(request.body).readsParts?.(request.body.input) ?? 0;
+  // A part is decoded once from its row, and once from the reply.
+  return parts > 0 ? 2 * DECODED_PART_BYTES * Math.min(parts, PAGE_PARTS_MAX) : 0;
 }
 
 /** Returns the length of the values that commands such as `SETRANGE` create from a small input. */

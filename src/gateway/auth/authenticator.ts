@@ -6,6 +6,7 @@
  *
  * Without a token file, every request gets full access.
  */
+import { ExpectedError } from "../../core/base/expected-error.ts";
 import type { GrantsView } from "../../core/node/reports/cluster-view.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { formatGrant } from "../../net/auth/grant.ts";
@@ -33,7 +34,7 @@ export type AuthRequirement = "none" | "token" | "monitor" | "admin";
 export type ScopeGuard = (scope: StoreScope) => StoreScope;
 
 /** The caller sent no token, or an invalid one. */
-export class UnauthenticatedError extends Error {
+export class UnauthenticatedError extends ExpectedError {
   override readonly name = "UnauthenticatedError";
 
   constructor() {
@@ -67,7 +68,7 @@ export class Authenticator {
   ): ScopeGuard {
     if (requirement === "none") {
       // The console signs in through such a route, which tells a valid token from an invalid one.
-      if (authorization !== undefined) this.#logIn(authorization, client);
+      if (authorization !== undefined) this.logIn(authorization, client);
       return this.file === undefined ? ALLOW_ALL : DENY_ALL;
     }
     const access = this.access(authorization, client);
@@ -80,7 +81,7 @@ export class Authenticator {
   /** Returns undefined without a token file. Throws UnauthenticatedError like `authenticate`. */
   access(authorization: string | undefined, client: RequestClient): TokenAccess | undefined {
     if (this.file === undefined) return undefined;
-    const token = this.#logIn(authorization, client);
+    const token = this.logIn(authorization, client);
     if (token === undefined) throw new UnauthenticatedError();
     return this.file.accessFor(token, { client });
   }
@@ -101,7 +102,8 @@ export class Authenticator {
     return this.#parseToken(authorization)?.name;
   }
 
-  #logIn(authorization: string | undefined, client: RequestClient): Token | undefined {
+  /** Returns the token, or records a failed login. */
+  logIn(authorization: string | undefined, client: RequestClient): Token | undefined {
     const token = this.#parseToken(authorization);
     if (token === undefined) this.file?.recordFailedLogin(client, secretOf(authorization));
     return token;

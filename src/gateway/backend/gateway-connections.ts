@@ -1,14 +1,17 @@
-/** Tracks the connections of the HTTP or gRPC gateway: their number, and the memory they hold. */
-import type { ServerResponse } from "node:http";
+/** Tracks the connections of the HTTP or gRPC gateway: their number, memory and time. */
+import type { Server as HttpServer, ServerResponse } from "node:http";
 import type { Server, Socket } from "node:net";
 import { FairLimit } from "../../net/auth/fair-limit.ts";
 import { formatAddress } from "../../net/tcp/address.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../../net/tcp/unauthenticated-pool.ts";
+import { createShare, createUnauthenticatedShare, type Share } from "../../net/time-slice.ts";
 import { type BufferAccount, BufferLease } from "../../server/runtime/buffer-budget.ts";
 import type { GatewayBackend } from "./gateway-backend.ts";
 
 /** The approximate size of the objects that Node.js and the gateway allocate for a request. */
 const REQUEST_OVERHEAD_BYTES = 8 * 1024;
+/** The HTTP parser gets its input in pieces. See `pieceLength`. */
+const PIECE_BYTES = { min: 512, max: 16 * 1024 };
 
 type Endpoint = Pick<Socket, "remoteAddress" | "remotePort" | "localAddress">;
 
@@ -35,6 +38,11 @@ export class GatewayConnections {
     });
   }
 
+  /** Makes an HTTP/1.1 server parse the input of these connections only within the time slice. */
+  paceParser(server: HttpServer): void {
+    server.on("connection", (socket: Socket) => this.find(socket)?.paceParser());
+  }
+
   /** Returns undefined if the connection has closed. */
   find(socket: Endpoint): GatewayConnection | undefined {
     let connection = this.#byWrapper.get(socket);
@@ -49,10 +57,14 @@ export class GatewayConnection {
   /** The address of the client, as `host:port`. */
   readonly remote: string;
   isAuthenticated = false;
+  share: Share = createUnauthenticatedShare();
   readonly #owner: GatewayConnections;
   readonly #socket: Socket;
   readonly #entry: UnauthenticatedEntry;
   #account: BufferAccount;
+  /** The HTTP/1.1 requests that were parsed, but have not started. */
+  #waitingRequests = 0;
+  #isWaitingForSlice = false;
 
   constructor(owner: GatewayConnections, socket: Socket, timeoutMs: number) {
     this.remote = formatAddress({ host: socket.remoteAddress ?? "", port: socket.remotePort ?? 0 });
@@ -77,6 +89,7 @@ export class GatewayConnection {
     if (!authenticated.tryReserve(tokenName)) return this.close();
     authenticated.add(tokenName, this);
     this.isAuthenticated = true;
+    this.share = createShare(tokenName);
     UNAUTHENTICATED.remove(this.#entry);
   }
 
@@ -101,19 +114,66 @@ export class GatewayConnection {
     this.#socket.destroy();
   }
 
+  /**
+   * Calls `serve` within the time slice, once the earlier responses on the connection have been
+   * sent. Pipelined HTTP/1.1 requests thus run one at a time, and a client that does not read holds
+   * only one response.
+   */
+  whenFirstInLine(response: ServerResponse, serve: () => void): void {
+    this.#waitingRequests++;
+    const start = (): void =>
+      this.share.run(() => {
+        if (--this.#waitingRequests === 0) this.#socket.resume();
+        if (this.isOpen) serve();
+      });
+    // Node.js emits the event while it is still assigning the socket.
+    if (response.socket === null) response.once("socket", () => queueMicrotask(start));
+    else start();
+  }
+
+  /**
+   * Node.js would parse all that it has read, and create objects for thousands of pipelined
+   * requests. This replaces its listener with one that stops while a request is waiting.
+   */
+  paceParser(): void {
+    // Node.js sets `_paused` while its output is congested, and then accepts no input.
+    const socket: Socket & { readonly _paused?: boolean } = this.#socket;
+    const parse = socket.listeners("data").at(-1) as (piece: Buffer) => void;
+    socket.off("data", parse).on("data", (chunk: Buffer) => {
+      for (let rest = chunk; rest.length > 0 && socket.writable;) {
+        if (this.#waitingRequests > 0 || socket._paused === true || !this.#hasTime()) {
+          return socket.pause().unshift(rest);
+        }
+        const length = pieceLength(rest);
+        parse(rest.subarray(0, length));
+        rest = rest.subarray(length);
+      }
+    });
+  }
+
+  /** Returns false if the parser has to wait for a later slice. */
+  #hasTime(): boolean {
+    if (this.#isWaitingForSlice) return false;
+    if (this.share.tryStart()) return true;
+    this.#isWaitingForSlice = true;
+    this.share.wait(() => {
+      this.#isWaitingForSlice = false;
+      this.#socket.resume();
+    });
+    return false;
+  }
+
   #openAccount(): BufferAccount {
     return this.#owner.backend.buffers.open(() => this.close());
   }
 }
 
-/**
- * Calls `serve` once the earlier responses on the connection have been sent. Pipelined HTTP/1.1
- * requests thus run one at a time, and a client that does not read holds only one response.
- */
-export function whenFirstInLine(response: ServerResponse, serve: () => void): void {
-  // Node.js emits the event while it is still assigning the socket.
-  if (response.socket === null) response.once("socket", () => queueMicrotask(serve));
-  else serve();
+/** A piece ends with the head of a request if possible. It thus has only a few requests. */
+function pieceLength(input: Buffer): number {
+  if (input.length <= PIECE_BYTES.min) return input.length;
+  const longest = input.subarray(0, PIECE_BYTES.max);
+  const headEnd = longest.indexOf("\r\n\r\n", PIECE_BYTES.min, "latin1");
+  return headEnd < 0 ? longest.length : headEnd + 4;
 }
 
 function addressOf({ remoteAddress, remotePort, localAddress }: Endpoint): string {

@@ -20,21 +20,17 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { parseTimeout } from "@connectrpc/connect/protocol-grpc";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import type { HostCheck } from "../backend/host-check.ts";
-import type { Authenticator } from "../auth/authenticator.ts";
+import { chargeAhead } from "../../net/time-slice.ts";
+import { type Authenticator, UnauthenticatedError } from "../auth/authenticator.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { authInterceptor, initialCallValues } from "./call-auth.ts";
-import { CallPacer } from "./call-pacer.ts";
 import { errorInterceptor, toConnectError } from "./error-status.ts";
 import type { GrpcLimits } from "./grpc-limits.ts";
 import { registerServices } from "./services.ts";
 import { unknownFieldInterceptor } from "./unknown-fields.ts";
 import { UNAUTHENTICATED } from "../../net/tcp/unauthenticated-pool.ts";
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
-import {
-  type GatewayConnection,
-  type GatewayConnections,
-  whenFirstInLine,
-} from "../backend/gateway-connections.ts";
+import type { GatewayConnection, GatewayConnections } from "../backend/gateway-connections.ts";
 
 type Handle = ReturnType<typeof connectNodeAdapter>;
 type WriteCallback = (error?: Error | null) => void;
@@ -61,26 +57,37 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
 const UNAUTHENTICATED_BYTES_MAX = 4_096;
 /** Concurrent calls without a valid token on one connection. */
 const UNAUTHENTICATED_CALLS_MAX = 8;
+/** A connection without credentials is closed after this many calls that need a token. */
+const FAILED_CALLS_MAX = 32;
+/** The approximate time that Connect needs for a call after its start. */
+const CONNECT_CALL_MS = 0.25;
 /** The approximate size of the objects that Connect allocates for a call. */
 const CONNECT_CALL_BYTES = 64 * 1024;
 /** Until a response is sent, Connect keeps its message, the encoding of that, and the frame. */
 const RESPONSE_COPIES = 3;
 /** This call never ends, so it counts as unauthenticated even on a gateway without tokens. */
 const HEALTH_WATCH = "/grpc.health.v1.Health/Watch";
+const HEALTH_SERVICE = "/grpc.health.v1.Health/";
 const OWN_METHOD = /^\/gramme\.v1\.\w+\/(\w{1,64})$/;
 const BAD_REQUEST = 400;
 const MISDIRECTED = 421;
 /** Connect prints a failed write to the console, unless its error has this code. */
 const DISCONNECTED = new ConnectError("the client has disconnected", Code.Aborted);
+const UNAUTHENTICATED_STATUS = {
+  "grpc-status": Code.Unauthenticated,
+  "grpc-message": encodeURIComponent(
+    toConnectError(new UnauthenticatedError(), () => {}).rawMessage,
+  ),
+};
 
 interface SessionState {
   readonly connection: GatewayConnection;
   unauthenticatedCalls: number;
+  failedCalls: number;
 }
 
 export class GrpcCallHandler {
   readonly #deps: CallDeps;
-  readonly #pacer: CallPacer = new CallPacer();
   readonly #handle: Handle;
   readonly #http2: Http2Server;
   readonly #http: HttpServer;
@@ -111,6 +118,7 @@ export class GrpcCallHandler {
     ];
     this.#handle = (request, response) => {
       const isAnonymous = authenticator.isUnauthenticated(request.headers.authorization);
+      chargeAhead(CONNECT_CALL_MS);
       failWriteOnClose(response);
       dropDistantDeadline(request.headers);
       try {
@@ -130,6 +138,7 @@ export class GrpcCallHandler {
     this.#http2.on("stream", (stream, headers) => this.#onStream(stream, headers));
     this.#http = createHttp((request, response) => this.#onRequest(request, response));
     this.#http.setTimeout(IDLE_MS);
+    deps.connections.paceParser(this.#http);
   }
 
   /** Takes over a connection from which nothing has been read yet. */
@@ -158,11 +167,8 @@ export class GrpcCallHandler {
     deferUnsafeDestroy(session);
     const connection = this.#deps.connections.find(session.socket);
     if (connection === undefined) return session.destroy();
-    this.#sessions.set(session, { connection, unauthenticatedCalls: 0 });
-    session.once("close", () => {
-      this.#sessions.delete(session);
-      this.#pacer.discard(connection);
-    });
+    this.#sessions.set(session, { connection, unauthenticatedCalls: 0, failedCalls: 0 });
+    session.once("close", () => this.#sessions.delete(session));
     session.setLocalWindowSize(SESSION_WINDOW_BYTES);
   }
 
@@ -179,6 +185,9 @@ export class GrpcCallHandler {
     stream.on("close", () => lease.release());
     if (!connection.isOpen) return stream.session?.destroy();
     const isPooled = this.#isAnonymous(headers);
+    const isFailing = !connection.isAuthenticated && !headers[":path"]?.startsWith(HEALTH_SERVICE);
+    // The calls so far still get their errors, and the client uses a new connection for the next.
+    if (isFailing && ++state.failedCalls === FAILED_CALLS_MAX) stream.session?.close();
     if (isPooled && this.#tryReject(stream, headers, connection)) return;
     if (isPooled && !admitUnauthenticated(stream, state)) return;
     const start = (): void => {
@@ -188,9 +197,9 @@ export class GrpcCallHandler {
       this.#handle(request, response);
     };
     // A call without a token always waits, so that a flood is closed before any call has started.
-    if (!isPooled && this.#pacer.tryStart()) return start();
+    if (!isPooled && connection.share.tryStart()) return start();
     const stopCounting = countUnreadBody(stream, lease);
-    this.#pacer.defer(connection, () => {
+    connection.share.wait(() => {
       stopCounting();
       if (!stream.closed && !stream.destroyed) start();
     });
@@ -203,21 +212,17 @@ export class GrpcCallHandler {
   #tryReject(
     stream: ServerHttp2Stream,
     { authorization, ":path": path = "", "content-type": type }: IncomingHttpHeaders,
-    { remote }: GatewayConnection,
+    { remote, share }: GatewayConnection,
   ): boolean {
     const command = OWN_METHOD.exec(path)?.[1];
     if (command === undefined || !type?.startsWith("application/grpc")) return false;
-    if (stream.closed || stream.destroyed || !this.#pacer.tryStart()) return false;
-    const { authenticator, onBug } = this.#deps;
-    try {
-      authenticator.access(authorization, { protocol: "grpc", address: remote, command });
-      return false;
-    } catch (error) {
-      const { code, rawMessage } = toConnectError(error, onBug);
-      const status = { "grpc-status": code, "grpc-message": encodeURIComponent(rawMessage) };
-      stream.respond({ "content-type": type, ...status }, { endStream: true });
-      return true;
-    }
+    stream.resume();
+    share.run(() => {
+      this.#deps.authenticator.logIn(authorization, { protocol: "grpc", address: remote, command });
+      if (stream.closed || stream.destroyed) return;
+      stream.respond({ "content-type": type, ...UNAUTHENTICATED_STATUS }, { endStream: true });
+    });
+    return true;
   }
 
   #isAnonymous({ authorization, ":path": path }: IncomingHttpHeaders): boolean {
@@ -246,7 +251,7 @@ export class GrpcCallHandler {
       else if (!socket.destroyed) this.#idleSockets.add(socket);
     });
     if (!hosts.accepts(request)) response.writeHead(MISDIRECTED).end();
-    else whenFirstInLine(response, () => this.#handle(request, response));
+    else connection.whenFirstInLine(response, () => this.#handle(request, response));
   }
 }
 

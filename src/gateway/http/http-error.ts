@@ -10,6 +10,7 @@
  */
 import { UnauthenticatedError } from "../auth/authenticator.ts";
 import { type ErrorCode, GrammeError } from "../../client/request/gramme-error.ts";
+import { ExpectedError } from "../../core/base/expected-error.ts";
 import { type HttpResponse, jsonResponse } from "./response.ts";
 
 export type HttpErrorCode =
@@ -68,7 +69,7 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
 };
 
 /** An error raised by the HTTP gateway itself rather than by the store. */
-export class HttpError extends Error {
+export class HttpError extends ExpectedError {
   override readonly name = "HttpError";
   readonly code: HttpErrorCode;
   readonly hint: string;

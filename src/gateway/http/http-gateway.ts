@@ -28,7 +28,7 @@ import {
 } from "../backend/gateway-settings.ts";
 import { HostCheck } from "../backend/host-check.ts";
 import { acceptTls, closeWithin, listenAt } from "../backend/listening.ts";
-import { GatewayConnections, whenFirstInLine } from "../backend/gateway-connections.ts";
+import { GatewayConnections } from "../backend/gateway-connections.ts";
 import type { BufferLease } from "../../server/runtime/buffer-budget.ts";
 import { assertSameSite, Cors } from "./cors.ts";
 import { HttpError, errorResponse } from "./http-error.ts";
@@ -98,6 +98,7 @@ export class HttpGateway {
     const timeoutMs = limits.headerTimeoutMs + 2 * CHECK_EVERY_MS;
     const { connectionsMax } = limits;
     this.#connections = new GatewayConnections(server, this.#backend, connectionsMax, timeoutMs);
+    this.#connections.paceParser(server);
     server.on("connection", (socket: Socket) => {
       this.#unusedSockets.add(socket);
       socket.once("close", () => this.#unusedSockets.delete(socket));
@@ -203,7 +204,7 @@ export class HttpGateway {
     response.on("error", () => {});
     // An unauthenticated connection times out, so a keep-alive client must not reuse it.
     if (!connection.isAuthenticated) response.shouldKeepAlive = false;
-    whenFirstInLine(response, () => void this.#serve(request, response, lease));
+    connection.whenFirstInLine(response, () => void this.#serve(request, response, lease));
   }
 
   async #serve(

@@ -1,5 +1,6 @@
 /** Runs the scripts and `MULTI` blocks that gateways send to this node as their coordinator. */
 import { failed } from "../../core/protocol/outcomes.ts";
+import { createShare, nextSlice } from "../../net/time-slice.ts";
 import type { ProgramRunner } from "../../server/runtime/program-runner.ts";
 import { COMMANDS } from "./commands/groups.ts";
 import { decodePrograms, encodeResults } from "./session/program.ts";
@@ -8,6 +9,9 @@ import { runPrograms } from "./session/program-session.ts";
 export const runEncodedPrograms: ProgramRunner = async (bytes, store) => {
   const batch = decodePrograms(bytes);
   if (batch === undefined) return failed("INVALID_REQUEST", "the transaction cannot be decoded");
+  // A batch is charged to its first caller.
+  const share = createShare(batch.programs[0]?.token);
+  if (!share.tryStart()) await nextSlice(share);
   const ended = await runPrograms(COMMANDS, batch, store);
   if ("kind" in ended) return ended;
   const result = encodeResults(ended);

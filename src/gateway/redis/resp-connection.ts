@@ -7,7 +7,8 @@
  *
  * Pipelined commands run concurrently unless they conflict on a slot. Commands that cannot start
  * yet stay in the receive buffer. When that buffer is full, the connection stops reading, and TCP
- * backpressure slows the client. All buffers count toward the node's `BufferBudget`.
+ * backpressure slows the client. All buffers count toward the node's `BufferBudget`. Commands start
+ * only within the time slice, under the share of their session.
  */
 import type { Socket } from "node:net";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -21,6 +22,7 @@ import {
   BatchingSocket,
 } from "../../net/tcp/batching-socket.ts";
 import type { TickTask } from "../../net/tcp/tick.ts";
+import { endWork } from "../../net/time-slice.ts";
 import type { ServerLimits } from "../../server/config/server-limits.ts";
 import type { GatewayCommand } from "./commands/command.ts";
 import { enqueue } from "./commands/transactions.ts";
@@ -73,6 +75,11 @@ const UNAUTHENTICATED_LIMITS: CommandLimits = {
   argBytesMax: 16 * 1024,
   commandBytesMax: 64 * 1024,
 };
+/** A connection is closed if it continues after this much input without credentials. */
+const UNAUTHENTICATED_COMMANDS_MAX = 16;
+const UNAUTHENTICATED_BYTES_MAX = 8 * 1024;
+/** This many of the commands `GET` and `SET` may follow one reading of the clock. */
+const COMMANDS_PER_CHECK = 16;
 /** Reading pauses when this many received bytes are unparsed. It is the size of one socket read. */
 const WAITING_BYTES_MAX = 64 * 1024;
 /** More input is parsed at once, so that it counts toward the budget before the next read. */
@@ -89,6 +96,10 @@ const STARTUP_COMMANDS = /^(?:ping|info|quit|client\|.*)$/;
 const STARTUP_POLL_MS = 20;
 const NO_REPLY = new PushReply([]);
 const NO_AUTH = new ErrorReply("NOAUTH Authentication required.");
+const NO_MORE_ATTEMPTS = new ErrorReply(
+  "NOAUTH Authentication required. The connection has sent too much without it; connect again, " +
+    "and start with AUTH and a valid token.",
+);
 
 export interface RespConnectionDeps {
   readonly socketEnv: SocketEnv;
@@ -130,6 +141,12 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   #isServeDue = false;
   /** The clock is read once for all commands that start together. */
   #servedAt: number | undefined = undefined;
+  /** The commands that may start without a check of the slice. Undefined before the first check. */
+  #uncheckedCommands: number | undefined = undefined;
+  #isWaitingForSlice = false;
+  /** The input that was parsed since the connection last had credentials. */
+  #unauthenticatedCommands = 0;
+  #unauthenticatedBytes = 0;
 
   constructor(socket: Socket, session: RedisSession, deps: RespConnectionDeps) {
     this.#session = session;
@@ -164,6 +181,11 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
 
   readonly #onInput = (): void => {
     this.#isServeDue = false;
+    this.#serve();
+  };
+
+  readonly #onSlice = (): void => {
+    this.#isWaitingForSlice = false;
     this.#serve();
   };
 
@@ -278,7 +300,8 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     this.#isServing = true;
     while (this.#startNext()) continue;
     this.#isServing = false;
-    this.#servedAt = undefined;
+    if (this.#uncheckedCommands !== undefined) endWork();
+    this.#servedAt = this.#uncheckedCommands = undefined;
     this.#updateAccount();
     this.#endWhenDone();
     this.#updatePause();
@@ -298,7 +321,8 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     if (this.#session.isClosing || !this.#socket.isOpen || this.#isFull()) return false;
     if (this.#session.afterReply !== undefined) return false;
     if (!this.#isAdmitted && this.#session.user !== undefined && !this.#admit()) return false;
-    const next = this.#waiting ?? this.#readNext();
+    if (!this.#hasTime()) return false;
+    const next = this.#waiting ?? this.#readWithinLimits();
     if (next === undefined) return false;
     if (next instanceof ErrorReply) {
       this.#enqueueReply(next);
@@ -312,9 +336,24 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     this.#waiting = undefined;
     const loadedBefore = this.#deps.loadedBytes();
     this.#start(next);
+    const { name } = next.command;
+    if (name !== "get" && name !== "set") this.#uncheckedCommands = 0;
     this.#replies.chargeLast(bytesOfArgs(next), this.#deps.loadedBytes() - loadedBefore);
     // The command may have been `AUTH`, and the client may now stay idle.
     return this.#isAdmitted || this.#session.user === undefined || this.#admit();
+  }
+
+  /** Returns false if the connection has input, but has to wait for a later slice. */
+  #hasTime(): boolean {
+    if (this.#waiting === undefined && this.#socket.reader.waitingBytes === 0) return true;
+    if (this.#isWaitingForSlice) return false;
+    if (this.#uncheckedCommands !== undefined && --this.#uncheckedCommands > 0) return true;
+    this.#uncheckedCommands = COMMANDS_PER_CHECK;
+    const { share } = this.#session;
+    if (share.tryStart()) return true;
+    this.#isWaitingForSlice = true;
+    share.wait(this.#onSlice);
+    return false;
   }
 
   #isFull(): boolean {
@@ -326,6 +365,27 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     const { host, batches } = this.#session.server;
     const isBusy = host.pipelineCapacity <= batches.activeLanes;
     return isBusy || length >= this.#deps.limits.clientInFlightMax;
+  }
+
+  /** Like `#readNext`, but ends a connection that has sent too much without credentials. */
+  #readWithinLimits(): Invocation<GatewayCommand> | ErrorReply | undefined {
+    if (this.#session.user !== undefined) {
+      this.#unauthenticatedCommands = this.#unauthenticatedBytes = 0;
+      return this.#readNext();
+    }
+    const { reader } = this.#socket;
+    const { waitingBytes } = reader;
+    const isExhausted =
+      this.#unauthenticatedCommands >= UNAUTHENTICATED_COMMANDS_MAX ||
+      this.#unauthenticatedBytes > UNAUTHENTICATED_BYTES_MAX;
+    if (isExhausted && waitingBytes > 0) {
+      this.#session.isClosing = true;
+      return NO_MORE_ATTEMPTS;
+    }
+    const next = this.#readNext();
+    this.#unauthenticatedBytes += waitingBytes - reader.waitingBytes;
+    if (next !== undefined) this.#unauthenticatedCommands++;
+    return next;
   }
 
   /** Parses the next command. Returns an error reply for malformed input or an invalid command. */
@@ -489,7 +549,8 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     if (this.#session.afterReply !== undefined) return this.#settle();
     const hasMore = this.#waiting !== undefined || this.#socket.reader.waitingBytes > 0;
     if (this.#session.isClosing || (this.#session.isInputEnded && !hasMore)) {
-      this.#socket.end("the client connection ended");
+      if (this.#session.user === undefined) this.#socket.refuse();
+      else this.#socket.end("the client connection ended");
     }
   }
 }

@@ -21,6 +21,8 @@ import type { WriterPool } from "./writer-pool.ts";
 const KEEP_ALIVE_AFTER_MS = 5_000;
 /** The time that the peer has to read the final bytes and close the connection. */
 const LINGER_MS = 1_000;
+/** A connection that is refused is not read beyond this many bytes. */
+const REFUSED_BYTES_MAX = 64 * 1024;
 
 export interface SocketHandler {
   /** Called when a write has completed and `outboundBytes` has decreased. */
@@ -60,6 +62,7 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
   #isFlushScheduled = false;
   #isCorked = false;
   #isEnding = false;
+  #isRefused = false;
   #isClosed = false;
   #reason = "closed by the other side";
   #lingerTimer: NodeJS.Timeout | undefined = undefined;
@@ -152,6 +155,12 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
     this.#lingerTimer = setTimeout(() => this.#socket.destroy(), LINGER_MS);
   }
 
+  /** Like `end`, for a peer without credentials, which must not keep the process reading. */
+  refuse(): void {
+    this.#isRefused = true;
+    this.end("refused");
+  }
+
   /** Closes immediately. `onClose` is called in a later tick. */
   destroy(reason: string): void {
     if (this.#isClosed) return;
@@ -223,6 +232,7 @@ export abstract class BatchingSocket<Handler extends SocketHandler> implements T
   readonly #handleData = (chunk: Uint8Array): void => {
     this.receivedBytes += chunk.length;
     if (this.isOpen) this.onData(chunk);
+    else if (this.#isRefused && this.receivedBytes > REFUSED_BYTES_MAX) this.pause();
   };
 
   readonly #onError = (error: Error): void => {

@@ -148,7 +148,7 @@ export class Handshake implements FrameHandler {
   #fail(failure: HandshakeFailure): void {
     this.#finish();
     this.#frames.handler = DISCARD_HANDLER;
-    this.#frames.end("refused");
+    this.#frames.refuse();
     this.#delegate.onFailed(this.#frames, failure);
   }
 

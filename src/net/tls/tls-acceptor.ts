@@ -10,6 +10,7 @@
 import type { Socket } from "node:net";
 import { createServer, type Server, type TlsOptions } from "node:tls";
 import type { AcceptHandler, SecureAcceptor } from "../tcp/security.ts";
+import { createUnauthenticatedShare } from "../time-slice.ts";
 import type { Credentials, LoadedCredentials } from "./credentials.ts";
 import { UNAUTHENTICATED, type UnauthenticatedEntry } from "../tcp/unauthenticated-pool.ts";
 
@@ -66,7 +67,9 @@ export class TlsAcceptor implements SecureAcceptor {
       socket.setTimeout(0, onTimeout);
       socket.off("data", onFirstBytes).off("end", close).pause();
       if (chunk !== undefined) socket.unshift(chunk);
-      if (chunk?.[0] === HANDSHAKE_RECORD) return this.#startHandshake(socket);
+      if (chunk?.[0] === HANDSHAKE_RECORD) {
+        return createUnauthenticatedShare().run(() => this.#startHandshake(socket));
+      }
       this.#handOff(socket);
       socket.resume();
     };
@@ -80,6 +83,7 @@ export class TlsAcceptor implements SecureAcceptor {
   }
 
   #startHandshake(socket: Socket): void {
+    if (socket.destroyed) return;
     const { current } = this.#credentials;
     if (current !== this.#used) this.#server.setSecureContext(current.options);
     this.#used = current;

@@ -96,7 +96,7 @@ import type { DiskSpace } from "../../core/node/reports/status.ts";
 import { HealthMonitor } from "./health-monitor.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/reports/safe-to-stop.ts";
 import { addsData } from "../../core/protocol/adds-data.ts";
-import { heldBytes } from "../../core/protocol/request-memory.ts";
+import { heldBytes, pageBytes } from "../../core/protocol/request-memory.ts";
 import { payloadBytes } from "../../core/protocol/request-size.ts";
 import { writtenItemsOf } from "../../core/protocol/atomic-batch.ts";
 import type { ClockReading } from "../../core/base/wall-time.ts";
@@ -969,7 +969,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const arrival = (this.#arrival ??= { at: performance.now() });
     this.hotKeys.onRequest(arrival.at, request);
     const id = this.#open.nextId();
-    const rowBytes = this.#rowLength(request.key);
+    const rowBytes = Math.max(this.#rowLength(request.key), pageBytes(request));
     this.loadedBytes += rowBytes;
     const valueBytes = heldBytes(request);
     const open: OpenRequest = {

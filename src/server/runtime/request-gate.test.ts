@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Key } from "../../core/model/ring/key.ts";
+import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { type GatedRequest, RequestGate } from "./request-gate.ts";
 
@@ -17,7 +18,12 @@ class Fixture {
 
   submit(id: number, key: string, fields: Partial<GatedRequest>): GatedRequest {
     const request = clientRequest({ operation: "get", key: key as Key });
-    const defaults = { bytes: 0, waitsForCapacity: false, timeoutMs: Infinity };
+    const defaults = {
+      client: LOCAL_CLIENT,
+      bytes: 0,
+      waitsForCapacity: false,
+      timeoutMs: Infinity,
+    };
     const gated: GatedRequest = { id, request, state: "new", ...defaults, ...fields };
     this.gate.submit(gated);
     return gated;
@@ -50,4 +56,21 @@ test("request gate: a request waits for capacity until half of its timeout has p
   fixture.isSaturated = false;
   fixture.gate.onTickEnd();
   assert.deepEqual(fixture.log, [3, "1 OVERLOADED", 2]);
+});
+
+test("request gate: tokens take turns, for large requests and for capacity", () => {
+  for (const bytes of [0, LARGE]) {
+    const fixture = new Fixture();
+    fixture.isSaturated = true;
+    const all = ["heavy", "heavy", "heavy", "light", "light"].map((token, id) => {
+      const client = { ...LOCAL_CLIENT, token };
+      return fixture.submit(id, `b/${id}`, { bytes, client, waitsForCapacity: true });
+    });
+    fixture.isSaturated = false;
+    for (let ticks = all.length; ticks > 0; ticks--) {
+      fixture.gate.onTickEnd();
+      for (const gated of all) if (gated.state === "running") fixture.gate.finish(gated);
+    }
+    assert.deepEqual(fixture.log, [0, 3, 1, 4, 2]);
+  }
 });

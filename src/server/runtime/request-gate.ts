@@ -1,17 +1,20 @@
 /**
  * Holds back requests that the node should not start yet.
  *
- * A request is large if its value or its stored row is large. Large requests run a few megabytes at
- * a time, and their bytes are released only at the end of a tick. This bounds their memory, the
- * length of a tick, and the data ahead of a small request on a peer connection. Small requests pass
- * them, unless they have the same key.
+ * A request is large if its value, its stored row or the page of a collection that it reads is
+ * large. Large requests run a few megabytes at a time, and their bytes are released only at the end
+ * of a tick. This bounds their memory, the length of a tick, and the data ahead of a small request
+ * on a peer connection. Small requests pass them, unless they have the same key.
  *
  * A request from a native or Redis connection also waits while the node is at its in-flight limit.
  * It still counts as open on its connection, so the node stops reading from a client that sends too
  * much.
+ *
+ * Each token has its own queues, and the tokens take turns.
  */
 import type { Key } from "../../core/model/ring/key.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
+import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 
 export const LARGE_BYTES_MIN: number = 16 * 1024;
@@ -21,6 +24,7 @@ const RETRY_AFTER_MS = 100;
 export interface GatedRequest {
   readonly id: number;
   readonly request: ClientRequest;
+  readonly client: RequestClient;
   /** The size of the value plus the size of the stored row. */
   readonly bytes: number;
   /** Whether the request waits for the in-flight limit instead of being rejected by the node. */
@@ -42,15 +46,13 @@ interface Waiter {
   next: Waiter | undefined;
 }
 
-class WaiterQueue {
-  first: Waiter | undefined = undefined;
-  last: Waiter | undefined = undefined;
-}
+/** The queue of each token that has waiters. The token whose turn is next comes first. */
+type WaiterQueues = Map<string | undefined, { first: Waiter; last: Waiter }>;
 
 export class RequestGate {
   readonly #delegate: RequestGateDelegate;
-  readonly #large: WaiterQueue = new WaiterQueue();
-  readonly #small: WaiterQueue = new WaiterQueue();
+  readonly #large: WaiterQueues = new Map();
+  readonly #small: WaiterQueues = new Map();
   /** The number of entries in `#large` for each key. */
   readonly #largeKeys: Map<Key, number> = new Map();
   #runningBytes = 0;
@@ -61,22 +63,22 @@ export class RequestGate {
   }
 
   get isEmpty(): boolean {
-    return this.#large.first === undefined && this.#small.first === undefined;
+    return this.#large.size === 0 && this.#small.size === 0;
   }
 
   /** Starts the request now, or queues it. */
   submit(gated: GatedRequest): void {
     const { key, timeoutMs } = gated.request;
     const sameKey = this.#largeKeys.size === 0 ? 0 : (this.#largeKeys.get(key) ?? 0);
-    const queue = gated.bytes >= LARGE_BYTES_MIN || sameKey > 0 ? this.#large : this.#small;
-    const isBehind = queue.first !== undefined && (queue === this.#large || gated.waitsForCapacity);
+    const queues = gated.bytes >= LARGE_BYTES_MIN || sameKey > 0 ? this.#large : this.#small;
+    const isBehind = queues.size > 0 && (queues === this.#large || gated.waitsForCapacity);
     if (!isBehind && this.#canStart(gated)) return this.#start(gated, timeoutMs);
-    if (queue === this.#large) this.#largeKeys.set(key, sameKey + 1);
+    if (queues === this.#large) this.#largeKeys.set(key, sameKey + 1);
     gated.state = "waiting";
     const waiter: Waiter = { gated, sinceMs: performance.now(), next: undefined };
-    if (queue.last === undefined) queue.first = waiter;
-    else queue.last.next = waiter;
-    queue.last = waiter;
+    const queue = queues.get(gated.client.token);
+    if (queue === undefined) queues.set(gated.client.token, { first: waiter, last: waiter });
+    else queue.last = queue.last.next = waiter;
   }
 
   /** Call this when a request has its outcome or was abandoned. */
@@ -97,17 +99,21 @@ export class RequestGate {
     return moved > 0;
   }
 
-  #advance(queue: WaiterQueue, now: number): number {
+  #advance(queues: WaiterQueues, now: number): number {
     let moved = 0;
-    for (let waiter = queue.first; waiter !== undefined; waiter = queue.first) {
-      const { gated } = waiter;
-      const waitedMs = now - waiter.sinceMs;
+    // A queue that is inserted again is visited again, after the others.
+    for (const [token, queue] of queues) {
+      const { gated, sinceMs, next } = queue.first;
+      const waitedMs = now - sinceMs;
       // A request that starts with little time left would use capacity and then time out.
       const isLate = waitedMs > gated.timeoutMs / 2;
-      if (gated.state === "waiting" && !isLate && !this.#canStart(gated)) break;
-      queue.first = waiter.next;
-      if (queue.first === undefined) queue.last = undefined;
-      if (queue === this.#large) this.#releaseKey(gated.request.key);
+      if (gated.state === "waiting" && !isLate && !this.#canStart(gated)) continue;
+      queues.delete(token);
+      if (next !== undefined) {
+        queue.first = next;
+        queues.set(token, queue);
+      }
+      if (queues === this.#large) this.#releaseKey(gated.request.key);
       moved++;
       if (gated.state !== "waiting") continue;
       if (isLate) this.#delegate.reject(gated.id, lateOutcome(waitedMs));

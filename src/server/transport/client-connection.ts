@@ -8,6 +8,8 @@
  * node stops reading from the socket, and TCP flow control slows the client down. Requests in the
  * chunk that was already read are queued until a socket write completes. The rows that open
  * requests load count as response bytes, and all buffers count toward the node's `BufferBudget`.
+ *
+ * The node also stops reading while frames wait for the time slice.
  */
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
@@ -51,6 +53,7 @@ import {
 } from "../../net/admin-methods.ts";
 import type { FrameHandler, FrameSocket } from "../../net/tcp/frame-socket.ts";
 import type { DialTarget } from "../../net/tcp/security.ts";
+import { createShare, type Share } from "../../net/time-slice.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";
 import type { ServerLimits } from "../config/server-limits.ts";
 import type { Requester } from "../runtime/host.ts";
@@ -66,6 +69,8 @@ const SLOW_RETRY_MS = 100;
 const RELAY_SHARE = 1 / 4;
 /** A mutation result up to this size is no larger than the failure that would replace it. */
 const SMALL_RESULT_BYTES = 256;
+/** This many small frames or queued requests may follow one reading of the clock. */
+const REQUESTS_PER_CHECK = 16;
 
 /** A program names its own grants, so only a gateway in a node's process may send one. */
 const NO_TRANSACTIONS = failed("FORBIDDEN", "transactions are available only on the Redis port");
@@ -95,12 +100,21 @@ interface QueuedRequest {
   readonly sinceMs: number;
 }
 
+/** A frame that arrived after the end of the time slice. Its body is a view of a chunk. */
+type DeferredFrame = readonly [kind: number, bytes: Uint8Array, start: number, end: number];
+
 export class ClientConnection implements FrameHandler, Requester, BulkRequester {
   readonly frames: FrameSocket;
   readonly client: RequestClient;
   readonly #delegate: ClientConnectionDelegate;
   readonly #queued: QueuedRequest[] = [];
   readonly #account: BufferAccount;
+  readonly #share: Share;
+  #deferred: DeferredFrame[] = [];
+  #deferredBytes = 0;
+  #isWaitingForSlice = false;
+  /** The requests that may start without a check of the slice. */
+  #uncheckedRequests = 0;
   #inFlightCount = 0;
   /** The size of the values of open and queued requests, and of the rows that open ones load. */
   #valueBytes = 0;
@@ -121,6 +135,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     this.frames = frames;
     this.client = { protocol: "native", address: frames.remote, token: this.tokenName };
     this.#delegate = delegate;
+    this.#share = createShare(this.tokenName);
     this.#account = delegate.buffers.open((reason) => frames.destroy(reason));
     frames.handler = this;
     frames.closeWhenIdle(delegate.limits.clientIdleMs);
@@ -132,6 +147,40 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   onFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     if (kind === FRAME_KIND.relayRequest) return this.#onRelayRequest(bytes, start, end);
+    if (this.#hasTime()) return this.#handleFrame(kind, bytes, start, end);
+    this.#deferred.push([kind, bytes, start, end]);
+    this.#deferredBytes += end - start;
+    return true;
+  }
+
+  /** Returns false if the connection has to wait for a later slice. */
+  #hasTime(): boolean {
+    if (this.#isWaitingForSlice) return false;
+    if (--this.#uncheckedRequests > 0) return true;
+    this.#uncheckedRequests = REQUESTS_PER_CHECK;
+    if (this.#share.tryStart()) return true;
+    this.#isWaitingForSlice = true;
+    this.frames.pause();
+    this.#share.wait(this.#onSlice);
+    return false;
+  }
+
+  readonly #onSlice = (): void => {
+    this.#isWaitingForSlice = false;
+    this.onWritten();
+    let handled = 0;
+    while (handled < this.#deferred.length && this.frames.isOpen && this.#hasTime()) {
+      const [kind, bytes, start, end] = this.#deferred[handled++]!;
+      this.#deferredBytes -= end - start;
+      this.#handleFrame(kind, bytes, start, end);
+    }
+    this.#deferred = this.#deferred.slice(handled);
+    this.onRead();
+    if (!this.#isPaused && !this.#isWaitingForSlice) this.frames.resume();
+  };
+
+  #handleFrame(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    if (kind !== FRAME_KIND.clientRequest) this.#uncheckedRequests = 0;
     const isValid = this.#onMessage(kind, bytes, start, end);
     if (!isValid) this.frames.destroy(`malformed or unexpected frame of kind ${kind}`);
     return isValid;
@@ -141,16 +190,18 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   onWritten(): void {
     this.#updateAccount();
     if (!this.#isPaused) return;
-    while (this.#queued.length > 0 && this.frames.isOpen && !this.#isFull(1)) {
+    while (this.#queued.length > 0 && this.frames.isOpen && !this.#isFull(1) && this.#hasTime()) {
       this.#serveQueued(this.#queued.shift()!);
     }
+    this.#uncheckedRequests = 0;
     // Resume only at half capacity, because pausing and resuming costs more than a request.
     if (this.#queued.length > 0 || this.#isFull(0.5)) return;
     this.#isPaused = false;
-    this.frames.resume();
+    if (!this.#isWaitingForSlice) this.frames.resume();
   }
 
   onRead(): void {
+    this.#uncheckedRequests = 0;
     this.#pauseWhenFull();
   }
 
@@ -161,7 +212,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   onClose(reason: string): void {
     this.#account.close();
-    this.#queued.length = 0;
+    this.#queued.length = this.#deferred.length = 0;
     this.#delegate.onClientClosed(this, reason);
   }
 
@@ -274,7 +325,8 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
   #onRelayRequest(bytes: Uint8Array, start: number, end: number): false {
     const { frames } = this;
     const request = decodeRouting(FRAME_KIND.relayRequest, bytes, start, end);
-    if (request?.kind !== "relay-request" || this.#inFlightCount > 0 || this.#isPaused) {
+    const isBusy = this.#inFlightCount > 0 || this.#isPaused || this.#isWaitingForSlice;
+    if (request?.kind !== "relay-request" || isBusy) {
       frames.destroy("malformed or unexpected relay request");
       return false;
     }
@@ -356,6 +408,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   #serve(request: ClientRequest): void {
     this.#inFlightCount++;
+    if (request.operation !== "get" && request.operation !== "put") this.#uncheckedRequests = 0;
     const denial =
       request.operation === "transaction"
         ? NO_TRANSACTIONS
@@ -418,7 +471,8 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   #updateAccount(): void {
     const { outboundBytes, reader } = this.frames;
-    this.#account.set(outboundBytes + reader.bufferedBytes + this.#valueBytes + this.#queuedBytes);
+    const inputBytes = reader.bufferedBytes + this.#deferredBytes + this.#queuedBytes;
+    this.#account.set(outboundBytes + inputBytes + this.#valueBytes);
   }
 
   #pauseWhenFull(): void {

@@ -120,7 +120,7 @@ export class NodeListener implements HandshakeDelegate {
     const rejection = this.#socketEnv.security?.checkClient(socket);
     if (rejection !== undefined) {
       encodeRejection(frames.writer, rejection);
-      frames.end("refused");
+      frames.refuse();
       return emitHandshakeFailure(this.#delegate, frames.remote, {
         kind: "refused",
         by: "us",

@@ -91,13 +91,13 @@ test("redis pipeline: the appends and stream writes of one key share transaction
   const programs = new Set<string>();
   node.host.programs.runner = (program, store) => {
     programs.add(program.join());
-    // A batch ends at a time limit, which a busy machine could reach.
-    const now = performance.now();
-    const { mock } = t.mock.method(performance, "now", () => now);
-    return runProgram(program, store).finally(() => mock.restore());
+    return runProgram(program, store);
   };
   const numbers = Array.from({ length: 20 }, (_, at) => at + 10);
   await client.send("SET text 123456789", "XGROUP CREATE stream g 0 MKSTREAM");
+  // A batch ends at a time limit or with the time slice, which a busy machine could reach.
+  const now = performance.now();
+  t.mock.method(performance, "now", () => now);
   for (const [lineOf, replyOf] of [
     [() => "APPEND text x", (n: number) => `:${n}\r\n`],
     [(n: number) => `XADD stream ${n}-0 f v`, (n: number) => `$4\r\n${n}-0\r\n`],

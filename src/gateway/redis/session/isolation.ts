@@ -77,13 +77,14 @@ export async function runIsolated(
   isolated: IsolatedCommands,
 ): Promise<readonly RespReply[] | null> {
   const { protocol, grants, server } = session;
+  const { token } = session.client;
   const { keys, commands, sources = [], watched = [], stepsMax = 0 } = isolated;
   const { bucket = session.bucket } = isolated;
   const database = session.databases.indexOf(bucket);
   if (!canIsolate(session, keys)) throw new CommandFailure(CROSS_SLOT);
   const batch: ProgramBatch = {
     key: keys[0] ?? (`${bucket}/` as Key),
-    programs: [{ bucket, database, protocol, grants, watched, stepsMax, commands }],
+    programs: [{ bucket, database, protocol, grants, token, watched, stepsMax, commands }],
     sources,
   };
   const request = requestOf(session, batch);

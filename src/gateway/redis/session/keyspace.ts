@@ -5,7 +5,6 @@
  * runs in a transaction (`isolation.ts`). One that cannot, such as a `RENAME` across slots, locks
  * its keys within this server, and the plain writes of other connections wait for the lock.
  */
-import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   Call,
   type CallScope,
@@ -29,7 +28,7 @@ import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import type { ListenerStats } from "./listener-stats.ts";
 import type { Receipts } from "./receipts.ts";
 import { type SessionOptions, withOptions } from "./session-options.ts";
-import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";
+import { nextSlice, type Share } from "../../../net/time-slice.ts";
 import { type Task, waitFor } from "./task.ts";
 import { toGrammeError } from "../../../client/request/gramme-error.ts";
 import { CLEAR } from "../../../core/commands/keys.ts";
@@ -70,6 +69,7 @@ interface KeyspaceSession {
     readonly channels: { publish(item: PubSubMessage): void };
   };
   readonly client: RequestClient;
+  readonly share: Share;
   /** Returns a failure if the session's token does not allow the request now. */
   checkRequest(request: ClientRequest): Failed | undefined;
   readonly options: SessionOptions;
@@ -134,7 +134,7 @@ export class SessionKeyspace implements Keyspace {
   ): Task<Reply> {
     const call = callOf(command, input);
     const reply = this.#finish(key, call, yield* waitFor(this.request(requestOf(key, call))));
-    if (isSliceOver()) yield nextSlice();
+    yield* this.pause();
     return reply as Reply;
   }
 
@@ -180,7 +180,8 @@ export class SessionKeyspace implements Keyspace {
   }
 
   *pause(): Task<void> {
-    yield nextTurn();
+    const { share } = this.#session;
+    if (!share.tryStart()) yield nextSlice(share);
   }
 
   /** Calls `run` with the keys locked. The requests of this connection pass these locks. */

@@ -18,6 +18,8 @@ export interface Program {
   readonly protocol: RespVersion;
   /** The grants of the caller's token, or undefined if the gateway has no tokens. */
   readonly grants: readonly Grant[] | undefined;
+  /** The name of that token, to whose time share the run is charged. */
+  readonly token: string | undefined;
   /** The program has no effect if one of these keys has another version. */
   readonly watched: readonly (readonly [key: Key, version: Uint8Array])[];
   /** The program is aborted with `TOO_MANY_STEPS` after this many steps. 0 sets no limit. */
@@ -52,7 +54,7 @@ export function encodePrograms({ key, programs, sources }: ProgramBatch): Uint8A
   const writer = new ByteWriter();
   writer.binary(key);
   writeList(writer, programs, (program) => {
-    const { bucket, database, protocol, grants, watched, stepsMax, commands } = program;
+    const { bucket, database, protocol, grants, token, watched, stepsMax, commands } = program;
     writer.binary(bucket);
     writer.u8(database + 1);
     writer.u8(protocol);
@@ -61,6 +63,7 @@ export function encodePrograms({ key, programs, sources }: ProgramBatch): Uint8A
       writer.u8(PERMISSIONS.indexOf(permission));
       writer.binary(prefix);
     });
+    writer.binary(token ?? "");
     writePairs(writer, watched);
     writer.varint(stepsMax);
     writeCommands(writer, commands);
@@ -80,6 +83,7 @@ export function decodePrograms(bytes: Uint8Array): ProgramBatch | undefined {
     const grants = readList(reader, () => {
       return { permission: PERMISSIONS[reader.u8()]!, prefix: reader.binary() };
     });
+    const token = reader.binary() || undefined;
     const watched = readPairs<Key>(reader);
     const stepsMax = reader.varint();
     const commands = readCommands(reader);
@@ -88,6 +92,7 @@ export function decodePrograms(bytes: Uint8Array): ProgramBatch | undefined {
       database,
       protocol,
       grants: hasGrants ? grants : undefined,
+      token,
       watched,
       stepsMax,
       commands,

@@ -6,6 +6,7 @@ import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import { formatGrant, type Grant, type Permission } from "../../../net/auth/grant.ts";
 import type { Token } from "../../../net/auth/token.ts";
 import type { TokenFile } from "../../../net/auth/token-file.ts";
+import { createShare, createUnauthenticatedShare, type Share } from "../../../net/time-slice.ts";
 import type { CallScope } from "../../../client/request/call.ts";
 import type { KeyQueue } from "../../../client/api/key-queue.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
@@ -114,6 +115,7 @@ export class RedisSession implements IsolatingSession {
   readonly startedAt: number = performance.now();
   /** The user name, or undefined until the client authenticates. */
   user: string | undefined;
+  share: Share;
   #access: TokenAccess | undefined = undefined;
   name = "";
   libraryName = "";
@@ -159,6 +161,7 @@ export class RedisSession implements IsolatingSession {
     this.server = server;
     this.bucket = this.bucketOf(0);
     this.user = server.tokens === undefined ? DEFAULT_USER : undefined;
+    this.share = server.tokens ? createUnauthenticatedShare() : createShare(undefined);
   }
 
   wallMs(): number {
@@ -268,6 +271,7 @@ export class RedisSession implements IsolatingSession {
    */
   logIn(token: Token): void {
     const { bucket } = token;
+    if (this.user !== token.name) this.share = createShare(token.name);
     this.user = token.name;
     this.#access = this.server.tokens!.accessFor(token, this);
     if (bucket === this.boundBucket) return;
@@ -344,6 +348,7 @@ export class RedisSession implements IsolatingSession {
   /** Restores the initial state, for `RESET`. */
   reset(): void {
     this.user = this.server.tokens === undefined ? DEFAULT_USER : undefined;
+    if (this.user === undefined) this.share = createUnauthenticatedShare();
     this.#access = undefined;
     this.server.channels.unsubscribeAll(this);
     this.name = "";
