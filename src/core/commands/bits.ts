@@ -1,6 +1,6 @@
 /** The commands that treat a string as an array of bits, or as a HyperLogLog sketch. */
 import { bitCount } from "../base/bit-count.ts";
-import { bytesEqual, EMPTY_BYTES } from "../base/bytes.ts";
+import { bytesEqual, EMPTY_BYTES, viewOf } from "../base/bytes.ts";
 import { bytesToBinary } from "../base/utf8.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
 import { optionValue, parseChoice, parseInteger, parseLong, parseOption } from "./arguments.ts";
@@ -21,7 +21,6 @@ import { MERGE_SKETCH_SIGNATURE } from "./signatures.ts";
 
 const READS = { effect: "read", readsText: true } as const;
 const COMPUTES = { effect: "write", isCostly: true, concurrencyNote: WHOLE_VALUE } as const;
-const ONES = Uint8Array.from({ length: 256 }, (_, byte) => bitCount(byte));
 
 /** Merges a sketch into the key, which is the write of `PFMERGE`. */
 export const MERGE_SKETCH: Implementation<typeof MERGE_SKETCH_SIGNATURE> = {
@@ -141,24 +140,41 @@ function count(view: KeyView, args: Operands, context: CommandContext): number {
   const [start = 0n, end = 0n] = args.slice(0, 2).map((arg) => parseLong(arg));
   if (start < 0 && start > end) return 0;
   const [from, to] = rangeOf(args, value);
+  const { first, end: endWord } = wordsWithin(from, to);
   let ones = 0;
-  for (let at = from; at < to;) {
-    const isByte = at % 8 === 0 && at + 8 <= to;
-    ones += isByte ? ONES[value[at / 8]!]! : bitAt(value, at);
-    at += isByte ? 8 : 1;
-  }
+  for (let at = from; at < Math.min(to, 32 * first); at++) ones += bitAt(value, at);
+  for (let at = Math.max(32 * first, 32 * endWord); at < to; at++) ones += bitAt(value, at);
+  return ones + onesInWords(viewOf(value), first, endWord);
+}
+
+/** Returns the range of the 32-bit words that are entirely within a range of bits. */
+function wordsWithin(from: number, to: number): { first: number; end: number } {
+  return { first: Math.ceil(from / 32), end: Math.floor(to / 32) };
+}
+
+function onesInWords(words: DataView, first: number, end: number): number {
+  let ones = 0;
+  for (let at = first; at < end; at++) ones += bitCount(words.getInt32(4 * at, true));
   return ones;
+}
+
+/** Returns the index of the first word from `first` on that is not `word`, or `end`. */
+function skipWords(words: DataView, first: number, end: number, word: number): number {
+  let at = first;
+  while (at < end && words.getInt32(4 * at, true) === word) at++;
+  return at;
 }
 
 function find(view: KeyView, args: Operands, context: CommandContext): number {
   const bit = parseInteger(args[0]);
   if (bit !== 0 && bit !== 1) throw new CommandFailure("ERR The bit argument must be 1 or 0.");
-  const without = bit === 1 ? 0 : 0xff;
   const value = storedText(view, context);
   if (value === undefined) return bit === 1 ? -1 : 0;
   const [from, to] = rangeOf(args.slice(1), value);
-  for (let at = from; at < to; at += at % 8 === 0 && value[at / 8] === without ? 8 : 1) {
-    if (bitAt(value, at) === bit) return at;
+  const { first, end } = wordsWithin(from, to);
+  for (let at = from; at < to; at++) {
+    if (at === 32 * first) at = 32 * skipWords(viewOf(value), first, end, bit - 1);
+    if (at < to && bitAt(value, at) === bit) return at;
   }
   // Without an explicit end, the value is treated as padded with zeros on the right.
   return bit === 0 && args.length < 3 && from < to ? to : -1;
@@ -266,11 +282,21 @@ class BitField {
   }
 
   read(value: Uint8Array): bigint {
+    return this.#wrapped(this.#readBytes(value) >> this.#bitsAfter);
+  }
+
+  /** The number of bits that follow the field in its last byte. */
+  get #bitsAfter(): bigint {
+    return BigInt(8 * this.bytesNeeded - this.#offset - this.#width);
+  }
+
+  /** Returns the bytes that contain the field as one number. */
+  #readBytes(value: Uint8Array): bigint {
     let number = 0n;
-    for (let bit = 0; bit < this.#width; bit++) {
-      number = (number << 1n) | BigInt(bitAt(value, this.#offset + bit));
+    for (let at = Math.floor(this.#offset / 8); at < this.bytesNeeded; at++) {
+      number = (number << 8n) | BigInt(value[at] ?? 0);
     }
-    return this.#wrapped(number);
+    return number;
   }
 
   /** Returns false, and writes nothing, if the number does not fit and `overflow` is `FAIL`. */
@@ -281,8 +307,10 @@ class BitField {
       const highest = (1n << BigInt(this.#width - (this.#isSigned ? 1 : 0))) - 1n;
       number = requested > highest ? highest : this.#wrapped(highest + 1n);
     }
-    for (let bit = this.#width - 1; bit >= 0; bit--, number >>= 1n) {
-      setBit(value, this.#offset + bit, Number(number & 1n));
+    const mask = ((1n << BigInt(this.#width)) - 1n) << this.#bitsAfter;
+    let bytes = (this.#readBytes(value) & ~mask) | ((number << this.#bitsAfter) & mask);
+    for (let at = this.bytesNeeded - 1; at >= Math.floor(this.#offset / 8); at--, bytes >>= 8n) {
+      value[at] = Number(bytes & 0xffn);
     }
     return true;
   }

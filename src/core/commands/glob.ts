@@ -7,18 +7,20 @@
  */
 import { CommandFailure } from "./command-failure.ts";
 
-interface Piece {
-  readonly matches: (unit: number) => boolean;
-}
+/** A byte, `ANY`, `STAR`, or one bit for each byte of a class. */
+type Piece = number | readonly number[];
 
-const STAR = "star";
+const ANY = -1;
+const STAR = -2;
 const PATTERN_BYTES_MAX = 16_384;
 const STEPS_PER_BYTE = 32;
+/** The bytes of a text beyond this length add only two steps each. */
+const BUDGETED_BYTES_MAX = 64 * 1024;
 
 export class Glob {
   /** The literal prefix that every matching string starts with. */
   readonly prefix: string;
-  readonly #pieces: readonly (Piece | typeof STAR)[];
+  readonly #pieces: readonly Piece[];
   /** As in Redis, several stars do not match the empty text. */
   readonly #matchesEmpty: boolean;
 
@@ -56,13 +58,16 @@ export class Glob {
     let next = 0;
     let starAt = -1;
     let starNext = 0;
-    for (let steps = STEPS_PER_BYTE * text.length + pieces.length; at < text.length; steps--) {
+    const budget =
+      2 * text.length + (STEPS_PER_BYTE - 2) * Math.min(text.length, BUDGETED_BYTES_MAX);
+    for (let steps = budget + pieces.length; at < text.length; steps--) {
       if (steps === 0) return undefined;
       const piece = pieces[next];
       if (piece === STAR) {
+        if (next === pieces.length - 1) return true;
         starAt = at;
         starNext = ++next;
-      } else if (piece?.matches(text.charCodeAt(at)) === true) {
+      } else if (piece !== undefined && matchesUnit(piece, text.charCodeAt(at))) {
         at++;
         next++;
       } else if (starAt >= 0) {
@@ -75,22 +80,21 @@ export class Glob {
   }
 }
 
-function piecesOf(pattern: string): (Piece | typeof STAR)[] {
-  const pieces: (Piece | typeof STAR)[] = [];
+function piecesOf(pattern: string): Piece[] {
+  const pieces: Piece[] = [];
   for (let at = 0; at < pattern.length; at++) {
     const character = pattern[at]!;
     if (character === "*") {
       if (pieces.at(-1) !== STAR) pieces.push(STAR);
     } else if (character === "?") {
-      pieces.push({ matches: () => true });
+      pieces.push(ANY);
     } else if (character === "[") {
       const end = classEnd(pattern, at + 1);
       pieces.push(oneOf(pattern.slice(at + 1, end)));
       at = end;
     } else {
       if (character === "\\" && at + 1 < pattern.length) at++;
-      const unit = pattern.charCodeAt(at);
-      pieces.push({ matches: (other) => other === unit });
+      pieces.push(pattern.charCodeAt(at));
     }
   }
   return pieces;
@@ -119,7 +123,10 @@ function oneOf(list: string): Piece {
     }
     if (isRange) at += 2;
   }
-  return {
-    matches: (unit) => ((bits[unit >>> 5]! & (1 << (unit & 31))) !== 0) !== isInverted,
-  };
+  return isInverted ? bits.map((word) => ~word) : bits;
+}
+
+function matchesUnit(piece: Piece, unit: number): boolean {
+  if (typeof piece === "number") return piece === unit || piece === ANY;
+  return (piece[unit >>> 5]! & (1 << (unit & 31))) !== 0;
 }

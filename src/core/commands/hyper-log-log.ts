@@ -12,7 +12,7 @@
  *     dense    6 bits per register, starting at the lowest bit
  *     sparse   runs: 00LLLLLL and 01LLLLLL LLLLLLLL of zeros, 1VVVVVLL of a value; all count from 1
  */
-import { bytesEqual } from "../base/bytes.ts";
+import { bytesEqual, viewOf } from "../base/bytes.ts";
 import { CommandFailure } from "./command-failure.ts";
 
 const MAGIC = Uint8Array.of(0x48, 0x59, 0x4c, 0x4c);
@@ -36,12 +36,10 @@ export class HyperLogLog {
 
   /** Adds an element and returns whether a register changed. */
   add(element: Uint8Array): boolean {
-    const hash = murmurHash64A(element);
-    let run = 1;
-    for (let rest = hash >> BigInt(INDEX_BITS); run < RUN_MAX && (rest & 1n) === 0n; rest >>= 1n) {
-      run++;
-    }
-    return this.#raise(Number(BigInt.asUintN(INDEX_BITS, hash)), run);
+    const [high, low] = murmurHash64A(element);
+    const rest = low >>> INDEX_BITS;
+    const zeros = rest !== 0 ? trailingZeros(rest) : 32 - INDEX_BITS + trailingZeros(high);
+    return this.#raise(low & (REGISTERS - 1), zeros + 1);
   }
 
   merge(value: Uint8Array): void {
@@ -105,18 +103,47 @@ export class HyperLogLog {
   }
 }
 
-/** Austin Appleby's MurmurHash64A, with the seed that Redis uses. */
-function murmurHash64A(bytes: Uint8Array): bigint {
-  const mix = (value: bigint): bigint => BigInt.asUintN(64, value * 0xc6a4a7935bd1e995n);
-  const fold = (value: bigint): bigint => value ^ (value >> 47n);
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+function trailingZeros(word: number): number {
+  return word === 0 ? 32 : 31 - Math.clz32(word & -word);
+}
+
+const [FACTOR_HIGH, FACTOR_LOW] = [0xc6a4a793 | 0, 0x5bd1e995];
+
+/** Returns the upper half of the 64-bit product with the factor. The lower one is an `imul`. */
+function productHigh(high: number, low: number): number {
+  const [upper, lower] = [low >>> 16, low & 0xffff];
+  const middle = Math.imul(upper, 0xe995) + (Math.imul(lower, 0xe995) >>> 16);
+  const other = Math.imul(lower, 0x5bd1) + (middle & 0xffff);
+  const carry = Math.imul(upper, 0x5bd1) + (middle >>> 16) + (other >>> 16);
+  return (carry + Math.imul(high, FACTOR_LOW) + Math.imul(low, FACTOR_HIGH)) | 0;
+}
+
+/**
+ * Austin Appleby's MurmurHash64A, with the seed that Redis uses. It computes with halves of 32
+ * bits, because a `bigint` would take a second for a large element. `low ^= high >>> 15` stands for
+ * `x ^= x >> 47`.
+ */
+function murmurHash64A(bytes: Uint8Array): [high: number, low: number] {
+  const view = viewOf(bytes);
   const end = bytes.length - (bytes.length % 8);
-  let hash = 0xadc83b19n ^ mix(BigInt(bytes.length));
+  let high = productHigh(0, bytes.length);
+  let low = Math.imul(bytes.length, FACTOR_LOW) ^ 0xadc83b19;
   for (let at = 0; at < end; at += 8) {
-    hash = mix(hash ^ mix(fold(mix(view.getBigUint64(at, true)))));
+    const word = view.getInt32(at, true);
+    const mixedHigh = productHigh(view.getInt32(at + 4, true), word);
+    const mixedLow = Math.imul(word, FACTOR_LOW) ^ (mixedHigh >>> 15);
+    low ^= Math.imul(mixedLow, FACTOR_LOW);
+    high = productHigh(high ^ productHigh(mixedHigh, mixedLow), low);
+    low = Math.imul(low, FACTOR_LOW);
   }
-  for (let at = end; at < bytes.length; at++) hash ^= BigInt(bytes[at]!) << BigInt(8 * (at - end));
-  return fold(mix(fold(end === bytes.length ? hash : mix(hash))));
+  for (let at = end; at < bytes.length; at++) {
+    if (at - end < 4) low ^= bytes[at]! << (8 * (at - end));
+    else high ^= bytes[at]! << (8 * (at - end - 4));
+  }
+  if (end < bytes.length) [high, low] = [productHigh(high, low), Math.imul(low, FACTOR_LOW)];
+  low ^= high >>> 15;
+  high = productHigh(high, low);
+  return [high, Math.imul(low, FACTOR_LOW) ^ (high >>> 15)];
 }
 
 /** Ertl's correction for the fraction x of empty registers: x + x² + 2x⁴ + 4x⁸ + … */

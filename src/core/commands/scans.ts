@@ -56,16 +56,16 @@ export function parseScanOptions(
   from: number,
   options: readonly string[] = ["MATCH", "COUNT", "TYPE"],
 ): ScanOptions {
-  let glob: Glob | undefined;
+  let pattern: Uint8Array | undefined;
   let count = SCAN_COUNT_DEFAULT;
   let type = "";
   for (let at = from; at < args.length; at += 2) {
     const option = parseChoice(args[at], options);
     const value = optionValue(args, at + 1);
-    if (option === "MATCH") glob = new Glob(bytesToBinary(value));
+    if (option === "MATCH") pattern = value;
     else if (option === "COUNT") count = parseInteger(value);
     else type = parseOption(value).toLowerCase();
     if (count < 1) throw new CommandFailure(SYNTAX_ERROR);
   }
-  return { glob, count, type };
+  return { glob: pattern && new Glob(bytesToBinary(pattern)), count, type };
 }

@@ -5,16 +5,17 @@ import type { ProgramRunner } from "../../server/runtime/program-runner.ts";
 import { COMMANDS } from "./commands/groups.ts";
 import { decodePrograms, encodeResults } from "./session/program.ts";
 import { runPrograms } from "./session/program-session.ts";
+import { runTask } from "./tasks/task.ts";
 
 export const runEncodedPrograms: ProgramRunner = async (bytes, store) => {
-  const batch = decodePrograms(bytes);
+  const batch = await runTask(decodePrograms(bytes));
   if (batch === undefined) return failed("INVALID_REQUEST", "the transaction cannot be decoded");
   // A batch is charged to its first caller.
   const share = createShare(batch.programs[0]?.token);
   if (!share.tryStart()) await nextSlice(share);
   const ended = await runPrograms(COMMANDS, batch, store);
   if ("kind" in ended) return ended;
-  const result = encodeResults(ended);
+  const result = await runTask(encodeResults(ended));
   if (result.length <= store.valueBytesMax) return { result, commits: ended.status === "done" };
   const detail =
     `the replies and messages of the transaction have ${result.length} bytes, but ` +

@@ -112,7 +112,7 @@ export class RespServer implements RespServerState {
       retryBudget: retryBudget(),
       isClosed: false,
     };
-    this.batches = new ProgramBatches(this.scope);
+    this.batches = new ProgramBatches(this.scope, () => this.host.requestTimeoutMsMax);
     const { limits } = node.settings;
     this.#admitted = new FairLimit(
       () => limits.clientConnectionsMax,

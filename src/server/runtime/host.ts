@@ -286,6 +286,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   onStopped: (() => void) | undefined = undefined;
   /** The timeout of requests that do not set their own. */
   requestTimeoutMs: number;
+  requestTimeoutMsMax: number;
   readonly #recentReads: RecentRequests = new RecentRequests();
   readonly #recentWrites: RecentRequests = new RecentRequests();
   readonly #gate: RequestGate;
@@ -358,6 +359,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       () => this.#node,
     );
     this.requestTimeoutMs = deps.config.requestTimeoutMs;
+    this.requestTimeoutMsMax = deps.config.requestTimeoutMsMax;
     this.programs = new ProgramRuns(this, {
       valueBytesMax: deps.config.valueBytesMax,
       onCall: (key, isWrite) => this.hotKeys.count(this.#inputAt, key, isWrite),
@@ -430,6 +432,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   /** See `Node.reconfigure`. */
   reconfigure(next: CoreSettings & Pick<HostDeps, "drainMs" | "maxMemory">): void {
     this.requestTimeoutMs = next.config.requestTimeoutMs;
+    this.requestTimeoutMsMax = next.config.requestTimeoutMsMax;
     this.#drainMs = next.drainMs;
     this.memory.setLimit(next.maxMemory);
     this.#node.reconfigure(performance.now(), next);

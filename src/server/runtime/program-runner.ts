@@ -17,6 +17,8 @@ export interface ProgramStore {
   readonly partitionCount: number;
   /** See `Host.wallMs`. */
   wallMs(): number;
+  /** Whether the node has stopped, so that the run is useless. */
+  readonly isStopped: () => boolean;
   call(key: Key, call: CommandCall): ReplyOutcome | Failed;
   /** After a failure, the run must end. */
   list(query: ListQuery): ListedKeys | Failed;

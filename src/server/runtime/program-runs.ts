@@ -83,6 +83,7 @@ export class ProgramRuns {
       hold,
       whenRoom,
       wallMs: () => host.wallMs(),
+      isStopped: () => host.state === "stopped",
       valueBytesMax,
       subscribers,
       catalogue,

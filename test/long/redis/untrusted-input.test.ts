@@ -62,8 +62,7 @@ for (const [where, before, after] of [
     const reply = await client.send(...before, `ZUNION 15000${" z".repeat(15_000)}`, ...after);
     clearInterval(timer);
     sample();
-    // On a busy machine, the block may reach its time limit after only a few turns.
-    assert.match(reply, /\*2\r\n\$1\r\na\r\n\$1\r\nb\r\n$|the transaction ran for more than/);
+    assert.match(reply, /\*2\r\n\$1\r\na\r\n\$1\r\nb\r\n$/);
     const limitMs = Math.max(250, process.cpuUsage(start).user / 2_000);
     assert.ok(longestMs < limitMs, `one turn took ${longestMs} ms of CPU time`);
   });

@@ -5,8 +5,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { failed } from "#src/core/protocol/outcomes.ts";
-import { loadLuaEngine } from "#src/gateway/redis/lua/lua-engine.ts";
-import { isSliceOver } from "#src/net/time-slice.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import type { Grant } from "#src/net/auth/grant.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";
@@ -90,28 +88,21 @@ test("scripts: cyclic and huge replies fail, and the connection stays usable", a
 });
 
 test("scripts: a block of scripts that use no key ends at the time limit", async () => {
-  await using node = await redisNode();
+  await using node = await redisNode({}, { request: { timeoutMsMax: 2_000 } });
   using client = new RawRedisClient(node.port);
   const block = Array.from({ length: 1_000 }, () => 'EVAL "for i = 1, 1e7 do end" 1 k');
-  assert.match(await client.send("MULTI", ...block, "EXEC"), /-ERR the transaction ran for more/);
+  assert.match(await client.send("MULTI", ...block, "EXEC"), /-ERR .* time limit of 1000 ms/);
 });
 
-test("scripts: other work runs between the compilations of a pipeline or a block", async (t) => {
+test("scripts: one that outlasts the short limit runs again, in order, and acts once", async () => {
   await using node = await redisNode();
   using client = new RawRedisClient(node.port);
-  const engine = await loadLuaEngine();
-  const compile = engine.compile.bind(engine);
-  let sliceEndedAt = 0;
-  const isSameSlice: boolean[] = [];
-  t.mock.method(engine, "compile", (sha: string, source: Uint8Array) => {
-    isSameSlice.push(isSliceOver(sliceEndedAt));
-    do sliceEndedAt = performance.now();
-    while (!isSliceOver(sliceEndedAt));
-    compile(sha, source);
-  });
-  await client.send("SCRIPT LOAD --a", "SCRIPT LOAD --b");
-  await client.send("MULTI", "EVAL --c 1 k", "EVAL --d 1 k", "EXEC");
-  assert.deepEqual(isSameSlice, [false, false, false, false]);
+  const wait =
+    "local function ms() local t = redis.call('TIME') return t[1] * 1e3 + t[2] / 1e3 end " +
+    "local endsAt = ms() + 600 repeat for i = 1, 1e5 do end until ms() > endsAt";
+  const slow = `EVAL "local n = redis.call('INCR', KEYS[1]) ${wait} return n" 1 n`;
+  const quick = `EVAL "return redis.call('INCR', KEYS[1])" 1 n`;
+  assert.equal(await client.send(quick, slow, quick, "GET n"), ":1\r\n:2\r\n:3\r\n$1\r\n3\r\n");
 });
 
 /** No resend follows this failure, as when the retries of a call have run out. */

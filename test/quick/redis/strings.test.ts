@@ -77,3 +77,19 @@ test("redis strings: MSET writes only the last value of a repeated key", async (
   const stored = writes.map(({ row }) => new TextDecoder().decode(row)).join();
   assert.deepEqual([stored.includes("earlier"), stored.includes("latest")], [false, true]);
 });
+
+test("redis: bit commands are right at the borders of words and of steps", async () => {
+  await using node = await redisNode();
+  using client = new RawRedisClient(node.port);
+  // BITOP works in steps of 262,144 bytes.
+  await client.send("SETRANGE a 262142 abcde", "SETRANGE b 262143 cc", "SET c x");
+  for (const [operation, ones, first] of [
+    ["AND d a b", 7, 8 * 262_143 + 1],
+    ["OR d b a c", 22, 1],
+    ["XOR d c a b", 15, 1],
+    ["NOT d a", 8 * 262_147 - 17, 0],
+  ] as const) {
+    const replies = await client.send(`BITOP ${operation}`, "BITCOUNT d", "BITPOS d 1");
+    assert.equal(replies, `:262147\r\n:${ones}\r\n:${first}\r\n`, operation);
+  }
+});

@@ -27,7 +27,7 @@ import { ClaimedElements } from "./support/claimed-elements.ts";
 import { parseMultiPop } from "./support/picking.ts";
 import { pagedReply } from "./support/paged-reply.ts";
 import { allOf, inPages, PartPages } from "./support/part-pages.ts";
-import { runTask, type Task } from "../session/task.ts";
+import { runTask, type Task } from "../tasks/task.ts";
 import type { DataType } from "../../../core/model/crdt/data-type.ts";
 import { SUMMARY } from "../../../core/commands/keys.ts";
 import { binaryToBytes } from "../../../core/base/utf8.ts";

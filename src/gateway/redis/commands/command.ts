@@ -6,7 +6,7 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../../../core/commands/reply.ts";
 import { redisKey } from "../session/redis-key.ts";
-import { runTask, type Task } from "../session/task.ts";
+import { runTask, type Task } from "../tasks/task.ts";
 import type { RedisCommand } from "../../../core/commands/command.ts";
 
 export interface GatewayCommand extends RunnableCommand<RedisSession> {

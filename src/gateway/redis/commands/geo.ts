@@ -38,10 +38,9 @@ import {
   rangesAround,
 } from "./support/geohash.ts";
 import { pagedReply } from "./support/paged-reply.ts";
-import { inPages, loaded, mapPages, PartPages } from "./support/part-pages.ts";
+import { allOf, inPages, loaded, mapPages, type Pages, PartPages } from "./support/part-pages.ts";
 import { STORE_OVERRIDES } from "./support/concurrency-notes.ts";
-import type { Task } from "../session/task.ts";
-import { READ_PARTS } from "../../../core/commands/parts.ts";
+import type { Task } from "../tasks/task.ts";
 import { ZADD } from "../../../core/commands/sorted-sets.ts";
 import { redisKey } from "../session/redis-key.ts";
 import { storeResult } from "./support/replacement-parts.ts";
@@ -80,19 +79,17 @@ export const GEO_COMMANDS: readonly DataCommand[] = [
     concurrencyNote: "The newest position of each member wins.",
   }),
   readCommand("geopos", -2, "Returns the positions of members.", (session, args) => {
-    return locate(session, args, (all) =>
-      all.map((each) => (each ? positionReply(session, each) : new NullArray())),
+    return describe(session, args, (each) =>
+      each ? positionReply(session, each) : new NullArray(),
     );
   }),
   readCommand("geohash", -2, "Returns the geohashes of members.", (session, args) => {
-    return locate(session, args, (all) => all.map((each) => (each ? geohashOf(each) : null)));
+    return describe(session, args, (each) => (each ? geohashOf(each) : null));
   }),
   readCommand("geodist", -4, "Returns the distance between two members.", (session, args) => {
     if (args.length > 5) throw new CommandFailure(SYNTAX_ERROR);
     const unit = args[4] ? parseUnit(args[4]) : 1;
-    return locate(session, args.slice(0, 4), ([from, to]) => {
-      return from && to ? (metersBetween(from, to) / unit).toFixed(4) : null;
-    });
+    return distanceOf(session, args.slice(0, 4), unit);
   }),
   readCommand(
     "geosearch",
@@ -168,25 +165,28 @@ function add(session: DataSession, args: CommandArgs): CommandResult {
   return session.keyspace.answer(redisKey(session.bucket, args[1]!), ZADD, operands, sameReply);
 }
 
-/** Reads the positions of the members from `args[2]` on. */
-function locate(
+/** Yields the positions of the members from `args[2]` on. It reads them in one request. */
+function* locate(session: DataSession, args: CommandArgs): Pages<Position | undefined> {
+  const names = args.slice(2).map((arg) => bytesToBinary(arg));
+  const { parts } = yield* new PartPages(session, args[1]!, "sorted-set").named(names);
+  const scores = new Map(parts.map(([name, value]) => [name, value]));
+  yield* mapPages(inPages(names), (name) => {
+    const score = scores.get(name);
+    return score && decodePosition(scoreOf(score));
+  });
+}
+
+function describe(
   session: DataSession,
   args: CommandArgs,
-  read: (positions: readonly (Position | undefined)[]) => RespReply,
-): CommandResult {
-  const names = args.slice(2).map((arg) => bytesToBinary(arg));
-  const key = redisKey(session.bucket, args[1]!);
-  return session.keyspace.answer(
-    key,
-    READ_PARTS,
-    { dataType: "sorted-set", names },
-    ({ parts }) => {
-      const positions = new Map(
-        parts.map(([name, value]) => [name, decodePosition(scoreOf(value))]),
-      );
-      return read(names.map((name) => positions.get(name)));
-    },
-  );
+  format: (position: Position | undefined) => RespReply,
+): Task<RespReply> {
+  return pagedReply(session, "array", locate(session, args), (each) => [format(each)]);
+}
+
+function* distanceOf(session: DataSession, args: CommandArgs, unit: number): Task<RespReply> {
+  const [from, to] = yield* allOf(locate(session, args));
+  return from && to ? (metersBetween(from, to) / unit).toFixed(4) : null;
 }
 
 interface Search {
@@ -237,7 +237,7 @@ function search(
       yield* applyOption(query, option, values, exists ? pages : undefined);
     }
     checkOptions(query, implied.length > 0 ? undefined : textOf(args[0]!));
-    return yield* replyOf(session, query, exists ? yield* findMatches(pages, query) : []);
+    return yield* replyOf(session, query, exists ? yield* findMatches(pages, query) : inPages([]));
   };
 }
 
@@ -298,7 +298,7 @@ function checkOptions({ options, destination }: Search, name: string | undefined
 function* findMatches(
   pages: PartPages,
   { options, center, reach, unit, count }: Search,
-): Task<readonly Match[]> {
+): Task<Pages<Match>> {
   const [east = 0, north = east] = reach;
   const matches = new BTree<Match>();
   const wanted = options.has("ANY") ? count : Infinity;
@@ -324,21 +324,21 @@ function* findMatches(
       if (matches.size >= wanted) break;
     }
   }
-  return Array.from(matches.range(), ([, match]) => match).slice(0, count);
+  return mapPages(inPages(matches.slice(0, count)), ([, match]) => match);
 }
 
 function replyOf(
   session: DataSession,
   { options, destination, event }: Search,
-  matches: readonly Match[],
+  matches: Pages<Match>,
 ): Task<RespReply> {
   if (destination !== undefined) {
-    const parts = mapPages(inPages(matches), ({ name, score, distance }) => {
+    const parts = mapPages(matches, ({ name, score, distance }) => {
       return [name, encodeScore(options.has("STOREDIST") ? distance : score)] as const;
     });
     return storeResult(session, destination, "sorted-set", parts, event);
   }
-  return pagedReply(session, "array", inPages(matches), ({ name, score, distance }) => {
+  return pagedReply(session, "array", matches, ({ name, score, distance }) => {
     const all = [
       distance.toFixed(4),
       Math.trunc(score),

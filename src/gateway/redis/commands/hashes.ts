@@ -5,7 +5,7 @@ import { firstName, parseSampleCount } from "./support/picking.ts";
 import { nameElements, pagedReply, pairElements } from "./support/paged-reply.ts";
 import type { RespReply } from "../../../core/commands/reply.ts";
 import type { DataSession } from "../session/data-session.ts";
-import type { Task } from "../session/task.ts";
+import type { Task } from "../tasks/task.ts";
 import { PartPages } from "./support/part-pages.ts";
 import { binaryToBytes } from "../../../core/base/utf8.ts";
 

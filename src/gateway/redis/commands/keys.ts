@@ -5,7 +5,7 @@ import { type DataCommand, type DataRunner, readCommand, writeCommand } from "./
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { DataSession } from "../session/data-session.ts";
 import type { Keyspace } from "../session/keyspace.ts";
-import { mapTasks, type Task } from "../session/task.ts";
+import { mapTasks, type Task } from "../tasks/task.ts";
 import { CLEAR, SUMMARY } from "../../../core/commands/keys.ts";
 import type { Command } from "../../../core/commands/command.ts";
 import type { Key } from "../../../core/model/ring/key.ts";

@@ -22,7 +22,7 @@ import {
   parseCount,
   parseInteger,
 } from "../../../core/commands/arguments.ts";
-import { type Task, waitFor } from "../session/task.ts";
+import { type Task, waitFor } from "../tasks/task.ts";
 import { DECIDED } from "../../../core/commands/concurrency-notes.ts";
 import { POP_OVERRIDES } from "./support/concurrency-notes.ts";
 import type { FoundParts } from "../../../core/commands/fields.ts";

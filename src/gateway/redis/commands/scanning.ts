@@ -19,7 +19,8 @@ import { isLocalLevel } from "../../../core/model/ring/level.ts";
 import { SUMMARY, TYPES } from "../../../core/commands/keys.ts";
 import { audited } from "./support/audited-command.ts";
 import { ISOLATED_DBSIZE, ISOLATED_KEYS, ISOLATED_SCAN } from "./support/isolated-listings.ts";
-import { runTask } from "../session/task.ts";
+import { pause, runTask, type Task } from "../tasks/task.ts";
+import { encodeInSteps } from "../resp/encode-in-steps.ts";
 
 /** The page size for commands that visit every key. */
 const PAGE = 1_000;
@@ -97,9 +98,18 @@ async function scan(session: RedisSession, args: CommandArgs): Promise<RespReply
   const { glob, count: requested, type } = parseScanOptions(args, 2);
   const part = await listing(session, session.bucket, glob?.prefix, cursor);
   const page = await session.server.cursors.page(part, cursor, requested);
-  const matching = page.keys.filter((key) => glob?.matches(redisNameOf(key)) !== false);
+  const matching = glob === undefined ? page.keys : await runTask(matchingKeys(page.keys, glob));
   const found = type === "" ? matching : await ofType(session, matching, type);
   return [String(page.cursor), found.map(keyReply)];
+}
+
+function* matchingKeys(all: readonly Key[], glob: Glob): Task<Key[]> {
+  const matching: Key[] = [];
+  for (const key of all) {
+    if (glob.matches(redisNameOf(key))) matching.push(key);
+    yield* pause();
+  }
+  return matching;
 }
 
 async function ofType(session: RedisSession, all: readonly Key[], type: string): Promise<Key[]> {
@@ -115,9 +125,9 @@ async function keys(session: RedisSession, args: CommandArgs): Promise<RespReply
   const found: Uint8Array[] = [];
   const part = await listing(session, session.bucket, glob.prefix);
   for await (const page of allPages(session, part)) {
-    for (const key of page) if (glob.matches(redisNameOf(key))) found.push(keyReply(key));
+    for (const key of await runTask(matchingKeys(page, glob))) found.push(keyReply(key));
   }
-  return found;
+  return runTask(encodeInSteps(found, session.protocol));
 }
 
 async function count(session: RedisSession): Promise<RespReply> {

@@ -1,7 +1,6 @@
 /** The scripting commands. `lua/` has the interpreter, and `session/isolation.ts` runs a script. */
 import { binaryToBytes } from "../../../core/base/utf8.ts";
 import { loadLuaEngine } from "../lua/lua-engine.ts";
-import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";
 import { parseInteger, parseOption } from "../../../core/commands/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
@@ -10,6 +9,7 @@ import { type Invocation, NO_KEYS } from "../session/command-spec.ts";
 import { runIsolated, keysOf } from "../session/isolation.ts";
 import { digestOf } from "../session/script-cache.ts";
 import type { RedisSession } from "../session/session.ts";
+import { longRunMsOf, TimeLimit, TimeLimitError } from "../tasks/time-limit.ts";
 import { keylessCommand, type GatewayCommand, sessionCommand } from "./command.ts";
 import type { ProgramBatch } from "../session/program.ts";
 import { audited } from "./support/audited-command.ts";
@@ -98,8 +98,13 @@ async function evaluate(session: RedisSession, args: CommandArgs): Promise<RespR
 async function load({ server }: RedisSession, [, , source]: CommandArgs): Promise<RespReply> {
   const lua = await loadLuaEngine();
   const sha = digestOf(source!);
-  if (isSliceOver()) await nextSlice();
-  lua.compile(sha, source!);
+  const { host } = server;
+  const compile = (longRunMs: number): Promise<void> =>
+    lua.compile(sha, source!, new TimeLimit(longRunMs, () => host.state === "stopped"));
+  await compile(0).catch((error: unknown) => {
+    if (!(error instanceof TimeLimitError)) throw error;
+    return compile(longRunMsOf(host.requestTimeoutMsMax));
+  });
   return server.scripts.add(source!);
 }
 

@@ -12,7 +12,7 @@ import type { DataSession } from "../session/data-session.ts";
 import { parseBetween, parseCount, parseLimit } from "../../../core/commands/arguments.ts";
 import { mapPages, PartPages } from "./support/part-pages.ts";
 import { combine, countMembers, type SetOperation } from "./support/set-algebra.ts";
-import type { Task } from "../session/task.ts";
+import type { Task } from "../tasks/task.ts";
 import { MOVE_OVERRIDES, POP_OVERRIDES, STORE_OVERRIDES } from "./support/concurrency-notes.ts";
 import type { Part } from "../../../core/model/crdt/part.ts";
 import { SREM } from "../../../core/commands/sets.ts";

@@ -29,7 +29,7 @@ import {
   parseOption,
 } from "../../../core/commands/arguments.ts";
 import { membersReply } from "./sorted-sets.ts";
-import type { Task } from "../session/task.ts";
+import type { Task } from "../tasks/task.ts";
 import { storeResult } from "./support/replacement-parts.ts";
 
 const READ = { ...STORE_OVERRIDES, keys: COUNTED_KEYS };

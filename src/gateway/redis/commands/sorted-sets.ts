@@ -12,7 +12,7 @@ import { CommandFailure, SYNTAX_ERROR } from "../../../core/commands/command-fai
 import { DoubleReply, type RespReply } from "../../../core/commands/reply.ts";
 import type { DataSession } from "../session/data-session.ts";
 import { parseCount, parseInteger, parseOption } from "../../../core/commands/arguments.ts";
-import type { Task } from "../session/task.ts";
+import type { Task } from "../tasks/task.ts";
 import { POP_OVERRIDES, STORE_OVERRIDES } from "./support/concurrency-notes.ts";
 import { parseBounds, type RangeBy } from "../../../core/commands/sorted-sets.ts";
 import { binaryToBytes } from "../../../core/base/utf8.ts";

@@ -35,7 +35,7 @@ import {
   GROUPS,
   STREAM_ARGS_MAX,
 } from "../../../core/commands/streams/stream-editor.ts";
-import { type Task, waitFor } from "../session/task.ts";
+import { type Task, waitFor } from "../tasks/task.ts";
 import { loaded, type Pages, PartPages } from "./support/part-pages.ts";
 import type { Part } from "../../../core/model/crdt/part.ts";
 import { parseHistoryId, READ_GROUP } from "../../../core/commands/streams/pending.ts";

@@ -9,7 +9,7 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import { ALL_KEYS, KEYS_AND_VALUES } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";
 import { redisKey } from "../session/redis-key.ts";
-import { mapTasks, type Task } from "../session/task.ts";
+import { mapTasks, type Task } from "../tasks/task.ts";
 import { type DataCommand, readCommand, withKeysLocked, writeCommand } from "./command.ts";
 
 export const STRING_TASKS: readonly DataCommand[] = [

@@ -3,8 +3,10 @@
  * isolation (`session/isolation.ts`), or not at all.
  */
 import type { Permission } from "../../../net/auth/grant.ts";
+import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import { encodeInSteps } from "../resp/encode-in-steps.ts";
 import { toErrorReply } from "../resp/redis-error.ts";
 import { NullArray, OK, type RespReply, StatusReply } from "../../../core/commands/reply.ts";
 import { ALL_KEYS, type Invocation, NO_KEYS } from "../session/command-spec.ts";
@@ -20,11 +22,13 @@ import { watchVersions } from "../session/watch-version.ts";
 import type { GatewayCommand } from "./command.ts";
 import { byDigest } from "./scripts.ts";
 import { type Key, bucketOf } from "../../../core/model/ring/key.ts";
-import { type Task } from "../session/task.ts";
+import { runTask, type Task } from "../tasks/task.ts";
 
 type Queued = Invocation<GatewayCommand>;
 
 const WATCHED_MAX = 4_096;
+/** The first keys of a block choose its coordinator and its lane. The coordinator checks all. */
+const ROUTED_KEYS_MAX = 2 * WATCHED_MAX;
 const QUEUED = new StatusReply("QUEUED");
 /** These commands would change the meaning of the rest of their block. */
 const CHANGES_REQUESTS = new Set(["gramme.bucket", "gramme.options"]);
@@ -161,7 +165,8 @@ async function execute(session: RedisSession): Promise<RespReply> {
     throw new CommandFailure("EXECABORT Transaction discarded because of previous errors.");
   }
   try {
-    return (await runBlock(session, transaction.queued, watched)) ?? new NullArray();
+    const replies = await runBlock(session, transaction.queued, watched);
+    return await runTask(encodeInSteps(replies ?? new NullArray(), session.protocol));
   } catch (error) {
     if (!(error instanceof CommandFailure) || !error.message.startsWith("NOPERM")) throw error;
     throw new CommandFailure(`EXECABORT Transaction discarded because of: ${error.message}`);
@@ -182,6 +187,7 @@ async function runBlock(
   // Each command becomes the index of its stored reply, its reply, or undefined if it runs later.
   const prepared: (number | [RespReply] | undefined)[] = [];
   for (const invocation of queued) {
+    if (isSliceOver()) await nextSlice();
     // The token may have changed since the command was queued.
     if (session.grants !== undefined && !isStored(invocation)) {
       assertAllowed(session, invocation, false);
@@ -189,7 +195,9 @@ async function runBlock(
     try {
       if (isStored(invocation)) {
         const script = invocation.command.isScript && byDigest(session, invocation.args);
-        for (const key of keysOf(bucket, invocation)) keys.push(key);
+        for (const key of keysOf(bucket, invocation)) {
+          if (keys.length < ROUTED_KEYS_MAX) keys.push(key);
+        }
         if (script) sources.push(...script.sources);
         prepared.push(commands.push((script ?? invocation).args) - 1);
         buckets.add(bucket);
@@ -213,6 +221,7 @@ async function runBlock(
   if (stored === null) return null;
   const replies: RespReply[] = [];
   for (const [at, each] of prepared.entries()) {
+    if (each === undefined && isSliceOver()) await nextSlice();
     if (each === undefined) replies.push(await replyOf(session, queued[at]!).catch(toErrorReply));
     else replies.push(typeof each === "number" ? stored[each]! : each[0]);
   }

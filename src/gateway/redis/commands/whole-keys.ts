@@ -10,7 +10,7 @@ import { TWO_KEYS } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";
 import { type DataCommand, type DataRunner, withKeysLocked, writeCommand } from "./command.ts";
 import { ReplacementParts } from "./support/replacement-parts.ts";
-import type { Task } from "../session/task.ts";
+import type { Task } from "../tasks/task.ts";
 import { DECIDED } from "../../../core/commands/concurrency-notes.ts";
 import { MOVE_OVERRIDES } from "./support/concurrency-notes.ts";
 import { CLEAR_IF_UNCHANGED } from "../../../core/commands/keys.ts";

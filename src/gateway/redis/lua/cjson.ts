@@ -1,5 +1,8 @@
 /** The `cjson` library, with the default settings and the error messages of Redis. */
+import { ByteWriter } from "../../../core/base/bytes.ts";
 import { toBinary } from "../../../core/base/utf8.ts";
+import { nextSlice } from "../../../net/time-slice.ts";
+import type { Task } from "../tasks/task.ts";
 import {
   BOOLEAN,
   LIGHT_USERDATA,
@@ -12,84 +15,101 @@ import {
 } from "./lua-state.ts";
 
 const DEPTH_MAX = 1_000;
-/** A long string is escaped in pieces, between which the limits are checked. */
+/** The time is checked after each piece of a long string. */
 const PIECE_LENGTH = 65_536;
-const NEEDS_ESCAPE = /["\\/\x00-\x1f\x7f]/;
+const SPACE = /[ \t\r\n]{1,4096}/y;
+const PLAIN = /[^"\\\0]{1,4096}/y;
+/** The escape of each byte that needs one. */
+const ESCAPES = Array.from({ length: 256 }, (_, byte) => {
+  if (byte === 0x2f) return "\\/";
+  if (byte === 0x7f) return "\\u007f";
+  const text = JSON.stringify(String.fromCharCode(byte)).slice(1, -1);
+  return text.length > 1 ? text : undefined;
+});
 
 export const CJSON: LuaLibrary = {
-  encode(lua, count) {
+  *encode(lua, count) {
     if (count !== 1) lua.failArgument(1, "expected 1 argument");
-    lua.push(encode(lua));
+    const output = new ByteWriter();
+    yield* encode(lua, output, 1);
+    lua.push(output.view());
     return 1;
   },
-  decode(lua, count) {
+  *decode(lua, count) {
     if (count !== 1) lua.failArgument(1, "expected 1 argument");
-    new JsonParser(lua, lua.binary(1)).parse();
+    yield* new JsonParser(lua, lua.binary(1)).parse();
     return 1;
   },
 };
 
-function encode(lua: LuaState): string {
-  let json = "";
-  let pieces = 0;
-  const add = (text: string): void => {
-    // Each piece is a node of a rope until the string is flattened.
-    lua.checkSize(json.length + text.length + 32 * ++pieces);
-    lua.step();
-    json += text;
-  };
-  const refuse = (index: number, reason: string): never =>
-    lua.fail(`Cannot serialise ${lua.typeName(index)}: ${reason}`);
-  const scalar = (index: number): string => {
-    const type = lua.type(index);
-    if (type === STRING) return quote(lua, lua.binary(index));
-    if (type === BOOLEAN) return String(lua.boolean(index));
-    if (type === NIL || type === LIGHT_USERDATA) return "null";
-    if (type !== NUMBER) refuse(index, "type not supported");
-    const number = lua.number(index);
-    if (!Number.isFinite(number)) refuse(index, "must not be NaN or Inf");
-    lua.push(number);
-    const text = lua.binary(-1);
-    lua.pop();
-    return text;
-  };
-  const value = (prefix: string, depth: number): void => {
-    if (lua.type(-1) !== TABLE) return add(prefix + scalar(-1));
-    if (depth > DEPTH_MAX) lua.fail(`Cannot serialise, excessive nesting (${depth})`);
-    const table = lua.top();
-    const { count, last, isArray } = lua.shapeOf(table);
-    if (count === 0) return add(`${prefix}{}`);
-    if (isArray) {
-      if (last > 2 * count && last > 10) refuse(-1, "excessively sparse array");
-      for (let index = 1; index <= last; index++, lua.pop()) {
-        lua.get(table, index);
-        value(index === 1 ? `${prefix}[` : ",", depth + 1);
-      }
-      return add("]");
+/** Encodes the value on top of the stack. */
+function* encode(lua: LuaState, output: ByteWriter, depth: number): Task<void> {
+  if (lua.mustPause()) yield nextSlice();
+  lua.checkSize(output.length);
+  const type = lua.type(-1);
+  if (type === STRING) return yield* quote(lua, output, -1);
+  if (type !== TABLE) return write(output, scalar(lua, -1));
+  if (depth > DEPTH_MAX) lua.fail(`Cannot serialise, excessive nesting (${depth})`);
+  const table = lua.top();
+  const { count, last, isArray } = yield* lua.shapeOf(table);
+  if (count === 0) return write(output, "{}");
+  if (isArray) {
+    if (last > 2 * count && last > 10) refuse(lua, -1, "excessively sparse array");
+    for (let index = 1; index <= last; index++, lua.pop()) {
+      lua.get(table, index);
+      write(output, index === 1 ? "[" : ",");
+      yield* encode(lua, output, depth + 1);
     }
-    let separator = `${prefix}{`;
-    lua.forEach(table, () => {
-      const type = lua.type(-2);
-      if (type !== STRING && type !== NUMBER) refuse(-2, "table key must be a number or string");
-      value(`${separator}${type === STRING ? scalar(-2) : `"${scalar(-2)}"`}:`, depth + 1);
-      separator = ",";
-    });
-    add("}");
-  };
-  value("", 1);
-  return json;
+    return write(output, "]");
+  }
+  let separator = "{";
+  for (lua.startKeys(); lua.nextKey(table); lua.pop(), separator = ",") {
+    write(output, separator);
+    if (lua.type(-2) === STRING) yield* quote(lua, output, -2);
+    else if (lua.type(-2) === NUMBER) write(output, `"${scalar(lua, -2)}"`);
+    else refuse(lua, -2, "table key must be a number or string");
+    write(output, ":");
+    yield* encode(lua, output, depth + 1);
+  }
+  write(output, "}");
 }
 
-function quote(lua: LuaState, text: string): string {
-  if (!NEEDS_ESCAPE.test(text)) return `"${text}"`;
-  let quoted = '"';
-  for (let at = 0; at < text.length; at += PIECE_LENGTH) {
-    const piece = JSON.stringify(text.slice(at, at + PIECE_LENGTH)).slice(1, -1);
-    quoted += piece.split("/").join("\\/").split("\x7f").join("\\u007f");
-    lua.checkSize(quoted.length);
-    lua.step(piece.length);
+function write(output: ByteWriter, text: string): void {
+  for (let at = 0; at < text.length; at++) output.u8(text.charCodeAt(at));
+}
+
+function refuse(lua: LuaState, index: number, reason: string): never {
+  return lua.fail(`Cannot serialise ${lua.typeName(index)}: ${reason}`);
+}
+
+function scalar(lua: LuaState, index: number): string {
+  const type = lua.type(index);
+  if (type === BOOLEAN) return String(lua.boolean(index));
+  if (type === NIL || type === LIGHT_USERDATA) return "null";
+  if (type !== NUMBER) refuse(lua, index, "type not supported");
+  const number = lua.number(index);
+  if (!Number.isFinite(number)) refuse(lua, index, "must not be NaN or Inf");
+  lua.push(number);
+  const text = lua.binary(-1);
+  lua.pop();
+  return text;
+}
+
+function* quote(lua: LuaState, output: ByteWriter, index: number): Task<void> {
+  const bytes = lua.view(index);
+  write(output, '"');
+  for (let from = 0; from < bytes.length; from += PIECE_LENGTH) {
+    const to = Math.min(bytes.length, from + PIECE_LENGTH);
+    for (let at = from; at < to; at++) {
+      const escape = ESCAPES[bytes[at]!];
+      if (escape === undefined) output.u8(bytes[at]!);
+      else write(output, escape);
+    }
+    lua.checkSize(output.length);
+    lua.addSteps(to - from);
+    if (lua.mustPause()) yield nextSlice();
   }
-  return `${quoted}"`;
+  write(output, '"');
 }
 
 const PUNCTUATION: Readonly<Record<string, string>> = {
@@ -117,12 +137,12 @@ class JsonParser {
     this.#json = json;
   }
 
-  parse(): void {
-    this.#value(this.#next(), 1);
-    this.#expect(this.#next(), "T_END", "the end");
+  *parse(): Task<void> {
+    yield* this.#value(yield* this.#next(), 1);
+    this.#expect(yield* this.#next(), "T_END", "the end");
   }
 
-  #value(first: string, depth: number): void {
+  *#value(first: string, depth: number): Task<void> {
     if (/^T_(STRING|NUMBER|BOOLEAN|NULL)$/.test(first)) return;
     const lua = this.#lua;
     const isArray = first === "T_ARR_BEGIN";
@@ -134,16 +154,16 @@ class JsonParser {
     lua.pushTable();
     for (let index = 1; ; index++) {
       if (isArray) lua.push(index);
-      let token = this.#next();
+      let token = yield* this.#next();
       if (index === 1 && token === end) return lua.pop(isArray ? 1 : 0);
       if (!isArray) {
         this.#expect(token, "T_STRING", "object key string");
-        this.#expect(this.#next(), "T_COLON", "colon");
-        token = this.#next();
+        this.#expect(yield* this.#next(), "T_COLON", "colon");
+        token = yield* this.#next();
       }
-      this.#value(token, depth + 1);
-      lua.set();
-      token = this.#next();
+      yield* this.#value(token, depth + 1);
+      yield* lua.setInLarge();
+      token = yield* this.#next();
       if (token === end) return;
       this.#expect(token, "T_COMMA", `comma or ${isArray ? "array" : "object"} end`);
     }
@@ -155,14 +175,14 @@ class JsonParser {
   }
 
   /** Returns the name of the next token or of its defect, and pushes its value if it has one. */
-  #next(): string {
+  *#next(): Task<string> {
     const lua = this.#lua;
     const json = this.#json;
-    lua.step();
-    for (; " \t\r\n".includes(json[this.#at] ?? "end"); this.#at++) lua.step();
+    do if (lua.mustPause()) yield nextSlice();
+    while (this.#skip(SPACE) > 0);
     this.#tokenStart = this.#at;
     const char = json.charAt(this.#at++);
-    if (char === '"') return this.#string();
+    if (char === '"') return yield* this.#string();
     const punctuation = PUNCTUATION[char];
     if (punctuation !== undefined) return punctuation;
     WORD.lastIndex = this.#tokenStart;
@@ -180,38 +200,48 @@ class JsonParser {
       return "T_BOOLEAN";
     }
     lua.push(word);
-    if (lua.c.lua_isnumber(lua.thread, -1) === 0) return "invalid token";
+    if (!lua.isNumber(-1)) return "invalid token";
     const number = lua.number(-1);
     lua.pop();
     lua.push(number);
     return "T_NUMBER";
   }
 
-  #string(): string {
-    const json = this.#json;
+  /** Skips the text that the pattern matches, and returns its length. */
+  #skip(pattern: RegExp): number {
+    pattern.lastIndex = this.#at;
+    if (!pattern.test(this.#json)) return 0;
+    const length = pattern.lastIndex - this.#at;
+    this.#at += length;
+    this.#lua.addSteps(length);
+    return length;
+  }
+
+  *#string(): Task<string> {
+    const [lua, json] = [this.#lua, this.#json];
     let text = "";
-    for (let start = this.#at, at = start, escapes = 0; ; at++) {
-      this.#lua.step();
-      const char = json[at] ?? "\0";
-      if (char !== '"' && char !== "\\" && char !== "\0") continue;
-      text += json.slice(start, at);
+    for (let pieces = 1; ; pieces++) {
+      if (lua.mustPause()) yield nextSlice();
+      // Each piece adds two nodes to a rope.
+      lua.checkSize(64 * pieces);
+      const start = this.#at;
+      text += json.slice(start, start + this.#skip(PLAIN));
+      const char = json[this.#at] ?? "\0";
       if (char === '"') {
-        this.#at = at + 1;
-        this.#lua.push(text);
+        this.#at++;
+        lua.push(text);
         return "T_STRING";
       }
-      ESCAPE.lastIndex = at;
+      if (char !== "\\" && char !== "\0") continue;
+      ESCAPE.lastIndex = this.#at;
       const escape = ESCAPE.exec(json)?.[0];
       if (escape === undefined || /\\[A-Z]/.test(escape)) {
-        this.#tokenStart = at;
+        this.#tokenStart = this.#at;
         if (char === "\0") return "unexpected end of string";
-        return json[at + 1] === "u" ? "invalid unicode escape code" : "invalid escape code";
+        return json[this.#at + 1] === "u" ? "invalid unicode escape code" : "invalid escape code";
       }
-      // Each escape adds two nodes to a rope.
-      this.#lua.checkSize(64 * ++escapes);
       text += toBinary(JSON.parse(`"${escape}"`) as string);
-      start = ESCAPE.lastIndex;
-      at = start - 1;
+      this.#at += escape.length;
     }
   }
 }

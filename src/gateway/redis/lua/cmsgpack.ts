@@ -1,5 +1,7 @@
 /** The `cmsgpack` library. Like that of Redis, it has no binary or extension types. */
 import { ByteWriter } from "../../../core/base/bytes.ts";
+import { nextSlice } from "../../../net/time-slice.ts";
+import type { Task } from "../tasks/task.ts";
 import { BOOLEAN, type LuaLibrary, type LuaState, NUMBER, STRING, TABLE } from "./lua-state.ts";
 
 /** A table that is nested more deeply is packed as nil. */
@@ -8,21 +10,21 @@ const UNPACK_DEPTH_MAX = 1_000;
 const NUMBER_BYTES = Buffer.alloc(8);
 
 export const CMSGPACK: LuaLibrary = {
-  pack(lua, count) {
+  *pack(lua, count) {
     if (count === 0) lua.failArgument(0, "MessagePack pack needs input.");
     const output = new ByteWriter();
-    for (let index = 1; index <= count; index++) pack(lua, output, index, 0);
+    for (let index = 1; index <= count; index++) yield* pack(lua, output, index, 0);
     lua.push(output.view());
     return 1;
   },
   unpack: (lua) => unpack(lua, 0, 0),
-  unpack_one: (lua) => unpack(lua, 1, lua.number(2)),
-  unpack_limit: (lua) => unpack(lua, lua.numberArgument(2), lua.number(3)),
+  unpack_one: (lua) => unpack(lua, 1, lua.optionalNumber(2)),
+  unpack_limit: (lua) => unpack(lua, lua.numberArgument(2), lua.optionalNumber(3)),
 };
 
-function pack(lua: LuaState, output: ByteWriter, index: number, depth: number): void {
+function* pack(lua: LuaState, output: ByteWriter, index: number, depth: number): Task<void> {
   lua.checkSize(output.length);
-  lua.step();
+  if (lua.mustPause()) yield nextSlice();
   const type = lua.type(index);
   if (type === NUMBER) packNumber(output, lua.number(index));
   else if (type === BOOLEAN) output.u8(lua.boolean(index) ? 0xc3 : 0xc2);
@@ -33,19 +35,19 @@ function pack(lua: LuaState, output: ByteWriter, index: number, depth: number): 
     output.raw(bytes);
   } else if (type === TABLE && depth < PACK_DEPTH_MAX) {
     const top = lua.top();
-    const { count, last, isArray } = lua.shapeOf(index);
+    const { count, last, isArray } = yield* lua.shapeOf(index);
     if (isArray && count === last) {
       packLength(output, count, 16, 0x90, 0xdc);
       for (let key = 1; key <= count; key++, lua.pop()) {
         lua.get(index, key);
-        pack(lua, output, top + 1, depth + 1);
+        yield* pack(lua, output, top + 1, depth + 1);
       }
     } else {
       packLength(output, count, 16, 0x80, 0xde);
-      lua.forEach(index, () => {
-        pack(lua, output, top + 1, depth + 1);
-        pack(lua, output, top + 2, depth + 1);
-      });
+      for (lua.startKeys(); lua.nextKey(index); lua.pop()) {
+        yield* pack(lua, output, top + 1, depth + 1);
+        yield* pack(lua, output, top + 2, depth + 1);
+      }
     }
   } else output.u8(0xc0);
 }
@@ -79,7 +81,7 @@ function packNumber(output: ByteWriter, value: number): void {
 }
 
 /** Pushes all values. With a limit or an offset, the next offset or -1 precedes them. */
-function unpack(lua: LuaState, limit: number, offset: number): number {
+function* unpack(lua: LuaState, limit: number, offset: number): Task<number> {
   // The view would not survive the growth of the memory.
   const input = Buffer.from(lua.view(1));
   if (offset < 0 || limit < 0) {
@@ -88,48 +90,75 @@ function unpack(lua: LuaState, limit: number, offset: number): number {
   if (offset > input.length) {
     lua.fail(`Start offset ${offset} greater than input length ${input.length}.`);
   }
-  let at = Math.trunc(offset) || 0;
-  const take = (size: number): number => {
-    if (size > input.length - at) lua.fail("Missing bytes in input.");
-    return (at += size) - size;
-  };
-  const unsigned = (size: number): number => input.readUIntBE(take(size), size);
-  const string = (size: number): void => lua.push(input.subarray(take(size), at));
-  const table = (count: number, isMap: boolean, depth: number): void => {
+  const unpacker = new Unpacker(lua, input, Math.trunc(offset) || 0);
+  const isAll = limit === 0 && offset === 0;
+  let count = 0;
+  for (; unpacker.at < input.length && (isAll || count < limit); count++) {
+    lua.reserve();
+    yield* unpacker.value(0);
+  }
+  if (isAll) return count;
+  lua.push(unpacker.at === input.length ? -1 : unpacker.at);
+  lua.c.lua_rotate(lua.thread, -count - 1, 1);
+  return count + 1;
+}
+
+class Unpacker {
+  at: number;
+  readonly #lua: LuaState;
+  readonly #input: Buffer;
+
+  constructor(lua: LuaState, input: Buffer, at: number) {
+    this.at = at;
+    this.#lua = lua;
+    this.#input = input;
+  }
+
+  /** Pushes the next value. */
+  *value(depth: number): Task<void> {
+    const lua = this.#lua;
+    if (lua.mustPause()) yield nextSlice();
+    const tag = this.#input[this.#take(1)]!;
+    const isShort = tag >= 0x80 && tag < 0xa0;
+    if (!isShort && (tag < 0xdc || tag >= 0xe0)) return lua.push(this.#scalar(tag));
+    const count = isShort ? tag & 15 : this.#unsigned(tag & 1 ? 4 : 2);
+    const isMap = isShort ? tag < 0x90 : tag >= 0xde;
     if (depth === UNPACK_DEPTH_MAX) lua.fail("Too many nested tables in input.");
     lua.pushTable();
     for (let index = 1; index <= count; index++) {
-      if (isMap) value(depth + 1);
+      if (isMap) yield* this.value(depth + 1);
       else lua.push(index);
-      value(depth + 1);
-      lua.set();
+      yield* this.value(depth + 1);
+      // An invalid key raises an error, which can run Lua code.
+      if (isMap || !isShort) yield* lua.setInLarge();
+      else lua.set();
     }
-  };
-  const value = (depth: number): void => {
-    lua.step();
-    const tag = input[take(1)]!;
-    if (tag < 0x80 || tag >= 0xe0) lua.push((tag << 24) >> 24);
-    else if (tag < 0xa0) table(tag & 15, tag < 0x90, depth);
-    else if (tag < 0xc0) string(tag & 31);
-    else if (tag >= 0xdc) table(unsigned(tag & 1 ? 4 : 2), tag >= 0xde, depth);
-    else if (tag >= 0xd9) string(unsigned(1 << (tag - 0xd9)));
-    else if (tag === 0xc0) lua.push(null);
-    else if (tag === 0xc2 || tag === 0xc3) lua.push(tag === 0xc3);
-    else if (tag === 0xca) lua.push(input.readFloatBE(take(4)));
-    else if (tag === 0xcb) lua.push(input.readDoubleBE(take(8)));
-    else if (tag === 0xcf || tag === 0xd3) lua.push(Number(input.readBigInt64BE(take(8))));
-    else if (tag < 0xcc || tag > 0xd3) lua.fail("Bad data format in input.");
-    else if (tag < 0xd0) lua.push(unsigned(1 << (tag & 3)));
-    else lua.push(input.readIntBE(take(1 << (tag & 3)), 1 << (tag & 3)));
-  };
-  const isAll = limit === 0 && offset === 0;
-  let count = 0;
-  for (; at < input.length && (isAll || count < limit); count++) {
-    lua.reserve();
-    value(0);
   }
-  if (isAll) return count;
-  lua.push(at === input.length ? -1 : at);
-  lua.c.lua_rotate(lua.thread, -count - 1, 1);
-  return count + 1;
+
+  #scalar(tag: number): Uint8Array | number | boolean | null {
+    const input = this.#input;
+    if (tag < 0x80 || tag >= 0xe0) return (tag << 24) >> 24;
+    if (tag < 0xc0 || tag >= 0xd9) {
+      const size = tag < 0xc0 ? tag & 31 : this.#unsigned(1 << (tag - 0xd9));
+      return input.subarray(this.#take(size), this.at);
+    }
+    if (tag === 0xc0) return null;
+    if (tag === 0xc2 || tag === 0xc3) return tag === 0xc3;
+    if (tag === 0xca) return input.readFloatBE(this.#take(4));
+    if (tag === 0xcb) return input.readDoubleBE(this.#take(8));
+    if (tag === 0xcf || tag === 0xd3) return Number(input.readBigInt64BE(this.#take(8)));
+    if (tag < 0xcc || tag > 0xd3) this.#lua.fail("Bad data format in input.");
+    const size = 1 << (tag & 3);
+    return tag < 0xd0 ? this.#unsigned(size) : input.readIntBE(this.#take(size), size);
+  }
+
+  #unsigned(size: number): number {
+    return this.#input.readUIntBE(this.#take(size), size);
+  }
+
+  /** Skips bytes, and returns the offset of the first. */
+  #take(size: number): number {
+    if (size > this.#input.length - this.at) this.#lua.fail("Missing bytes in input.");
+    return (this.at += size) - size;
+  }
 }

@@ -2,27 +2,39 @@
  * Tests the sandbox and the limits. test/long/redis/lua-against-redis.test.ts tests the language.
  */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { ErrorReply, type RespReply } from "../../../core/commands/reply.ts";
-import { loadLuaEngine, type ScriptHost } from "./lua-engine.ts";
+import { loadLuaEngine, type ScriptHost, type ScriptLimit } from "./lua-engine.ts";
 
 const engine = await loadLuaEngine();
-const TIME_LIMIT = { name: "ScriptLimitError", message: /time limit/ };
-const MEMORY_LIMIT = { name: "ScriptLimitError", message: /memory limit/ };
+const TIME_LIMIT = new CommandFailure("ERR time limit");
+const MEMORY_LIMIT = /memory limit/;
+const NO_LIMIT: ScriptLimit = { isLong: false, waitMsMax: Infinity, check: () => undefined };
 /** Takes years, in one call of a C function. */
 const BACKTRACK = `string.find(("a"):rep(60), ("a*"):rep(30) .. "b")`;
 
 /** Runs a script whose commands return their last argument after a wait. */
-async function run(script: string, host: Partial<ScriptHost> = {}): Promise<unknown> {
-  engine.compile(script, Buffer.from(script, "latin1"));
-  const reply = await engine.run(script, [], [], {
-    call: async (args) => args.at(-1)!,
-    isAllowed: () => true,
-    timeMsMax: 60_000,
-    ...host,
+async function run(
+  script: string,
+  host: Partial<ScriptHost> = {},
+  limit: Partial<ScriptLimit> = {},
+): Promise<unknown> {
+  if (!engine.has(script)) await engine.compile(script, Buffer.from(script, "latin1"), NO_LIMIT);
+  const whole: ScriptHost = { call: async (args) => args.at(-1)!, isAllowed: () => true, ...host };
+  return plain(await engine.run(script, [], [], whole, { ...NO_LIMIT, ...limit }));
+}
+
+/** Makes the clock so fast that every time slice ends at its second check. */
+function shortenSlices(t: TestContext): void {
+  let now = performance.now();
+  // A mock would record every call.
+  performance.now = () => (now += 1_000);
+  t.after(async () => {
+    await nextTurn();
+    Reflect.deleteProperty(performance, "now");
   });
-  return plain(reply);
 }
 
 function plain(reply: RespReply): unknown {
@@ -98,8 +110,10 @@ test("lua: more runs than sandboxes interleave, and each gets its own replies", 
 test("lua: a run that has waited too long for a sandbox does not start", async () => {
   let release!: (reply: number) => void;
   const released = new Promise<number>((resolve) => (release = resolve));
+  await Promise.all([run("redis.call('x')"), run("return 1")]);
   const busy = Array.from({ length: 16 }, () => run("redis.call('x')", { call: () => released }));
-  const queued = run("return 1", { timeMsMax: 1 });
+  const queued = run("return 1", {}, { waitMsMax: 2 });
+  assert.equal(await run("return 1", {}, { isLong: true }), 1, "long runs have other sandboxes");
   // A timer counts from the start of its turn of the event loop, so it could fire too early.
   const queuedAt = performance.now();
   while (performance.now() < queuedAt + 3) await nextTurn();
@@ -109,13 +123,16 @@ test("lua: a run that has waited too long for a sandbox does not start", async (
   assert.equal(await run("return 1"), 1);
 });
 
-test("lua: no construct evades the time limit, and the next script runs normally", async () => {
+test("lua: no construct evades the time limit, and the next script runs normally", async (t) => {
+  shortenSlices(t);
   for (const script of [
     "while true do end",
     "::again:: goto again",
     "local function f() return f() end f()",
     "while true do pcall(function() while true do end end) end",
     "xpcall(error, function() while true do end end)",
+    "xpcall(cjson.decode, function() while true do end end)",
+    "xpcall(cmsgpack.unpack, function() while true do end end, '\\129\\192\\1')",
     "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
     "local x <close> = setmetatable({}, { __close = function() while true do end end })",
     "tostring(setmetatable({}, { __tostring = function() while true do end end }))",
@@ -134,7 +151,9 @@ test("lua: no construct evades the time limit, and the next script runs normally
     "while true do collectgarbage() end",
     "while true do redis.pcall('x') end",
   ]) {
-    await assert.rejects(run(script, { timeMsMax: 40 }), TIME_LIMIT, script);
+    let checksLeft = 30;
+    const check = (): CommandFailure | undefined => (checksLeft-- > 0 ? undefined : TIME_LIMIT);
+    await assert.rejects(run(script, {}, { check }), TIME_LIMIT, script);
     assert.equal(await run("return redis.call('ECHO', 'next')"), "next");
   }
 });
@@ -165,8 +184,56 @@ test("lua: a series of short scripts lets other work run", async () => {
   }
 });
 
-test("lua: a call that cannot be suspended is stopped long before the time limit", async () => {
-  await assert.rejects(run(BACKTRACK), /500 ms for one library call/);
+test("lua: a long library call is suspended many times, and has the right result", async (t) => {
+  shortenSlices(t);
+  const text = "local s = ('a'):rep(1e3):rep(2e3)";
+  const list = "local t = {} for i = 1, 1e5 do t[i] = 'x' end";
+  for (const [setup, call, expected] of [
+    ["local s = ('a'):rep(1e3)", "s:find('.-b') or s:match('.-b') or 0", 0],
+    ["local s = ('a'):rep(1e3) .. 'cb'", "#s:gmatch('a-b')()", 1],
+    [text, "select(2, s:sub(5e5):gsub('a', 'b'))", 1_500_001],
+    [text, "#s:upper():reverse()", 2e6],
+    [text, "#('%q'):format(s)", 2e6 + 2],
+    [text, "#cjson.decode(cjson.encode(s))", 2e6],
+    [`${text}:rep(10)`, "#redis.sha1hex(s)", 40],
+    ["", "#('a'):rep(2e6)", 2e6],
+    [list, "#table.concat(t, ',')", 2e5 - 1],
+    [list, "table.sort(t) or #t", 1e5],
+    [list, "#cjson.encode(t)", 4e5 + 1],
+    [list, "#cmsgpack.pack(t)", 2e5 + 5],
+    [`${list} t = cjson.encode(t)`, "#cjson.decode(t)", 1e5],
+    [`${list} t = cmsgpack.pack(t)`, "#cmsgpack.unpack(t)", 1e5],
+    ["local s = ('b'):rep(1e5)", "struct.size(s)", 1e5],
+    ["local s = ('x = x + 1 '):rep(5e4)", "loadstring('local x = 0 ' .. s .. 'return x')()", 5e4],
+    ["local t = {} for i = 1, 2e5 do t[i] = {} end", "collectgarbage()", 0],
+    [
+      "local meta = { __tostring = function() for i = 1, 1e6 do end return 'done' end }",
+      "tostring(setmetatable({}, meta))",
+      "done",
+    ],
+  ] as const) {
+    let suspensions = 0;
+    const limit = { check: (): undefined => void suspensions++ };
+    const host = { call: () => (suspensions = 0) };
+    assert.equal(await run(`${setup} redis.call('x') return ${call}`, host, limit), expected, call);
+    assert.ok(suspensions >= 3, `${call} was suspended ${suspensions} times`);
+  }
+});
+
+test("lua: large scripts, arguments and replies are converted in steps", async (t) => {
+  shortenSlices(t);
+  let suspensions = 0;
+  const limit = { ...NO_LIMIT, check: (): undefined => void suspensions++ };
+  await engine.compile("large", Buffer.from(`local x ${"x = 1 ".repeat(1e5)}`), limit);
+  assert.ok(suspensions >= 5);
+  const call = (): RespReply => Array<number>(1e5).fill(1);
+  const counts: number[] = [];
+  for (const script of ["", "redis.call('x')", "return redis.call('x')"]) {
+    suspensions = 0;
+    await run(script, { call }, limit);
+    counts.push(suspensions);
+  }
+  assert.ok(counts[1]! >= 5 && counts[2]! >= counts[1]! + 5, counts.join());
 });
 
 test("lua: no construct evades the memory limit, and the next script runs normally", async () => {
@@ -179,13 +246,11 @@ test("lua: no construct evades the memory limit, and the next script runs normal
     `${big} local filler = s:rep(5) cmsgpack.pack(t)`,
     `${big} local filler = s:rep(5) struct.pack(("s"):rep(20), unpack(t))`,
     `${big} while true do redis.call("SET", s, 1) end`,
+    `${big} local filler = s:rep(5) cjson.encode(t)`,
+    `${big} local filler = s:rep(5) t = {} t[1], t[2] = t, t return t`,
   ]) {
     await assert.rejects(run(script), MEMORY_LIMIT, script);
     assert.equal(await run("return redis.call('ECHO', 'next')"), "next");
-  }
-  // Which limit ends these depends on the speed of the machine.
-  for (const script of ["t[1], t[2] = t, t return t", `${big} cjson.encode(t)`]) {
-    await assert.rejects(run(`local t = {} ${script}`), { name: "ScriptLimitError" }, script);
   }
 });
 
@@ -221,7 +286,7 @@ test("lua: deep recursion is an error of the script", async () => {
     "cmsgpack.unpack(('\\145'):rep(1e4))",
     "unpack({}, 1, 1e7)",
   ]) {
-    await assertFails(script, /^-ERR .*(overflow|too complex|too many)/i);
+    assert.match(String(await run(script).catch(String)), /ERR .*(overflow|too complex|too many)/i);
   }
   await assertFails("local t = {} t[1] = t return t", /reached lua stack limit/);
 });
@@ -240,7 +305,8 @@ test("lua: a script cannot catch an exception of its host", async () => {
       await assert.rejects(run(script, { call }), failure);
     }
   }
-  await assertFails("xpcall(error, function() redis.call('x') end)", /in an error handler/);
+  const handled = "xpcall(cjson.decode, function() return redis.call('ECHO', 'a') end)";
+  assert.equal(await run(`return select(2, ${handled})`), "a");
   await assertFails("coroutine.yield()", /attempt to yield/);
 });
 

@@ -5,15 +5,19 @@
 import { bytesToBinary, fromBinary } from "../../../core/base/utf8.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { ErrorReply, type RespReply } from "../../../core/commands/reply.ts";
+import { runTask, type Task } from "../tasks/task.ts";
+import type { TimeLimit } from "../tasks/time-limit.ts";
 import { loadLuaModules, type LuaModules, ScriptLimitError } from "./lua-state.ts";
 import { type LuaScript, type ScriptHost, ScriptSandbox } from "./script-sandbox.ts";
 import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";
 
-export { type ScriptHost, ScriptLimitError };
+export type { ScriptHost };
 
 const NO_SCRIPT = new ErrorReply("NOSCRIPT No matching script. Please use EVAL.");
 
-/** Further runs wait for a sandbox. */
+export type ScriptLimit = Pick<TimeLimit, keyof TimeLimit>;
+
+/** Further runs wait for a sandbox. Long runs have their own limit, so they delay no short one. */
 const CONCURRENT_RUNS_MAX = 16;
 const CACHE_BYTES_MAX = 32 * 1024 * 1024;
 /** The memory that a cached script needs in addition to its source. */
@@ -28,13 +32,20 @@ interface CachedScript extends LuaScript {
   readonly flags: readonly string[] | undefined;
 }
 
+interface Runs {
+  running: number;
+  readonly waiting: (() => void)[];
+}
+
 let loaded: Promise<LuaEngine> | undefined;
 
 /** Returns the engine of this process, and loads the interpreter on the first call. */
 export function loadLuaEngine(): Promise<LuaEngine> {
   return (loaded ??= loadLuaModules().then(async (modules) => {
-    const host = { call: () => null, isAllowed: () => false, timeMsMax: Infinity };
-    const reply = await new ScriptSandbox(modules).run({ sha: "", code: SELF_TEST }, [], [], host);
+    const host = { call: () => null, isAllowed: () => false };
+    const sandbox = new ScriptSandbox(modules);
+    await runTask(sandbox.open());
+    const reply = await runTask(sandbox.run({ sha: "", code: SELF_TEST }, [], [], host));
     if (reply instanceof Uint8Array && bytesToBinary(reply) === "5 1.844674407371e+19 inf 3") {
       return new LuaEngine(modules);
     }
@@ -48,29 +59,24 @@ export class LuaEngine {
   readonly #scripts = new Map<string, CachedScript>();
   #cachedBytes = 0;
   readonly #idle: ScriptSandbox[] = [];
-  readonly #waiting: (() => void)[] = [];
-  #running = 0;
+  readonly #shortRuns: Runs = { running: 0, waiting: [] };
+  readonly #longRuns: Runs = { running: 0, waiting: [] };
 
   constructor(modules: LuaModules) {
     this.#modules = modules;
   }
 
-  /** Checks and caches a script. Throws a `CommandFailure` if it is not valid. */
-  compile(sha: string, source: Uint8Array): void {
+  /** Checks and caches a script. Rejects with a `CommandFailure` if it is not valid. */
+  async compile(sha: string, source: Uint8Array, limit: ScriptLimit): Promise<void> {
     if (this.#use(sha) !== undefined) return;
     const text = Buffer.from(source).toString("latin1");
     const shebang = text.startsWith("#!") ? text.slice(0, text.indexOf("\n") + 1) : undefined;
     const flags = shebang === undefined ? undefined : parseShebang(fromBinary(shebang));
     const code = shebang === undefined ? text : text.slice(shebang.length - 1);
     const script = { sha, code, flags };
-    const sandbox = this.#take();
-    try {
-      sandbox.compile(script, Infinity);
-    } catch (error) {
-      throw error instanceof ScriptLimitError ? new CommandFailure(error.message) : error;
-    } finally {
-      this.#release(sandbox);
-    }
+    await this.#inSandbox(limit, (sandbox) => sandbox.compile(script));
+    // Another compilation of the script may have ended meanwhile.
+    if (this.has(sha)) return;
     this.#cachedBytes += sizeOf(script);
     for (const oldest of this.#scripts.values()) {
       if (this.#cachedBytes <= CACHE_BYTES_MAX) break;
@@ -91,37 +97,54 @@ export class LuaEngine {
 
   /**
    * Resolves to the script's reply, which is an `ErrorReply` if it failed or is not cached. Rejects
-   * with a `ScriptLimitError`, or with the error that `host.call` threw.
+   * with the error of a limit, or with the error that `host.call` threw.
    */
-  async run(
+  run(
     sha: string,
     keys: readonly Uint8Array[],
     args: readonly Uint8Array[],
     host: ScriptHost,
+    limit: ScriptLimit,
   ): Promise<RespReply> {
     const script = this.#use(sha);
-    if (script === undefined) return NO_SCRIPT;
+    if (script === undefined) return Promise.resolve(NO_SCRIPT);
+    return this.#inSandbox(limit, (sandbox) => sandbox.run(script, keys, args, host));
+  }
+
+  async #inSandbox<Result>(
+    limit: ScriptLimit,
+    start: (sandbox: ScriptSandbox) => Task<Result>,
+  ): Promise<Result> {
+    const runs = limit.isLong ? this.#longRuns : this.#shortRuns;
     const queuedAt = performance.now();
-    const mustWait = this.#running === CONCURRENT_RUNS_MAX;
-    if (!mustWait) this.#running++;
-    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    const mustWait = runs.running === CONCURRENT_RUNS_MAX;
+    if (!mustWait) runs.running++;
+    else await new Promise<void>((resolve) => runs.waiting.push(resolve));
     let sandbox: ScriptSandbox | undefined;
     try {
       // Without this limit, runs whose transactions have timed out would pile up.
-      const waitMsMax = 2 * host.timeMsMax;
-      if (mustWait && performance.now() > queuedAt + waitMsMax) {
+      if (mustWait && performance.now() > queuedAt + limit.waitMsMax) {
         throw new ScriptLimitError(
-          `ERR the script waited more than ${waitMsMax} ms for other scripts; nothing was ` +
+          `ERR the script waited more than ${limit.waitMsMax} ms for other scripts; nothing was ` +
             "written, so try again later",
         );
       }
       if (isSliceOver()) await nextSlice();
-      sandbox = this.#take();
-      return await sandbox.run(script, keys, args, host);
+      const idle = this.#idle.pop();
+      sandbox = idle ?? new ScriptSandbox(this.#modules);
+      const task = idle === undefined ? openAnd(sandbox, start) : start(sandbox);
+      for (;;) {
+        const error = limit.check();
+        if (error !== undefined) throw error;
+        const next = task.next();
+        if (next.done === true) return next.value;
+        await next.value;
+      }
     } finally {
-      if (sandbox !== undefined) this.#release(sandbox);
-      const next = this.#waiting.shift();
-      if (next === undefined) this.#running--;
+      sandbox?.end();
+      if (sandbox?.isReusable === true) this.#idle.push(sandbox);
+      const next = runs.waiting.shift();
+      if (next === undefined) runs.running--;
       else next();
     }
   }
@@ -131,15 +154,14 @@ export class LuaEngine {
     if (script !== undefined && this.#scripts.delete(sha)) this.#scripts.set(sha, script);
     return script;
   }
+}
 
-  #take(): ScriptSandbox {
-    return this.#idle.pop() ?? new ScriptSandbox(this.#modules);
-  }
-
-  #release(sandbox: ScriptSandbox): void {
-    sandbox.end();
-    if (sandbox.isReusable) this.#idle.push(sandbox);
-  }
+function* openAnd<Result>(
+  sandbox: ScriptSandbox,
+  start: (sandbox: ScriptSandbox) => Task<Result>,
+): Task<Result> {
+  yield* sandbox.open();
+  return yield* start(sandbox);
 }
 
 function sizeOf({ code }: CachedScript): number {

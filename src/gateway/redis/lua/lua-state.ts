@@ -2,28 +2,33 @@
  * One WebAssembly instance with one Lua state, its limits, and access to its stack. The instance
  * has no imports for files, the clock or the environment.
  *
- * Lua cannot catch a JavaScript exception. One that passes through the interpreter ends the script
- * at once, and leaves the state unusable.
+ * Everything that can take long is a task. `enter` turns a call of the interpreter into one, and
+ * suspends it when the time slice is over (`suspendable-code.ts`). A function that Lua calls may be
+ * a task too. While it waits, the interpreter is suspended around it.
+ *
+ * Lua cannot catch a JavaScript exception. One that passes through the interpreter ends the script.
  */
 import { decodeBinaryString } from "../../../core/base/bytes.ts";
+import { CommandFailure } from "../../../core/commands/command-failure.ts";
+import type { Task } from "../tasks/task.ts";
 import { withoutUnknownEscapes } from "./escapes.ts";
 import { readLuaBinary } from "./lua-binary.ts";
-import { isSliceOver } from "../../../net/time-slice.ts";
+import { FRAMES_END_AT, hex, SUSPENDED_AT } from "./suspendable-code.ts";
+import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";
 
 /** A script exceeded one of its limits. The message is the text of an error reply. */
-export class ScriptLimitError extends Error {
-  override readonly name = "ScriptLimitError";
-}
+export class ScriptLimitError extends CommandFailure {}
+
+const TOO_DEEP = "ERR the script nests too many library calls; nothing was written";
 
 /** Each run can use this much memory, whatever the others do. A larger state is not reused. */
 const OWN_BYTES = 8 * 1024 * 1024;
 /** The runs that need more share this limit. */
 const SHARED_BYTES = 128 * 1024 * 1024;
-/** A script that cannot be suspended after its time slice is stopped after this much CPU time. */
-const OVERRUN_MS_MAX = 500;
 /** Work outside the metered loops checks the time after this many steps or bytes. */
 const STEPS_PER_CHECK = 4_096;
-const COUNT_HOOK = 8;
+/** The conversion of a numeral cannot be suspended if the host asks for it. */
+const NUMERAL_BYTES_MAX = 4_096;
 const PAGE_BYTES = 65_536;
 const SCRATCH_BYTES = 4_096;
 
@@ -39,14 +44,13 @@ type ApiName =
   | `lua_${"type" | "typename" | "gettop" | "settop" | "pushvalue" | "createtable" | "next"}`
   | `lua_push${"nil" | "boolean" | "number" | "lstring" | "lightuserdata" | "cclosure"}`
   | `lua_to${"boolean" | "numberx" | "lstring"}`
-  | `lua_${"rotate" | "sethook"}`
+  | `lua_${"rotate" | "rawlen" | "checkstack"}`
   | `lua_${"rawget" | "rawset" | "concat" | "error" | "setupvalue" | "getstack" | "getinfo"}`
-  | `lua_${"newthread" | "resume" | "yieldk" | "isyieldable" | "callk" | "xmove" | "isnumber"}`
+  | `lua_${"newthread" | "resume" | "callk" | "xmove" | "isnumber"}`
   | `luaL_${"newstate" | "loadbufferx" | "where" | "argerror" | "tolstring" | "ref"}`
-  | `luaL_check${"stack" | "number" | "lstring"}`
   | `luaopen_${"base" | "coroutine" | "math" | "string" | "table"}`
   | ("malloc" | "free" | "stackSave" | "stackRestore" | "setThrew")
-  | ("emscripten_stack_init" | "__wasm_call_ctors");
+  | (`emscripten_stack_${"init" | "get_base" | "get_end"}` | "__wasm_call_ctors");
 
 /** Lua's C API. Pointers are numbers. */
 type LuaApi = Readonly<Record<ApiName, (...args: number[]) => number>> & {
@@ -63,30 +67,29 @@ declare const WebAssembly: {
 };
 
 /** Functions that Lua can call. Each takes its argument count, and returns its result count. */
-export type LuaLibrary = Readonly<Record<string, (lua: LuaState, count: number) => number>>;
+export type LuaLibrary = Readonly<Record<string, LuaFunction>>;
+type LuaFunction = (lua: LuaState, count: number) => number | Task<number>;
 
 export interface LuaModules {
   readonly interpreter: object;
   readonly callbacks: object;
 }
 
-/**
- * Only WebAssembly functions can be C function pointers. This module exports its imports `a`, a
- * `lua_CFunction`, `b`, a `lua_KFunction`, and `c`, a `lua_Hook`.
- */
-const CALLBACKS =
-  "0061736d0100000001120360017f017f60037f7f7f017f60027f7f00021003000161000000016200010001630002" +
-  "070d03016100000162000101630002";
+/** Only WebAssembly functions can be C function pointers. This module exports its import `a`. */
+const CALLBACKS = hex("0061736d01000000 0106 0160017f017f 0206 010001610000 0705 0101610000");
 
 export async function loadLuaModules(): Promise<LuaModules> {
   return {
     interpreter: new WebAssembly.Module(await readLuaBinary()),
-    callbacks: new WebAssembly.Module(Buffer.from(CALLBACKS, "hex")),
+    callbacks: new WebAssembly.Module(CALLBACKS),
   };
 }
 
 /** The exception with which the interpreter unwinds for a Lua error or a yield. */
 const LONG_JUMP = new Error("longjmp");
+
+/** The exception with which a library function leaves, so that its Lua error can be raised. */
+const RAISE = new Error("raise");
 
 /** The memory of each run that exceeds `OWN_BYTES`. */
 const largeRuns = new Map<LuaState, number>();
@@ -99,21 +102,17 @@ export class LuaState {
   /** The coroutine on whose stack the methods operate. */
   thread: number;
   heap: Buffer;
-  /** True while the coroutines yield for a command or for the end of a time slice. */
-  isSuspending = false;
   readonly #scratch: number;
   readonly #dispatch: number;
-  readonly #continuation: number;
-  readonly #hook: number;
-  /** The innermost coroutine that is running. */
-  #running = 0;
-  #hooked = 0;
-  readonly #functions: LuaLibrary[string][] = [];
-  /** The continuations of the suspended coroutines. The outermost is last. */
-  #suspended: (() => number)[] = [];
-  #timeMsMax = 0;
-  #deadline = Infinity;
-  #overrunEndsAt = Infinity;
+  readonly #functions: LuaFunction[] = [];
+  /** The tasks of the suspended library functions. The outermost is last. */
+  #suspended: Task<number>[] = [];
+  /** What the suspended interpreter waits for. */
+  #waiting: Promise<void> = Promise.resolve();
+  /** False while the host has called the interpreter directly, and expects a result. */
+  #canSuspend = false;
+  /** The call that raises the error of the library function that has thrown `RAISE`. */
+  #raise: (() => number) | undefined = undefined;
   #steps = 0;
   #spentBytes = 0;
 
@@ -124,40 +123,23 @@ export class LuaState {
       wasi_snapshot_preview1: imports,
     });
     const c = { ...instance.exports } as unknown as LuaApi;
-    const a = (thread: number): number => {
-      this.thread = thread;
-      return this.#functions[this.number(REGISTRY - 1)]!(this, c.lua_gettop(thread));
-    };
-    const b = (thread: number): number => {
-      this.thread = thread;
-      return this.#suspended.pop()!();
-    };
-    const hook = (thread: number): void => {
-      const isDue = isSliceOver();
-      if (isDue && (this.isSuspending || c.lua_isyieldable(thread) === 0)) return;
-      c.lua_sethook(thread, 0, 0, 0);
-      this.#hooked = 0;
-      if (!isDue) return;
-      this.isSuspending = true;
-      c.lua_yieldk(thread, 0, 0, 0);
-    };
-    const { exports } = new WebAssembly.Instance(callbacks, { "": { a, b, c: hook } });
-    this.#hook = c.__indirect_function_table.grow(1, exports["c"]);
+    const a = (thread: number): number => this.#callFunction(thread);
+    const { exports } = new WebAssembly.Instance(callbacks, { "": { a } });
     this.#dispatch = c.__indirect_function_table.grow(1, exports["a"]);
-    this.#continuation = c.__indirect_function_table.grow(1, exports["b"]);
     this.c = c;
     this.heap = Buffer.from(c.memory.buffer);
     c.emscripten_stack_init();
     c.__wasm_call_ctors();
     this.out = c.malloc(256);
     this.#scratch = c.malloc(SCRATCH_BYTES);
-    this.main = this.thread = this.#running = c.luaL_newstate();
+    this.main = this.thread = c.luaL_newstate();
+    this.reset();
   }
 
   #imports(): Record<string, (...args: number[]) => unknown> {
     return {
       // This is the first import, which metered loops call.
-      abort: () => this.checkTime(),
+      abort: () => this.#onMeter(),
       // The time only seeds the string hash. With a constant, `pairs` has one order on all nodes.
       emscripten_date_now: () => 0,
       environ_sizes_get: () => 0,
@@ -176,8 +158,7 @@ export class LuaState {
       // The interpreter makes every protected call, and resumes every coroutine, through this.
       invoke_vii: (pointer, thread, data) => {
         const stack = this.c.stackSave();
-        const outer = this.#running;
-        this.#running = thread;
+        const canSuspend = this.#canSuspend;
         try {
           this.c.__indirect_function_table.get(pointer)(thread, data);
         } catch (error) {
@@ -185,7 +166,7 @@ export class LuaState {
           this.c.stackRestore(stack);
           this.c.setThrew(1, 0);
         }
-        this.#running = outer;
+        this.#canSuspend = canSuspend;
       },
     };
   }
@@ -195,57 +176,101 @@ export class LuaState {
     return this.heap.length > OWN_BYTES;
   }
 
-  /** Starts the time limit of a run. */
-  begin(timeMsMax: number): void {
-    this.#timeMsMax = timeMsMax;
-    this.#deadline = performance.now() + timeMsMax;
-    this.#overrunEndsAt = Infinity;
-    this.thread = this.main;
-  }
-
-  end(): void {
+  /** Releases the memory that a run has counted, and forgets its unfinished calls. */
+  reset(): void {
+    const { c, heap } = this;
     largeRuns.delete(this);
     this.#spentBytes = 0;
     this.#suspended = [];
-    this.isSuspending = false;
+    this.#canSuspend = false;
+    this.thread = this.main;
+    c.stackRestore(c.emscripten_stack_get_base());
+    // The saved frames grow upward from the end of the C stack.
+    heap.writeUInt32LE(c.emscripten_stack_get_end(), FRAMES_END_AT);
   }
 
-  /** Runs a coroutine until it ends or yields, and returns its status. */
-  resume(thread: number): number {
-    this.#overrunEndsAt = Infinity;
-    this.isSuspending = false;
-    this.#hooked = 0;
-    const status = this.c.lua_resume(thread, 0, 0, this.out);
+  /** Calls the interpreter. `call` is repeated after each suspension, and must do nothing else. */
+  *enter(call: () => number): Task<number> {
+    for (const { thread } = this; ; this.heap[SUSPENDED_AT] = 1) {
+      this.#canSuspend = true;
+      const result = withinStack(call);
+      this.#canSuspend = false;
+      this.thread = thread;
+      if (this.heap[SUSPENDED_AT] === 0) return result;
+      this.heap[SUSPENDED_AT] = 0;
+      if (this.heap.readUInt32LE(FRAMES_END_AT) > this.c.stackSave()) {
+        throw new ScriptLimitError(TOO_DEEP);
+      }
+      const waiting = this.#waiting;
+      yield waiting;
+    }
+  }
+
+  #onMeter(): void {
+    // The interpreter has been rewound to this call, and may now continue.
+    if (this.heap[SUSPENDED_AT] === 1) this.heap[SUSPENDED_AT] = 0;
+    else if (!this.#canSuspend) this.addSteps(STEPS_PER_CHECK);
+    else if (isSliceOver()) this.#suspend(nextSlice());
+  }
+
+  #suspend(until: Promise<void>): void {
+    this.#waiting = until;
+    this.heap[SUSPENDED_AT] = 1;
+  }
+
+  /** Starts or continues a library function. The result is ignored if the function has to wait. */
+  #callFunction(thread: number): number {
+    const isRewound = this.heap[SUSPENDED_AT] === 1;
+    this.heap[SUSPENDED_AT] = 0;
     this.thread = thread;
-    return status;
+    this.#canSuspend = false;
+    let result: number;
+    try {
+      const started = isRewound
+        ? this.#suspended.pop()!
+        : this.mustPause()
+          ? this.#startLater()
+          : this.#startFunction();
+      result = typeof started === "number" ? started : this.#proceed(started);
+    } catch (error) {
+      if (error !== RAISE) throw error;
+      // Raising an error runs the handler of `xpcall`, which can be any Lua code.
+      result = this.#proceed(this.enter(this.#raise!));
+    }
+    this.#canSuspend = true;
+    return result;
   }
 
-  /** Enforces the time limits. After the time slice, the next instruction suspends the script. */
-  checkTime(): void {
-    const now = performance.now();
-    if (now > this.#deadline) {
-      throw new ScriptLimitError(`ERR the script exceeded its time limit of ${this.#timeMsMax} ms`);
-    }
-    if (!isSliceOver(now)) return;
-    const { user, system } = process.cpuUsage();
-    const cpuMs = (user + system) / 1_000;
-    this.#overrunEndsAt = Math.min(this.#overrunEndsAt, cpuMs + OVERRUN_MS_MAX);
-    if (cpuMs > this.#overrunEndsAt) {
-      throw new ScriptLimitError(
-        `ERR the script exceeded its time limit of ${OVERRUN_MS_MAX} ms for one library call`,
-      );
-    }
-    // `lua_sethook` has a metered loop, which may call this method again.
-    if (this.#running === this.main || this.#running === this.#hooked) return;
-    this.#hooked = this.#running;
-    this.c.lua_sethook(this.#running, this.#hook, COUNT_HOOK, 1);
+  #startFunction(): number | Task<number> {
+    const count = this.top();
+    this.addSteps(count);
+    return this.#functions[this.number(REGISTRY - 1)]!(this, count);
+  }
+
+  *#startLater(): Task<number> {
+    yield nextSlice();
+    const started = this.#startFunction();
+    return typeof started === "number" ? started : yield* started;
+  }
+
+  #proceed(task: Task<number>): number {
+    const next = task.next();
+    if (next.done === true) return next.value;
+    this.#suspended.push(task);
+    this.#suspend(next.value);
+    return 0;
   }
 
   /** Counts work that is done outside the metered loops. */
-  step(count = 1): void {
-    if ((this.#steps += count) < STEPS_PER_CHECK) return;
+  addSteps(count: number): void {
+    this.#steps += count;
+  }
+
+  /** Counts one step, and returns whether the task must yield `nextSlice()`. */
+  mustPause(): boolean {
+    if (++this.#steps < STEPS_PER_CHECK) return false;
     this.#steps = 0;
-    this.checkTime();
+    return isSliceOver();
   }
 
   /** Enforces the memory limit, as if the run had allocated this many more bytes. */
@@ -263,7 +288,7 @@ export class LuaState {
   spend(bytes: number): void {
     this.#spentBytes += bytes;
     this.checkSize(0);
-    this.step(bytes >>> 4);
+    this.addSteps(bytes >>> 4);
   }
 
   type(index: number): number {
@@ -291,8 +316,31 @@ export class LuaState {
     return this.c.lua_tonumberx(this.thread, index, 0);
   }
 
+  /** Whether the value is a number or a numeral. */
+  isNumber(index: number): boolean {
+    const { c, thread } = this;
+    const type = this.type(index);
+    if (type !== STRING) return type === NUMBER;
+    const isShort = Number(c.lua_rawlen(thread, index)) <= NUMERAL_BYTES_MAX;
+    return isShort && c.lua_isnumber(thread, index) !== 0;
+  }
+
   numberArgument(index: number): number {
-    return this.c.luaL_checknumber(this.thread, index);
+    return this.isNumber(index) ? this.number(index) : this.#failType(index, "number");
+  }
+
+  /** Returns 0 for a value that is not a number. */
+  optionalNumber(index: number): number {
+    return this.isNumber(index) ? this.number(index) : 0;
+  }
+
+  #failType(index: number, expected: string): never {
+    return this.failArgument(index, `${expected} expected, got ${this.typeName(index)}`);
+  }
+
+  /** Returns the address of a string, and writes its length to `out`. */
+  #stringArgument(index: number): number {
+    return this.c.lua_tolstring(this.thread, index, this.out) || this.#failType(index, "string");
   }
 
   /** Returns a copy of a string. */
@@ -309,17 +357,17 @@ export class LuaState {
 
   /** Returns a string without copying it. The view is valid until Lua next allocates memory. */
   view(index: number): Uint8Array {
-    const start = this.c.luaL_checklstring(this.thread, index, this.out);
+    const start = this.#stringArgument(index);
     const length = this.heap.readUInt32LE(this.out);
-    this.step(length);
+    this.addSteps(length);
     return this.heap.subarray(start, start + length);
   }
 
   /** Returns a string with one character per byte. A number is converted in place on the stack. */
   binary(index: number): string {
-    const start = this.c.luaL_checklstring(this.thread, index, this.out);
+    const start = this.#stringArgument(index);
     const end = start + this.heap.readUInt32LE(this.out);
-    this.step(end - start);
+    this.addSteps(end - start);
     if (end - start > 16) return this.heap.toString("latin1", start, end);
     return decodeBinaryString(this.heap, start, end);
   }
@@ -340,6 +388,7 @@ export class LuaState {
     else if (value === null) c.lua_pushnil(thread);
     else {
       const { length } = value;
+      this.addSteps(length >>> 4);
       const start = length > SCRATCH_BYTES ? c.malloc(length) : this.#scratch;
       const { heap } = this;
       if (typeof value !== "string") {
@@ -359,12 +408,18 @@ export class LuaState {
   }
 
   reserve(): void {
-    this.c.luaL_checkstack(this.thread, 8, 0);
+    if (this.c.lua_checkstack(this.thread, 8) === 0) this.fail("stack overflow");
   }
 
   /** Pops a key and a value, and stores them in the table below them. */
   set(): void {
     this.c.lua_rawset(this.thread, -3);
+  }
+
+  /** Like `set`, for a table that can be so large that it takes long to grow. */
+  setInLarge(): Task<number> {
+    const { c, thread } = this;
+    return this.enter(() => c.lua_rawset(thread, -3));
   }
 
   /** Pushes a field of the table at an absolute index, and returns the type of the field. */
@@ -373,21 +428,27 @@ export class LuaState {
     return this.c.lua_rawget(this.thread, table);
   }
 
-  /** Visits the table at an absolute index, with each key at -2 and its value at -1. */
-  forEach(table: number, visit: () => void): void {
+  /** Pushes the nil key with which `nextKey` starts. */
+  startKeys(): void {
     this.reserve();
-    for (this.push(null); this.c.lua_next(this.thread, table) !== 0; this.pop()) visit();
+    this.push(null);
+  }
+
+  /** Replaces a key of the table at an absolute index with the next key, and pushes its value. */
+  nextKey(table: number): boolean {
+    return this.c.lua_next(this.thread, table) !== 0;
   }
 
   /** Returns the count and the largest of a table's keys, if all of them are positive integers. */
-  shapeOf(table: number): { count: number; last: number; isArray: boolean } {
+  *shapeOf(table: number): Task<{ count: number; last: number; isArray: boolean }> {
     const shape = { count: 0, last: 0, isArray: true };
-    this.forEach(table, () => {
+    for (this.startKeys(); this.nextKey(table); this.pop()) {
+      if (this.mustPause()) yield nextSlice();
       const key = this.type(-2) === NUMBER ? this.number(-2) : 0;
       shape.count++;
       shape.last = Math.max(shape.last, key);
       shape.isArray &&= key >= 1 && Number.isInteger(key);
-    });
+    }
     return shape;
   }
 
@@ -402,12 +463,15 @@ export class LuaState {
   }
 
   /** Compiles source text. Pushes the function and returns true, or pushes an error message. */
-  load(text: string, name: string): boolean {
-    const source = withoutUnknownEscapes(text, () => this.step());
+  *load(text: string, name: string): Task<boolean> {
+    const source = yield* withoutUnknownEscapes(text, () => this.mustPause());
     this.push(source);
     const start = this.c.lua_tolstring(this.thread, -1, 0);
     const [chunk, mode] = [this.cString(`t\0${name}`) + 2, this.out];
-    const status = this.c.luaL_loadbufferx(this.thread, start, source.length, chunk, mode);
+    const { c, thread } = this;
+    const status = yield* this.enter(() =>
+      c.luaL_loadbufferx(thread, start, source.length, chunk, mode),
+    );
     this.c.lua_rotate(this.thread, -2, 1);
     this.pop();
     return status === 0;
@@ -428,19 +492,26 @@ export class LuaState {
   }
 
   failArgument(index: number, message: string): never {
-    return this.c.luaL_argerror(this.thread, index, this.cString(message)) as never;
+    const [{ c, thread }, text] = [this, this.cString(message)];
+    this.#raise = () => c.luaL_argerror(thread, index, text);
+    throw RAISE;
   }
 
   /** Raises the value on top of the stack as a Lua error. */
   raise(): never {
-    return this.c.lua_error(this.thread) as never;
+    const { c, thread } = this;
+    this.#raise = () => c.lua_error(thread);
+    throw RAISE;
   }
+}
 
-  /** Suspends the coroutine. When it is resumed, `onResume` completes the current function. */
-  yield(onResume: () => number): never {
-    this.#suspended.push(onResume);
-    this.isSuspending = true;
-    return this.c.lua_yieldk(this.thread, 0, 0, this.#continuation) as never;
+/** The stack of JavaScript can be full shortly before Lua reaches its own limit. */
+function withinStack(call: () => number): number {
+  try {
+    return call();
+  } catch (error) {
+    const isOverflow = error instanceof RangeError && error.message.includes("call stack");
+    throw isOverflow ? new ScriptLimitError(TOO_DEEP) : error;
   }
 }
 

@@ -66,22 +66,6 @@ local function unwrap(ok, ...)
 end
 function globals.pcall(...) return unwrap(pcall(...)) end
 
--- A command that waits inside a coroutine of the script suspends the coroutines around it too.
-local resume, create, relay = coroutine.resume, coroutine.create, host.relay
-local function follow(thread, ...)
-  if relay() then return follow(thread, resume(thread)) end
-  return ...
-end
-local function check(ok, ...)
-  if ok then return ... end
-  error((...), 0)
-end
-function coroutine.resume(thread, ...) return follow(thread, resume(thread, ...)) end
-function coroutine.wrap(body)
-  local thread = create(body)
-  return function(...) return check(follow(thread, resume(thread, ...))) end
-end
-
 for name, implementation in next, math51 do math[name] = implementation end
 local log, modf = math.log, math.modf
 function math.modf(x)
@@ -126,8 +110,7 @@ function table.remove(t, at)
   if at == nil or at + 0 >= 1 and at + 0 <= #t then return (remove(t, at)) end
 end
 
--- Callbacks are called from Lua, so that they can be suspended. Equal elements end up in the same
--- order as in Lua 5.1.
+-- Equal elements end up in the same order as in Lua 5.1.
 local function quicksort(t, low, high, less)
   while low < high do
     if less(t[high], t[low]) then t[low], t[high] = t[high], t[low] end
@@ -174,8 +157,9 @@ end
 function string.gsub(s, pattern, with, limit)
   local kind = type(with)
   gsub(s, pattern, with, 0)
-  if kind ~= "function" and not find("", pattern) and not (kind == "string" and find(with, "%%%D"))
-  then return gsub(s, pattern, with, limit) end
+  if not find("", pattern) and not (kind == "string" and find(with, "%%%D")) then
+    return gsub(s, pattern, with, limit)
+  end
   limit = math.min(limit or math.huge, sub(pattern, 1, 1) == "^" and 1 or math.huge)
   local parts, at = {}, 1
   for first, last, captures in matches(s, pattern) do

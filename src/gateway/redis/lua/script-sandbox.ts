@@ -1,11 +1,13 @@
 /** Runs one script at a time in its own Lua state, and provides the `redis` library. */
 import { secureRandom } from "../../../net/auth/secure-random.ts";
 import { createHash } from "node:crypto";
+import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { binaryToBytes, fromBinary } from "../../../core/base/utf8.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { REDIS_VERSION } from "../resp/redis-version.ts";
 import { ErrorReply, floatText, type RespReply } from "../../../core/commands/reply.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
+import { type Task, waitFor } from "../tasks/task.ts";
 import { BIT } from "./bit.ts";
 import { CJSON } from "./cjson.ts";
 import { CMSGPACK } from "./cmsgpack.ts";
@@ -31,8 +33,6 @@ export interface ScriptHost {
   call(args: Uint8Array[], protocol: RespVersion): RespReply | Promise<RespReply>;
   /** Answers `redis.acl_check_cmd`. Returns undefined for an unknown command. */
   isAllowed(args: Uint8Array[]): boolean | undefined;
-  /** The limit for the whole run, including the time that it waits for commands. */
-  readonly timeMsMax: number;
 }
 
 export interface LuaScript {
@@ -50,11 +50,9 @@ const ENVIRONMENT = 2;
 const SOURCE_OFFSET = 16;
 const LINE_OFFSET = 24;
 const RANDOM_MAX = 2 ** 31 - 1;
-
-const CANNOT_WAIT = new CommandFailure(
-  "ERR a script cannot call this command in an error handler of xpcall, or in a metamethod that " +
-    "a library function calls",
-);
+/** The time is checked after each command, and after each piece of a long string. */
+const COMMAND_STEPS = 4_096;
+const HASHED_PIECE_BYTES = 1024 * 1024;
 
 export class ScriptSandbox {
   readonly #lua: LuaState;
@@ -64,46 +62,47 @@ export class ScriptSandbox {
   #protocol: RespVersion = 2;
   /** The state of `math.random`, which each run seeds anew. */
   #random: bigint | undefined;
-  /** The command that the script waits for, and then its reply. */
-  #pending: Promise<RespReply> | undefined;
-  #reply: RespReply = null;
-  /** True while Lua code runs, and therefore after an exception has passed through it. */
-  #isInside = false;
+  /** False from the start of a task until its end, and therefore after it was abandoned. */
+  #isConsistent = false;
 
   constructor(modules: LuaModules) {
-    const lua = (this.#lua = new LuaState(modules));
+    this.#lua = new LuaState(modules);
+  }
+
+  /** Builds the libraries. It must precede all other tasks. */
+  *open(): Task<void> {
+    const lua = this.#lua;
     const { c, main } = lua;
-    if (!lua.load(PRELUDE, "=sandbox")) throw new Error(lua.binary(-1));
+    if (!(yield* lua.load(PRELUDE, "=sandbox"))) throw new Error(lua.binary(-1));
     for (const name of ["base", "coroutine", "math", "string", "table"] as const) {
       c[`luaopen_${name}`](main);
     }
     for (const library of [this.#redis(), CJSON, CMSGPACK, STRUCT, BIT, MATH, this.#internals()]) {
       lua.pushLibrary(library);
     }
-    c.lua_callk(main, lua.top() - 1, 2, 0, 0);
+    const count = lua.top() - 1;
+    yield* lua.enter(() => c.lua_callk(main, count, 2, 0, 0));
   }
 
   get isReusable(): boolean {
-    return !this.#isInside && !this.#lua.isLarge;
+    return this.#isConsistent && !this.#lua.isLarge;
   }
 
   /** Releases the memory that the last compilation or run has counted. */
   end(): void {
-    this.#lua.end();
-    this.#host = this.#pending = this.#random = undefined;
-    this.#reply = null;
+    this.#lua.reset();
+    this.#host = this.#random = undefined;
   }
 
   /** Returns the registry reference of the script's function. */
-  compile({ sha, code }: LuaScript, timeMsMax: number): number {
+  *compile({ sha, code }: LuaScript): Task<number> {
     const lua = this.#lua;
-    lua.begin(timeMsMax);
     lua.c.lua_settop(lua.main, ENVIRONMENT);
     let reference = this.#compiled.get(sha);
     if (reference !== undefined) return reference;
-    this.#isInside = true;
-    const isValid = lua.load(code, CHUNK_NAME);
-    this.#isInside = false;
+    this.#isConsistent = false;
+    const isValid = yield* lua.load(code, CHUNK_NAME);
+    this.#isConsistent = true;
     if (!isValid) {
       const problem = fromBinary(lua.binary(-1)).replace(/(near |: )(<\w+>)/g, "$1'$2'");
       throw new CommandFailure(`ERR Error compiling script (new function): ${problem}`);
@@ -112,49 +111,39 @@ export class ScriptSandbox {
     return reference;
   }
 
-  async run(
+  *run(
     script: LuaScript,
     keys: readonly Uint8Array[],
     args: readonly Uint8Array[],
     host: ScriptHost,
-  ): Promise<RespReply> {
+  ): Task<RespReply> {
     const lua = this.#lua;
-    const reference = this.compile(script, host.timeMsMax);
+    const reference = yield* this.compile(script);
     this.#host = host;
     this.#protocol = 2;
-    try {
-      this.#isInside = true;
-      const thread = this.#start(reference, keys, args);
-      for (;;) {
-        const status = lua.resume(thread);
-        if (!lua.isSuspending) {
-          const reply = status === 0 ? this.#result() : this.#failure(script.sha, status);
-          this.#isInside = false;
-          return reply;
-        }
-        if (status !== YIELDED) throw CANNOT_WAIT;
-        this.#isInside = false;
-        if (this.#pending !== undefined) this.#reply = await this.#pending;
-        this.#pending = undefined;
-        if (isSliceOver()) await nextSlice();
-        this.#isInside = true;
-      }
-    } catch (error) {
-      await this.#pending;
-      if (error !== CANNOT_WAIT) throw error;
-      return new ErrorReply(`${CANNOT_WAIT.message} script: ${script.sha}`);
-    }
+    this.#isConsistent = false;
+    const thread = yield* this.#start(reference, keys, args);
+    const status = yield* lua.enter(() => lua.c.lua_resume(thread, 0, 0, lua.out));
+    lua.thread = thread;
+    const reply =
+      status === 0 ? yield* toReply(lua, 1, this.#protocol) : this.#failure(script.sha, status);
+    this.#isConsistent = true;
+    return reply;
   }
 
   /** Returns a new coroutine that is ready to run the function. */
-  #start(reference: number, keys: readonly Uint8Array[], args: readonly Uint8Array[]): number {
+  *#start(
+    reference: number,
+    keys: readonly Uint8Array[],
+    args: readonly Uint8Array[],
+  ): Task<number> {
     const lua = this.#lua;
     const { c, main } = lua;
     lua.push("KEYS");
-    pushList(lua, keys, 2);
+    yield* pushList(lua, keys, 2);
     c.lua_rawset(main, GLOBALS);
     lua.push("ARGV");
-    pushList(lua, args, 2);
+    yield* pushList(lua, args, 2);
     c.lua_rawset(main, GLOBALS);
     const thread = c.lua_newthread(main);
     lua.get(REGISTRY, reference);
@@ -163,10 +152,6 @@ export class ScriptSandbox {
     c.lua_setupvalue(main, -2, 1);
     c.lua_xmove(main, thread, 1);
     return thread;
-  }
-
-  #result(): RespReply {
-    return toReply(this.#lua, 1, this.#protocol);
   }
 
   #failure(sha: string, status: number): ErrorReply {
@@ -198,52 +183,43 @@ export class ScriptSandbox {
     return 1;
   }
 
-  #call(count: number, raises: boolean): number {
-    // A stack overflow in a coroutine can interrupt the suspension for the previous command.
-    if (this.#lua.isSuspending) throw CANNOT_WAIT;
-    const args = commandOf(this.#lua, count);
-    if (args instanceof ErrorReply) return this.#finishCall(args, raises);
+  *#call(count: number, raises: boolean): Task<number> {
+    const lua = this.#lua;
+    const args = yield* commandOf(lua, count);
     let reply: RespReply | Promise<RespReply>;
     try {
-      reply = this.#host!.call(args, this.#protocol);
+      reply = args instanceof ErrorReply ? args : this.#host!.call(args, this.#protocol);
+      if (reply instanceof Promise) reply = yield* waitFor(reply);
     } catch (error) {
-      // Suspending the script keeps the state usable, unlike an exception.
-      reply = new Promise(() => {
-        throw error;
-      });
+      // Conflicts abort many runs. At the start of a library function, that damages no state.
+      this.#isConsistent = true;
+      throw error;
     }
-    if (!(reply instanceof Promise)) return this.#finishCall(reply, raises);
-    this.#pending = reply;
-    return this.#suspend(() => this.#finishCall(this.#reply, raises));
-  }
-
-  #suspend(onResume: () => number): never {
-    const lua = this.#lua;
-    if (lua.c.lua_isyieldable(lua.thread) === 0) throw CANNOT_WAIT;
-    return lua.yield(onResume);
-  }
-
-  #finishCall(reply: RespReply, raises: boolean): number {
-    const lua = this.#lua;
-    lua.checkTime();
-    pushReply(lua, reply, this.#protocol);
+    lua.addSteps(COMMAND_STEPS);
+    yield* pushReply(lua, reply, this.#protocol);
     return raises && reply instanceof ErrorReply ? lua.raise() : 1;
+  }
+
+  *#mayCall(count: number): Task<number> {
+    const lua = this.#lua;
+    const args = yield* commandOf(lua, count);
+    if (args instanceof ErrorReply) {
+      pushField(lua, "err", args.text);
+      return lua.raise();
+    }
+    const isAllowed = this.#host!.isAllowed(args);
+    lua.push(isAllowed ?? refuse(lua, "Invalid command passed to redis.acl_check_cmd()"));
+    return 1;
   }
 
   #redis(): LuaLibrary {
     return {
       call: (_, count) => this.#call(count, true),
       pcall: (_, count) => this.#call(count, false),
-      acl_check_cmd: (lua, count) => {
-        const args = commandOf(lua, count);
-        if (args instanceof ErrorReply) return this.#finishCall(args, true);
-        const isAllowed = this.#host!.isAllowed(args);
-        lua.push(isAllowed ?? refuse(lua, "Invalid command passed to redis.acl_check_cmd()"));
-        return 1;
-      },
+      acl_check_cmd: (_, count) => this.#mayCall(count),
       setresp: (lua, count) => {
         if (count !== 1) refuse(lua, "redis.setresp() requires one argument.");
-        const protocol = lua.number(1);
+        const protocol = lua.optionalNumber(1);
         if (protocol !== 2 && protocol !== 3) refuse(lua, "RESP version must be 2 or 3.");
         this.#protocol = protocol;
         return 0;
@@ -255,19 +231,8 @@ export class ScriptSandbox {
   /** The functions that only the prelude sees. */
   #internals(): LuaLibrary {
     return {
-      /** Suspends the caller and then returns true, if its coroutine was suspended by the host. */
-      relay: (lua) => {
-        if (!lua.isSuspending) return 0;
-        const proceed = (): number => {
-          lua.isSuspending = false;
-          lua.push(true);
-          return 1;
-        };
-        const mustWait = this.#pending !== undefined || lua.c.lua_isyieldable(lua.thread) !== 0;
-        return mustWait ? this.#suspend(proceed) : proceed();
-      },
-      translate: (lua) => {
-        lua.push(withoutUnknownEscapes(lua.binary(1), () => lua.step()));
+      *translate(lua) {
+        lua.push(yield* withoutUnknownEscapes(lua.binary(1), () => lua.mustPause()));
         return 1;
       },
       null: (lua) => {
@@ -311,16 +276,21 @@ const STATELESS: LuaLibrary = {
     pushField(lua, "ok", lua.binary(1));
     return 1;
   },
-  sha1hex(lua, count) {
+  *sha1hex(lua, count) {
     if (count !== 1) refuse(lua, "wrong number of arguments");
-    const input = lua.type(1) === STRING || lua.type(1) === NUMBER ? lua.view(1) : "";
-    lua.push(createHash("sha1").update(input).digest("hex"));
+    const input = lua.type(1) === STRING || lua.type(1) === NUMBER ? lua.view(1) : EMPTY_BYTES;
+    const hash = createHash("sha1");
+    for (let at = 0; at < input.length; at += HASHED_PIECE_BYTES) {
+      if (at > 0 && isSliceOver()) yield nextSlice();
+      hash.update(input.subarray(at, at + HASHED_PIECE_BYTES));
+    }
+    lua.push(hash.digest("hex"));
     return 1;
   },
   // The message is dropped, because it may contain stored values.
   log(lua, count) {
     if (count < 2) refuse(lua, "redis.log() requires two arguments or more.");
-    if (lua.c.lua_isnumber(lua.thread, 1) === 0) {
+    if (!lua.isNumber(1)) {
       refuse(lua, "First argument must be a number (log level).");
     }
     if (lua.number(1) < 0 || lua.number(1) > 3) refuse(lua, "Invalid debug level.");
@@ -350,13 +320,14 @@ function refuse(lua: LuaState, problem: string): never {
   return lua.raise();
 }
 
-function commandOf(lua: LuaState, count: number): Uint8Array[] | ErrorReply {
+function* commandOf(lua: LuaState, count: number): Task<Uint8Array[] | ErrorReply> {
   if (count === 0) {
     return new ErrorReply("ERR Please specify at least one argument for this redis lib call");
   }
   const args: Uint8Array[] = [];
   lua.spend(count * ELEMENT_BYTES);
   for (let index = 1; index <= count; index++) {
+    if (lua.mustPause()) yield nextSlice();
     const type = lua.type(index);
     if (type === STRING) args.push(lua.bytes(index));
     else if (type === NUMBER) args.push(binaryToBytes(numberText(lua.number(index))));

@@ -1,5 +1,7 @@
 /** The `struct` library, with the sizes and the byte order of x86-64 as defaults. */
 import { ByteWriter } from "../../../core/base/bytes.ts";
+import { nextSlice } from "../../../net/time-slice.ts";
+import type { Task } from "../tasks/task.ts";
 import { type LuaLibrary, type LuaState, NUMBER } from "./lua-state.ts";
 
 const SIZES: Readonly<Record<string, number>> = {
@@ -27,11 +29,12 @@ interface Field {
   readonly padding: number;
 }
 
-function* fieldsOf(lua: LuaState, position: () => number): Generator<Field> {
+/** Between the fields, it yields the promises for which its reader must wait. */
+function* fieldsOf(lua: LuaState, position: () => number): Generator<Field | Promise<void>> {
   let isLittle = true;
   let alignment = 1;
   for (const [, option = "", digits] of lua.binary(1).matchAll(/([^])((?<=[iIc!])\d+)?/g)) {
-    lua.step();
+    if (lua.mustPause()) yield nextSlice();
     const size = digits === undefined ? SIZES[option] : Number(digits);
     if (option === "<" || option === ">") isLittle = option === "<";
     else if (option === "!") {
@@ -48,10 +51,15 @@ function* fieldsOf(lua: LuaState, position: () => number): Generator<Field> {
 }
 
 export const STRUCT: LuaLibrary = {
-  pack(lua) {
+  *pack(lua): Task<number> {
     const output = new ByteWriter();
     let index = 1;
-    for (const { option, size, isLittle, padding } of fieldsOf(lua, () => output.length)) {
+    for (const field of fieldsOf(lua, () => output.length)) {
+      if (field instanceof Promise) {
+        yield field;
+        continue;
+      }
+      const { option, size, isLittle, padding } = field;
       lua.checkSize(output.length);
       output.raw(new Uint8Array(padding));
       if (option === "c" || option === "s") {
@@ -73,10 +81,15 @@ export const STRUCT: LuaLibrary = {
     lua.push(output.view());
     return 1;
   },
-  unpack(lua, count) {
+  *unpack(lua, count): Task<number> {
     let at = lua.type(3) > 0 ? Math.trunc(lua.numberArgument(3)) - 1 : 0;
     if (!(at >= 0)) lua.failArgument(3, "offset must be 1 or greater");
-    for (const { option, size, isLittle, padding } of fieldsOf(lua, () => at)) {
+    for (const field of fieldsOf(lua, () => at)) {
+      if (field instanceof Promise) {
+        yield field;
+        continue;
+      }
+      const { option, size, isLittle, padding } = field;
       lua.reserve();
       const input = lua.view(2);
       let length = size;
@@ -101,9 +114,14 @@ export const STRUCT: LuaLibrary = {
     lua.push(at + 1);
     return lua.top() - count;
   },
-  size(lua) {
+  *size(lua): Task<number> {
     let total = 0;
-    for (const { option, size, padding } of fieldsOf(lua, () => total)) {
+    for (const field of fieldsOf(lua, () => total)) {
+      if (field instanceof Promise) {
+        yield field;
+        continue;
+      }
+      const { option, size, padding } = field;
       if (option === "s") lua.failArgument(1, "option 's' has no fixed size");
       if (option === "c" && size === 0) lua.failArgument(1, "option 'c0' has no fixed size");
       total += padding + size;

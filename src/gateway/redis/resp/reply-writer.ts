@@ -54,11 +54,18 @@ function writePushes(writer: ByteWriter, { lists }: PushReply, protocol: RespVer
   for (const list of lists) writeList(writer, mark, list, list.length, protocol);
 }
 
-function writeEncoded(writer: ByteWriter, list: EncodedList, protocol: RespVersion): void {
-  const { kind, length } = list;
+export function writeListHead(
+  writer: ByteWriter,
+  { kind, length }: Pick<EncodedList, "kind" | "length">,
+  protocol: RespVersion,
+): void {
   const isArray = protocol === 2 || kind === "array";
   const head = isArray ? `*${length}` : kind === "set" ? `~${length}` : `%${length / 2}`;
   writeAscii(writer, `${head}\r\n`);
+}
+
+function writeEncoded(writer: ByteWriter, list: EncodedList, protocol: RespVersion): void {
+  writeListHead(writer, list, protocol);
   writer.reserve(list.bytes);
   for (const page of list.pages) writer.raw(page);
 }

@@ -13,7 +13,7 @@ import type { Host } from "../../../server/runtime/host.ts";
 import { toErrorReply } from "../resp/redis-error.ts";
 import { ErrorReply, NullArray, PushReply, type RespReply } from "../../../core/commands/reply.ts";
 import { redisKey } from "./redis-key.ts";
-import { runTask, type Task } from "./task.ts";
+import { runTask, type Task } from "../tasks/task.ts";
 
 /** An attempt found nothing, but the next one may succeed even if the keys are not written. */
 export const TRY_LATER: unique symbol = Symbol("try later");

@@ -9,7 +9,7 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../../../core/commands/reply.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { parseCount, parseOption } from "../../../core/commands/arguments.ts";
-import { isTask, runTask, type Task } from "./task.ts";
+import { isTask, runTask, type Task } from "../tasks/task.ts";
 
 /** Command flags, with the Redis names that clients read from `COMMAND`. */
 export type CommandFlag =

@@ -9,7 +9,7 @@ import type { ReplySize } from "../resp/reply-size.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
 import type { CommandSpec, RunnableCommand } from "./command-spec.ts";
 import type { Keyspace } from "./keyspace.ts";
-import type { Task } from "./task.ts";
+import type { Task } from "../tasks/task.ts";
 import type { Command, EventClass } from "../../../core/commands/command.ts";
 import type { ListedKeys, ListQuery } from "../../../core/protocol/transaction.ts";
 

@@ -26,6 +26,7 @@ import type { Receipts } from "./receipts.ts";
 import { redisKey } from "./redis-key.ts";
 import { type SessionOptions, withOptions } from "./session-options.ts";
 import { type ProgramBatches, type Tie } from "./program-batches.ts";
+import { longRunMsOf } from "../tasks/time-limit.ts";
 
 const READ_RETRIES = 2;
 
@@ -86,6 +87,7 @@ export async function runIsolated(
     key: keys[0] ?? (`${bucket}/` as Key),
     programs: [{ bucket, database, protocol, grants, token, watched, stepsMax, commands }],
     sources,
+    longRunMs: 0,
   };
   const request = requestOf(session, batch);
   const rejection = session.checkRequest(request);
@@ -161,6 +163,7 @@ async function runHere(
     list,
     partitionCount,
     wallMs,
+    isStopped: () => server.host.state === "stopped",
     hold: free,
     whenRoom: free,
     valueBytesMax,
@@ -170,5 +173,9 @@ async function runHere(
   const ended = await runPrograms(server.commands, batch, store);
   if ("kind" in ended) throw toGrammeError(ended, requestOf(session, batch));
   if (ended.status === "done") return ended.results[0]!;
+  if (ended.status === "needs-time") {
+    const longRunMs = longRunMsOf(session.options.timeoutMs || server.host.requestTimeoutMsMax);
+    return runHere(session, { ...batch, longRunMs }, call);
+  }
   throw new CommandFailure(ended.status === "aborted" ? ended.error : "ERR too many scripts");
 }

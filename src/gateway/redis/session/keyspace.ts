@@ -29,7 +29,7 @@ import type { ListenerStats } from "./listener-stats.ts";
 import type { Receipts } from "./receipts.ts";
 import { type SessionOptions, withOptions } from "./session-options.ts";
 import { nextSlice, type Share } from "../../../net/time-slice.ts";
-import { type Task, waitFor } from "./task.ts";
+import { type Task, waitFor } from "../tasks/task.ts";
 import { toGrammeError } from "../../../client/request/gramme-error.ts";
 import { CLEAR } from "../../../core/commands/keys.ts";
 import {
@@ -57,6 +57,8 @@ export type GatewayHost = Pick<
   | "wallMs"
   | "node"
   | "requestTimeoutMs"
+  | "requestTimeoutMsMax"
+  | "state"
 >;
 
 /** The part of a session that a keyspace uses. */
@@ -91,8 +93,6 @@ export interface Keyspace {
    * lets other work run when its time slice is over.
    */
   send<Input, Reply>(key: Key, command: Command<Input, Reply>, input: NoInfer<Input>): Task<Reply>;
-  /** Lets other work run between two steps of a long command. */
-  pause(): Task<void>;
 }
 
 /**
@@ -134,7 +134,8 @@ export class SessionKeyspace implements Keyspace {
   ): Task<Reply> {
     const call = callOf(command, input);
     const reply = this.#finish(key, call, yield* waitFor(this.request(requestOf(key, call))));
-    yield* this.pause();
+    const { share } = this.#session;
+    if (!share.tryStart()) yield nextSlice(share);
     return reply as Reply;
   }
 
@@ -177,11 +178,6 @@ export class SessionKeyspace implements Keyspace {
   async resolve(result: CommandResult): Promise<RespReply> {
     if (!(result instanceof StoreCall)) return result;
     return result.read(await this.request(result.request));
-  }
-
-  *pause(): Task<void> {
-    const { share } = this.#session;
-    if (!share.tryStart()) yield nextSlice(share);
   }
 
   /** Calls `run` with the keys locked. The requests of this connection pass these locks. */

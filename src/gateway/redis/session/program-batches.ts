@@ -4,7 +4,7 @@
  * Programs that share a key run one after the other, and each transaction costs a read and a write
  * of a quorum. Such programs therefore wait in one lane, which has one transaction in flight, and
  * those that arrive meanwhile share the next one. If such a batch is aborted, its programs are sent
- * again one by one, so that only the one at fault fails.
+ * again one by one, so that only the one at fault fails or becomes a long run.
  *
  * A program has ties, and joins the lane of the first one that has a lane. The programs with the
  * same first tie take effect in the order of their arrival.
@@ -25,6 +25,8 @@ import {
   type ProgramResult,
 } from "./program.ts";
 import { type Receipts } from "./receipts.ts";
+import { runTask } from "../tasks/task.ts";
+import { longRunMsOf } from "../tasks/time-limit.ts";
 
 /** The limits keep the run of a batch, and its repetition after a conflict, short. */
 const COMMANDS_MAX = 32;
@@ -68,11 +70,13 @@ interface Waiter {
 
 export class ProgramBatches {
   readonly #scope: CallScope;
+  readonly #timeoutMsMax: () => number;
   readonly #lanes: Set<Lane> = new Set();
   readonly #ties: Map<Tie, { readonly lane: Lane; programs: number }> = new Map();
 
-  constructor(scope: CallScope) {
+  constructor(scope: CallScope, timeoutMsMax: () => number) {
     this.#scope = scope;
+    this.#timeoutMsMax = timeoutMsMax;
   }
 
   /** Sends the only program of `batch` in the transaction `request`. */
@@ -154,7 +158,7 @@ export class ProgramBatches {
 
   async #settle(batch: readonly Waiter[]): Promise<void> {
     try {
-      const { results, outcome } = await this.#send(batch, []);
+      const { results, outcome } = await this.#send(batch, [], false);
       for (const [at, result] of results.entries()) {
         const { session, resolve } = batch[at]!;
         session.receipts.last = outcome.receipt;
@@ -176,16 +180,24 @@ export class ProgramBatches {
   async #send(
     batch: readonly Waiter[],
     sources: ProgramBatch["sources"],
+    isLong: boolean,
   ): Promise<{ results: readonly ProgramResult[]; outcome: SuccessOutcome }> {
     const { request, client } = batch[0]!;
     const key: Key = request.key;
-    const value = encodePrograms({ key, programs: batch.map(({ program }) => program), sources });
-    const outcome = await sendRequest({ ...this.#scope, client }, { ...request, value });
-    const ended = decodeResults(outcome.kind === "result" ? outcome.result : value);
+    const timeoutMs = request.timeoutMs || (isLong ? this.#timeoutMsMax() : 0);
+    const programs = batch.map(({ program }) => program);
+    const longRunMs = isLong ? longRunMsOf(timeoutMs) : 0;
+    const value = await runTask(encodePrograms({ key, programs, sources, longRunMs }));
+    const outcome = await sendRequest({ ...this.#scope, client }, { ...request, value, timeoutMs });
+    const ended = await runTask(decodeResults(outcome.kind === "result" ? outcome.result : value));
     if (ended.status === "done") return { results: ended.results, outcome };
     if (ended.status === "aborted") throw new CommandFailure(ended.error);
+    if (ended.status === "needs-time") {
+      if (batch.length > 1) throw new CommandFailure("ERR the batch needs a long run");
+      return this.#send(batch, sources, true);
+    }
     if (sources.length > 0) throw new CommandFailure("ERR the transaction has too many scripts");
-    return this.#send(batch, [...new Map(batch.flatMap((waiter) => waiter.sources))]);
+    return this.#send(batch, [...new Map(batch.flatMap((waiter) => waiter.sources))], isLong);
   }
 }
 

@@ -19,7 +19,7 @@ import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
 import { accessOf } from "../../../net/auth/token-access.ts";
 import { allows, type Permission, requiredPermissions } from "../../../net/auth/grant.ts";
 import type { ProgramStore } from "../../../server/runtime/program-runner.ts";
-import { loadLuaEngine, type LuaEngine, ScriptLimitError } from "../lua/lua-engine.ts";
+import { loadLuaEngine, type LuaEngine, type ScriptHost } from "../lua/lua-engine.ts";
 import { extendSlice, isSliceOver, nextSlice } from "../../../net/time-slice.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
@@ -30,6 +30,7 @@ import {
   type RespReply,
   StatusReply,
 } from "../../../core/commands/reply.ts";
+import { encodeInSteps } from "../resp/encode-in-steps.ts";
 import { ReplySize } from "../resp/reply-size.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
 import { commandKeys, type CommandSpec, type Invocation, startedResult } from "./command-spec.ts";
@@ -45,20 +46,16 @@ import type { Program, ProgramBatch, ProgramBatchResult, ProgramResult } from ".
 import { channelName, CHANNELS, countReceivers, messageItem } from "./pubsub.ts";
 import { redisKey } from "./redis-key.ts";
 import { isUnchanged, watchVersions } from "./watch-version.ts";
-import { runTask, type Task } from "./task.ts";
+import { runTask, type Task } from "../tasks/task.ts";
+import { TimeLimit, TimeLimitError, TOO_SLOW } from "../tasks/time-limit.ts";
 import { callOf, type Command, type EventClass } from "../../../core/commands/command.ts";
 import { commandRequest } from "../../../core/protocol/requests.ts";
 import { keyEventItem } from "../../../server/admin/pubsub-buffer.ts";
 
-/** A program occupies its keys for at most this long. */
-const PROGRAM_MS_MAX = 2_000;
 /** After this time, a batch commits, and leaves its remaining programs to the next one. */
 const BATCH_MS_MAX = 100;
 const PONG = new StatusReply("PONG");
 const NOT_ALLOWED = new ErrorReply("ERR This Redis command is not allowed from script");
-const TOO_SLOW =
-  `ERR the transaction ran for more than ${PROGRAM_MS_MAX} ms; ` +
-  "nothing was written, so do less at a time";
 const TOO_MANY_MESSAGES =
   "ERR the messages of the script exceed request.valueBytesMax; nothing was written or published";
 export const CROSS_SLOT: string =
@@ -79,7 +76,9 @@ export interface CommandFinder {
 /** Whether a program wrote nothing because it does not fit in a transaction. */
 export function exceedsTransaction(error: unknown): boolean {
   if (error instanceof CommandFailure) {
-    return [TOO_MANY_STEPS, TOO_SLOW, CROSS_DATABASE].includes(error.message);
+    return [TOO_MANY_STEPS, TOO_SLOW, CROSS_DATABASE].some((text) =>
+      error.message.startsWith(text),
+    );
   }
   return GrammeError.is(error, "VALUE_TOO_LARGE");
 }
@@ -108,37 +107,37 @@ class Aborted extends CommandFailure {
 
 export async function runPrograms(
   commands: CommandFinder,
-  { key, programs, sources }: ProgramBatch,
+  { key, programs, sources, longRunMs }: ProgramBatch,
   store: ProgramStore,
 ): Promise<ProgramBatchResult | Failed> {
   const slot = store.catalogue.isSharded(bucketOf(key)) ? slotOf(key) : undefined;
-  const calls = programs.map((program) =>
-    program.commands.map((args) => invocationOf(commands, args)),
-  );
+  const calls: Call[][] = [];
+  for (const program of programs) {
+    const own: Call[] = [];
+    for (const args of program.commands) {
+      if (own.push(invocationOf(commands, args)) % 256 === 0 && isSliceOver()) await nextSlice();
+    }
+    calls.push(own);
+  }
   const hasScripts = calls.some((some) => some.some(({ sha }) => sha !== undefined));
   const lua = hasScripts ? await loadLuaEngine() : undefined;
+  const limit = new TimeLimit(longRunMs, store.isStopped);
   try {
-    let compileBy: number | undefined;
-    for (const [sha, source] of hasScripts ? sources : []) {
-      if (lua!.has(sha)) continue;
-      if (isSliceOver()) await nextSlice();
-      const now = performance.now();
-      if (now > (compileBy ??= now + PROGRAM_MS_MAX)) throw new Aborted(TOO_SLOW);
-      lua!.compile(sha, source);
-    }
+    for (const [sha, source] of hasScripts ? sources : []) await lua!.compile(sha, source, limit);
     const isMissing = ({ sha }: Call): boolean => sha !== undefined && !lua!.has(sha);
     if (calls.some((some) => some.some(isMissing))) return { status: "needs-sources" };
     const results: ProgramResult[] = [];
     const endsAt = performance.now() + BATCH_MS_MAX;
     for (const program of programs) {
-      const session = new ProgramSession(commands, program, slot, store, lua);
+      const session = new ProgramSession(commands, program, slot, store, lua, limit);
       results.push(await session.run(calls[results.length]!));
       if (performance.now() > endsAt) break;
     }
     return { status: "done", results };
   } catch (error) {
     if (error instanceof Aborted && typeof error.reason !== "string") return error.reason;
-    if (!(error instanceof ScriptLimitError || error instanceof CommandFailure)) throw error;
+    if (error instanceof TimeLimitError && !limit.isLong) return { status: "needs-time" };
+    if (!(error instanceof CommandFailure)) throw error;
     return { status: "aborted", error: error.message };
   }
 }
@@ -171,10 +170,9 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
   #publishedBytes = 0;
   #steps = 0;
   readonly #writtenKeys: Set<Key> = new Set();
-  /** Set at the first step or reply, so that the first wait for a sandbox does not count. */
-  #deadlineAt: number | undefined = undefined;
+  readonly #limit: TimeLimit;
   /** A command may catch the exception, so it is kept here too. */
-  #aborted: Aborted | undefined = undefined;
+  #aborted: CommandFailure | undefined = undefined;
 
   constructor(
     commands: CommandFinder,
@@ -182,6 +180,7 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
     slot: number | undefined,
     store: ProgramStore,
     lua: LuaEngine | undefined,
+    limit: TimeLimit,
   ) {
     this.bucket = program.bucket;
     this.protocol = program.protocol;
@@ -191,6 +190,7 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
     this.#slot = slot;
     this.#store = store;
     this.#lua = lua;
+    this.#limit = limit;
   }
 
   get partitionCount(): number {
@@ -220,7 +220,9 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
       for (let wait; (wait = isSliceOver() ? nextSlice() : this.#store.whenRoom());) await wait;
       this.protocol = protocol;
       this.isInScript = call.sha !== undefined;
-      const reply = call.sha === undefined ? this.#call(call) : this.#eval(call.sha, call);
+      let reply = call.sha === undefined ? this.#call(call) : this.#eval(call.sha, call);
+      if (reply instanceof Promise) reply = await reply;
+      if (call.sha !== undefined) reply = runTask(encodeInSteps(reply, protocol));
       replies.push(size.add(reply instanceof Promise ? await reply : reply));
     }
     return { replies, messages: this.#messages, writtenKeys: [...this.#writtenKeys] };
@@ -270,11 +272,6 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
     return reply;
   }
 
-  /** Pauses are rare, because a write by another client can make the program run again. */
-  *pause(): Task<void> {
-    if (isSliceOver()) yield nextSlice();
-  }
-
   step<Input, Reply>(key: Key, command: Command<Input, Reply>, input: NoInfer<Input>): Reply {
     const call = callOf(command, input);
     if (this.#aborted !== undefined) throw this.#aborted;
@@ -310,8 +307,8 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
   }
 
   #checkTime(): void {
-    const now = performance.now();
-    if (now > (this.#deadlineAt ??= now + PROGRAM_MS_MAX)) this.#abort(TOO_SLOW);
+    this.#aborted ??= this.#limit.check();
+    if (this.#aborted !== undefined) throw this.#aborted;
   }
 
   #abort(reason: Failed | string): never {
@@ -366,14 +363,14 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
     if (mayWrite && !command.flags.includes("write")) {
       return new ErrorReply("ERR Can not execute a script with write flag using *_ro command.");
     }
-    return lua.run(sha, keys, args.slice(3 + keys.length), {
-      timeMsMax: PROGRAM_MS_MAX,
+    const host: ScriptHost = {
       call: (called, protocol) => {
         this.protocol = protocol;
         return this.#callFromScript(called, mayWrite);
       },
       isAllowed: (called) => this.#mayCall(called),
-    });
+    };
+    return lua.run(sha, keys, args.slice(3 + keys.length), host, this.#limit);
   }
 
   /** The error texts are those of Redis. */

@@ -7,9 +7,14 @@ import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
 import { type Grant, PERMISSIONS } from "../../../net/auth/grant.ts";
+import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { REPLY, type RespReply } from "../../../core/commands/reply.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
+import type { Task } from "../tasks/task.ts";
+
+/** A block can have hundreds of thousands of commands. The time is checked after this many. */
+const ITEMS_PER_STEP = 256;
 
 export interface Program {
   readonly bucket: string;
@@ -34,6 +39,8 @@ export interface ProgramBatch {
   readonly programs: readonly Program[];
   /** Scripts by their digest. They are sent only after the coordinator has reported one missing. */
   readonly sources: readonly (readonly [sha: string, source: Uint8Array])[];
+  /** The time limit of a long run, or 0 for a short one. See `tasks/time-limit.ts`. */
+  readonly longRunMs: number;
 }
 
 export interface ProgramResult {
@@ -47,13 +54,19 @@ export interface ProgramResult {
 /** Unless the status is `done`, nothing was written. Programs without a result have not run. */
 export type ProgramBatchResult =
   | { readonly status: "done"; readonly results: readonly ProgramResult[] }
-  | { readonly status: "needs-sources" }
+  | { readonly status: "needs-sources" | "needs-time" }
   | { readonly status: "aborted"; readonly error: string };
 
-export function encodePrograms({ key, programs, sources }: ProgramBatch): Uint8Array {
+export function* encodePrograms({
+  key,
+  programs,
+  sources,
+  longRunMs,
+}: ProgramBatch): Task<Uint8Array> {
   const writer = new ByteWriter();
   writer.binary(key);
-  writeList(writer, programs, (program) => {
+  writer.varint(programs.length);
+  for (const program of programs) {
     const { bucket, database, protocol, grants, token, watched, stepsMax, commands } = program;
     writer.binary(bucket);
     writer.u8(database + 1);
@@ -66,16 +79,20 @@ export function encodePrograms({ key, programs, sources }: ProgramBatch): Uint8A
     writer.binary(token ?? "");
     writePairs(writer, watched);
     writer.varint(stepsMax);
-    writeCommands(writer, commands);
-  });
+    yield* writeLongList(writer, commands, (args) =>
+      writeList(writer, args, (arg) => writer.blob(arg)),
+    );
+  }
   writePairs(writer, sources);
+  writer.varint(longRunMs);
   return writer.finish();
 }
 
-export function decodePrograms(bytes: Uint8Array): ProgramBatch | undefined {
+export function* decodePrograms(bytes: Uint8Array): Task<ProgramBatch | undefined> {
   const reader = new ByteReader(bytes);
   const key = reader.binary() as Key;
-  const programs = readList(reader, (): Program => {
+  const programs: Program[] = [];
+  for (let count = reader.varint(); count > 0 && !reader.failed; count--) {
     const bucket = reader.binary();
     const database = reader.u8() - 1;
     const protocol = reader.u8() === 3 ? 3 : 2;
@@ -86,8 +103,8 @@ export function decodePrograms(bytes: Uint8Array): ProgramBatch | undefined {
     const token = reader.binary() || undefined;
     const watched = readPairs<Key>(reader);
     const stepsMax = reader.varint();
-    const commands = readCommands(reader);
-    return {
+    const commands = yield* readLongList(reader, () => readList(reader, () => reader.blob()));
+    programs.push({
       bucket,
       database,
       protocol,
@@ -96,66 +113,60 @@ export function decodePrograms(bytes: Uint8Array): ProgramBatch | undefined {
       watched,
       stepsMax,
       commands,
-    };
-  });
+    });
+  }
   const sources = readPairs(reader);
-  return reader.finished ? { key, programs, sources } : undefined;
+  const longRunMs = reader.varint();
+  return reader.finished ? { key, programs, sources, longRunMs } : undefined;
 }
 
-const STATUSES = ["done", "needs-sources", "aborted"] as const;
+const STATUSES = ["done", "needs-sources", "aborted", "needs-time"] as const;
 
-export function encodeResults(batch: ProgramBatchResult): Uint8Array {
+export function* encodeResults(batch: ProgramBatchResult): Task<Uint8Array> {
   const writer = new ByteWriter();
   writer.u8(STATUSES.indexOf(batch.status));
   if (batch.status === "aborted") writer.binary(toBinary(batch.error));
   if (batch.status !== "done") return writer.finish();
-  writeList(writer, batch.results, ({ replies, messages, writtenKeys }) => {
-    REPLY.write(writer, replies);
+  writer.varint(batch.results.length);
+  for (const { replies, messages, writtenKeys } of batch.results) {
+    writer.u8(replies === null ? 0 : 1);
+    yield* writeLongList(writer, replies ?? [], (reply) => REPLY.write(writer, reply));
     // The size of a result is limited, so the events of one key share its name.
     const topics = new Map<string, number>();
-    writeList(writer, messages, ({ topic, body }) => {
+    yield* writeLongList(writer, messages, ({ topic, body }) => {
       writer.varint(topics.get(topic) ?? topics.size);
       writer.blob(body);
       if (topics.has(topic)) return;
       topics.set(topic, topics.size);
       writer.binary(topic);
     });
-    writeList(writer, writtenKeys, (key) => writer.binary(key));
-  });
+    yield* writeLongList(writer, writtenKeys, (key) => writer.binary(key));
+  }
   return writer.finish();
 }
 
-export function decodeResults(bytes: Uint8Array): ProgramBatchResult {
+export function* decodeResults(bytes: Uint8Array): Task<ProgramBatchResult> {
   const reader = new ByteReader(bytes);
   const status = STATUSES[reader.u8()]!;
-  if (status === "needs-sources") return { status };
+  if (status === "needs-sources" || status === "needs-time") return { status };
   if (status === "aborted") return { status, error: fromBinary(reader.binary()) };
-  const results = readList(reader, () => ({
-    replies: REPLY.read(reader) as ProgramResult["replies"],
-    messages: readMessages(reader),
-    writtenKeys: readList(reader, () => reader.binary() as Key),
-  }));
+  const results: ProgramResult[] = [];
+  for (let count = reader.varint(); count > 0 && !reader.failed; count--) {
+    const hasReplies = reader.u8() !== 0;
+    const replies = yield* readLongList(reader, () => REPLY.read(reader));
+    const messages = yield* readMessages(reader);
+    const writtenKeys = yield* readLongList(reader, () => reader.binary() as Key);
+    results.push({ replies: hasReplies ? replies : null, messages, writtenKeys });
+  }
   return { status, results };
 }
 
-function readMessages(reader: ByteReader): PubSubMessage[] {
+function readMessages(reader: ByteReader): Task<PubSubMessage[]> {
   const topics: string[] = [];
-  return readList(reader, () => {
+  return readLongList(reader, () => {
     const [at, body] = [reader.varint(), new Uint8Array(reader.blob())];
     return { topic: (topics[at] ??= reader.binary()), body };
   });
-}
-
-function writeCommands(writer: ByteWriter, commands: readonly CommandArgs[]): void {
-  writeList(writer, commands, (args) => writeList(writer, args, (arg) => writer.blob(arg)));
-}
-
-function readCommands(reader: ByteReader): CommandArgs[] {
-  return readList(reader, () => readBlobs(reader));
-}
-
-function readBlobs(reader: ByteReader): Uint8Array[] {
-  return readList(reader, () => reader.blob());
 }
 
 function writePairs(writer: ByteWriter, pairs: readonly (readonly [string, Uint8Array])[]): void {
@@ -177,5 +188,25 @@ function writeList<T>(writer: ByteWriter, items: readonly T[], write: (item: T) 
 function readList<T>(reader: ByteReader, read: () => T): T[] {
   const items: T[] = [];
   for (let count = reader.varint(); count > 0 && !reader.failed; count--) items.push(read());
+  return items;
+}
+
+function* writeLongList<T>(
+  writer: ByteWriter,
+  items: readonly T[],
+  write: (item: T) => void,
+): Task<void> {
+  writer.varint(items.length);
+  for (let at = 1; at <= items.length; at++) {
+    write(items[at - 1]!);
+    if (at % ITEMS_PER_STEP === 0 && isSliceOver()) yield nextSlice();
+  }
+}
+
+function* readLongList<T>(reader: ByteReader, read: () => T): Task<T[]> {
+  const items: T[] = [];
+  for (let count = reader.varint(); count > 0 && !reader.failed; count--) {
+    if (items.push(read()) % ITEMS_PER_STEP === 0 && isSliceOver()) yield nextSlice();
+  }
   return items;
 }

@@ -46,7 +46,7 @@ import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import { ReplySize } from "../resp/reply-size.ts";
 import type { BucketUsageReport } from "../../../core/replication/size-limit/admin.ts";
 import { type CommandFinder, exceedsTransaction } from "./program-session.ts";
-import { runTask, type Task, waitFor } from "./task.ts";
+import { runTask, type Task, waitFor } from "../tasks/task.ts";
 import type { EventClass } from "../../../core/commands/command.ts";
 import { keyEventItem } from "../../../server/admin/pubsub-buffer.ts";
 

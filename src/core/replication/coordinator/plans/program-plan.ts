@@ -55,6 +55,9 @@ class Run {
   draft: Draft | undefined = undefined;
   readonly opened: Map<Key, UsedKey> = new Map();
   listings: ProgramListings | undefined = undefined;
+  /** The sums of `addedKeysOf` and `addedBytes` over the opened keys. */
+  addedKeys = 0;
+  addedBytes = 0;
   /** The key that could not be opened. Its prepare loads the index, or repairs the row. */
   blockedKey: Key | undefined = undefined;
   /** Whether the run has stopped because an earlier program uses one of its keys. */
@@ -238,7 +241,11 @@ export class ProgramPlan implements Plan {
     if (excess !== undefined) return excess;
     const { changeCount, writtenBytes } = view;
     const commandRun = new CommandRun(call, opened.settings);
+    run.addedKeys -= addedKeysOf(opened);
+    run.addedBytes -= view.addedBytes;
     const failure = runOnView(env, commandRun, view);
+    run.addedKeys += addedKeysOf(opened);
+    run.addedBytes += view.addedBytes;
     if (failure !== undefined) {
       // A view cannot undo a change, so half of a command would be committed.
       if (view.changeCount !== changeCount) run.failure = failure;
@@ -258,17 +265,12 @@ export class ProgramPlan implements Plan {
   }
 
   /** The keys and bytes that earlier commands have added count toward the bucket's limit. */
-  #checkQuota({ opened }: Run, own: UsedKey, call: CommandCall): Failed | undefined {
+  #checkQuota(run: Run, own: UsedKey, call: CommandCall): Failed | undefined {
     const { env, admitted } = this.#write!;
     const limit = env.sizeLimits.of(own.key);
     if (limit === undefined) return undefined;
-    let [otherKeys, bytes] = [0, 0];
-    for (const { view } of opened.values()) {
-      bytes += view.addedBytes;
-      if (view === own.view || view.steps.length === 0) continue;
-      otherKeys += Number(view.dataType !== undefined) - Number(!view.stored.header.isTombstone);
-    }
-    return limit.check(commandRequest(own.key, call), admitted.rowId.partition, otherKeys, bytes);
+    const [request, otherKeys] = [commandRequest(own.key, call), run.addedKeys - addedKeysOf(own)];
+    return limit.check(request, admitted.rowId.partition, otherKeys, run.addedBytes);
   }
 
   #finish(run: Run, end: ProgramEnd | Failed): Commit | Outcome {
@@ -290,6 +292,12 @@ export class ProgramPlan implements Plan {
 function keepsTime({ listings, opened, draft }: Run): boolean {
   if (listings === undefined || listings.expired.size === 0) return false;
   return ![...opened.values()].some((used) => draft!.isExpiring(used));
+}
+
+/** Returns 1 if the run has created the key, and -1 if it has deleted it. */
+function addedKeysOf({ view }: DraftKey): number {
+  if (view.steps.length === 0) return 0;
+  return Number(view.dataType !== undefined) - Number(!view.stored.header.isTombstone);
 }
 
 function isWritten({ view }: DraftKey): boolean {

@@ -5,7 +5,7 @@ import { type Part, partsBytes } from "../../../../core/model/crdt/part.ts";
 import { CLAIM, CLAIM_MS, hasOnlyClaims, RELEASE } from "../../../../core/commands/list-claims.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { isTransient } from "../../session/blocked-clients.ts";
-import type { Task } from "../../session/task.ts";
+import type { Task } from "../../tasks/task.ts";
 import type { DataSession } from "../../session/data-session.ts";
 import type { FoundParts } from "../../../../core/commands/fields.ts";
 

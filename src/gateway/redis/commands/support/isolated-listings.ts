@@ -17,7 +17,7 @@ import type { CommandArgs } from "../../resp/command-reader.ts";
 import type { IsolatedListing, ListingSession } from "../../session/data-session.ts";
 import { redisNameOf } from "../../session/redis-key.ts";
 import { cursorOf } from "../../session/scan-cursors.ts";
-import type { Task } from "../../session/task.ts";
+import { pause, type Task } from "../../tasks/task.ts";
 
 /** One `SCAN` stays within the limits of a transaction, whatever its `COUNT` is. */
 const SCAN_PAGES_MAX = 8;
@@ -36,7 +36,7 @@ export const ISOLATED_KEYS: IsolatedListing = {
   prefixOf: (args) => new Glob(bytesToBinary(args[1]!)).prefix,
   *run(session, args) {
     const glob = new Glob(bytesToBinary(args[1]!));
-    return yield* namesOf(session, (yield* list(session, boundsOf(glob.prefix))).keys, glob);
+    return yield* namesOf((yield* list(session, boundsOf(glob.prefix))).keys, glob);
   },
 };
 
@@ -59,7 +59,7 @@ function* scan(session: ListingSession, args: CommandArgs): Task<RespReply> {
   const length = next === undefined ? count : Math.min(count, Math.max(1, keys.length - 1));
   const position = keys.length > length ? userKeyOf(keys[length]![0]) : next;
   const found = keys.slice(0, length).filter(([, each]) => type === "" || TYPES[each] === type);
-  const names = yield* namesOf(session, found, glob);
+  const names = yield* namesOf(found, glob);
   return [`${position === undefined ? 0 : remember(session, position)}`, names];
 }
 
@@ -72,7 +72,7 @@ function* list(
   const keys: KeyWithType[] = [];
   let next: string | undefined = from;
   for (let pages = 0; next !== undefined && keys.length < count && pages < pagesMax; pages++) {
-    if (pages > 0) yield* session.keyspace.pause();
+    if (pages > 0) yield* pause();
     const limit = Math.min(RANGE_ROWS_MAX, count - keys.length);
     const page = session.list({ from: next, to, limit, isChecked: true });
     for (const key of page.keys) keys.push(key);
@@ -94,7 +94,7 @@ function* positionOf(session: ListingSession, cursor: number, bounds: KeyBounds)
       return userKeyOf(found[0]);
     }
     from = page.next;
-    yield* session.keyspace.pause();
+    yield* pause();
   }
   return bounds.from;
 }
@@ -114,16 +114,12 @@ function boundsOf(prefix: string): KeyBounds {
   return { from, to: /^\xff*$/.test(from) ? RANGE_END : prefixBounds(from).to };
 }
 
-function* namesOf(
-  session: ListingSession,
-  keys: readonly KeyWithType[],
-  glob: Glob | undefined,
-): Task<Uint8Array[]> {
+function* namesOf(keys: readonly KeyWithType[], glob: Glob | undefined): Task<Uint8Array[]> {
   const names: Uint8Array[] = [];
   for (const [key] of keys) {
     const name = redisNameOf(key);
     if (glob?.matches(name) !== false) names.push(binaryToBytes(name));
-    yield* session.keyspace.pause();
+    yield* pause();
   }
   return names;
 }

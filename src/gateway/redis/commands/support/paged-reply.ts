@@ -5,7 +5,7 @@ import { writeReply } from "../../resp/reply-writer.ts";
 import { EncodedList, type RespReply } from "../../../../core/commands/reply.ts";
 import type { DataSession } from "../../session/data-session.ts";
 import { loaded, type Pages } from "./part-pages.ts";
-import type { Task } from "../../session/task.ts";
+import { pause, type Task } from "../../tasks/task.ts";
 import { binaryToBytes } from "../../../../core/base/utf8.ts";
 
 /** `format` returns the elements for one item. Those of a map alternate between key and value. */
@@ -40,10 +40,13 @@ function* collect<Item>(
   }
   if (session.isInScript !== true) return new EncodedList(kind, length, encoded);
   if (kind === "array" || session.protocol === 2) return elements;
-  if (kind === "set") return new Set(elements);
-  return new Map(
-    elements.flatMap((key, at) => (at % 2 === 0 ? [[key, elements[at + 1]!] as const] : [])),
-  );
+  const [set, map] = [new Set<RespReply>(), new Map<RespReply, RespReply>()];
+  for (let at = 0; at < elements.length; at++) {
+    if (kind === "set") set.add(elements[at]!);
+    else map.set(elements[at]!, elements[++at]!);
+    yield* pause();
+  }
+  return kind === "set" ? set : map;
 }
 
 /** `reply` is the result of `pagedReply` for an array. */

@@ -4,7 +4,7 @@ import { GrammeError } from "../../../../client/request/gramme-error.ts";
 import { keyOf } from "../../../../core/model/ring/key.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
 import { PartPages, allOf } from "./part-pages.ts";
-import { runTask, waitFor } from "../../session/task.ts";
+import { runTask, waitFor } from "../../tasks/task.ts";
 
 /** Pops from a set of a constant size. A response is an error, or has one member per letter. */
 async function pop(...responses: (string | GrammeError)[]): Promise<string> {

@@ -1,11 +1,10 @@
 /**
- * Reads and pops any number of parts of a collection, with one request for each page. The event
- * loop runs between pages, so a command on a million members does not delay other clients.
+ * Reads and pops any number of parts of a collection, with one request for each page. Other
+ * work can run after each request, so a command on a million members does not delay other clients.
  *
  * One page is a snapshot, but several pages are not.
  */
 import { randomInt } from "node:crypto";
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { GrammeError } from "../../../../client/request/gramme-error.ts";
 import { BTree } from "../../../../core/base/b-tree.ts";
 import type { Part } from "../../../../core/model/crdt/part.ts";
@@ -17,7 +16,7 @@ import { CommandFailure } from "../../../../core/commands/command-failure.ts";
 import { REPLY_BYTES_MAX } from "../../resp/reply-size.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
 import { restOfRange } from "../../../../client/api/collections/range-pages.ts";
-import type { Task } from "../../session/task.ts";
+import { pause, type Task } from "../../tasks/task.ts";
 import type { DataSession } from "../../session/data-session.ts";
 import type { FoundParts } from "../../../../core/commands/fields.ts";
 import type {
@@ -98,7 +97,7 @@ export class PartPages {
   *all(): Pages {
     // A part can be in two rows, or be removed from one and added to another between two pages.
     const seen = new BTree<undefined>();
-    for (let cursor = 0; ; yield* this.#keyspace.pause()) {
+    for (let cursor = 0; ;) {
       const page: FoundRows = yield* this.#keyspace.send(this.key, READ_ROWS, {
         dataType: this.#dataType,
         cursor,
@@ -126,7 +125,7 @@ export class PartPages {
     convert: (parts: readonly Part[], size: number) => readonly Item[],
     firstLimit?: number,
   ): Pages<Item> {
-    for (let range: PartRange | undefined = first; ; yield* this.#keyspace.pause()) {
+    for (let range: PartRange | undefined = first; ;) {
       const page: FoundRange = yield* this.#keyspace.send(this.key, READ_RANGE, {
         dataType: this.#dataType,
         range:
@@ -159,7 +158,7 @@ export class PartPages {
     const popped = new BTree<undefined>();
     let bytes = 0;
     let size = 0;
-    for (let left = count; ; yield* this.#keyspace.pause()) {
+    for (let left = count; ;) {
       const picked = this.#picked(from, left);
       const isFirst = left === count;
       let selected: readonly Part[] = [];
@@ -199,7 +198,7 @@ export class PartPages {
 
   *#distinct(count: number): Pages {
     const seen = new BTree<undefined>();
-    for (; ; yield* this.#keyspace.pause()) {
+    for (;;) {
       const { pool, size } = yield* this.#sample(count - seen.size);
       const wanted = Math.min(count, size);
       if (seen.size === 0 && pool.length < wanted && count > SAMPLED_SHARE_MAX * size) {
@@ -226,7 +225,7 @@ export class PartPages {
 
   /** A draw repeats each earlier one with probability 1 / size, or else takes a new part. */
   *#withRepeats(count: number): Pages {
-    for (let left = count; left > 0; yield* this.#keyspace.pause()) {
+    for (let left = count; left > 0;) {
       const { pool, size } = yield* this.#sample(left);
       if (pool.length === 0) return;
       const length = Math.min(left, pool.length < size ? pool.length : PAGE_PARTS_MAX);
@@ -250,14 +249,14 @@ export class PartPages {
   }
 }
 
-/** Yields items that are already in memory, and lets the event loop run between pages. */
+/** Yields items that are already in memory, and lets other work run between pages. */
 export function* inPages<Item>(items: Iterable<Item>): Pages<Item> {
   let page: Item[] = [];
   for (const item of items) {
     if (page.length === PAGE_PARTS_MAX) {
       yield page;
       page = [];
-      yield nextTurn();
+      yield* pause();
     }
     page.push(item);
   }

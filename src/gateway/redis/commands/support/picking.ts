@@ -12,7 +12,7 @@ import { CommandFailure, SYNTAX_ERROR } from "../../../../core/commands/command-
 import { NullArray, type RespReply } from "../../../../core/commands/reply.ts";
 import type { CommandArgs } from "../../resp/command-reader.ts";
 import { countedKeys } from "../../session/command-spec.ts";
-import type { Task } from "../../session/task.ts";
+import type { Task } from "../../tasks/task.ts";
 import { isEmptyList } from "./paged-reply.ts";
 import { firstOf, type Pages } from "./part-pages.ts";
 

@@ -2,14 +2,13 @@
  * The complete contents of a key, held in memory while a command copies them or stores a result.
  * Large contents take several writes, of which the first one replaces the key.
  */
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { BTree } from "../../../../core/base/b-tree.ts";
 import { bytesEqual } from "../../../../core/base/bytes.ts";
 import type { Part } from "../../../../core/model/crdt/part.ts";
 import type { DataType } from "../../../../core/model/crdt/data-type.ts";
 import type { Key } from "../../../../core/model/ring/key.ts";
 import { inPages, loaded, type Pages, PartPages } from "./part-pages.ts";
-import type { Task } from "../../session/task.ts";
+import { pause, type Task } from "../../tasks/task.ts";
 import { CLEAR } from "../../../../core/commands/keys.ts";
 import type { DataSession } from "../../session/data-session.ts";
 import type { FoundRows, PartsWrite } from "../../../../core/commands/signatures.ts";
@@ -87,7 +86,6 @@ export class ReplacementParts {
     });
     if (!first.isStored) return false;
     for (const parts of this.#writes.slice(1)) {
-      yield* session.keyspace.pause();
       yield* pages.store({ mode: "put", parts, expiresAtMs });
     }
     return true;
@@ -98,13 +96,13 @@ export class ReplacementParts {
     const values = new BTree<Uint8Array>();
     for (const parts of this.#writes) {
       for (const [name, value] of parts) values.set(name, value);
-      yield nextTurn();
+      yield* pause();
     }
     for (const parts of other.#writes) {
       for (const [name, value] of parts) {
         if (!values.has(name) || !bytesEqual(values.get(name)!, value)) return false;
       }
-      yield nextTurn();
+      yield* pause();
     }
     return true;
   }

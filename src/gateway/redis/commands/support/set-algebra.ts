@@ -14,7 +14,7 @@ import { CommandFailure } from "../../../../core/commands/command-failure.ts";
 import { WRONG_TYPE } from "../../resp/redis-error.ts";
 import type { DataSession } from "../../session/data-session.ts";
 import { inPages, loaded, mapPages, type Pages, PartPages } from "./part-pages.ts";
-import { mapTasks, type Task } from "../../session/task.ts";
+import { mapTasks, type Task } from "../../tasks/task.ts";
 import { SUMMARY } from "../../../../core/commands/keys.ts";
 
 export type SetOperation = "union" | "inter" | "diff";

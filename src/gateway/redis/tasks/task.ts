@@ -9,6 +9,7 @@
  * instance of a nested one, which slows down all code that runs tasks.
  */
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
+import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";
 
 /** Yields the promises for which it must wait. They never reject. */
 export type Task<Result> = Generator<Promise<void>, Result, void>;
@@ -30,6 +31,11 @@ async function resume<Result>(task: Task<Result>, first: Promise<void>): Promise
     if (next.done === true) return next.value;
     waiting = next.value;
   }
+}
+
+/** Lets other work run if the time slice is over. A long command calls it between its steps. */
+export function* pause(): Task<void> {
+  if (isSliceOver()) yield nextSlice();
 }
 
 /** The equivalent of `await` in a task. */
