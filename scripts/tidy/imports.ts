@@ -69,7 +69,6 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
 const PACKAGES: readonly (readonly [folder: string, packages: RegExp])[] = [
   ["src/", /^(valibot|@valibot\/to-json-schema)$/],
   ["src/cli/", /^commander$/],
-  ["src/backup/storage/", /^@bradenmacdonald\/s3-lite-client$/],
   ["src/cli/bench/", /^@bufbuild\/protobuf/],
   ["src/cli/transfer/", /^csv-(parse|stringify)/],
   ["src/gateway/grpc/", /^(@bufbuild\/protobuf|@connectrpc\/connect)/],

@@ -1,4 +1,9 @@
-/** The storage of backups: named, immutable objects. Every method rejects with a BackupError. */
+/** The storage of backups: named, immutable objects. */
+
+/** A store reads no larger object. Most objects have about 4 MiB. */
+export const OBJECT_BYTES_MAX: number = 1024 * 1024 * 1024;
+
+/** Every method rejects with a BackupError. */
 export interface ObjectStore {
   /** The directory or URL, for messages. */
   readonly location: string;

@@ -23,7 +23,7 @@ const SET_KEYS = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
 /** By default, the provider asks the instance metadata service once, and waits forever for STS. */
 const PROVIDER_OPTIONS = {
   maxRetries: 2,
-  clientConfig: { requestHandler: { connectionTimeout: 10_000, socketTimeout: 30_000 } },
+  clientConfig: { requestHandler: { connectionTimeout: 5_000, socketTimeout: 5_000 } },
 };
 
 /** Rejects with a BackupError if there are no credentials. AWS's provider reads `process.env`. */

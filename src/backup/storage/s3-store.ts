@@ -1,20 +1,28 @@
 /** Stores objects under a prefix of an S3 bucket. It reads the standard `AWS_` variables. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { S3Client, S3Errors } from "@bradenmacdonald/s3-lite-client";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { BackupError } from "./backup-error.ts";
 import type { ObjectStore } from "./object-store.ts";
-import {
-  findCredentialProvider,
-  type S3CredentialProvider,
-  type S3Credentials,
-} from "./s3-credentials.ts";
+import { findCredentialProvider, type S3CredentialProvider } from "./s3-credentials.ts";
+import { type S3Request, type S3Response, sendToS3 } from "./s3-request.ts";
 
 const TRIES_MAX = 6;
 const FIRST_PAUSE_MS = 250;
+/**
+ * The limit doubles with each try. The end of an upload leaves the system's buffers without any
+ * visible progress, which takes longer than this on a very slow link.
+ */
+const FIRST_SILENCE_MS = 5_000;
 /** A timeout, a concurrent conditional write, and throttling. */
 const TRANSIENT_STATUSES = [408, 409, 429];
 const PRECONDITION_FAILED = 412;
+const ENTITIES: Readonly<Record<string, string>> = {
+  amp: "&",
+  apos: "'",
+  gt: ">",
+  lt: "<",
+  quot: '"',
+};
 const HINT =
   "check that the bucket exists, and check AWS_ENDPOINT_URL, AWS_REGION and the credentials";
 
@@ -24,109 +32,108 @@ export class S3Store implements ObjectStore {
   readonly #bucket: string;
   /** Empty, or ends with a slash. */
   readonly #prefix: string;
+  readonly #silenceMs: number;
   #provider: Promise<S3CredentialProvider> | undefined = undefined;
 
   /** `url` has the form `s3://bucket/prefix`. */
-  constructor(url: string, env: NodeJS.ProcessEnv) {
+  constructor(url: string, env: NodeJS.ProcessEnv, silenceMs: number = FIRST_SILENCE_MS) {
     const [bucket = "", ...path] = url.slice("s3://".length).split("/").filter(Boolean);
     this.location = url;
     this.#prefix = path.map((part) => `${part}/`).join("");
     this.#bucket = bucket;
     this.#env = env;
+    this.#silenceMs = silenceMs;
   }
 
-  list(): Promise<readonly string[]> {
-    return this.#retry(async (client) => {
-      const names: string[] = [];
-      for await (const { key } of client.listObjects({ prefix: this.#prefix })) {
+  async list(): Promise<readonly string[]> {
+    const names: string[] = [];
+    for (let page = {}; ;) {
+      const query = { "list-type": "2", prefix: this.#prefix, ...page };
+      const response = await this.#send({ method: "GET", path: `${this.#bucket}/`, query });
+      if (!response.body.includes("<ListBucketResult")) {
+        throw this.#error("the server has returned no listing");
+      }
+      for (const key of elementsOf(response, "Key")) {
         // Consoles create an empty object for a folder.
         if (key !== this.#prefix) names.push(key.slice(this.#prefix.length));
       }
-      return names.sort();
-    });
+      if (elementsOf(response, "IsTruncated")[0] !== "true") return names.sort();
+      const [token] = elementsOf(response, "NextContinuationToken");
+      if (!token) throw this.#error("the listing is incomplete");
+      page = { "continuation-token": token };
+    }
   }
 
-  get(name: string): Promise<Uint8Array | undefined> {
-    return this.#retry(async (client) => {
-      try {
-        const response = await client.getObject(this.#prefix + name);
-        return new Uint8Array(await response.arrayBuffer());
-      } catch (error) {
-        if (error instanceof S3Errors.ServerError && error.code === "NoSuchKey") return undefined;
-        throw error;
-      }
-    });
+  async get(name: string): Promise<Uint8Array | undefined> {
+    const { status, body } = await this.#send(
+      { method: "GET", path: this.#pathOf(name) },
+      (failure) => elementsOf(failure, "Code")[0] === "NoSuchKey",
+    );
+    return status < 300 ? new Uint8Array(body.buffer, body.byteOffset, body.length) : undefined;
   }
 
   async create(name: string, bytes: Uint8Array): Promise<boolean> {
-    const isCreated = await this.#retry(async (client) => {
-      try {
-        await client.makeRequest({
-          method: "PUT",
-          objectName: this.#prefix + name,
-          headers: new Headers({ "If-None-Match": "*" }),
-          payload: bytes as Uint8Array<ArrayBuffer>,
-        });
-        return true;
-      } catch (error) {
-        if (statusOf(error) === PRECONDITION_FAILED) return false;
-        throw error;
-      }
-    });
-    if (isCreated) return true;
+    const { status } = await this.#send(
+      { method: "PUT", path: this.#pathOf(name), headers: { "if-none-match": "*" }, body: bytes },
+      (failure) => failure.status === PRECONDITION_FAILED,
+    );
+    if (status !== PRECONDITION_FAILED) return true;
     // An earlier attempt may have succeeded although its response was lost.
     const stored = await this.get(name);
     return stored !== undefined && bytesEqual(stored, bytes);
   }
 
-  delete(name: string): Promise<void> {
-    return this.#retry((client) => client.deleteObject(this.#prefix + name));
+  async delete(name: string): Promise<void> {
+    await this.#send({ method: "DELETE", path: this.#pathOf(name) });
   }
 
-  /** A client holds no connection and has fixed credentials, so each attempt gets a new one. */
-  #createClient(credentials: S3Credentials): S3Client {
-    const region = this.#env["AWS_REGION"] || "us-east-1";
-    try {
-      return new S3Client({
-        endPoint: this.#env["AWS_ENDPOINT_URL"] || `https://s3.${region}.amazonaws.com`,
-        region,
-        bucket: this.#bucket,
-        accessKey: credentials.accessKeyId,
-        secretKey: credentials.secretAccessKey,
-        sessionToken: credentials.sessionToken ?? "",
-      });
-    } catch (error) {
-      throw new BackupError("usage", `${this.location}: ${(error as Error).message}`, HINT);
-    }
+  #pathOf(name: string): string {
+    return `${this.#bucket}/${this.#prefix}${name}`;
   }
 
-  async #retry<T>(request: (client: S3Client) => Promise<T>): Promise<T> {
+  /** Returns a successful response, or a failure that the caller expects. */
+  async #send(
+    request: S3Request,
+    isExpected: (failure: S3Response) => boolean = () => false,
+  ): Promise<S3Response> {
     const provider = await (this.#provider ??= findCredentialProvider(this.location, this.#env));
-    for (let tries = 1; ; tries++) {
+    const region = this.#env["AWS_REGION"] || "us-east-1";
+    const url = this.#env["AWS_ENDPOINT_URL"] || `https://s3.${region}.amazonaws.com`;
+    if (!/^https?:\/\//.test(url) || !URL.canParse(url)) {
+      throw new BackupError("usage", `${this.location}: the endpoint is not an HTTP URL`, HINT);
+    }
+    const endpoint = new URL(url);
+    for (let tries = 1, scale = 1; ; tries++, scale *= 2) {
+      let problem: string;
       try {
-        return await request(this.#createClient(await provider()));
+        const connection = { endpoint, region, silenceMs: scale * this.#silenceMs };
+        const response = await sendToS3({ ...connection, credentials: await provider() }, request);
+        const { status } = response;
+        if (status < 300 || isExpected(response)) return response;
+        const details = ["Code", "Message"].flatMap((name) => elementsOf(response, name));
+        problem = details.join(": ") || `the server has responded with status ${status}`;
+        if (status < 500 && !TRANSIENT_STATUSES.includes(status)) throw this.#error(problem);
       } catch (error) {
         if (error instanceof BackupError) throw error;
-        if (tries < TRIES_MAX && isTransient(error)) await sleep(FIRST_PAUSE_MS * 2 ** (tries - 1));
-        else throw new BackupError("storage", `${this.location}: ${describe(error)}`, HINT);
+        // This is a failure of the network, or of the renewal of the credentials.
+        problem = (error as Error).message || String((error as NodeJS.ErrnoException).code);
       }
+      if (tries === TRIES_MAX) throw this.#error(problem);
+      await sleep(scale * FIRST_PAUSE_MS);
     }
+  }
+
+  #error(problem: string): BackupError {
+    return new BackupError("storage", `${this.location}: ${problem}`, HINT);
   }
 }
 
-function statusOf(error: unknown): number | undefined {
-  return error instanceof S3Errors.ServerError ? error.statusCode : undefined;
-}
-
-/** Any error from outside the client library is a network failure or a failed renewal. */
-function isTransient(error: unknown): boolean {
-  const status = statusOf(error);
-  if (status === undefined) return !(error instanceof S3Errors.S3Error);
-  return status >= 500 || TRANSIENT_STATUSES.includes(status);
-}
-
-function describe(error: unknown): string {
-  if (error instanceof S3Errors.ServerError) return `${error.code}: ${error.message}`;
-  const { message, cause } = error as Error;
-  return cause instanceof Error ? `${message}: ${cause.message}` : message;
+/** Returns the text of each XML element with this name. It must have no attributes or children. */
+function elementsOf({ body }: S3Response, name: string): string[] {
+  const elements = body.toString().matchAll(new RegExp(`<${name}>([^<]*)</${name}>`, "g"));
+  return [...elements].map(([, text]) =>
+    text!.replace(/&(?:#(\d+|x[\da-f]+)|(\w+));/gi, (all, code?: string, entity?: string) => {
+      return code ? String.fromCharCode(Number(`0${code}`)) : (ENTITIES[entity!] ?? all);
+    }),
+  );
 }

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { S3Client } from "@bradenmacdonald/s3-lite-client";
+import { sendToS3 } from "#src/backup/storage/s3-request.ts";
 import { S3Store } from "#src/backup/storage/s3-store.ts";
 import { open, text } from "#src/index.ts";
 import { newDirectory } from "../../support/backups.ts";
@@ -39,8 +39,16 @@ async function startMinio(t: TestContext): Promise<Record<string, string>> {
     await closed;
   });
   const endPoint = `http://${at(port)}`;
-  const client = new S3Client({ endPoint, region: "us-east-1", accessKey, secretKey });
-  await eventually("MinIO is ready", () => client.makeBucket("backups"), 60_000);
+  const connection = {
+    endpoint: new URL(endPoint),
+    region: "us-east-1",
+    credentials: { accessKeyId: accessKey, secretAccessKey: secretKey },
+    silenceMs: 60_000,
+  };
+  const createBucket = async (): Promise<void> => {
+    assert.equal((await sendToS3(connection, { method: "PUT", path: "backups" })).status, 200);
+  };
+  await eventually("MinIO is ready", createBucket, 60_000);
   return {
     AWS_ENDPOINT_URL: endPoint,
     AWS_ACCESS_KEY_ID: accessKey,
@@ -50,8 +58,8 @@ async function startMinio(t: TestContext): Promise<Record<string, string>> {
 
 test("backup: S3 objects are immutable, and a listing has all pages", minio, async (t) => {
   const env = await startMinio(t);
-  const store = new S3Store("s3://backups/a b/", env);
-  await new S3Store("s3://backups/a b2", env).create("other", Uint8Array.of(1));
+  const store = new S3Store("s3://backups/a b&(ü)+/", env);
+  await new S3Store("s3://backups/a b&(ü)+2", env).create("other", Uint8Array.of(1));
   assert.equal(await store.get("one"), undefined);
   assert.equal(await store.create("one", Uint8Array.of(1)), true);
   assert.equal(await store.create("one", Uint8Array.of(2)), false);
