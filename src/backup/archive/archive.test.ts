@@ -8,7 +8,13 @@ import * as v from "valibot";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { DirectoryStore } from "../storage/directory-store.ts";
 import { Archive } from "./archive.ts";
-import { decodeObject, encodeObject } from "./object-codec.ts";
+import {
+  type ArchivedRow,
+  type DecodedObject,
+  decodeObject as decode,
+  encodeObject,
+  type ObjectContent,
+} from "./object-codec.ts";
 
 const KEY = new Uint8Array(32).fill(7);
 const SOURCE = { clusterId: "shop" };
@@ -36,6 +42,26 @@ function newStore(): DirectoryStore {
   return new DirectoryStore(join(root, String(made++), "backup"));
 }
 
+async function contentOf({ header, batches }: DecodedObject): Promise<ObjectContent> {
+  const rows: ArchivedRow[] = [];
+  for await (const batch of batches) rows.push(...batch);
+  return { header, rows };
+}
+
+/** Returns undefined for a damaged object. */
+function decodeObject(label: string, bytes: Uint8Array, key?: Uint8Array): Promise<unknown> {
+  return decode(label, bytes, key, (problem) => new Error(problem)).then(contentOf, () => {});
+}
+
+test("archive: rows of any size pass the borders between batches", async () => {
+  const rows = Array.from({ length: 3_000 }, (_, at) => {
+    const record = Buffer.alloc(at % 1_000 === 0 ? 600_000 : at % 700, at);
+    return { key: keyOf("b", "k".repeat(1 + (at % 500))), record };
+  });
+  const content = { header: "h".repeat(300_000), rows };
+  assert.deepEqual(await decodeObject("a", await encodeObject("a", content, undefined)), content);
+});
+
 test("archive: golden objects decode to their content", async () => {
   for (const [key, text] of GOLDEN) {
     assert.deepEqual(await decodeObject("golden", Buffer.from(text, "base64"), key), CONTENT);
@@ -62,7 +88,7 @@ test("archive: an object is invalid under another name, source or archive", asyn
   const archive = await Archive.openOrCreate(store, SOURCE, KEY);
   const second = await Archive.openOrCreate(other, SOURCE, KEY);
   await archive.write("a", CONTENT);
-  assert.deepEqual(await archive.read("a", HEADER), CONTENT);
+  assert.deepEqual(await contentOf(await archive.read("a", HEADER)), CONTENT);
   await assert.rejects(archive.read("a", v.object({ n: v.string() })), /has an invalid field n/);
   await assert.rejects(archive.read("b", HEADER), /b is missing/);
   const bytes = (await store.get("a"))!;

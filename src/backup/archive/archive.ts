@@ -9,7 +9,12 @@ import * as v from "valibot";
 import { BackupError } from "../storage/backup-error.ts";
 import type { ObjectStore } from "../storage/object-store.ts";
 import { PRINTABLE } from "./manifest.ts";
-import { decodeObject, encodeObject, type ObjectContent } from "./object-codec.ts";
+import {
+  type DecodedObject,
+  decodeObject,
+  encodeObject,
+  type ObjectContent,
+} from "./object-codec.ts";
 
 /** What an archive is a backup of. */
 export interface ArchiveSource {
@@ -31,6 +36,7 @@ export class DamagedObjectError extends BackupError {
 
 const VERSION = 1;
 const DESCRIPTION_NAME = "archive.json";
+const DESCRIPTION_BYTES_MAX: number = 64 * 1024;
 const VERSIONED = v.pipe(v.string(), v.parseJson(), v.looseObject({ version: v.number() }));
 const DESCRIPTION = v.object({
   version: v.literal(VERSION),
@@ -48,7 +54,8 @@ export class Archive {
 
   static async open(store: ObjectStore, key?: Uint8Array): Promise<Archive> {
     const bytes = await store.get(DESCRIPTION_NAME);
-    if (bytes !== undefined) return new Archive(store, Buffer.from(bytes).toString(), key);
+    const start = bytes?.subarray(0, DESCRIPTION_BYTES_MAX);
+    if (start !== undefined) return new Archive(store, Buffer.from(start).toString(), key);
     const problem = `${store.location}: not a backup: ${DESCRIPTION_NAME} is missing`;
     throw new BackupError("storage", problem, "pass the location that gramme backup wrote to");
   }
@@ -96,13 +103,14 @@ export class Archive {
   async read<Header>(
     name: string,
     schema: v.GenericSchema<unknown, Header>,
-  ): Promise<ObjectContent<Header>> {
+  ): Promise<DecodedObject<Header>> {
     const bytes = await this.store.get(name);
     if (bytes === undefined) throw this.damaged(name, "is missing");
-    const content = await decodeObject(this.#description + name, bytes, this.#key);
-    if (content === undefined) throw this.damaged(name, "fails its integrity check");
+    const content = await decodeObject(this.#description + name, bytes, this.#key, (problem) =>
+      this.damaged(name, problem),
+    );
     const header = v.safeParse(schema, content.header, { abortEarly: true });
-    if (header.success) return { header: header.output, rows: content.rows };
+    if (header.success) return { header: header.output, batches: content.batches };
     const field = v.getDotPath(header.issues[0]);
     throw this.damaged(name, `has an invalid ${field === null ? "header" : `field ${field}`}`);
   }

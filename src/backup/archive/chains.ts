@@ -37,6 +37,8 @@ export interface FinishedBase extends BaseId {
   readonly manifest: Manifest;
   /** The last segment of the base's chain. */
   readonly chainEnd: number;
+  /** The number of objects that the whole archive has. */
+  readonly objectCount: number;
 }
 
 /** The segments up to this one have all entries up to `time`, except for late ones. */
@@ -62,16 +64,19 @@ export interface RestorePoint {
 
 /** How long members keep their journal for a backup that has stopped reading it. */
 export const LEASE_MS = 600_000;
+const CURSOR_LENGTH_MAX: number = 256 * 1024;
 
 export const SEGMENT_HEADER: v.GenericSchema<unknown, JournalSegmentHeader> = v.intersect([
   JOURNAL_TIME,
   v.object({
-    cursor: v.string(),
+    cursor: v.pipe(v.string(), v.maxLength(CURSOR_LENGTH_MAX)),
     buckets: BUCKETS,
   }),
 ]);
 
-const NAME = /^(\d+)-(?:journal-(\d+)|base-(\d+)-(manifest|pack)(?:-\d+)?)$/;
+const NAME = /^(\d{1,12})-(?:journal-(\d{1,12})|base-(\d{1,12})-(manifest|pack)(?:-\d+)?)$/;
+/** With more missing objects than this, a count is wrong, and they are not listed one by one. */
+const MISSING_OBJECTS_MAX = 10_000;
 
 export function segmentName(chain: number, segment: number): string {
   return `${pad(chain)}-journal-${pad(segment)}`;
@@ -120,15 +125,19 @@ export async function readBases(
     if (read === undefined) continue;
     const { header: manifest } = read;
     const chainEnd = Math.max(manifest.lastSegment, lastSegmentOf(objects, chain));
-    bases.push({ chain, segment, manifest, chainEnd });
+    bases.push({ chain, segment, manifest, chainEnd, objectCount: objects.length });
   }
   return bases;
 }
 
 /** Returns the names of a base's packs, and of its segments up to the given one. */
-export function namesOf(base: FinishedBase, lastSegment: number): string[] {
-  const { chain, segment, manifest } = base;
-  const length = lastSegment - segment + 1;
+export function namesOf(archive: Archive, base: FinishedBase, lastSegment: number): string[] {
+  const { chain, segment, manifest, objectCount } = base;
+  const length = Math.max(0, lastSegment - segment + 1);
+  if (manifest.packs + length > objectCount + MISSING_OBJECTS_MAX) {
+    const problem = `needs ${manifest.packs + length} objects, but there are only ${objectCount}`;
+    throw archive.damaged(manifestName(base), problem);
+  }
   return [
     ...Array.from({ length: manifest.packs }, (_, at) => packName(base, at + 1)),
     ...Array.from({ length }, (_, at) => segmentName(chain, segment + at)),

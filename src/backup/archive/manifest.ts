@@ -95,6 +95,8 @@ export interface Manifest extends ScanProgress {
 }
 
 const COUNT = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+/** The name of an object has room for twelve digits. */
+const OBJECT_NUMBER = v.pipe(COUNT, v.maxValue(1e12 - 1));
 /** Text that is safe to print to a terminal unescaped. */
 export const PRINTABLE: v.GenericSchema<string> = v.pipe(v.string(), v.regex(/^[\x20-\x7e]*$/));
 const NODE = v.object({
@@ -153,8 +155,8 @@ export const MANIFEST: v.GenericSchema<unknown, Manifest> = v.object({
   }),
   buckets: BUCKETS,
   owners: v.picklist(["all", "one"]),
-  packs: COUNT,
-  lastSegment: COUNT,
+  packs: OBJECT_NUMBER,
+  lastSegment: OBJECT_NUMBER,
   end: v.exactOptional(JOURNAL_TIME),
 });
 

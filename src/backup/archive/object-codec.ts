@@ -7,12 +7,16 @@
  *
  * The hash and the tag also cover a label, so an object is invalid under another name or in another
  * archive. Each object has its own key, which is derived from its salt.
+ *
+ * Anyone can forge a plain object, and gzip expands its input up to a thousand times. The decoder
+ * therefore checks each length first, and holds only one batch of rows in memory.
  */
 import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes } from "node:crypto";
 import { promisify } from "node:util";
-import { constants, gunzip, gzip } from "node:zlib";
+import { constants, createGunzip, gzip } from "node:zlib";
 import { ByteReader, bytesEqual, ByteWriter } from "../../core/base/bytes.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { type Key, KEY_BYTES_MAX } from "../../core/model/ring/key.ts";
+import { isValidKey } from "../../core/model/ring/tuple.ts";
 import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 
 export interface ArchivedRow extends KeyRecord {
@@ -20,9 +24,15 @@ export interface ArchivedRow extends KeyRecord {
   readonly time?: number;
 }
 
-export interface ObjectContent<Header = unknown> {
-  readonly header: Header;
+export interface ObjectContent {
+  readonly header: unknown;
   readonly rows: readonly ArchivedRow[];
+}
+
+export interface DecodedObject<Header = unknown> {
+  readonly header: Header;
+  /** It can be read once. */
+  readonly batches: AsyncIterable<readonly ArchivedRow[]>;
 }
 
 export const ENCRYPTION_KEY_BYTES = 32;
@@ -30,7 +40,13 @@ const SALT_BYTES = 32;
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
 const HASH_BYTES = 32;
-const CONTENT_BYTES_MAX: number = 2 ** 31 - 1;
+const HEADER_BYTES_MAX: number = 16 * 1024 * 1024;
+/** This has room for the merge of several records of the largest size that a node stores. */
+const RECORD_BYTES_MAX: number = 256 * 1024 * 1024;
+const VARINT_BYTES_MAX = 8;
+/** The most bytes of a row before its record. */
+const ROW_HEAD_BYTES_MAX: number = KEY_BYTES_MAX + 3 * VARINT_BYTES_MAX;
+const BATCH_BYTES: number = 256 * 1024;
 const CIPHER = "aes-256-gcm";
 
 export async function encodeObject(
@@ -52,28 +68,102 @@ export async function encodeObject(
   return Buffer.concat([salt, cipher.update(body), cipher.final(), cipher.getAuthTag()]);
 }
 
-/** Returns undefined if the object is corrupt, or was encoded with another label or key. */
+/**
+ * Rejects with the result of `damaged` if the object is corrupt or malformed, or was encoded with
+ * another label or key. So does the iteration of its rows.
+ */
 export async function decodeObject(
   label: string,
   bytes: Uint8Array,
   key: Uint8Array | undefined,
-): Promise<ObjectContent | undefined> {
+  damaged: (problem: string) => Error,
+): Promise<DecodedObject> {
+  const body = key === undefined ? checkHash(label, bytes) : decrypt(label, bytes, key);
+  if (body === undefined) throw damaged("fails its integrity check");
   try {
-    const body = key === undefined ? checkHash(label, bytes) : decrypt(label, bytes, key);
-    if (body === undefined) return undefined;
-    const content = await promisify(gunzip)(body, { maxOutputLength: CONTENT_BYTES_MAX });
-    const reader = new ByteReader(content);
-    const header: unknown = JSON.parse(Buffer.from(reader.blob()).toString());
-    const rows: ArchivedRow[] = [];
-    while (reader.remaining > 0) {
-      const time = reader.varint();
-      const row = { key: reader.binary() as Key, record: reader.blob() };
-      rows.push(time === 0 ? row : { ...row, time });
-    }
-    return reader.failed ? undefined : { header, rows };
+    await using content = new Content(body);
+    const header: unknown = JSON.parse(Buffer.from(await content.header()).toString());
+    return { header, batches: readBatches(body, damaged) };
   } catch {
-    // The cipher, zlib and the JSON parser all throw on invalid input.
-    return undefined;
+    throw damaged("has a malformed header");
+  }
+}
+
+async function* readBatches(
+  body: Uint8Array,
+  damaged: (problem: string) => Error,
+): AsyncGenerator<readonly ArchivedRow[]> {
+  await using content = new Content(body);
+  try {
+    await content.header();
+    for (let rows = await content.rows(); rows.length > 0; rows = await content.rows()) yield rows;
+  } catch {
+    throw damaged("has a malformed row");
+  }
+}
+
+/** Decompresses a body as far as it is read. Its methods reject if the content is malformed. */
+class Content implements AsyncDisposable {
+  readonly #chunks: AsyncIterator<Uint8Array, undefined>;
+  #reader: ByteReader = new ByteReader(new Uint8Array());
+  #hasEnded = false;
+
+  constructor(body: Uint8Array) {
+    this.#chunks = createGunzip({ chunkSize: BATCH_BYTES }).end(body)[Symbol.asyncIterator]();
+  }
+
+  async header(): Promise<Uint8Array> {
+    await this.#fill(VARINT_BYTES_MAX);
+    const length = this.#length(HEADER_BYTES_MAX);
+    await this.#fill(length);
+    return this.#take(length);
+  }
+
+  /** Returns no rows at the end. */
+  async rows(): Promise<readonly ArchivedRow[]> {
+    const rows: ArchivedRow[] = [];
+    for (let bytes = 0; bytes < BATCH_BYTES;) {
+      if (this.#reader.remaining < ROW_HEAD_BYTES_MAX) await this.#fill(ROW_HEAD_BYTES_MAX);
+      if (this.#reader.remaining === 0) break;
+      const time = this.#reader.varint();
+      const key = this.#reader.binary() as Key;
+      const length = this.#length(RECORD_BYTES_MAX);
+      if (!isValidKey(key)) throw new RangeError("a key is invalid");
+      if (this.#reader.remaining < length) await this.#fill(length);
+      const record = this.#take(length);
+      rows.push(time === 0 ? { key, record } : { key, record, time });
+      bytes += key.length + length;
+    }
+    return rows;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#chunks.return?.();
+  }
+
+  #length(max: number): number {
+    const length = this.#reader.varint();
+    if (this.#reader.failed || length > max) throw new RangeError("a length is invalid");
+    return length;
+  }
+
+  #take(length: number): Uint8Array {
+    if (this.#reader.remaining < length) throw new RangeError("the content is cut off");
+    return this.#reader.raw(length);
+  }
+
+  /** Makes this many bytes readable, unless the content ends before. */
+  async #fill(wanted: number): Promise<void> {
+    let length = this.#reader.remaining;
+    if (length >= wanted || this.#hasEnded) return;
+    const parts = [this.#reader.raw(length)];
+    while (length < wanted && !this.#hasEnded) {
+      const { value: chunk } = await this.#chunks.next();
+      if (chunk === undefined) this.#hasEnded = true;
+      else parts.push(chunk);
+      length += chunk?.length ?? 0;
+    }
+    this.#reader = new ByteReader(Buffer.concat(parts));
   }
 }
 
@@ -86,11 +176,16 @@ function checkHash(label: string, bytes: Uint8Array): Uint8Array | undefined {
   return bytesEqual(hashOf(label, body), bytes.subarray(-HASH_BYTES)) ? body : undefined;
 }
 
-function decrypt(label: string, bytes: Uint8Array, key: Uint8Array): Uint8Array {
-  const derived = deriveKey(key, bytes.subarray(0, SALT_BYTES));
-  const decipher = createDecipheriv(CIPHER, ...derived, { authTagLength: TAG_BYTES });
-  decipher.setAAD(Buffer.from(label)).setAuthTag(bytes.subarray(-TAG_BYTES));
-  return Buffer.concat([decipher.update(bytes.subarray(SALT_BYTES, -TAG_BYTES)), decipher.final()]);
+function decrypt(label: string, bytes: Uint8Array, key: Uint8Array): Uint8Array | undefined {
+  try {
+    const derived = deriveKey(key, bytes.subarray(0, SALT_BYTES));
+    const decipher = createDecipheriv(CIPHER, ...derived, { authTagLength: TAG_BYTES });
+    decipher.setAAD(Buffer.from(label)).setAuthTag(bytes.subarray(-TAG_BYTES));
+    const body = decipher.update(bytes.subarray(SALT_BYTES, -TAG_BYTES));
+    return Buffer.concat([body, decipher.final()]);
+  } catch {
+    return undefined;
+  }
 }
 
 function deriveKey(key: Uint8Array, salt: Uint8Array): [key: Uint8Array, nonce: Uint8Array] {

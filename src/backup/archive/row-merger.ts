@@ -8,11 +8,12 @@
  */
 import { randomBytes, randomInt, randomUUID } from "node:crypto";
 import { type FileHandle, open, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { tmpdir, totalmem } from "node:os";
 import { join } from "node:path";
-import { bytesEqual } from "../../core/base/bytes.ts";
+import { getHeapStatistics } from "node:v8";
+import { bytesEqual, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { hash32OfString } from "../../core/base/hashes/hash.ts";
-import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
+import { countItems, decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
 import { type Key, headerKeyOf } from "../../core/model/ring/key.ts";
 import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 import { BackupError, withFileErrors } from "../storage/backup-error.ts";
@@ -24,6 +25,8 @@ const ROW_OVERHEAD_BYTES = 256;
 const GROUPS = 64;
 /** A group that is still too large after this many splits is one collection, so it stays whole. */
 const SPLITS_MAX = 4;
+/** A decoded record takes far more memory than its bytes. Nodes store none with so many items. */
+const RECORD_ITEMS_MAX: number = 2 ** 21;
 
 export class RowMerger implements AsyncDisposable {
   readonly #bytesMax: number;
@@ -33,7 +36,7 @@ export class RowMerger implements AsyncDisposable {
   #file: Promise<SpillFile> | undefined = undefined;
 
   constructor(bytesMax: number = TABLE_BYTES_MAX, splits = 0) {
-    this.#bytesMax = splits < SPLITS_MAX ? bytesMax : Infinity;
+    this.#bytesMax = bytesMax;
     this.#splits = splits;
   }
 
@@ -41,6 +44,11 @@ export class RowMerger implements AsyncDisposable {
   add({ key, record }: KeyRecord): boolean {
     const stored = this.#table.get(key);
     if (stored !== undefined && bytesEqual(stored, record)) return true;
+    const size = record.length + (stored?.length ?? 0);
+    const isLarge = size > RECORD_ITEMS_MAX;
+    if (isLarge && countItems(record) + countItems(stored ?? EMPTY_BYTES) > RECORD_ITEMS_MAX) {
+      return false;
+    }
     const incoming = decodeRecord(record);
     if (incoming === undefined) return false;
     // The record is copied, because it is a view of a much larger buffer.
@@ -54,7 +62,13 @@ export class RowMerger implements AsyncDisposable {
 
   /** Call this after each batch of rows. */
   async spillIfFull(): Promise<void> {
-    if (this.#bytes > this.#bytesMax) await this.#spill();
+    if (this.#bytes <= this.#bytesMax) return;
+    if (this.#splits < SPLITS_MAX) return this.#spill();
+    const memory = Math.min(totalmem(), process.constrainedMemory() || Infinity);
+    const heapBytes = this.#table.size * ROW_OVERHEAD_BYTES;
+    if (this.#bytes < 0.75 * memory && heapBytes < getHeapStatistics().heap_size_limit / 2) return;
+    const problem = "a collection of the backup does not fit into the memory of this process";
+    throw new BackupError("storage", problem, "run the command on a machine with more memory");
   }
 
   /** Yields every key in exactly one table. Call it once, after the last row. */
@@ -66,7 +80,8 @@ export class RowMerger implements AsyncDisposable {
       await using merger = new RowMerger(this.#bytesMax, this.#splits + 1);
       for await (const rows of file.read(group)) {
         await merger.spillIfFull();
-        for (const row of rows) merger.add(row);
+        if (rows.every((row) => merger.add(row))) continue;
+        throw new BackupError("damaged", "the records of one key are too large to be merged");
       }
       yield* merger.tables();
     }
@@ -129,9 +144,10 @@ class SpillFile {
     for (const [offset, length] of this.#blocks[group]!) {
       const block = new Uint8Array(length);
       await withFileErrors(spillLocation(), () => this.#handle.read(block, 0, length, offset));
-      const content = await decodeObject("", block, this.#key);
-      if (content !== undefined) yield content.rows;
-      else throw new BackupError("storage", `${spillLocation()}: a temporary file is corrupt`);
+      const { batches } = await decodeObject("", block, this.#key, () => {
+        return new BackupError("storage", `${spillLocation()}: a temporary file is corrupt`);
+      });
+      yield* batches;
     }
   }
 

@@ -28,7 +28,7 @@ import {
   SCAN_PROGRESS,
   type ScanProgress,
 } from "./manifest.ts";
-import type { ArchivedRow, ObjectContent } from "./object-codec.ts";
+import type { ArchivedRow, DecodedObject } from "./object-codec.ts";
 import { RowMerger } from "./row-merger.ts";
 
 export interface SnapshotOptions {
@@ -142,21 +142,21 @@ export class Snapshot implements AsyncDisposable {
 
   async #load(): Promise<void> {
     const { base, lastSegment, time } = this.#point;
-    const names = namesOf(base, lastSegment);
+    const names = namesOf(this.archive, base, lastSegment);
     const read = (
       name: string,
       at: number,
-    ): Promise<ObjectContent<JournalSegmentHeader | ScanProgress>> =>
+    ): Promise<DecodedObject<JournalSegmentHeader | ScanProgress>> =>
       at < base.manifest.packs
         ? this.archive.read(name, SCAN_PROGRESS)
         : this.archive.read(name, SEGMENT_HEADER);
     for (let first = 0; first < names.length; first += CONCURRENT_READS) {
       const some = names.slice(first, first + CONCURRENT_READS);
       const contents = await Promise.all(some.map((name, at) => read(name, first + at)));
-      for (const [at, { header, rows }] of contents.entries()) {
+      for (const [at, { header, batches }] of contents.entries()) {
         const isAfterScan = "time" in header && header.time >= (base.manifest.end?.time ?? 0);
         if (isAfterScan && header.time <= time) this.#buckets = header.buckets;
-        await this.#add(some[at]!, rows);
+        for await (const rows of batches) await this.#add(some[at]!, rows);
         this.#options.onObject?.(some[at]!, names.length);
       }
     }

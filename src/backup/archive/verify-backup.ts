@@ -39,7 +39,7 @@ export async function verifyBackup(
   };
   const counted = await count(archive, { ...options, onObject }).catch(onError);
   const check = (name: string): Promise<void> =>
-    archive.read(name, v.unknown()).then(() => onObject(name), onError);
+    readAll(archive, name).then(() => onObject(name), onError);
   await mapConcurrent([...unread], check, CONCURRENT_READS);
   if (counted === undefined) return { damage };
   // A continuous backup may have pruned objects in the meantime.
@@ -48,6 +48,12 @@ export async function verifyBackup(
   if (lasting.length > 0) return { damage: lasting };
   const bases = await readBases(archive, await listObjects(archive));
   return { ...counted, periods: await readPeriods(archive, bases) };
+}
+
+async function readAll(archive: Archive, name: string): Promise<void> {
+  // The schema keeps nothing of the header in memory.
+  const { batches } = await archive.read(name, v.object({}));
+  for await (const _ of batches);
 }
 
 async function count(
@@ -65,7 +71,7 @@ async function count(
 async function neededNames(archive: Archive): Promise<Set<string>> {
   const names = new Set<string>();
   for (const base of await readBases(archive, await listObjects(archive))) {
-    for (const name of namesOf(base, base.chainEnd)) names.add(name);
+    for (const name of namesOf(archive, base, base.chainEnd)) names.add(name);
   }
   return names;
 }

@@ -4,11 +4,11 @@
  */
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
-import { link, open, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { link, open, readdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { createDirectory } from "../../net/fs/create-directory.ts";
-import { systemErrorCode, withFileErrors } from "./backup-error.ts";
-import type { ObjectStore } from "./object-store.ts";
+import { BackupError, systemErrorCode, withFileErrors } from "./backup-error.ts";
+import { OBJECT_BYTES_MAX, type ObjectStore } from "./object-store.ts";
 
 const UNFINISHED = /^[0-9a-f-]{36}\.unfinished$/;
 
@@ -26,7 +26,13 @@ export class DirectoryStore implements ObjectStore {
   }
 
   get(name: string): Promise<Uint8Array | undefined> {
-    return this.#unlessMissing(() => readFile(join(this.location, name)));
+    const path = join(this.location, name);
+    return this.#unlessMissing(async () => {
+      const stats = await stat(path);
+      // A link to a device has no end.
+      if (stats.isFile() && stats.size <= OBJECT_BYTES_MAX) return readFile(path);
+      throw new BackupError("damaged", `${path} is not a file, or is too large for a backup`);
+    });
   }
 
   create(name: string, bytes: Uint8Array): Promise<boolean> {

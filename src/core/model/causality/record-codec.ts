@@ -191,6 +191,31 @@ export function decodeRecord(
   return payloads.finished ? new CausalRecord(context, dots, resets) : undefined;
 }
 
+/** Counts the ranges, dots and resets of an untrusted record, without allocating them. */
+export function countItems(bytes: Uint8Array): number {
+  const reader = new ByteReader(bytes);
+  const isExtended = reader.u8() === EXTENDED_VERSION;
+  reader.varint();
+  let count = 0;
+  for (let entries = reader.varint(); entries > 0 && !reader.failed; entries--) {
+    // The actor's eight bytes and epoch come first, and then `n`.
+    reader.skip(8);
+    reader.varint();
+    reader.varint();
+    const ranges = reader.varint();
+    for (let left = 2 * ranges; left > 0 && !reader.failed; left--) reader.varint();
+    count += ranges;
+  }
+  const dots = reader.varint();
+  for (let left = dots; left > 0 && !reader.failed; left--) {
+    reader.varint();
+    reader.varint();
+    reader.u8();
+    reader.skip(reader.varint());
+  }
+  return count + dots + (isExtended ? reader.varint() : 0);
+}
+
 /** The result of `joinEncoded`. */
 export interface EncodedJoin {
   readonly bytes: Uint8Array;
