@@ -7,7 +7,7 @@ import { type TestContext, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import * as v from "valibot";
 import { ByteWriter } from "../../core/base/bytes.ts";
-import { encodeRecord } from "../../core/model/causality/record-codec.ts";
+import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
 import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import { temporaryDirectory } from "../../server/disk/temporary-directory.fixture.ts";
 import { BackupError } from "../storage/backup-error.ts";
@@ -25,6 +25,9 @@ const COUNTS = { ...PROGRESS, ...SOURCE, packs: 1, lastSegment: 1 };
 const MIB = 1024 * 1024;
 /** A body may have several gzip members. This one has 1 KiB, and expands to 1 MiB. */
 const ZEROS = gzipSync(new Uint8Array(MIB));
+
+/** A set with the member "a", whose dot has the unknown kind 9. */
+const PART = Buffer.from("0113" + "010000000100000002030100" + "01000109026d61" + "00", "hex");
 
 function compressed(write: (writer: ByteWriter) => void): Uint8Array {
   const writer = new ByteWriter();
@@ -92,6 +95,7 @@ function gaps(): readonly Uint8Array[] {
 
 test("forged objects: lengths, counts and nesting are reported as damage", async (t) => {
   const pack = header(PROGRESS);
+  assert.equal(decodeRecord(PART)?.dots[0]!.kind, 9);
   const hugeLength = compressed((writer) => writer.varint(2_000 * MIB));
   for (const [name, members, problem] of [
     [PACK, [pack, ...repeated(ZEROS, 100)], /malformed row/],
@@ -99,6 +103,7 @@ test("forged objects: lengths, counts and nesting are reported as damage", async
     [PACK, [pack, rowHead("b/a", 9)], /malformed row/],
     [PACK, [pack, rowHead("b#/", 0)], /malformed row/],
     [PACK, [pack, rowHead("b/a", 0).subarray(0, -1)], /malformed/],
+    [PACK, [pack, rowHead("b/a", PART.length), gzipSync(PART)], /malformed record/],
     [PACK, [pack, ...gaps()], /malformed record/],
     [PACK, [hugeLength, ...repeated(ZEROS, 2_000)], /malformed header/],
     [PACK, [header("[".repeat(100_000) + "]".repeat(100_000))], /invalid/],

@@ -101,7 +101,9 @@ function contentOf(
   if (dataType === undefined || dataType === "text") return undefined;
   const order = rows.nameOrder(dataType);
   const parts = Array.from(order.paths(0, order.size), (path): Part => {
-    return [partName(path), rows.value(path)!];
+    const part = rows.value(path);
+    if (part !== undefined) return [partName(path), part];
+    throw new GrammeError("DAMAGED", "a part of the collection has no valid value");
   });
   return { dataType, parts, isCounter: false, expiresAtMs };
 }

@@ -14,6 +14,8 @@ import { getHeapStatistics } from "node:v8";
 import { bytesEqual, EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { hash32OfString } from "../../core/base/hashes/hash.ts";
 import { countItems, decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
+import { COUNT, type Dot, REGISTER } from "../../core/model/causality/record.ts";
+import { isCollectionPart } from "../../core/model/crdt/collection.ts";
 import { type Key, headerKeyOf } from "../../core/model/ring/key.ts";
 import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 import { BackupError, withFileErrors } from "../storage/backup-error.ts";
@@ -50,7 +52,7 @@ export class RowMerger implements AsyncDisposable {
       return false;
     }
     const incoming = decodeRecord(record);
-    if (incoming === undefined) return false;
+    if (incoming === undefined || incoming.dots.some(isInvalidPart)) return false;
     // The record is copied, because it is a view of a much larger buffer.
     const merged = stored
       ? encodeRecord(decodeRecord(stored)!.join(incoming))
@@ -97,6 +99,11 @@ export class RowMerger implements AsyncDisposable {
     this.#bytes = 0;
     await (await (this.#file ??= SpillFile.create())).write(table);
   }
+}
+
+/** Such a part has no value. Nodes never write one, and assume that they hold none. */
+function isInvalidPart(dot: Dot): boolean {
+  return dot.kind !== REGISTER && dot.kind !== COUNT && isCollectionPart(dot);
 }
 
 class SpillFile {
