@@ -66,7 +66,6 @@ metadata:
     app.kubernetes.io/name: gramme
 data:
   gramme.yaml: |
-    allowInsecure: true
     bootstrapExpect: 3
     clusterId: gramme
     grpc:
@@ -83,6 +82,9 @@ data:
     replicas: 3
     secretFile: /etc/gramme/auth/secret
     statefulset: gramme
+    tls:
+      clients: any
+      optional: false
     tokens: /etc/gramme/auth/tokens
 
 ---
@@ -185,7 +187,7 @@ spec:
         app.kubernetes.io/instance: gramme
         app.kubernetes.io/name: gramme
       annotations:
-        checksum/config: 42c778e609b0278feed2031a2e3417ee32b44d34a7a2d47a054f10e65972aacd
+        checksum/config: 371dfb2d7e5fc2b25e5fe948d9423c258d2ca2ac82b6bdec6e46f69f2cba618c
     spec:
       enableServiceLinks: false
       securityContext:
@@ -216,6 +218,44 @@ spec:
               app.kubernetes.io/name: gramme
               app.kubernetes.io/instance: "gramme"
               app.kubernetes.io/component: node
+      initContainers:
+        # Only this container mounts the key of the CA.
+        - name: certificate
+          image: "gramme:local"
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          resources:
+            limits:
+              cpu: 1
+              memory: 1Gi
+            requests:
+              cpu: 100m
+              memory: 128Mi
+          command:
+            - sh
+            - -ec
+            - |
+              cd /etc/gramme/tls
+              cp -f /etc/gramme/ca/ca.crt ca.crt
+              ln -sf /etc/gramme/ca/ca.key ca.key
+              gramme certs node . --replace "$@"
+              rm ca.key
+            - sh
+          args:
+            - --id=$(GRAMME_ID)
+            - --ttl=365d
+            - "--host=localhost,127.0.0.1,gramme,gramme.$(POD_NAMESPACE),gramme.$(POD_NAMESPACE).svc,gramme.$(POD_NAMESPACE).svc.cluster.local,$(GRAMME_ID).gramme-headless.$(POD_NAMESPACE).svc.cluster.local"
+          env:
+            - name: GRAMME_ID
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+          volumeMounts:
+            - { name: ca, mountPath: /etc/gramme/ca, readOnly: true }
+            - { name: tls, mountPath: /etc/gramme/tls }
       containers:
         - name: gramme
           image: "gramme:local"
@@ -262,6 +302,9 @@ spec:
             - { name: GRAMME_DATA_DIR, value: /var/lib/gramme }
             - { name: GRAMME_ENGINE, value: rocksdb }
             - { name: GRAMME_TOKEN_FILE, value: /etc/gramme/auth/admin-token }
+            - { name: GRAMME_TLS_CA, value: /etc/gramme/tls/ca.crt }
+            - { name: GRAMME_TLS_CERT, value: "/etc/gramme/tls/node-$(GRAMME_ID).crt" }
+            - { name: GRAMME_TLS_KEY, value: "/etc/gramme/tls/node-$(GRAMME_ID).key" }
           ports:
             - { name: grpc, containerPort: 7490 }
             - { name: http, containerPort: 7480 }
@@ -269,17 +312,17 @@ spec:
             - { name: redis, containerPort: 6379 }
           # Opening a large data directory can keep the process busy.
           startupProbe:
-            httpGet: { path: /healthz, port: http, scheme: HTTP }
+            httpGet: { path: /healthz, port: http, scheme: HTTPS }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
             terminationGracePeriodSeconds: 35
           readinessProbe:
-            httpGet: { path: /readyz, port: http, scheme: HTTP }
+            httpGet: { path: /readyz, port: http, scheme: HTTPS }
             periodSeconds: 2
             timeoutSeconds: 2
           livenessProbe:
-            httpGet: { path: /healthz, port: http, scheme: HTTP }
+            httpGet: { path: /healthz, port: http, scheme: HTTPS }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
@@ -292,6 +335,7 @@ spec:
             - { name: data, mountPath: /var/lib/gramme }
             - { name: config, mountPath: /etc/gramme/config, readOnly: true }
             - { name: auth, mountPath: /etc/gramme/auth, readOnly: true }
+            - { name: tls, mountPath: /etc/gramme/tls, readOnly: true }
       volumes:
         - name: config
           configMap: { name: gramme }
@@ -303,6 +347,12 @@ spec:
               - { key: secret, path: secret }
               - { key: tokens, path: tokens }
               - { key: admin-token, path: admin-token }
+        - name: ca
+          secret:
+            secretName: gramme-ca
+            defaultMode: 288 # 0440
+        - name: tls
+          emptyDir: { medium: Memory, sizeLimit: 1Mi }
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -53,8 +53,9 @@ auth:
   existingSecret: ""
 
 tls:
-  # Encrypts every port. Each pod gets its own certificate from a generated CA.
-  enabled: false
+  # Encrypts every port. Each pod gets its own certificate from a generated CA. Without TLS, tokens
+  # and data can be read in transit.
+  enabled: true
   # Also allows plain TCP, while a running cluster migrates to or from TLS.
   optional: false
   # A Secret with `ca.crt` and `ca.key` from `gramme certs init`, which replaces the generated one.

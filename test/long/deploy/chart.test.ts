@@ -162,6 +162,16 @@ test("chart: the plain manifests are current, and contain no credentials", helm,
   assert.ok(stored.every(({ kind }) => kind !== "Secret"));
 });
 
+test("chart: tokens travel only over TLS, unless the values opt out", helm, async () => {
+  const allowsPlainTcp = async (...args: string[]): Promise<boolean> => {
+    const config = find(await render(...args), "ConfigMap").data["gramme.yaml"]!;
+    return config.includes("allowInsecure: true");
+  };
+  assert.equal(await allowsPlainTcp(), false);
+  assert.equal(await allowsPlainTcp("--values=deploy/kubernetes/values.yaml"), false);
+  assert.equal(await allowsPlainTcp("--set=tls.enabled=false"), true);
+});
+
 test("chart: a change of the replica count restarts no pod", helm, async () => {
   const before = find(await render(ALL_FEATURES), "StatefulSet").spec;
   const after = find(await render(ALL_FEATURES, "--set=replicaCount=3"), "StatefulSet").spec;
@@ -360,7 +370,10 @@ for (const [name, values] of Object.entries({
   "all features": [ALL_FEATURES],
   "no authentication": ["--set=auth.enabled=false,redis.enabled=false"],
   "optional TLS": ["--set=cluster.name=shop,tls.enabled=true,tls.optional=true"],
-  "a further region": ["--set=cluster.region=us,cluster.join={eu-gramme-0.example:7400}"],
+  "no TLS": ["--set=tls.enabled=false"],
+  "a further region": [
+    "--set=cluster.region=us,cluster.join={eu-gramme-0.example:7400},tls.existingSecret=eu-ca",
+  ],
 })) {
   test(`chart: a node accepts its settings with ${name}`, helm, async (t) => {
     const manifests = await render(...values);
@@ -448,7 +461,9 @@ test("chart: rejects values that are invalid or would have no effect", helm, asy
     ["recovery.gramme-3={--restored}", /is not a pod of this release/],
     ["recovery.gramme-1={--trust-restored-data,--discard-restored-data}", /cannot both/],
     ["preStopSeconds=3600", /must exceed it/],
-    ["tls.optional=true", /require tls.enabled/],
+    ["tls.enabled=false,tls.optional=true", /require tls.enabled/],
+    ["cluster.region=us,cluster.join={eu:7400}", /needs the CA of the first one/],
+    ["auth.tokens.shop={read _consumers/orders/indexer*}", /auth.tokens.shop/],
     ["tls.enabled=true,tls.certManager.enabled=true", /require each other/],
     [`${CERT_MANAGER.slice("--set=".length)},replicaCount=33`, /names only 32 pods/],
     ["config.workers=2", /config.workers is managed by the chart/],

@@ -37,7 +37,7 @@ export function testChart(
   allowUncachedDns: boolean,
 ): Promise<void> {
   return Namespace.with(name, async (namespace) => {
-    await install(namespace, image, "--set=auth.tokens.ops={monitor}");
+    await install(namespace, image, "--set=tls.enabled=false,auth.tokens.ops={monitor}");
     await withLoad(namespace, image, false, async (load) => {
       const dns = `DNS caching: ${await load.describeDns()}`;
       console.log(dns);
@@ -61,7 +61,7 @@ export function testTls(name: string, image: Image): Promise<void> {
     const claim = { apiVersion: "v1", kind: "PersistentVolumeClaim", spec };
     await namespace.apply(JSON.stringify({ ...claim, metadata: { name: "backups" } }));
     const backup = "backup.enabled=true,backup.claimName=backups";
-    await install(namespace, image, `--set=tls.enabled=true,${backup}`);
+    await install(namespace, image, `--set=${backup}`);
     await withLoad(namespace, image, true, async (load) => {
       await step("helm test", () => namespace.helm("test", "gramme"));
       // The new pod can join only if the upgrade has kept the CA.
@@ -91,7 +91,7 @@ export function testTls(name: string, image: Image): Promise<void> {
 export function testMemoryLimit(name: string, image: Image): Promise<void> {
   return Namespace.with(name, async (namespace) => {
     // RocksDB would need far more keys to fill the memory.
-    await install(namespace, image, "--set=persistence.engine=log");
+    await install(namespace, image, "--set=tls.enabled=false,persistence.engine=log");
     await step("store 100,000 keys", async () => {
       await untilSettledWithoutCrash(namespace, 3);
       const node = ["node", "--input-type=module", "--eval", FILL_SCRIPT];
@@ -141,6 +141,10 @@ export function testManifests(name: string, { repository, tag }: Image): Promise
       const metadata = { name: "gramme-auth" };
       const object = { apiVersion: "v1", kind: "Secret", metadata, stringData };
       await namespace.apply(JSON.stringify(object));
+      const ca = join(directory, "ca");
+      await gramme(["certs", "init", ca]);
+      const files = ["ca.crt", "ca.key"].map((each) => `--from-file=${join(ca, each)}`);
+      await namespace.kubectl("create", "secret", "generic", "gramme-ca", ...files);
     } finally {
       rmSync(directory, { recursive: true });
     }

@@ -32,6 +32,9 @@
 {{- if and (not .Values.tls.enabled) (or .Values.tls.optional .Values.tls.existingSecret .Values.tls.hosts .Values.tls.certManager.enabled) -}}
   {{- fail "tls.optional, tls.existingSecret, tls.hosts and tls.certManager require tls.enabled" -}}
 {{- end -}}
+{{- if and .Values.cluster.join .Values.tls.enabled (not .Values.tls.existingSecret) (not .Values.tls.certManager.enabled) -}}
+  {{- fail "a further region needs the CA of the first one; set tls.existingSecret or tls.certManager" -}}
+{{- end -}}
 {{- with .Values.tls.certManager -}}
   {{- if ne .enabled (not (empty .issuerRef.name)) -}}
     {{- fail "tls.certManager.enabled and tls.certManager.issuerRef.name require each other; set both" -}}
