@@ -22,9 +22,9 @@ The location is a directory or s3://BUCKET/PREFIX. S3 uses AWS_ACCESS_KEY_ID and
 AWS_SECRET_ACCESS_KEY, or else an instance role or a web identity. It also reads AWS_SESSION_TOKEN,
 AWS_REGION and AWS_ENDPOINT_URL.`;
 
-export function archiveFlags(command: Command, verb: string): Command {
+export function archiveFlags(command: Command, verb: string, location = "<location>"): Command {
   return command
-    .argument("<location>", "directory or s3://BUCKET/PREFIX")
+    .argument(location, "directory or s3://BUCKET/PREFIX")
     .option("--encryption-key-file <file>", "file with a key of 64 hexadecimal digits")
     .option("-b, --bucket <name>", `${verb} only this bucket (default: all buckets)`, parseBucket)
     .addHelpText("after", LOCATION_HELP);

@@ -1,9 +1,12 @@
 /** `gramme backup`: copies a running cluster to a directory or to S3, once or continuously. */
 import { Option, type Command } from "commander";
 import { runAudited } from "../../client/api/audited-operation.ts";
+import { removeLag } from "../../client/api/named-consumer.ts";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
+import { BACKUP_CONSUMER } from "../../core/replication/journal/reads.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {
@@ -40,6 +43,7 @@ interface BackupFlags extends AdminFlags, ArchiveFlags {
   readonly replicas: "all" | "one";
   readonly partial?: true;
   readonly follow?: true;
+  readonly forget?: true;
   readonly baseInterval: number;
   readonly retention: number;
 }
@@ -57,12 +61,13 @@ empty. To resume an interrupted backup, run the command again.
 
 With --follow, the command keeps running and archives every write, so that gramme restore --at can
 restore any moment of the retention. It continues the backup that the location already has.
+After it stops, for any reason, the cluster is degraded until it runs again or you use --forget.
 
 Exit codes: 0 success, 3 too few replicas were readable, so the backup failed or is incomplete,
 5 the location cannot be used, 6 finished, but some row is corrupt on every replica read.`;
 
 export function defineBackup(command: Command): void {
-  archiveFlags(adminFlags(command, RESPONSE_TIMEOUT_MS), "back up")
+  archiveFlags(adminFlags(command, RESPONSE_TIMEOUT_MS), "back up", "[location]")
     .addOption(
       new Option("--replicas <which>", "read all reachable replicas of each key, or only one")
         .choices(["all", "one"])
@@ -86,17 +91,32 @@ export function defineBackup(command: Command): void {
     .addOption(
       durationOption("--retention", "with --follow, how long moments stay recoverable", RETENTION),
     )
+    .addOption(
+      new Option(
+        "--forget",
+        "tell the cluster that its continuous backup has ended on purpose",
+      ).conflicts(["follow", "replicas", "partial", "json", "encryptionKeyFile"]),
+    )
     .addHelpText("after", EXTRA_HELP);
   addExamples(command, [
     ["gramme backup backups/monday", ""],
     ["gramme backup s3://backups/shop --follow", "back up continuously"],
     ["gramme verify backups/monday", "check the backup"],
   ]);
-  command.action(async (location: string, flags: BackupFlags) => {
+  command.action(async (location: string | undefined, flags: BackupFlags) => {
     const isSet = (name: string): boolean => command.getOptionValueSource(name) === "cli";
     if (!flags.follow && (isSet("baseInterval") || isSet("retention"))) {
       const problem = "--base-interval and --retention require --follow";
       throw new CommandError(EXIT.usage, problem, "add --follow, or omit them");
+    }
+    if (flags.forget && location !== undefined) {
+      const problem = "--forget changes no location, and takes none";
+      throw new CommandError(EXIT.usage, problem, "omit the location");
+    }
+    if (flags.forget) return withCluster(flags, (client) => forget(client, flags));
+    if (location === undefined) {
+      const hint = "name a directory or s3://BUCKET/PREFIX";
+      throw new CommandError(EXIT.usage, "missing required argument 'location'", hint);
     }
     const [store, key] = [await storeAt(location), encryptionKeyOf(flags)];
     await withCluster(flags, async (client) => {
@@ -151,6 +171,15 @@ async function follow(client: RemoteClient, archive: Archive, flags: BackupFlags
       onRetry: ({ message }) => printStderr(`the base backup will be tried again: ${message}`),
       onPrune: (objects) => print(`pruned ${formatCount(objects, "object")}`),
     }),
+  );
+  const bucket = flags.bucket === undefined ? "" : ` --bucket ${flags.bucket}`;
+  print(`stopped; if the backup will not run again, run gramme backup --forget${bucket}`);
+}
+
+async function forget(client: RemoteClient, { bucket }: BackupFlags): Promise<void> {
+  await removeLag(client, bucket ?? ALL_BUCKETS, BACKUP_CONSUMER);
+  print(
+    `the cluster expects no continuous backup of ${bucket ? `bucket ${bucket}` : "all buckets"}`,
   );
 }
 

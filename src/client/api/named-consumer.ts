@@ -172,7 +172,7 @@ export class NamedConsumer {
     for (const key of letters) await states.delete(key);
     // Without a state, this finishes a removal that has failed.
     await states.clear({ prefix: first ? this.prefixOf(first.state) : this.#prefix });
-    await this.#removeLag();
+    await removeLag(this.#deps.rows, this.#bucket, this.name);
     return first !== undefined;
   }
 
@@ -205,24 +205,25 @@ export class NamedConsumer {
     const results = await this.#deps.states.atomicBatch(items, { checks }).catch(ignoreConflict);
     return results?.[0]?.type === "put" ? { state, version: results[0].version! } : undefined;
   }
+}
 
-  async #removeLag(): Promise<void> {
-    const { rows } = this.#deps;
-    const query = { journal: this.#bucket, author: "", after: FROM_NOW, bytesMax: 0 } as const;
-    const report = { prefix: "", leaseMs: 0, consumer: this.name, consumerTime: 0, waits: false };
-    const request = { kind: "journal-request", ...query, ...report } as const;
-    const members = rows.layout().nodes.map(({ id }) => id);
-    const responses = await Promise.all(
-      members.map((id) => rows.copy(id, request, REPORT_TIMEOUT_MS)),
-    );
-    const missed = members.filter((_, at) => responses[at]!.kind !== "journal-response");
-    if (missed.length === 0) return;
-    const problem = `consumer ${this.name} is removed, but ${missed.join(", ")} did not confirm`;
-    throw new GrammeError("UNAVAILABLE", problem, {
-      retryable: true,
-      hint: "Remove it again when all members are up, so that none reports its lag",
-    });
-  }
+/** Makes all members forget how far a consumer or a continuous backup has read a journal. */
+export async function removeLag(rows: RowBackend, journal: string, name: string): Promise<void> {
+  const query = { journal, author: "", after: FROM_NOW, bytesMax: 0 } as const;
+  const report = { prefix: "", leaseMs: 0, consumer: name, consumerTime: 0, waits: false };
+  const request = { kind: "journal-request", ...query, ...report } as const;
+  const members = rows.layout().nodes.map(({ id }) => id);
+  const responses = await Promise.all(
+    members.map((id) => rows.copy(id, request, REPORT_TIMEOUT_MS)),
+  );
+  const missed = members.filter((_, at) => responses[at]!.kind !== "journal-response");
+  if (missed.length === 0) return;
+  const subject =
+    name === BACKUP_CONSUMER ? "the backup is forgotten" : `consumer ${name} is removed`;
+  throw new GrammeError("UNAVAILABLE", `${subject}, but ${missed.join(", ")} did not confirm`, {
+    retryable: true,
+    hint: "Repeat this when all members are up, so that none reports its lag",
+  });
 }
 
 interface LeaseOptions {

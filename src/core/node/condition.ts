@@ -3,6 +3,7 @@
  * these fields. A member sends them to its peers when they change, so they name no key, and all
  * but the request counts stay the same while nothing is wrong.
  */
+import type { StandbyNode } from "../cluster/rebalance/admin.ts";
 import { formatCount } from "../base/format-count.ts";
 import { nodeName } from "../model/ring/node-id.ts";
 import type { TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
@@ -72,12 +73,18 @@ export interface CoreCondition {
   readonly hintBacklogs: readonly (readonly [target: string, count: number])[];
   /** The journals that are on. They are listed only while a member is disconnected. */
   readonly journals: readonly string[];
+  /** The named consumers and continuous backups that have reported to this member. */
+  readonly consumers: readonly (readonly [journal: string, name: string, isBehind: boolean])[];
   /** The end of a sentence that says why tombstone GC is behind. Empty if it is not. */
   readonly gcDelay: string;
   /** The end of a sentence that says what is wrong with the wall clock. Empty if nothing is. */
   readonly clockProblem: string;
   /** When each silent node is replaced, or why it is not. Only the leader of changes knows. */
-  readonly replacements: readonly (readonly [node: string, sentence: string])[];
+  readonly replacements: readonly (readonly [
+    node: string,
+    sentence: string,
+    standby: StandbyNode | null,
+  ])[];
 }
 
 export interface NodeCondition extends CoreCondition {
@@ -123,6 +130,7 @@ export const HEALTHY: Omit<NodeCondition, "id"> = {
   hasLostLogs: false,
   hintBacklogs: [],
   journals: [],
+  consumers: [],
   gcDelay: "",
   clockProblem: "",
   replacements: [],

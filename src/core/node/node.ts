@@ -45,6 +45,7 @@ import type { CoreSettings } from "./node-deps.ts";
 import { type RegionLag, regionLag } from "./reports/region-lag.ts";
 import type { HeldInput, HeldRequest } from "./held-input.ts";
 import type { LogEnvelope } from "../replication/coordinator/log/messages.ts";
+import { consumerStates } from "./reports/journal-totals.ts";
 import { checkSpace } from "./reports/check-space.ts";
 import {
   type CoreCondition,
@@ -398,6 +399,7 @@ export class Node extends Subsystems {
       hintBacklogs: backlogs.map(({ target, keys }) => [target, keys]),
       replacements: this.#isStarted ? this.layouts.replacements(now) : [],
       journals: disconnected.length === 0 ? [] : this.journals.activation.inUse(),
+      consumers: consumerStates(this.journalReport(now)),
       clockProblem: this.clocks.problem,
       gcDelay: describeGcDelay(this.tombstoneGc.report(now)),
     };

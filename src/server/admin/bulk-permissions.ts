@@ -1,6 +1,7 @@
 /** The grants that each bulk request needs. */
 import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
 import {
+  BACKUP_CONSUMER,
   FROM_NOW,
   type JournalQuery,
   WATCH_LEASE_MS,
@@ -29,7 +30,7 @@ export function checkBulkPermission(
     case "pubsub-request":
       return check("read");
     case "journal-request":
-      if (request.journal === ALL_BUCKETS || request.leaseMs > WATCH_LEASE_MS) {
+      if (isOfBackup(request)) {
         return check("admin") ?? check("read");
       }
       if (request.consumer !== "") {
@@ -48,6 +49,10 @@ export function checkBulkPermission(
     case "merge-request":
       return check("admin") ?? check("write");
   }
+}
+
+function isOfBackup({ journal, leaseMs, consumer }: JournalQuery): boolean {
+  return journal === ALL_BUCKETS || leaseMs > WATCH_LEASE_MS || consumer === BACKUP_CONSUMER;
 }
 
 function isReportOnly({ after, leaseMs }: JournalQuery): boolean {

@@ -74,6 +74,12 @@ const STARTUP_CODES: ReadonlySet<ProblemCode> = new Set([
 const NAMES = v.array(v.string());
 const PARTITIONS = v.array(v.number());
 const LEVEL = v.union([v.picklist(NAMED_LEVELS), v.number()]);
+const STANDBY = v.object({
+  id: v.string(),
+  address: v.string(),
+  zone: v.string(),
+  workers: v.number(),
+});
 const REQUESTS = v.object({ succeeded: v.number(), failed: v.number(), overdue: v.number() });
 const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   id: v.string(),
@@ -97,9 +103,10 @@ const CONDITION: v.GenericSchema<unknown, NodeCondition> = v.object({
   hasLostLogs: v.boolean(),
   hintBacklogs: v.array(v.tuple([v.string(), v.number()])),
   journals: v.array(v.string()),
+  consumers: v.array(v.tuple([v.string(), v.string(), v.boolean()])),
   gcDelay: v.string(),
   clockProblem: v.string(),
-  replacements: v.array(v.tuple([v.string(), v.string()])),
+  replacements: v.array(v.tuple([v.string(), v.string(), v.nullable(STANDBY)])),
   state: v.picklist(["waiting", "running", "stopping", "stopped"]),
   waitsFor: NAMES,
   isWaitingToStop: v.boolean(),

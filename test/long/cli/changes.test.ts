@@ -108,6 +108,15 @@ test("status: shows the journals, the lag of their consumers and the age of the 
   const { stdout } = await dev.run(["status", "--details"]);
   assert.match(stdout, /^backup +can restore up to 1 h \d+ min ago$/m);
   assert.match(stdout, /^lagging +\d+ B +indexer +1 h \d+ min$/m);
+
+  const problems = async (): Promise<string[]> => {
+    return (await status()).cluster.problems.map(({ id }) => id);
+  };
+  assert.deepEqual(await problems(), ["backup-stopped", "consumer-lagging lagging/indexer"]);
+  assert.equal(cluster.verdict.level, "degraded");
+  await dev.run(["backup", "--forget"]);
+  assert.deepEqual(await problems(), ["consumer-lagging lagging/indexer"]);
+  assert.equal((await status()).cluster.backupAgeMs, null);
 });
 
 test("changes: lists, replays and discards dead letters", async () => {

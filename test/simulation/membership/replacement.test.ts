@@ -17,7 +17,8 @@ import { Scenario } from "../../support/scenarios/scenario.ts";
 const SHORT = { nodes: 5, config: { replaceAfterMs: 30_000 } };
 
 function status(sim: Simulation): string {
-  return sim.nodes.flatMap((id) => sim.node(id).condition?.replacements ?? []).join();
+  const all = sim.nodes.flatMap((id) => sim.node(id).condition?.replacements ?? []);
+  return all.map(([, sentence]) => sentence).join();
 }
 
 function advice(sim: Simulation): RemovalAdvice {
@@ -66,6 +67,25 @@ test("replacement: the last node to return from an outage gets the whole time ag
   sim.runFor(30_000);
   assert.deepEqual(sim.layout.removed, ["n5"]);
 });
+
+for (const members of [3, 5]) {
+  test(`replacement: the advice for a dead node of ${members} is to use the waiting standby`, () => {
+    const { sim } = new Scenario({ nodes: members + 1, members });
+    const standby = sim.node(`n${members + 1}`);
+    standby.crash();
+    standby.setFlags({ isJoining: true });
+    standby.restart();
+    sim.runFor(2_000);
+    // The first node leads the changes, so the next leader must learn of the standby.
+    sim.node("n1").crash();
+    sim.runFor(10_000);
+    const { change, text } = advice(sim);
+    assert.match(text, new RegExp(`gramme layout apply --replace n1=n${members + 1}=\\S*\\.$`));
+    sim.applyTarget(change!.target, change!.lost, "n2");
+    sim.runFor(60_000);
+    assert.deepEqual([sim.layout.removed, sim.layout.nodes.length], [["n1"], members]);
+  });
+}
 
 test("replacement: a standby that dies during its transfers is replaced in turn", () => {
   const { sim } = new Scenario({ ...SHORT, members: 4 });

@@ -23,6 +23,14 @@ export interface Standby {
   readonly freeBytes: Count;
 }
 
+/** What an operator needs to name a standby in a command. */
+export interface StandbyNode {
+  readonly id: string;
+  readonly address: string;
+  readonly zone: string;
+  readonly workers: number;
+}
+
 export interface LayoutChangeRequest {
   /** The epoch that the change was planned against. At any other epoch, nothing is changed. */
   readonly baseEpoch: Count;

@@ -78,7 +78,7 @@ export class RebalanceLeader {
   replacements(now: Instant): ReturnType<Replacer["describe"]> {
     if (!this.isLeading) return [];
     const waits = [...(this.#step?.removalWaits ?? [])];
-    const removals = waits.map(([id, wait]) => [id, describeRemoval(id, wait)] as const);
+    const removals = waits.map(([id, wait]) => [id, describeRemoval(id, wait), null] as const);
     return [...this.#deps.replacer.describe(now), ...removals];
   }
 

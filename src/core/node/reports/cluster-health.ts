@@ -10,6 +10,8 @@ import { copysetsOf, copysetsOfAll, neededMembers } from "../../model/ring/copys
 import type { Layout } from "../../model/ring/layout.ts";
 import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
 import { ALL_BUCKETS } from "../../replication/journal/entry.ts";
+import { BACKUP_CONSUMER } from "../../replication/journal/reads.ts";
+import { laggingConsumers } from "./journal-totals.ts";
 import type { ClusterVerdict, MemberPresence } from "./cluster-view.ts";
 import {
   type DefaultLevel,
@@ -65,6 +67,7 @@ const CAUSED_BY_ABSENCE: readonly ProblemCode[] = [
   "node-down",
 ];
 const LINK_PROBLEMS_MAX = 10;
+const CONSUMER_PROBLEMS_MAX = 10;
 /** Fewer failed requests than this say too little about a cluster. */
 export const FAILED_REQUESTS_MIN = 10;
 
@@ -152,6 +155,7 @@ class Assessment {
     this.#checkRequests();
     this.#checkLinks();
     this.#checkJournals();
+    this.#checkConsumers();
     this.#checkHints();
     for (const { id } of this.#layout.nodes) this.#checkMember(id);
     const rank = ({ code }: Problem): number => PROBLEM_CODES.indexOf(code);
@@ -178,11 +182,13 @@ class Assessment {
     const down = [...this.#layout.workers.keys()].filter((id) => this.#states.get(id) === "down");
     const { running, votes } = this.#replicas;
     if (down.length === 0 || running.length === 0) return undefined;
-    const kept = running.flatMap(({ replacements }) => replacements.map(([node]) => node));
+    const replacements = running.flatMap((each) => each.replacements);
+    const kept = replacements.map(([node]) => node);
     return adviseRemoval(this.#layout, down, kept, {
       // A move needs the votes of the old owners even without a log, to learn that there is none.
       isIntact: votes,
       hasVote: (id) => this.#replicas.get(id)?.hasVote === true,
+      standbyOf: (id) => replacements.find(([node]) => node === id)?.[2] ?? undefined,
     });
   }
 
@@ -409,6 +415,22 @@ class Assessment {
     const nodes = [...feeds.values()].flat();
     const message = `The change feeds of ${formatCount(feeds.size, "bucket")} ${waitFor(nodes)}`;
     this.#add("feeds-waiting", "", nodes, message);
+  }
+
+  #checkConsumers(): void {
+    const lagging = laggingConsumers(this.#replicas.running);
+    for (const { journal } of lagging.filter(({ name }) => name === BACKUP_CONSUMER)) {
+      const bucket = journal === ALL_BUCKETS ? "" : journal;
+      const message =
+        `The continuous backup${bucket && ` of bucket ${bucket}`} has stopped, or is stuck, so ` +
+        "it cannot restore the latest writes.";
+      this.#add("backup-stopped", bucket, [], message, 0);
+    }
+    const consumers = lagging.filter(({ name }) => name !== BACKUP_CONSUMER);
+    for (const { journal, name } of consumers.slice(0, CONSUMER_PROBLEMS_MAX)) {
+      const message = `Consumer ${name} is far behind the changes of bucket ${journal}.`;
+      this.#add("consumer-lagging", `${journal}/${name}`, [], message, 0);
+    }
   }
 
   #checkHints(): void {

@@ -1,5 +1,9 @@
 /** Combines what several members report about their journals. */
 import { BACKUP_CONSUMER, type JournalReport } from "../../replication/journal/reads.ts";
+import type { CoreCondition } from "../condition.ts";
+
+/** A running backup reports at least every five seconds, and a minute allows for its restart. */
+const LAG_MS_MAX = { backup: 60_000, consumer: 300_000 };
 
 /**
  * Returns one report per journal, sorted by name. A consumer has the smallest of its lags, because
@@ -32,4 +36,28 @@ export function backupAgeMs(reports: readonly JournalReport[]): number | null {
     return consumers.filter(({ name }) => name === BACKUP_CONSUMER);
   });
   return backups.length === 0 ? null : Math.max(...backups.map(({ lagMs }) => lagMs));
+}
+
+/** Returns `CoreCondition.consumers`. It has no times, so that it rarely changes. */
+export function consumerStates(reports: readonly JournalReport[]): CoreCondition["consumers"] {
+  return reports.flatMap(({ name: journal, consumers }) =>
+    consumers.map(({ name, lagMs }) => {
+      const lagMsMax = name === BACKUP_CONSUMER ? LAG_MS_MAX.backup : LAG_MS_MAX.consumer;
+      return [journal, name, lagMs > lagMsMax] as const;
+    }),
+  );
+}
+
+/** Returns the consumers that are behind for every member that knows them, in sorted order. */
+export function laggingConsumers(
+  members: readonly CoreCondition[],
+): readonly { readonly journal: string; readonly name: string }[] {
+  const states = members.flatMap(({ consumers }) => consumers);
+  const lagging = new Map(
+    states.map(([journal, name]) => [`${journal}/${name}`, { journal, name }]),
+  );
+  for (const [journal, name, isBehind] of states) {
+    if (!isBehind) lagging.delete(`${journal}/${name}`);
+  }
+  return [...lagging.keys()].sort().map((id) => lagging.get(id)!);
 }

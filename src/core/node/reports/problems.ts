@@ -21,6 +21,7 @@ export type ProblemCode =
   | "link-down"
   | "feeds-waiting"
   | "backups-waiting"
+  | "backup-stopped"
   | "disk-stalled"
   | "disk-full"
   | "memory-full"
@@ -40,6 +41,7 @@ export type ProblemCode =
   | "join-missing"
   | "memory-low"
   | "certificate-expiring"
+  | "consumer-lagging"
   | "tombstones-waiting";
 
 export interface Problem {
@@ -108,6 +110,12 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   "link-down": kind("warning", "PeerUnreachable", "Check the network, DNS and the certificates."),
   "feeds-waiting": kind("warning", "PeerUnreachable", "Start or reconnect those nodes."),
   "backups-waiting": kind("warning", "PeerUnreachable", "Start or reconnect those nodes."),
+  "backup-stopped": kind(
+    "warning",
+    "BackupTooOld",
+    "Start gramme backup --follow, or read its output. If it has ended on purpose, run " +
+      "gramme backup --forget, with the same --bucket if it had one.",
+  ),
   "disk-stalled": kind(
     "warning",
     "DiskStalled",
@@ -140,6 +148,12 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   ),
   "memory-low": kind("notice", "MemoryNearLimit", MORE_MEMORY),
   "certificate-expiring": kind("notice", "CertificateExpiresSoon", "Renew the certificate."),
+  "consumer-lagging": kind(
+    "notice",
+    "ConsumerLagging",
+    "Start it, or check why it is slow. If it is no longer needed, run " +
+      "gramme changes -b BUCKET --remove-consumer NAME.",
+  ),
   "tombstones-waiting": kind(
     "notice",
     "TombstoneGcBehind",

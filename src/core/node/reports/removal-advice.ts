@@ -1,4 +1,5 @@
 /** Works out the one command with which a cluster continues without its unreachable members. */
+import type { StandbyNode } from "../../cluster/rebalance/admin.ts";
 import { replacedMembers } from "../../cluster/rebalance/replacement/replacement-decision.ts";
 import {
   checkSafety,
@@ -22,6 +23,8 @@ export interface RemovalAdvice {
 interface Survivors {
   readonly isIntact: QuorumRule["counts"];
   readonly hasVote: (member: string) => boolean;
+  /** Returns a waiting standby that may take the place of the node. */
+  readonly standbyOf?: (dead: NodeId) => StandbyNode | undefined;
 }
 
 /** `down` are whole nodes. `kept` are the members that the leader says it does not remove. */
@@ -34,7 +37,20 @@ export function adviseRemoval(
   const names = down.map(nodeName).join(",");
   const condition = `If ${formatNames(down)} ${down.length === 1 ? "is" : "are"} gone for good`;
   const before = targetLayoutOf(layout);
-  const nodes = before.nodes.filter(({ id }) => !down.includes(id));
+  const standbys = new Map<NodeId, StandbyNode>();
+  for (const id of down) {
+    const standby = survivors.standbyOf?.(id);
+    const isTaken = [...standbys.values()].some((each) => each.id === standby?.id);
+    if (standby !== undefined && !isTaken) standbys.set(id, standby);
+  }
+  const nodes = before.nodes.flatMap((node) => {
+    const standby = standbys.get(node.id);
+    if (standby === undefined) return down.includes(node.id) ? [] : [node];
+    const { workers: _, ...inherited } = node;
+    const { id, address, zone, workers } = standby;
+    const own = { id: layout.idForName(id), address, zone: zone || node.zone };
+    return [{ ...inherited, ...own, ...(workers > 1 && { workers }) }];
+  });
   const remaining = {
     ...before,
     nodes,
@@ -48,7 +64,7 @@ export function adviseRemoval(
     return down.includes(nodeOf(id)) && (down.length > 1 || kept.includes(id));
   });
   const lost = hasOnlyCopy || needsMajorityOf(layout, down, survivors) ? down : [];
-  if (lost.length === 0 && nodes.length === before.nodes.length) {
+  if (lost.length === 0 && standbys.size === 0 && nodes.length === before.nodes.length) {
     return { text: `${condition}, let the layout change finish.` };
   }
   const target = { ...remaining, isForced: checkSafety(remaining) !== undefined };
@@ -59,7 +75,14 @@ export function adviseRemoval(
   const loss = lost.length > 0 ? ` --accept-data-loss ${names}` : "";
   const flags = loss + (target.isForced ? " --force" : "");
   const cost = costs.length === 0 ? "" : ` (this ${costs.join(", and ")})`;
-  const text = `${condition}, run gramme layout apply --remove ${names}${flags}${cost}.`;
+  const replaced = [...standbys].map(([dead, { id, address, zone, workers }]) => {
+    const count = workers === layout.workers.get(dead) ? "" : `/${workers}`;
+    return ` --replace ${nodeName(dead)}=${id}=${address}${count}${zone && `@${zone}`}`;
+  });
+  const removed = down.filter((id) => !standbys.has(id)).map(nodeName);
+  const changes = replaced.join("") + (removed.length > 0 ? ` --remove ${removed.join(",")}` : "");
+  const action = standbys.size > 0 ? "make a standby take over with" : "run";
+  const text = `${condition}, ${action} gramme layout apply${changes}${flags}${cost}.`;
   return { text, change: { target, lost } };
 }
 

@@ -7,6 +7,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { OnCompleted } from "../../protocol/completions.ts";
 import type { Subsystem, MessageHandlers } from "../../protocol/subsystem.ts";
+import { BACKUP_CONSUMER } from "./reads.ts";
 import { US_PER_MS } from "./cluster-clock.ts";
 import { decodeEntries } from "./entry.ts";
 import { JournalHandover } from "./handover.ts";
@@ -18,7 +19,7 @@ import { JournalReadHandler } from "./read-handler.ts";
 
 const SHED_AGE_MS = 10_000;
 const CONNECT_MS = 30_000;
-/** A consumer that is this far behind is no longer reported. */
+/** A consumer that is this far behind is no longer reported. A backup stays until it is removed. */
 const CONSUMER_FORGET_MS = 7 * 24 * 60 * 60 * 1_000;
 const PART_OVERHEAD_BYTES = 1024 * 1024;
 
@@ -117,7 +118,8 @@ export class Journals implements Subsystem, DeadlineTarget {
     for (const [id, journal] of this.#set.all) {
       const { consumers } = journal.head;
       for (const [name, upTo] of consumers) {
-        if (upTo < time - CONSUMER_FORGET_MS * US_PER_MS) consumers.delete(name);
+        const isOld = upTo < time - CONSUMER_FORGET_MS * US_PER_MS;
+        if (isOld && name !== BACKUP_CONSUMER) consumers.delete(name);
       }
       if (this.#set.trim(journal, time)) isBusy = true;
       else if (!journal.isOn && consumers.size === 0 && this.#deps.wall.isAgreed) {

@@ -8,6 +8,13 @@ const DefaultLevel = v.union([v.number(), NamedLevel]);
 
 const Shortage = v.picklist(["disk", "memory"]);
 
+const StandbyNode = v.object({
+  id: v.string(),
+  address: v.string(),
+  zone: v.string(),
+  workers: v.number(),
+});
+
 const RequestCounts = v.object({
   succeeded: v.number(),
   failed: v.number(),
@@ -34,9 +41,10 @@ const NodeCondition = v.object({
   hasLostLogs: v.boolean(),
   hintBacklogs: rules.list(v.strictTuple([v.string(), v.number()])),
   journals: rules.list(v.string()),
+  consumers: rules.list(v.strictTuple([v.string(), v.string(), v.boolean()])),
   gcDelay: v.string(),
   clockProblem: v.string(),
-  replacements: rules.list(v.strictTuple([v.string(), v.string()])),
+  replacements: rules.list(v.strictTuple([v.string(), v.string(), v.union([StandbyNode, v.null()])])),
   state: v.picklist(["waiting", "running", "stopping", "stopped"]),
   waitsFor: rules.list(v.string()),
   isWaitingToStop: v.boolean(),
@@ -269,7 +277,7 @@ const ClusterVerdict = v.object({
   headline: v.string(),
 });
 
-const ProblemCode = v.picklist(["quorum-lost", "writes-blocked", "writes-stalled", "votes-lost", "logs-lost", "keys-damaged", "requests-failing", "region-down", "node-down", "link-down", "feeds-waiting", "backups-waiting", "disk-stalled", "disk-full", "memory-full", "refill-blocked", "refilling", "restore-check", "logs-recovering", "rows-damaged", "clock-wrong", "node-slow", "disk-slow", "write-stall", "certificate-expired", "hints-waiting", "overloaded", "node-starting", "join-missing", "memory-low", "certificate-expiring", "tombstones-waiting"]);
+const ProblemCode = v.picklist(["quorum-lost", "writes-blocked", "writes-stalled", "votes-lost", "logs-lost", "keys-damaged", "requests-failing", "region-down", "node-down", "link-down", "feeds-waiting", "backups-waiting", "backup-stopped", "disk-stalled", "disk-full", "memory-full", "refill-blocked", "refilling", "restore-check", "logs-recovering", "rows-damaged", "clock-wrong", "node-slow", "disk-slow", "write-stall", "certificate-expired", "hints-waiting", "overloaded", "node-starting", "join-missing", "memory-low", "certificate-expiring", "consumer-lagging", "tombstones-waiting"]);
 
 const ProblemLevel = v.picklist(["critical", "warning", "notice"]);
 
@@ -629,6 +637,7 @@ export const REPORT_SCHEMAS = {
   NamedLevel,
   DefaultLevel,
   Shortage,
+  StandbyNode,
   RequestCounts,
   NodeCondition,
   RefillReport,

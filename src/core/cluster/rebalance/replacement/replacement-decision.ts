@@ -63,13 +63,8 @@ export function decideReplacement(
   if (isOutage(layout, layout.regionOf(dead), isSilent)) {
     return { kind: "outage", nodes: [...view.silentMs.keys()] };
   }
-  const { zone, region } = layout.node(dead)!;
-  const distance = ({ node }: Standby): number => Number(node.zone !== zone);
-  const standbys = view.standbys
-    .filter(({ node }) => node.region === region && layout.nodeNamed(node.id) === undefined)
-    .sort((one, other) => distance(one) - distance(other));
   let wait: ReplacementWait | undefined;
-  for (const standby of [...standbys, undefined]) {
+  for (const standby of [...standbysFor(layout, dead, view), undefined]) {
     const decision =
       checkPlacement(layout, dead, isSilent, standby) ??
       checkQuorums(layout, dead, (id) => !isSilent(id)) ??
@@ -80,6 +75,15 @@ export function decideReplacement(
     wait ??= decision;
   }
   return wait!;
+}
+
+/** Returns the standbys that may take the place of the node, with those of its zone first. */
+export function standbysFor(layout: Layout, dead: NodeId, view: ReplacementView): Standby[] {
+  const { zone, region } = layout.node(dead)!;
+  const distance = ({ node }: Standby): number => Number(node.zone !== zone);
+  return view.standbys
+    .filter(({ node }) => node.region === region && layout.nodeNamed(node.id) === undefined)
+    .sort((one, other) => distance(one) - distance(other));
 }
 
 /** Whether several nodes of a region are silent, and they are more than a third of it. */

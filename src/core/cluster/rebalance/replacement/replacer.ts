@@ -8,13 +8,15 @@
 import type { Instant } from "../../../base/instant.ts";
 import { type Layout, LAYOUT_NODES_MAX } from "../../../model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../../model/ring/node-id.ts";
-import type { Standby } from "../admin.ts";
+import type { NodeSpec } from "../../../model/ring/node-layout.ts";
+import type { Standby, StandbyNode } from "../admin.ts";
 import type { SurveyReport, SurveyRequest } from "../messages.ts";
 import type { RebalanceDeps } from "../rebalance-deps.ts";
 import {
   decideReplacement,
   describeReplacement,
   isOutage,
+  standbysFor,
   type ReplacementView,
   type ReplacementWait,
 } from "./replacement-decision.ts";
@@ -143,12 +145,16 @@ export class Replacer {
     return undefined;
   }
 
-  /** Says for each silent node when the cluster replaces it, or why it does not. */
-  describe(now: Instant): readonly (readonly [node: NodeId, sentence: string])[] {
+  /** Says for each silent node when it is replaced or why it is not, and names its standby. */
+  describe(now: Instant): readonly (readonly [NodeId, sentence: string, StandbyNode | null])[] {
     const view = this.#view(now);
     return this.#candidates(view).flatMap((id) => {
       const wait = this.#waits.get(id) ?? decideReplacement(this.#deps.layout(), id, view);
-      return wait.kind === "replace" ? [] : [[id, describeReplacement(id, wait)] as const];
+      if (wait.kind === "replace") return [];
+      const node = standbysFor(this.#deps.layout(), id, view).find(({ node: { id: name } }) => {
+        return wait.kind !== "countdown" || name === wait.standby;
+      })?.node;
+      return [[id, describeReplacement(id, wait), node ? standbyNodeOf(node) : null] as const];
     });
   }
 
@@ -194,4 +200,8 @@ export class Replacer {
     for (const { id } of silent.size > 0 ? nodes : []) if (isUp(id)) silent.delete(nodeOf(id));
     return silent;
   }
+}
+
+function standbyNodeOf({ id, address, zone, workers = 1 }: NodeSpec): StandbyNode {
+  return { id, address, zone, workers };
 }
