@@ -81,7 +81,7 @@ export async function decodeObject(
   const body = key === undefined ? checkHash(label, bytes) : decrypt(label, bytes, key);
   if (body === undefined) throw damaged("fails its integrity check");
   try {
-    await using content = new Content(body);
+    await using content = new Content(body, constants.Z_DEFAULT_CHUNK);
     const header: unknown = JSON.parse(Buffer.from(await content.header()).toString());
     return { header, batches: readBatches(body, damaged) };
   } catch {
@@ -93,7 +93,7 @@ async function* readBatches(
   body: Uint8Array,
   damaged: (problem: string) => Error,
 ): AsyncGenerator<readonly ArchivedRow[]> {
-  await using content = new Content(body);
+  await using content = new Content(body, Math.min(BATCH_BYTES, 64 * body.length));
   try {
     await content.header();
     for (let rows = await content.rows(); rows.length > 0; rows = await content.rows()) yield rows;
@@ -108,8 +108,8 @@ class Content implements AsyncDisposable {
   #reader: ByteReader = new ByteReader(new Uint8Array());
   #hasEnded = false;
 
-  constructor(body: Uint8Array) {
-    this.#chunks = createGunzip({ chunkSize: BATCH_BYTES }).end(body)[Symbol.asyncIterator]();
+  constructor(body: Uint8Array, chunkSize: number) {
+    this.#chunks = createGunzip({ chunkSize }).end(body)[Symbol.asyncIterator]();
   }
 
   async header(): Promise<Uint8Array> {
