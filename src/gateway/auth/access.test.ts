@@ -9,6 +9,7 @@ import { ABSENT_VERSION } from "../../core/model/crdt/key-version.ts";
 import { keyOf } from "../../core/model/ring/key.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
+import { checkBulkPermission } from "../../server/admin/bulk-permissions.ts";
 import { temporaryDirectory } from "../../server/disk/temporary-directory.fixture.ts";
 import { startStandaloneNode } from "../../server/lifecycle/standalone-node.ts";
 import { formatGrant, type Grant, parseGrant } from "../../net/auth/grant.ts";
@@ -34,6 +35,19 @@ test("tokens: a grant for a consumer cannot cover one with a longer name", () =>
     assert.ok(problem.endsWith(`use "read ${prefix}/*"`), problem);
     assert.deepEqual(parseGrant(`read ${prefix}/*`), { permission: "read", prefix: `${prefix}/` });
   }
+});
+
+test("tokens: the grant of a consumer cannot change what the status says of a backup", (t) => {
+  const path = join(temporaryDirectory(t), "tokens");
+  const token = tokenOf("shop", generateToken("shop"), ["read a/*", "write _consumers/a/*"]);
+  writeTokens(path, [token]);
+  const access = new TokenAccess(new TokenFile(path, () => {}), token, { client: LOCAL_CLIENT });
+  const query = { journal: "a", author: "", after: 0, bytesMax: 0, prefix: "" } as const;
+  const codes = ["indexer", "backup"].map((consumer) => {
+    const report = { leaseMs: 0, consumer, consumerTime: 1, waits: false };
+    return checkBulkPermission(access, { kind: "journal-request", ...query, ...report })?.code;
+  });
+  assert.deepEqual(codes, [undefined, "FORBIDDEN"]);
 });
 
 test("tokens: a batch of checks takes a turn only if its token may write", (t) => {
