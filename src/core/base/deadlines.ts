@@ -43,6 +43,7 @@ export class DeadlineWheel {
   /** All deadlines up to this time have fired. */
   #firedUpToMs = 0;
   #deferred: DeadlineTarget[] = [];
+  readonly #slices: DeadlineTarget[] = [];
   #deferredAt = Number.POSITIVE_INFINITY;
 
   get count(): number {
@@ -50,7 +51,7 @@ export class DeadlineWheel {
   }
 
   get earliest(): Instant | undefined {
-    if (this.#deferred.length > 0) return this.#deferredAt;
+    if (this.#deferred.length + this.#slices.length > 0) return this.#deferredAt;
     return this.#count === 0 ? undefined : this.#earliest;
   }
 
@@ -63,6 +64,12 @@ export class DeadlineWheel {
   defer(now: Instant, target: DeadlineTarget): void {
     this.#deferredAt = now;
     this.#deferred.push(target);
+  }
+
+  /** Like `defer`, for a slice of a large write. Each `advance` runs only the oldest of these. */
+  deferSlice(now: Instant, target: DeadlineTarget): void {
+    this.#deferredAt = now;
+    this.#slices.push(target);
   }
 
   set(deadline: Deadline, at: Instant): void {
@@ -101,6 +108,7 @@ export class DeadlineWheel {
   advance(now: Instant): void {
     const deferred = this.#deferred;
     this.#deferred = [];
+    const slice = this.#slices.shift();
     const nowMs = Math.floor(now);
     while (this.#count > 0 && this.#earliest <= nowMs) {
       const tick = this.#earliest;
@@ -110,6 +118,7 @@ export class DeadlineWheel {
     }
     this.#firedUpToMs = Math.max(this.#firedUpToMs, nowMs);
     for (const target of deferred) target.onDeadline(now);
+    slice?.onDeadline(now);
   }
 
   #fireCell(tick: number, now: Instant): void {

@@ -1,4 +1,5 @@
 /** The reads and changes of a view that the commands of several data types share. */
+import { PART_COST, type Steps } from "../base/steps.ts";
 import { bytesToBinary } from "../base/utf8.ts";
 import { type DataType, partName, partPath } from "../model/crdt/data-type.ts";
 import { type Addition, increment } from "../model/crdt/increment.ts";
@@ -14,9 +15,12 @@ export function pathOf(dataType: DataType, name: Uint8Array): string {
 }
 
 /** Removes the named parts, and returns the number of those that existed. */
-export function removeNamed(view: KeyView, dataType: DataType, names: Operands): number {
+export function* removeNamed(view: KeyView, dataType: DataType, names: Operands): Steps<number> {
   const { size } = view;
-  for (const name of names) view.remove(pathOf(dataType, name));
+  for (const name of names) {
+    view.remove(pathOf(dataType, name));
+    yield PART_COST;
+  }
   return size - view.size;
 }
 
@@ -47,12 +51,12 @@ export function replaceValue(
  * Removes and counts the parts of the ranges, in several writes if they are in too many rows.
  * `finish` makes the other changes of the command, just before the last parts are removed.
  */
-export function removeRanges(
+export function* removeRanges(
   view: KeyView,
   context: CommandContext,
   ranges: readonly PartRange[],
   finish?: (view: KeyView) => void,
-): number {
+): Steps<number> {
   if (ranges.length === 0) {
     finish?.(view);
     return 0;
@@ -61,30 +65,35 @@ export function removeRanges(
     .flatMap((range) => spanOf(view, range) ?? [])
     .filter(({ from, to }) => from < to);
   const rows = new Set<number>();
-  const taken = spans.map(({ order, from, to }) => {
-    return takeWithinRows(view, order.paths(from, to), rows, context.removalRows);
-  });
+  const taken: (readonly string[])[] = [];
+  for (const { order, from, to } of spans) {
+    taken.push(yield* takeWithinRows(view, order.paths(from, to), rows, context.removalRows));
+  }
   if (spans.every(({ from, to }, at) => taken[at]!.length === to - from)) finish?.(view);
   else {
     const bounds = spans.map((span) => boundsOf(view, span));
-    context.continueWith((next) => void removeRanges(next, context, bounds, finish));
+    context.continueWith((next) => removeRanges(next, context, bounds, finish));
   }
-  for (const paths of taken) for (const path of paths) view.remove(path);
+  for (const path of taken.flat()) {
+    view.remove(path);
+    yield PART_COST;
+  }
   return spans.reduce((sum, { from, to }) => sum + to - from, 0);
 }
 
 /** Returns the first paths, until `rows` has `rowsMax` of the rows that they are in. */
-export function takeWithinRows(
+export function* takeWithinRows(
   { stored }: KeyView,
   paths: Iterable<string>,
   rows: Set<number>,
   rowsMax: number,
-): readonly string[] {
+): Steps<readonly string[]> {
   const taken: string[] = [];
   for (const path of paths) {
     if (rows.size >= rowsMax) break;
     taken.push(path);
     for (const row of stored.rowsOf(path)) rows.add(row);
+    yield PART_COST;
   }
   return taken;
 }

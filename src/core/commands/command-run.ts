@@ -2,6 +2,7 @@
  * Runs one command, and applies the rules that all commands share: the check of the type, the
  * bucket's default TTL, and the keyspace event of a key that ends.
  */
+import { complete, isSteps, type Steps } from "../base/steps.ts";
 import { type DataType, typeMismatch } from "../model/crdt/data-type.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
 import { takeWithinRows } from "./changes.ts";
@@ -17,6 +18,8 @@ export interface CommandSettings extends Pick<
   readonly defaultTtlMs: number | undefined;
   readonly catalogue: { notifies(eventClass: EventClass): boolean };
 }
+
+type Rest = Parameters<CommandContext["continueWith"]>[0];
 
 const NO_EVENTS: readonly string[] = [];
 /** Leaves a command that can begin only after a write has removed more hidden parts. */
@@ -36,7 +39,7 @@ export class CommandRun implements CommandContext {
   readonly #catalogue: CommandSettings["catalogue"];
   #defaultTtlMs: number | undefined;
   #view!: KeyView;
-  #rest: ((view: KeyView) => void) | undefined = undefined;
+  #rest: Rest | undefined = undefined;
   #lastEvent: string | undefined = undefined;
   #expected: DataType | undefined = undefined;
 
@@ -51,18 +54,22 @@ export class CommandRun implements CommandContext {
 
   /** Unless the command is then done, store the changes, and call this again with a new view. */
   proceed(view: KeyView): CommandFailure | undefined {
+    return complete(this.inSteps(view));
+  }
+
+  /** Like `proceed`. The index of the view must not change between the steps. */
+  *inSteps(view: KeyView): Steps<CommandFailure | undefined> {
     const { steps, dataType } = (this.#view = view);
     const rest = this.#rest;
     this.#rest = undefined;
     this.existed ||= dataType !== undefined;
     this.isDone = true;
     try {
-      if (rest === undefined) this.reply = commandOf(this.call).run(view, this.call.input, this);
-      else {
-        // A repair may have changed the type since the previous write.
-        this.expect(this.#expected);
-        rest(view);
-      }
+      // A repair may have changed the type since the previous write.
+      if (rest !== undefined) this.expect(this.#expected);
+      const started = rest ? rest(view) : commandOf(this.call).run(view, this.call.input, this);
+      const reply = isSteps(started) ? yield* started : started;
+      if (rest === undefined) this.reply = reply;
     } catch (error) {
       if (error instanceof CommandFailure) return error;
       if (error !== POSTPONED) throw error;
@@ -81,7 +88,7 @@ export class CommandRun implements CommandContext {
     if (dataType === undefined || this.call.command.effect === "read") return;
     if (!view.hasObsoleteData) return;
     const rows = new Set<number>();
-    view.dropHidden(takeWithinRows(view, view.hiddenPaths(), rows, this.removalRows));
+    view.dropHidden(complete(takeWithinRows(view, view.hiddenPaths(), rows, this.removalRows)));
     if (rows.size >= this.removalRows) throw POSTPONED;
   }
 
@@ -96,7 +103,7 @@ export class CommandRun implements CommandContext {
     return ttlMs;
   }
 
-  continueWith(rest: (view: KeyView) => void): void {
+  continueWith(rest: Rest): void {
     this.#rest = rest;
     this.isDone = false;
   }

@@ -4,9 +4,11 @@
  * its reply are encoded only where they cross a connection.
  *
  * A command checks its input and the key before its first change, so one that throws has changed
- * nothing. It cannot yield, so it reads and removes at most one page of a large collection.
+ * nothing. It reads at most one page of a large collection. One that can change many parts is a
+ * generator, which yields after each of them (`base/steps.ts`).
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
+import type { Steps } from "../base/steps.ts";
 import { blob, inRange, list, varint } from "../codec/schema.ts";
 import type { DataType } from "../model/crdt/data-type.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
@@ -36,7 +38,7 @@ export interface CommandContext {
   /** Returns the TTL that the bucket gives a new key, which the command then has to set itself. */
   takeDefaultTtlMs(): number | undefined;
   /** Continues a large removal on a new view, once the changes so far are stored. */
-  continueWith(rest: (view: KeyView) => void): void;
+  continueWith(rest: (view: KeyView) => Steps<unknown> | void): void;
 }
 
 /** The size of an input, for limits and timeouts. `bytes` counts names and values. */
@@ -93,7 +95,7 @@ export type ReplySignature = Pick<CommandSignature, "name" | "reply" | "replyByt
 
 export interface Command<Input = unknown, Reply = unknown>
   extends CommandSignature<Input, Reply>, CommandTraits<Input> {
-  run(view: KeyView, input: Input, context: CommandContext): Reply;
+  run(view: KeyView, input: Input, context: CommandContext): Reply | Steps<Reply>;
 }
 
 /** The command that has a given signature. */
@@ -167,7 +169,7 @@ export function redisSignature<Reply extends RespReply>(
 
 export function redisCommand<Reply extends RespReply>(
   traits: RedisTraits,
-  run: (view: KeyView, operands: Operands, context: CommandContext) => Reply,
+  run: (view: KeyView, operands: Operands, context: CommandContext) => Reply | Steps<Reply>,
 ): RedisCommand<Reply> {
   const keyAt = traits.name.includes("|") ? 2 : 1;
   const operandsAt = traits.takesAllArgs ? 0 : keyAt + 1;

@@ -2,6 +2,7 @@
  * The commands of hashes. Each field is versioned separately, so a write to one field never
  * conflicts with a write to another.
  */
+import { PART_COST, type Steps } from "../base/steps.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
 import { pathOf, removeNamed, sizeOf } from "./changes.ts";
 import { arityError } from "./command-failure.ts";
@@ -26,8 +27,8 @@ export const HSET: RedisCommand<number> = redisCommand(
 
 const HMSET = redisCommand(
   { ...SETS_FIELDS, name: "hmset", summary: "Like HSET, but returns OK." },
-  (view, pairs, context) => {
-    setFields("hmset", view, pairs, context);
+  function* (view, pairs, context) {
+    yield* setFields("hmset", view, pairs, context);
     return OK;
   },
 );
@@ -63,9 +64,9 @@ export const HDEL: RedisCommand<number> = redisCommand(
     summary: "Deletes fields and returns the number deleted.",
     concurrencyNote: "A field that is written concurrently survives.",
   },
-  (view, fields, context) => {
+  function* (view, fields, context) {
     context.expect("hash");
-    const removed = removeNamed(view, "hash", fields);
+    const removed = yield* removeNamed(view, "hash", fields);
     if (removed > 0) context.notify("h", "hdel");
     return removed;
   },
@@ -115,11 +116,19 @@ function fieldOf(view: KeyView, field: Uint8Array, context: CommandContext): Uin
   return view.get(pathOf("hash", field)) ?? null;
 }
 
-function setFields(name: string, view: KeyView, pairs: Operands, context: CommandContext): number {
+function* setFields(
+  name: string,
+  view: KeyView,
+  pairs: Operands,
+  context: CommandContext,
+): Steps<number> {
   if (pairs.length % 2 !== 0) throw arityError(name);
   context.expect("hash");
   const { size } = view;
-  for (let at = 0; at < pairs.length; at += 2) view.put(pathOf("hash", pairs[at]!), pairs[at + 1]!);
+  for (let at = 0; at < pairs.length; at += 2) {
+    view.put(pathOf("hash", pairs[at]!), pairs[at + 1]!);
+    yield PART_COST;
+  }
   context.notify("h", "hset");
   return view.size - size;
 }

@@ -1,6 +1,7 @@
 /** The commands that apply to a key of any type: deletion, existence, type and expiry. */
 import { bytesEqual } from "../base/bytes.ts";
 import { encodeRecord } from "../model/causality/record-codec.ts";
+import { ENDED_MS } from "../model/causality/register.ts";
 import type { DataType } from "../model/crdt/data-type.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
 import { PAGE_PARTS_MAX, rowPage } from "../model/crdt/part-pages.ts";
@@ -109,7 +110,7 @@ export const CLEAR_IF_UNCHANGED: Implementation<typeof CLEAR_IF_UNCHANGED_SIGNAT
   ...CLEAR_IF_UNCHANGED_SIGNATURE,
   run(view, { history, onlyExpires }) {
     if (history ? !bytesEqual(history, view.history) : view.dataType !== undefined) return false;
-    if (onlyExpires) view.expireAt(1);
+    if (onlyExpires) view.expireAt(ENDED_MS.deleted);
     else view.clear();
     return true;
   },

@@ -9,7 +9,7 @@ import type { KeyView } from "../model/crdt/key-view.ts";
 import type { Part } from "../model/crdt/part.ts";
 import { claimed, isClaim, unclaimed } from "../model/crdt/list-positions.ts";
 import type { KeySummary } from "./fields.ts";
-import { PEEK } from "./parts.ts";
+import { peek } from "./parts.ts";
 import { EXPIRY_MS_MAX } from "../model/causality/register.ts";
 import { CommandFailure } from "./command-failure.ts";
 import type { Implementation } from "./command.ts";
@@ -25,7 +25,7 @@ export const CLAIM: Implementation<typeof CLAIM_SIGNATURE> = {
   ...CLAIM_SIGNATURE,
   run(view, { from, count, claimMs }, context) {
     if (claimMs > EXPIRY_MS_MAX) throw new CommandFailure("a claim must be shorter than 2^48 ms");
-    const { summary, parts } = PEEK.run(view, { dataType: "list", from, count }, context);
+    const { summary, parts } = peek(view, { dataType: "list", from, count }, context);
     const claims = parts.map(([position, value]): Part => {
       const name = claimed(position, Math.floor(view.wallMs) + claimMs);
       moveElement(view, position, name);

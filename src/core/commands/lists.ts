@@ -2,6 +2,7 @@
  * The commands of lists. Each element is a separately versioned part of the key, named by a
  * sortable position (see `model/crdt/list-positions.ts`).
  */
+import { PART_COST, type Steps } from "../base/steps.ts";
 import { partName, partPath } from "../model/crdt/data-type.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
 import { positionBetween } from "../model/crdt/list-positions.ts";
@@ -36,14 +37,14 @@ export const LTRIM: RedisCommand = redisCommand(
     summary: "Trims the list to a range.",
     concurrencyNote: DECIDED,
   },
-  (view, [first, last], context) => {
+  function* (view, [first, last], context) {
     const [start, stop] = [parseInteger(first), parseInteger(last)];
     context.expect("list");
     if (view.dataType === undefined) return OK;
     const ranges: PartRange[] = [];
     if (start !== 0) ranges.push({ by: "rank", start: 0, stop: start - 1 });
     if (stop !== -1) ranges.push({ by: "rank", start: stop + 1, stop: -1 });
-    removeRanges(view, context, ranges);
+    yield* removeRanges(view, context, ranges);
     context.notify("l", "ltrim");
     return OK;
   },
@@ -89,22 +90,22 @@ function push(
 ): RedisCommand<number> {
   return redisCommand(
     { name, arity: -3, effect: "write", summary, concurrencyNote: PUSHED },
-    (view, values, context) => {
+    function* (view, values, context) {
       context.expect("list");
       if (mustExist && view.dataType === undefined) return 0;
-      pushElements(view, context, end, values);
+      yield* pushElements(view, context, end, values);
       context.notify("l", end === "first" ? "lpush" : "rpush");
       return view.size;
     },
   );
 }
 
-export function pushElements(
+export function* pushElements(
   view: KeyView,
   { origin }: CommandContext,
   end: "first" | "last",
   values: Operands,
-): void {
+): Steps<void> {
   const outermost = view.listEnd(end);
   let position = outermost && partName(outermost);
   for (const value of values) {
@@ -113,6 +114,7 @@ export function pushElements(
         ? positionBetween(undefined, position, origin)
         : positionBetween(position, undefined, origin);
     view.put(partPath("list", position), value);
+    yield PART_COST;
   }
 }
 

@@ -4,6 +4,7 @@
  */
 import { bytesEqual } from "../base/bytes.ts";
 import { parseDecimal } from "../base/decimal.ts";
+import { complete, PART_COST } from "../base/steps.ts";
 import { type DataType, partPath } from "../model/crdt/data-type.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
 import type { Part } from "../model/crdt/part.ts";
@@ -93,26 +94,32 @@ export const READ_WHOLE_KEY: Implementation<typeof READ_WHOLE_KEY_SIGNATURE> = {
 export const PEEK: Implementation<typeof PEEK_SIGNATURE> = {
   ...PEEK_SIGNATURE,
   readsParts: ({ count }) => count,
-  run(view, { dataType, from, count }, context) {
-    context.expect(dataType);
-    const summary = summaryOf(view);
-    if (typeof from === "number") return { summary, parts: samplePage(view, count, from) };
-    const range: PartRange = {
-      by: "rank",
-      start: 0,
-      stop: -1,
-      reverse: from === "last",
-      limit: count,
-    };
-    return { summary, parts: rangePage(view, range).parts };
-  },
+  run: peek,
 };
+
+export function peek(
+  view: KeyView,
+  { dataType, from, count }: Parameters<typeof PEEK.run>[1],
+  context: CommandContext,
+): FoundParts {
+  context.expect(dataType);
+  const summary = summaryOf(view);
+  if (typeof from === "number") return { summary, parts: samplePage(view, count, from) };
+  const range: PartRange = {
+    by: "rank",
+    start: 0,
+    stop: -1,
+    reverse: from === "last",
+    limit: count,
+  };
+  return { summary, parts: rangePage(view, range).parts };
+}
 
 export const POP: Implementation<typeof POP_SIGNATURE> = {
   ...POP_SIGNATURE,
   run(view, picked, context) {
     const { dataType, from } = picked;
-    const found = PEEK.run(view, picked, context);
+    const found = peek(view, picked, context);
     if (found.parts.length === 0) return found;
     for (const [name] of found.parts) view.remove(partPath(dataType, name));
     if (dataType === "list") context.notify("l", from === "last" ? "rpop" : "lpop");
@@ -145,7 +152,7 @@ export const REMOVE_RANGE: Implementation<typeof REMOVE_RANGE_SIGNATURE> = {
 
 export const STORE_PARTS: Implementation<typeof STORE_PARTS_SIGNATURE> = {
   ...STORE_PARTS_SIGNATURE,
-  run(view, { dataType, parts, mode, expiresAtMs, ifExists, ifHistory }, context) {
+  *run(view, { dataType, parts, mode, expiresAtMs, ifExists, ifHistory }, context) {
     const paths = pathsOf(dataType, parts);
     checkTime(expiresAtMs);
     const before = summaryOf(view);
@@ -158,6 +165,7 @@ export const STORE_PARTS: Implementation<typeof STORE_PARTS_SIGNATURE> = {
     if (mode === "replace") view.clear();
     else context.expect(dataType);
     for (const [at, path] of paths.entries()) {
+      yield PART_COST;
       if (mode === "put-new" && view.get(path) !== undefined) continue;
       view.put(path, parts[at]![1], dataType === "set");
     }
@@ -172,7 +180,7 @@ export const STORE_PARTS: Implementation<typeof STORE_PARTS_SIGNATURE> = {
  */
 export const IMPORT_PARTS: Implementation<typeof IMPORT_PARTS_SIGNATURE> = {
   ...IMPORT_PARTS_SIGNATURE,
-  run(view, { dataType, parts, offset, ttlMs }, context) {
+  *run(view, { dataType, parts, offset, ttlMs }, context) {
     const paths = pathsOf(dataType, parts);
     const values = parts.map(([, value]) => value);
     checkTime(ttlMs);
@@ -181,8 +189,8 @@ export const IMPORT_PARTS: Implementation<typeof IMPORT_PARTS_SIGNATURE> = {
     if (ttlMs !== undefined) context.takeDefaultTtlMs();
     const repeated: PartRange[] =
       dataType === "list" ? [{ by: "rank", start: offset, stop: -1 }] : [];
-    removeRanges(view, context, repeated, (last) => {
-      if (dataType === "list") pushElements(last, context, "last", values);
+    yield* removeRanges(view, context, repeated, (last) => {
+      if (dataType === "list") complete(pushElements(last, context, "last", values));
       else for (const [at, path] of paths.entries()) last.put(path, values[at]!);
       if (ttlMs !== undefined) last.expireAt(last.wallMs + ttlMs);
     });

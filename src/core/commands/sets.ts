@@ -1,5 +1,6 @@
 /** The commands of sets. A set is an add-wins CRDT in which each member is versioned separately. */
 import { EMPTY_BYTES } from "../base/bytes.ts";
+import { PART_COST } from "../base/steps.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
 import { pathOf, removeNamed, sizeOf } from "./changes.ts";
 import { type CommandContext, type RedisCommand, redisCommand } from "./command.ts";
@@ -16,9 +17,12 @@ export const SADD: RedisCommand<number> = redisCommand(
     summary: "Adds members and returns the number of new members.",
     concurrencyNote: ADD_WINS,
   },
-  (view, members, context) => {
+  function* (view, members, context) {
     const size = sizeOf(view, context, "set");
-    for (const member of members) view.put(pathOf("set", member), EMPTY_BYTES, true);
+    for (const member of members) {
+      view.put(pathOf("set", member), EMPTY_BYTES, true);
+      yield PART_COST;
+    }
     if (view.size > size) context.notify("s", "sadd");
     return view.size - size;
   },
@@ -32,9 +36,9 @@ export const SREM: RedisCommand<number> = redisCommand(
     summary: "Removes members and returns the number removed.",
     concurrencyNote: ADD_WINS,
   },
-  (view, members, context) => {
+  function* (view, members, context) {
     context.expect("set");
-    const removed = removeNamed(view, "set", members);
+    const removed = yield* removeNamed(view, "set", members);
     if (removed > 0) context.notify("s", "srem");
     return removed;
   },

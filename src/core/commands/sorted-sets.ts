@@ -1,4 +1,5 @@
 /** The commands of sorted sets. Each member is versioned separately, and holds its score. */
+import { PART_COST, type Steps } from "../base/steps.ts";
 import { bytesToBinary } from "../base/utf8.ts";
 import type { KeyView } from "../model/crdt/key-view.ts";
 import { rankOf, spanOf } from "../model/crdt/part-pages.ts";
@@ -51,9 +52,9 @@ export const ZREM: RedisCommand<number> = redisCommand(
     summary: "Removes members and returns the number removed.",
     concurrencyNote: NEWEST,
   },
-  (view, members, context) => {
+  function* (view, members, context) {
     context.expect("sorted-set");
-    const removed = removeNamed(view, "sorted-set", members);
+    const removed = yield* removeNamed(view, "sorted-set", members);
     if (removed > 0) context.notify("z", "zrem");
     return removed;
   },
@@ -137,7 +138,7 @@ function isFiniteAmount([amount]: Operands): boolean {
   return amount !== undefined && parseInfinity(amount) === undefined;
 }
 
-function add(view: KeyView, operands: Operands, context: CommandContext): RespReply {
+function* add(view: KeyView, operands: Operands, context: CommandContext): Steps<RespReply> {
   const { options, pairs } = splitOptions(operands);
   if (pairs.length % 2 !== 0 || pairs.length === 0) throw new CommandFailure(SYNTAX_ERROR);
   if (options.has("NX") && options.has("XX")) {
@@ -155,6 +156,7 @@ function add(view: KeyView, operands: Operands, context: CommandContext): RespRe
   const size = sizeOf(view, context, "sorted-set");
   let changed = 0;
   for (const [at, score] of scores.entries()) {
+    yield PART_COST;
     const path = pathOf("sorted-set", pairs[2 * at + 1]!);
     const before = scoreAt(view, path);
     if (!allowsUpdate(score, before, options)) continue;
@@ -207,10 +209,10 @@ function countBetween(name: string, by: RangeBy, summary: string): RedisCommand 
 function removeBetween(name: string, by: RangeBy, summary: string): RedisCommand {
   return redisCommand(
     { name, arity: 4, effect: "remove", summary },
-    (view, [from, to], context) => {
+    function* (view, [from, to], context) {
       const range = parseBounds(by, from!, to!);
       context.expect("sorted-set");
-      const removed = removeRanges(view, context, [range]);
+      const removed = yield* removeRanges(view, context, [range]);
       if (removed > 0) context.notify("z", name);
       return removed;
     },

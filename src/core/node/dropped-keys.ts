@@ -1,5 +1,6 @@
 /** Reports the keys that the cluster removes by itself, for Redis keyspace notifications. */
 import { descends } from "../model/causality/context.ts";
+import { ENDED_MS, keyExpiryOf } from "../model/causality/register.ts";
 import { dataTypeOf } from "../model/crdt/data-type.ts";
 import { NO_EXPIRY_CHECK } from "../model/crdt/stored-parts.ts";
 import type { Key } from "../model/ring/key.ts";
@@ -21,6 +22,7 @@ export function dropsExpiredValue(before: RowRead, after: RowRead, wallMs: numbe
   if (typeof before !== "object" || typeof after !== "object") return false;
   if (!isDeadRow(after, 0) || !isDeadRow(before, wallMs)) return false;
   const { record } = decodeRow(before)!;
+  if (keyExpiryOf(record) === ENDED_MS.deleted) return false;
   if (!descends(record.context, decodeRow(after)!.record.context)) return false;
   return dataTypeOf(record, NO_EXPIRY_CHECK) !== undefined;
 }

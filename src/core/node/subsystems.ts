@@ -78,7 +78,7 @@ import type { ReplacementEnv } from "../cluster/rebalance/replacement/replacer.t
 import { partitionsWhere } from "./quorums.ts";
 
 /** Keeps the pings to a peer going. Its owner polls for the verdict. */
-const PROBING = { isRelayed: false, onSilent: (): void => {} };
+const PROBING = { isRelayed: false, largeWriteMs: 0, onSilent: (): void => {} };
 
 export abstract class Subsystems {
   readonly id: NodeId;
@@ -119,7 +119,7 @@ export abstract class Subsystems {
   protected readonly subsystems: readonly Subsystem[];
   readonly #pending: PendingRows = new PendingRows((key, added) => {
     this.coordinator.openKeys.onRow(key);
-    this.collections.onPending(key, added);
+    this.collections.onPending(this.now, key, added);
   });
   readonly #rowAccess: RowAccess = {
     replica: () => this.replica,
@@ -726,6 +726,8 @@ export abstract class Subsystems {
       replyStore: new ReplyStore(deps.replyBytesMax),
       ...this.#backgroundDeps(),
       self: deps.id,
+      sliceRows: this.settings.collections.sliceRows,
+      isGcEpochExpired: (from, gcEpoch) => this.isGcEpochExpired(from, gcEpoch),
       replica: this.replica,
       hasLaterLayout: () => this.layouts.isBehind,
       storeDirect: (...commit) => this.replica.storeDirect(...commit),

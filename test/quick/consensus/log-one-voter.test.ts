@@ -283,6 +283,6 @@ test("rule L40: each commit of a large removal but the last takes an entry", () 
   local("", { operation: "delete" });
   for (let at = 0; at < 70; at++) local(`hset f${at} x`, {}, 5);
   assert.equal(entryCount(), 0);
-  assert.equal(local("", { operation: "delete" }, 80).result, "deleted");
+  assert.equal(local("set x", {}, 80).result, "OK");
   assert.ok(entryCount() > 0);
 });

@@ -571,54 +571,59 @@ test("rule L21: a write that has been sent does not run again after a layout cha
   check();
 });
 
-const DELETE = { operation: "delete" } as const;
+/** It leaves one member, so its rows must go with it. A delete would free them later. */
+const REMOVAL = "zremrangebyrank 1 -1";
+
+function addScoredMembers({ first, ask }: CallCluster): void {
+  for (let at = 0; at < 16; at += 2) ask(first, `zadd 1 ${at} 1 ${at + 1}`);
+}
 
 test("rule L21: a removal in several commits ends with one reply, which its call keeps", () => {
   const cluster = callCluster(SMALL_ENTRIES);
   const { first, newCall, send, ask, check } = cluster;
-  addMembers(cluster, 16);
+  addScoredMembers(cluster);
   const call = newCall();
-  const removal = send(first, "", { ...DELETE, call: resent(call) });
-  assert.deepEqual([removal.result, ask(first, "sadd x")], ["deleted", 1]);
-  const again = send(first, "", { ...DELETE, call });
-  assert.deepEqual([again.result, again.token, ask(first, "scard")], ["deleted", removal.token, 1]);
+  const removal = send(first, REMOVAL, { call: resent(call) });
+  assert.deepEqual([removal.result, ask(first, "zadd 1 x")], [15, 1]);
+  const again = send(first, REMOVAL, { call });
+  assert.deepEqual([again.result, again.token, ask(first, "zcard")], [15, removal.token, 2]);
   check();
 });
 
 test("rule L21: a removal in several commits goes on when a replica disconnects", () => {
   const cluster = callCluster(SMALL_ENTRIES);
   const { sim, first, third, send, resultOf, ask, hold, check } = cluster;
-  addMembers(cluster, 16);
+  addScoredMembers(cluster);
   const acceptances = hold(ACCEPTANCES);
-  const removal = send(first, "", DELETE);
+  const removal = send(first, REMOVAL);
   sim.node(third).crash();
   sim.runFor(20);
   acceptances.release();
-  assert.deepEqual([resultOf(removal), ask(first, "scard")], ["deleted", 0]);
+  assert.deepEqual([resultOf(removal), ask(first, "zcard")], [15, 1]);
   check();
 });
 
 test("rule L21: a removal is unknown if its term ends while its second commit is in flight", () => {
   const cluster = callCluster(SMALL_ENTRIES);
   const { first, second, newCall, send, resultOf, ask, hold, lead, check } = cluster;
-  addMembers(cluster, 16);
+  addScoredMembers(cluster);
   const acceptances = hold({ to: first, ...ACCEPTANCES });
-  const removal = send(first, "", { ...DELETE, call: newCall() });
+  const removal = send(first, REMOVAL, { call: newCall() });
   acceptances.deliver();
   acceptances.stop();
   lead(second);
   assert.equal(resultOf(removal), "OUTCOME_UNKNOWN");
-  assert.ok((ask(first, "scard") as number) > 0);
+  assert.ok((ask(first, "zcard") as number) > 1);
   check();
 });
 
 test("rule L21: a removal is unknown if its term ends with its first commit", (t) => {
   const cluster = callCluster(SMALL_ENTRIES);
   const { sim, first, ask, check } = cluster;
-  addMembers(cluster, 16);
+  addScoredMembers(cluster);
   sim.runFor(200);
   t.mock.method(Replica.prototype, "storeChosen", () => false, { times: 1 });
-  assert.equal(ask(first, "", DELETE), "OUTCOME_UNKNOWN");
+  assert.equal(ask(first, REMOVAL), "OUTCOME_UNKNOWN");
   check();
 });
 

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DIRECT_TOKENS } from "#src/core/replication/coordinator/log/direct-commits.ts";
 import { MERGE_WAIT_MS_MAX } from "#src/core/replication/coordinator/log/commit-logs.ts";
+import { handlingMs } from "#src/core/replication/coordinator/log/messages.ts";
 import { type Key, userKeyOf } from "#src/core/model/ring/key.ts";
 import {
   BUCKET,
@@ -38,7 +39,7 @@ test("commit logs: a scan waits for an entry that was found at the start, but no
   const { promised, tail } = b.log;
   cluster.runFor(MERGE_WAIT_MS_MAX - 1);
   assert.equal(b.logs.unmergedSequence(cluster.now, PARTITION), tail!.sequence);
-  cluster.runFor(1);
+  cluster.runFor(1 + Math.ceil(handlingMs(tail!)));
   assert.equal(b.logs.unmergedSequence(cluster.now, PARTITION), 0);
   assert.deepEqual(b.log.promised, promised, "it takes no ballot without a quorum");
 });

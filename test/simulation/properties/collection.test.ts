@@ -4,6 +4,7 @@ import { Random } from "#src/core/base/random.ts";
 import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import { highestDotOf } from "#src/core/model/causality/context.ts";
 import { type CausalRecord, EMPTY_RECORD } from "#src/core/model/causality/record.ts";
+import { complete, isSteps, type Steps } from "#src/core/base/steps.ts";
 import { removeRanges } from "#src/core/commands/changes.ts";
 import type { CommandRun } from "#src/core/commands/command-run.ts";
 import { type KeySummary, summaryOf } from "#src/core/commands/fields.ts";
@@ -74,7 +75,7 @@ class Replica {
       while (view.isCleared && this.index.chunkCount > REMOVAL_ROWS) {
         this.commit(clearChunks(this.index, REMOVAL_ROWS));
       }
-      this.commit(routeChanges(view));
+      this.commit(complete(routeChanges(view)));
     }
     return run.reply;
   }
@@ -129,22 +130,27 @@ function put(dataType: DataType, name: string, value: number | string): Change {
 
 function push(end: "first" | "last", value: string): Change {
   const command = end === "first" ? LPUSH : RPUSH;
-  return (view, context) => command.run(view, [utf8Encode(value)], context);
+  return (view, context) => replyOf(command.run(view, [utf8Encode(value)], context));
 }
 
 /** Pops or claims elements of a list, and returns their values. */
 function pop(from: "first" | "last", count: number, claimMs = 0): Change {
   return (view, context) => {
-    const { parts } =
+    const { parts } = replyOf(
       claimMs === 0
         ? POP.run(view, { dataType: "list", from, count }, context)
-        : CLAIM.run(view, { from, count, claimMs }, context);
+        : CLAIM.run(view, { from, count, claimMs }, context),
+    );
     return parts.map(([, value]) => utf8Decode(value)).join("");
   };
 }
 
+function replyOf<Reply>(result: Reply | Steps<Reply>): Reply {
+  return isSteps(result) ? complete(result) : result;
+}
+
 function trim(...ranges: readonly PartRange[]): Change {
-  return (view, context) => removeRanges(view, context, ranges);
+  return (view, context) => complete(removeRanges(view, context, ranges));
 }
 
 function valuesOf({ parts }: Response): string {
@@ -234,7 +240,7 @@ test("collection: mutations on one view act like mutations that are committed on
         const range = randomRange(random);
         assert.deepEqual(together.query(range, view), each.query(range), where);
       }
-      together.commit(routeChanges(view));
+      together.commit(complete(routeChanges(view)));
       assert.deepEqual(together.query(ALL), each.query(ALL), `seed ${seed}, script ${script}`);
     }
   }

@@ -31,6 +31,7 @@ import type { RowRead, RowWrite } from "#src/core/storage/engine.ts";
 /** The partition of the scenarios. Partition 0 has the same holders, and no entries. */
 export const PARTITION = 1;
 export const BUCKET = "bucket";
+export const SLICE_ROWS = 4;
 const WALL_MS = 1_000_000;
 
 /** Each letter of a list is a node. */
@@ -152,6 +153,8 @@ export class SteppedNode {
   isRefilling = true;
   mayBeBehind = false;
   gcEpoch = 1;
+  /** The node discards the requests of earlier GC epochs. */
+  oldestGcEpoch = 0;
   /** While this is set, no write becomes durable. */
   isDiskStalled = false;
   /** The kind of writes for which the disk has no space. */
@@ -244,14 +247,14 @@ export class SteppedNode {
     return this.isLeading;
   }
 
-  /** Leads, and proposes a write of the key `name`. Returns its fate, if that is known at once. */
-  write(name: string, replies: LogProposal["replies"] = []): ProposalFate | undefined {
+  /** Leads, and proposes a write of keys such as `x,y`. Returns its fate, if that is known. */
+  write(names: string, replies: LogProposal["replies"] = []): ProposalFate | undefined {
     assert.ok(this.lead(), `${this.id} cannot lead`);
-    const key = keyOf(BUCKET, name);
+    const keys = names.split(",").map((name) => keyOf(BUCKET, name));
     let fate: ProposalFate | undefined;
     this.logs.termOf(PARTITION)!.propose({
-      changes: [{ key, delta: EMPTY_RECORD } as RowChange],
-      rows: [{ key, delta: Buffer.from(name), result: EMPTY_BYTES }],
+      changes: keys.map((key) => ({ key, delta: EMPTY_RECORD }) as RowChange),
+      rows: keys.map((key) => ({ key, delta: Buffer.from(userKeyOf(key)), result: EMPTY_BYTES })),
       replies,
       onlyDeletes: false,
       isDependent: false,
@@ -325,6 +328,8 @@ export class SteppedNode {
         storeChosen: (_, changes) => store(changes),
         skippedChanges: 0,
       },
+      sliceRows: SLICE_ROWS,
+      isGcEpochExpired: (_, gcEpoch) => gcEpoch < this.oldestGcEpoch,
       hasLaterLayout: () => false,
       storeDirect: () => "refused",
       effects: {

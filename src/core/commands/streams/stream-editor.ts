@@ -15,6 +15,7 @@
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { binaryToBytes, bytesToBinary } from "../../base/utf8.ts";
+import { complete } from "../../base/steps.ts";
 import { partName, partPath } from "../../model/crdt/data-type.ts";
 import type { KeyView } from "../../model/crdt/key-view.ts";
 import { type Part, valuesOf } from "../../model/crdt/part.ts";
@@ -168,12 +169,14 @@ export class StreamEditor {
 
   /** Also removes the ranges. If that takes several writes, the last one has the changes. */
   save(ranges: readonly NameRange[] = []): void {
-    removeRanges(this.#view, this.#context, ranges, (view) => {
-      for (const [path, value] of this.#changes.splice(0)) {
-        if (value === undefined) view.remove(path);
-        else view.put(path, value);
-      }
-    });
+    complete(
+      removeRanges(this.#view, this.#context, ranges, (view) => {
+        for (const [path, value] of this.#changes.splice(0)) {
+          if (value === undefined) view.remove(path);
+          else view.put(path, value);
+        }
+      }),
+    );
   }
 
   /** Saves a new entry, which must be the only change besides the metadata and its marks. */

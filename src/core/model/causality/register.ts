@@ -307,6 +307,11 @@ function millisecondsAt(payload: Uint8Array, at: number): number {
 
 const TTL_BYTES = 6;
 export const EXPIRY_MS_MAX: number = 2 ** 48 - 1;
+/**
+ * Two expiry times that have passed by every clock. The header of a large collection gets one of
+ * them when the key is deleted or found expired, and its chunks are removed later.
+ */
+export const ENDED_MS = { deleted: 1, expired: 2 } as const;
 
 export function ttlPayload(expiresMs: number): Uint8Array {
   const writer = new ByteWriter(TTL_BYTES);

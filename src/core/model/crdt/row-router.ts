@@ -6,6 +6,7 @@
  * Every write to a key with chunks stores its header again. The write that overflows the header
  * therefore puts all its new parts in chunks, and moves the earlier ones there if the view allows.
  */
+import { PART_COST, type Steps } from "../../base/steps.ts";
 import { counterValueAt } from "../causality/counter.ts";
 import { REGISTER } from "../causality/record.ts";
 import { registerValue } from "../causality/register.ts";
@@ -27,13 +28,13 @@ const PART_OVERHEAD_BYTES = 16;
 const CLEAR: readonly RowStep[] = [{ kind: "clear" }];
 
 /** Returns the steps of each row that the view has changed, with the header last. */
-export function routeChanges(view: KeyView): readonly RowSteps[] {
+export function* routeChanges(view: KeyView): Steps<readonly RowSteps[]> {
   if (view.steps.length === 0) return [];
   const router = new RowRouter(view, !view.isCleared && view.isChunked);
-  if (router.add(view.steps)) return router.finish();
+  if (yield* router.add(view.steps)) return router.finish();
   const chunked = new RowRouter(view, true);
-  chunked.add(movesOf(view));
-  chunked.add(view.steps);
+  yield* chunked.add(movesOf(view));
+  yield* chunked.add(view.steps);
   return chunked.finish();
 }
 
@@ -98,11 +99,12 @@ class RowRouter {
   }
 
   /** Returns false if the key has no chunks, and a new part does not fit in its header. */
-  add(steps: readonly ViewStep[]): boolean {
+  *add(steps: readonly ViewStep[]): Steps<boolean> {
     for (const step of steps) {
       if ("path" in step && step.path !== "") this.#addPartStep(step);
       else this.#headerSteps.push(step);
       if (this.#hasOverflowed) return false;
+      yield PART_COST;
     }
     return true;
   }

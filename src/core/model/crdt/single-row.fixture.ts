@@ -1,6 +1,7 @@
 /** Test support: makes changes to a key that is and stays one row. */
 import type { Decimal } from "../../base/decimal.ts";
 import { utf8Encode } from "../../base/utf8.ts";
+import { complete } from "../../base/steps.ts";
 import { addTo } from "../../commands/changes.ts";
 import type { CommandFailure } from "../../commands/command-failure.ts";
 import { CommandRun } from "../../commands/command-run.ts";
@@ -66,6 +67,6 @@ export function applyMutation(
   const view = viewOfRow(record, author.wallMs);
   const failure = runOf(call, `${author.high}.${author.low}.${author.n}`, 2).proceed(view);
   if (failure !== undefined) return failure;
-  const delta = applySteps(record, routeChanges(view)[0]?.steps ?? [], author);
+  const delta = applySteps(record, complete(routeChanges(view))[0]?.steps ?? [], author);
   return "code" in delta ? delta : { delta };
 }

@@ -206,9 +206,23 @@ function bucketProblem(bucket: string): string {
   return `a bucket name may contain only A-Z a-z 0-9 . _ -, got ${JSON.stringify(bucket)}`;
 }
 
+/** A large write asks several times for the header of each of its chunks, which is always one. */
+const lastCollection = { prefix: "", header: "" as Key };
+
 /** Returns the key of the collection for a chunk, and any other key as it is. */
 export function headerKeyOf(key: Key): Key {
   if (kindOf(key) !== "chunk") return key;
+  if (lastCollection.prefix === "" || !key.startsWith(lastCollection.prefix)) {
+    const idStart = chunkIdStart(key);
+    // The key may be malformed, and its prefix would then match other keys.
+    if (!(idStart < key.length)) return decodeHeaderKey(key);
+    lastCollection.prefix = key.slice(0, idStart);
+    lastCollection.header = decodeHeaderKey(key);
+  }
+  return lastCollection.header;
+}
+
+function decodeHeaderKey(key: Key): Key {
   const sortKey = key.slice(sortKeyStart(key) + SORT_KEY_LENGTH_BYTES, chunkIdStart(key));
   if (sortKey === "") return plainKeyOf(key);
   const first = encodePartText(sortKey[0]!, partitionKeyOf(key));

@@ -77,6 +77,9 @@ export function tupleOf(key: Key): TuplePart[] {
   return tuple;
 }
 
+/** The collection of the last chunk. A large write has thousands of chunks of the same one. */
+const lastValid = { header: undefined as Key | undefined, prefix: "" };
+
 /** Returns true if a binary string is a valid key of any kind. */
 export function isValidKey(text: string): text is Key {
   const key = text as Key;
@@ -88,7 +91,12 @@ export function isValidKey(text: string): text is Key {
     const { length } = chunkIdOf(key);
     if (length < 1 || length > CHUNK_ID_BYTES_MAX) return false;
     const header = headerKeyOf(key);
-    return isValidKey(header) && key.startsWith(chunkPrefix(header));
+    if (header !== lastValid.header) {
+      if (!isValidKey(header)) return false;
+      lastValid.header = header;
+      lastValid.prefix = chunkPrefix(header);
+    }
+    return key.startsWith(lastValid.prefix);
   }
   if (userKeyOf(key).length > TUPLE_BYTES_MAX) return false;
   const tuple = decode(key);

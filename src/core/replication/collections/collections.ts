@@ -65,6 +65,10 @@ export class Collections implements Subsystem, SyncRegistry {
     return this.#env.config.rowLimits;
   }
 
+  get sliceRows(): number {
+    return this.#env.config.sliceRows;
+  }
+
   /** Whether this node may have a live chunk of the key, or has requests that wait for one. */
   hasChunks(now: Instant, partition: number, key: Key): boolean {
     if (this.#loaded.get(key)?.isBusy(now) === true) return true;
@@ -141,13 +145,13 @@ export class Collections implements Subsystem, SyncRegistry {
     const row = header === key ? HEADER_ROW : chunkNumberOf(key);
     if (row === undefined) return;
     if (row !== HEADER_ROW) this.#liveChunks.onChunk(header, record);
-    this.#loaded.get(header)?.onWrite(row, before, record, delta);
+    this.#loaded.get(header)?.onWrite(now, row, before, record, delta);
     this.#markers.schedule(now, partition, header);
   }
 
   /** See `PendingRows`. */
-  onPending(key: Key, added: CausalRecord | undefined): void {
-    if (this.#loaded.size > 0) this.#loaded.get(headerKeyOf(key))?.onPending(key, added);
+  onPending(now: Instant, key: Key, added: CausalRecord | undefined): void {
+    if (this.#loaded.size > 0) this.#loaded.get(headerKeyOf(key))?.onPending(now, key, added);
   }
 
   /** Schedules a check of the marker. `key` is that of the header or of a chunk. */

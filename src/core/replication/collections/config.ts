@@ -12,6 +12,8 @@ export interface CollectionsConfig {
   readonly pageRows: number;
   /** The most pages that one slice of a load adds to an index. */
   readonly slicePages: number;
+  /** The most rows of one large write that a node plans, indexes or merges in one turn. */
+  readonly sliceRows: number;
   /** A slice or a message ends after the row with which it reaches this size. */
   readonly pageBytes: number;
   /** The digests and the index of a collection are dropped when it is unused for this long. */
@@ -26,6 +28,7 @@ export const DEFAULT_COLLECTIONS_CONFIG: CollectionsConfig = {
   groupRows: 128,
   pageRows: 8,
   slicePages: 4,
+  sliceRows: 256,
   pageBytes: 256 * 1024,
   idleMs: 60 * 60 * 1000,
   checkDelayMs: 2_000,

@@ -20,10 +20,10 @@ test("loaded collection: a write on top of a discarded write counts as a rollbac
   const [stored, discarded, next] = [1, 2, 3].map((counter) =>
     encodeRecord(deleteDelta([createEntry({ high: 1, low: 1, epoch: 1 }, counter)])),
   );
-  collection.onWrite(1, undefined, stored);
-  collection.onWrite(1, stored, discarded);
+  collection.onWrite(0, 1, undefined, stored);
+  collection.onWrite(0, 1, stored, discarded);
   assert.equal(collection.rollbacks, 0);
   // A full disk discards a write before it reports the failure.
-  collection.onWrite(1, stored, next);
+  collection.onWrite(0, 1, stored, next);
   assert.equal(collection.rollbacks, 1);
 });

@@ -3,8 +3,8 @@
  * coordinator also the index of its parts. Both are loaded from the rows in slices, and every write
  * to a row updates them. On the leader of a commit log, the index also has the pending changes.
  *
- * Requests run in arrival order. They wait for the load, and while a write in several steps holds
- * the lock.
+ * The rows of a large write are indexed in slices too. Requests run in arrival order. They wait for
+ * all such slices, and while a write in several steps holds the lock.
  */
 import { Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
@@ -73,6 +73,11 @@ export class LoadedCollection {
   #cursor: number | undefined = undefined;
   /** Whether another pass is needed after the running one. */
   #isStale = true;
+  /** The chunks that have changed, and that the index does not show yet. */
+  readonly #unindexed: Set<number> = new Set();
+  /** The number of chunks that were indexed at once when they changed at the time `#changedAt`. */
+  #changedRows = 0;
+  #changedAt: Instant = Number.NEGATIVE_INFINITY;
   #digestWaiters: Waiter[] = [];
   readonly #requests: ((now: Instant, index: Collection) => void)[] = [];
   #lockedUntil: Instant = Number.NEGATIVE_INFINITY;
@@ -138,7 +143,19 @@ export class LoadedCollection {
 
   /** Returns the index if it is complete and not locked. */
   index(now: Instant): Collection | undefined {
-    return this.#hasIndex && now >= this.#lockedUntil ? this.#index : undefined;
+    return this.#isReady(now) ? this.#index : undefined;
+  }
+
+  /** Brings the index up to date with some of the changed chunks. Returns true if more remain. */
+  indexSlice(): boolean {
+    let count = 0;
+    for (const row of this.#unindexed) {
+      if (count++ === this.#env.config.sliceRows) break;
+      this.#unindexed.delete(row);
+      this.#reindex(row);
+    }
+    if (count > 0) this.#reportSize();
+    return this.#unindexed.size > 0;
   }
 
   /** The lock has an end, so that a holder that fails without unlocking blocks nothing for long. */
@@ -169,16 +186,17 @@ export class LoadedCollection {
    * the next write to that row can be the first sign of the rollback. `delta` is what the write
    * has joined into the row, if it is at hand.
    */
-  onWrite(row: number, before: RowRead, record: RowRead, delta?: CausalRecord): void {
+  onWrite(now: Instant, row: number, before: RowRead, record: RowRead, delta?: CausalRecord): void {
     const isExpected = this.#hasDigests && before !== DAMAGED && this.#matches(row, before);
     if (this.#hasDigests && before !== DAMAGED && !isExpected) this.rollbacks++;
     if (!isExpected || !this.#hasIndex || typeof record !== "object") {
       return this.#onRow(row, record);
     }
     const { pending } = this.#env;
-    if (!pending.isMerging && delta === undefined) return this.#onRow(row, record);
+    const isSkipped = pending.isMerging || this.#postpones(now, row);
+    if (!isSkipped && delta === undefined) return this.#onRow(row, record);
     this.digests.set(row, digestOf(record));
-    if (pending.isMerging) return;
+    if (isSkipped) return;
     const index = this.#index!;
     const wasExpired = row === HEADER_ROW && this.#isExpired;
     if (index.record(row).isTombstone) {
@@ -190,20 +208,41 @@ export class LoadedCollection {
   }
 
   /** Updates the index after a pending delta has been added to a row, or dropped. */
-  onPending(key: Key, added: CausalRecord | undefined): void {
+  onPending(now: Instant, key: Key, added: CausalRecord | undefined): void {
     const index = this.#index;
     if (index === undefined) return;
     const row = key === this.key ? HEADER_ROW : chunkNumberOf(key)!;
+    if (this.#postpones(now, row)) return;
     // The index has no record for a chunk that is a tombstone.
     const indexed = added && this.#hasIndex ? index.record(row) : EMPTY_RECORD;
     if (!indexed.isTombstone) index.joinRow(row, added!);
-    else {
-      const stored = this.#env.store.record(this.partition, key);
-      const isIntact = stored !== DAMAGED && this.#matches(row, stored);
-      if (this.#hasDigests && !isIntact) this.rollbacks++;
-      this.#setRow(row, stored, true);
-    }
+    else this.#reindex(row);
     this.#reportSize();
+  }
+
+  /** Returns true if a changed chunk is left to `indexSlice`, because this turn has had enough. */
+  #postpones(now: Instant, row: number): boolean {
+    if (row === HEADER_ROW) return false;
+    if (now !== this.#changedAt) this.#changedRows = 0;
+    this.#changedAt = now;
+    // A delta must not be joined into a chunk that lacks an earlier one.
+    const isBehind = this.#unindexed.size > 0;
+    if (!isBehind && this.#changedRows++ < this.#env.config.sliceRows) return false;
+    this.#unindexed.add(row);
+    if (!this.#deadline.isSet || !isBehind) this.#env.deadlines.set(this.#deadline, now);
+    return true;
+  }
+
+  /** Indexes the stored row with its pending changes. */
+  #reindex(row: number): void {
+    const stored = this.#env.store.record(this.partition, rowKeyOf(this.key, row));
+    const isIntact = stored !== DAMAGED && this.#matches(row, stored);
+    if (this.#hasDigests && !isIntact) this.rollbacks++;
+    this.#setRow(row, stored, true);
+  }
+
+  #isReady(now: Instant): boolean {
+    return this.#hasIndex && this.#unindexed.size === 0 && now >= this.#lockedUntil;
   }
 
   /** Reads the first of these rows that fit in one message. */
@@ -252,7 +291,8 @@ export class LoadedCollection {
     if (this.#env.store.record(this.partition, this.key) === DAMAGED) {
       this.#onRow(HEADER_ROW, DAMAGED);
     }
-    if (this.#cursor !== undefined && this.#deadline.isSet) this.#release(now);
+    const isLoading = this.#cursor !== undefined || this.#unindexed.size > 0;
+    if (isLoading && this.#deadline.isSet) this.#release(now);
     else this.#proceed(now);
   }
 
@@ -267,9 +307,9 @@ export class LoadedCollection {
     if (this.#cursor !== undefined) this.#loadSlice(this.#cursor);
     if (this.#hasIndex && !hadIndex) {
       this.keptUntil = now + KEEP_LOAD_TIMES * (now - this.#indexStartedAt);
-      for (const key of this.#env.pending.rowsOf(this.key)) this.onPending(key, undefined);
+      for (const key of this.#env.pending.rowsOf(this.key)) this.onPending(now, key, undefined);
     }
-    if (this.#cursor !== undefined) deadlines.set(this.#deadline, now);
+    if (this.indexSlice() || this.#cursor !== undefined) deadlines.set(this.#deadline, now);
     this.#release(now);
   }
 
@@ -280,7 +320,7 @@ export class LoadedCollection {
       for (const waiter of waiters) waiter(now);
     }
     if (!this.#hasIndex) return;
-    for (let count = 0; count < REQUESTS_PER_SLICE && now >= this.#lockedUntil; count++) {
+    for (let count = 0; count < REQUESTS_PER_SLICE && this.#isReady(now); count++) {
       const request = this.#requests.shift();
       if (request === undefined) return;
       request(now, this.#index!);

@@ -181,6 +181,7 @@ export interface LocalCollection {
   digest(): RecordDigest | undefined;
   lock(until: Instant): void;
   unlock(now: Instant): void;
+  indexSlice(): boolean;
   verify(row: number): boolean;
   resetDamagedRows(): void;
 }
@@ -188,6 +189,8 @@ export interface LocalCollection {
 /** The large collections of this node, as implemented by `Collections`. */
 export interface LocalCollections {
   readonly rowLimits: RowLimits;
+  /** See `CollectionsConfig.sliceRows`. */
+  readonly sliceRows: number;
   hasChunks(now: Instant, partition: number, key: Key): boolean;
   hasUnmarkedChunks(partition: number, key: Key): boolean;
   use(now: Instant, partition: number, key: Key): LocalCollection;

@@ -86,7 +86,7 @@ function writeOnlyHeader(isAffected: (request: ClientRequest) => boolean): Undo 
     return function (this: CommandPlan, now, write) {
       const { request } = write.admitted;
       const commit = original.call(this, now, write);
-      if (!isAffected(request) || commit.kind !== "commit") return commit;
+      if (!isAffected(request) || commit?.kind !== "commit") return commit;
       const header = commit.changes.filter((row) => row.key === request.key);
       return header.length > 0 ? { ...commit, changes: header } : commit;
     };

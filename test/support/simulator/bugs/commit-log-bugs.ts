@@ -32,7 +32,7 @@ function rowsWrittenBeforeChosen(): Undo {
       function (this: LogAcceptor, now, request, respond) {
         const rejection = original.call(this, now, request, respond);
         if (rejection === undefined && request.kind === "log-accept") {
-          this.mergePrevious(request.partition, request.entry, true);
+          this.mergeRecovered(request.partition, request.entry);
         }
         return rejection;
       },
@@ -41,7 +41,7 @@ function rowsWrittenBeforeChosen(): Undo {
 
 /** The log keeps only the last entry, although the one before may be in the rows of one node. */
 function logEntryDroppedEarly(): Undo {
-  return patchMethod(LogAcceptor.prototype, "mergePrevious", () => () => true);
+  return patchMethod(LogAcceptor.prototype, "mergePrevious", () => () => "merged");
 }
 
 /** Votes from earlier in the term count as a confirmation. */

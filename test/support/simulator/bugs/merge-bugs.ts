@@ -52,8 +52,8 @@ function repairIgnored(): Undo {
 /** A counter mutation replaces all siblings on its coordinator, as a put does. */
 function counterOverwritesSiblings(): Undo {
   return patchMethod(Draft.prototype, "changes", (original) => {
-    return function (this: Draft, opened, rows) {
-      const changes = original.call(this, opened, rows);
+    return function* (this: Draft, opened, rows) {
+      const changes = yield* original.call(this, opened, rows);
       if ("kind" in changes) return changes;
       return changes.map(({ delta, ...change }) => {
         const context = joinContexts(opened.view.stored.header.context, delta.context);

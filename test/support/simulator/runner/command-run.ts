@@ -39,6 +39,7 @@ export function withCommands(drawn: RunOptions, changes: Partial<CommandOptions>
     groupRows: 3,
     pageRows: 2,
     slicePages: 1,
+    ...(seed % 7 < 5 && { sliceRows: 1 + (seed % 7) }),
     pageBytes: 128,
     idleMs: seed % 2 === 0 ? 300 : 60_000,
     checkDelayMs: 300,

@@ -237,7 +237,8 @@ export abstract class DynamoWrite extends CoordinatorOperation implements Planne
     const { keys, admitted } = this;
     const isLate = now >= keys.deadlineAt;
     if (now >= admitted.deadlineAt || (isLate && !keys.isReading)) return this.expire(now);
-    this.env.deadlines.set(this.deadline, isLate ? admitted.deadlineAt : keys.deadlineAt);
+    const nextAt = isLate ? Infinity : keys.deadlineAt;
+    this.env.deadlines.set(this.deadline, Math.min(nextAt, admitted.deadlineAt));
     if (!isLate && keys.giveUp(now)) this.proceed(now);
   }
 

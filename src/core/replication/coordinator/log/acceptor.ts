@@ -7,6 +7,9 @@
  *
  * A promise or an acceptance is reported only once it is durable. The rows are written first, so
  * they are durable by then too.
+ *
+ * A large entry is merged in slices, over several turns of the event loop. That needs no further
+ * rule on an acceptor, because a crash or a full disk can also leave it with a part of an entry.
  */
 import { assert } from "../../../base/assert.ts";
 import type { Instant } from "../../../base/instant.ts";
@@ -37,9 +40,24 @@ export interface ChosenRows {
   ): boolean;
   mergeChosen(partition: number, rows: readonly RowDelta[], canUseReserve: boolean): boolean;
   /** Merges the changes that this node has planned from its current rows. */
-  storeChosen(partition: number, changes: readonly RowChange[]): boolean;
+  storeChosen(partition: number, changes: readonly RowChange[], canUseReserve: boolean): boolean;
   /** Counts the changes that were not merged, because their row is damaged. */
   readonly skippedChanges: number;
+}
+
+/** With "merging", the request has had no response, and must be repeated in a later turn. */
+export type Refusal = LogRejection | "merging";
+
+export type MergeResult = "merged" | "merging" | "full";
+
+/** A chosen entry, and the ballot of the term in which it is merged. */
+type ChosenEntry = Pick<LogAccept, "partition" | "ballot" | "sequence" | "entry">;
+
+/** The rows of an entry as its leader has planned them, which spares their decoding. */
+export interface PlannedRows {
+  readonly changes: readonly RowChange[];
+  /** It is set for deletes. Any other entry must fail on a full disk, which ends the term. */
+  readonly canUseReserve: boolean;
 }
 
 export type Respond = (now: Instant, response: AcceptorResponse) => void;
@@ -48,6 +66,7 @@ export class LogAcceptor {
   readonly #store: LogStore;
   readonly #rows: ChosenRows;
   readonly #replies: StoredReplies;
+  readonly #sliceRows: number;
   readonly #onStored: (now: Instant, partition: number, rows: readonly RowDelta[]) => void;
 
   /** `onStored` is called for the rows of each entry that enters a log. */
@@ -55,16 +74,18 @@ export class LogAcceptor {
     store: LogStore,
     rows: ChosenRows,
     replies: StoredReplies,
+    sliceRows: number,
     onStored: (now: Instant, partition: number, rows: readonly RowDelta[]) => void,
   ) {
     this.#store = store;
     this.#rows = rows;
     this.#replies = replies;
+    this.#sliceRows = sliceRows;
     this.#onStored = onStored;
   }
 
   /** Returns the reason for a rejection. Otherwise it responds, at once or after a disk write. */
-  handle(now: Instant, request: AcceptorRequest, respond: Respond): LogRejection | undefined {
+  handle(now: Instant, request: AcceptorRequest, respond: Respond): Refusal | undefined {
     const { partition, ballot } = request;
     const log = this.#store.log(partition);
     // Rule L1: The leader of the promised ballot has read this log, and would miss a later change.
@@ -87,24 +108,20 @@ export class LogAcceptor {
   }
 
   /**
-   * Merges the last entry as soon as this node, its leader, knows that it is chosen. `changes` are
-   * its rows, unless the entry is inherited from an earlier term.
+   * Merges the last entry as soon as this node, its leader, knows that it is chosen. `planned` is
+   * undefined for an entry that is inherited from an earlier term.
    */
-  onChosen(partition: number, changes: readonly RowChange[] | undefined): boolean {
+  onChosen(partition: number, planned: PlannedRows | undefined): MergeResult {
     const log = this.#store.log(partition);
-    const { entry } = log.tail!;
-    assert(!log.isMerged, "entry {} is chosen twice", log.tail!.sequence);
+    const { entry, ballot, sequence } = log.tail!;
+    assert(!log.isMerged, "entry {} is chosen twice", sequence);
     assert(
-      changes === undefined || changes.length === entry.rows.length,
+      planned === undefined || planned.changes.length === entry.rows.length,
       "a chosen entry has other rows than its leader has planned",
     );
-    const planned = changes && groupsOf(entry, changes);
-    return (log.isMerged = groupsOf(entry, entry.rows).every((rows, at) => {
-      if (!this.#journal(partition, entry, at, rows, true)) return false;
-      return planned === undefined
-        ? this.#rows.mergeChosen(partition, rows, true)
-        : this.#rows.storeChosen(partition, planned[at]!);
-    }));
+    const result = this.#mergeSlice({ partition, ballot, sequence, entry }, planned, true);
+    log.isMerged = result === "merged";
+    return result;
   }
 
   /** See `ChosenRows.skippedChanges`. */
@@ -112,13 +129,14 @@ export class LogAcceptor {
     return this.#rows.skippedChanges;
   }
 
-  /** Merges a chosen entry before the log forgets the one before it. */
-  mergePrevious(partition: number, entry: LogEntry, canUseReserve: boolean): boolean {
-    return groupsOf(entry, entry.rows).every(
-      (rows, at) =>
-        this.#journal(partition, entry, at, rows, canUseReserve) &&
-        this.#rows.mergeChosen(partition, rows, canUseReserve),
-    );
+  /** Merges a chosen entry, or its next slice, before the log forgets the one before it. */
+  mergePrevious(chosen: ChosenEntry, canUseReserve: boolean): MergeResult {
+    return this.#mergeSlice(chosen, undefined, canUseReserve);
+  }
+
+  /** Merges all of a chosen entry that a recovery has found. */
+  mergeRecovered(partition: number, entry: LogEntry): boolean {
+    return this.#mergeGroups(partition, entry, undefined, true);
   }
 
   /** Whether the log has a delta of this row, which may still be merged somewhere. */
@@ -126,6 +144,68 @@ export class LogAcceptor {
     const { tail } = this.#store.log(partition);
     if (tail === undefined) return false;
     return [tail.entry, tail.previous].some(({ rows }) => rows.some((row) => row.key === key));
+  }
+
+  /** Merges the next slice of a large entry, or all of any other one. */
+  #mergeSlice(
+    { partition, ballot, sequence, entry }: ChosenEntry,
+    planned: PlannedRows | undefined,
+    canUseReserve: boolean,
+  ): MergeResult {
+    // An entry of several groups is never very large, and its groups reach a journal in one turn. A
+    // journal that was turned on between them would seem to have all commits from there on.
+    if (entry.rows.length <= this.#sliceRows || entry.groupSizes.length > 1) {
+      return this.#mergeGroups(partition, entry, planned, canUseReserve) ? "merged" : "full";
+    }
+    const log = this.#store.log(partition);
+    const before = log.merging;
+    // Rule L42: A new term merges the whole entry again, because a row may have been lost since.
+    const isContinued = before?.sequence === sequence && isSameBallot(before.ballot, ballot);
+    const from = isContinued ? before.rows : 0;
+    const to = from + this.#sliceRows;
+    log.merging = undefined;
+    const isStored =
+      (isContinued || this.#journal(partition, entry, 0, entry.rows, canUseReserve)) &&
+      this.#mergeRows(
+        partition,
+        entry.rows.slice(from, to),
+        planned && { ...planned, changes: planned.changes.slice(from, to) },
+        canUseReserve,
+      );
+    if (!isStored) return "full";
+    if (to >= entry.rows.length) return "merged";
+    log.merging = { ballot, sequence, rows: to };
+    return "merging";
+  }
+
+  #mergeGroups(
+    partition: number,
+    entry: LogEntry,
+    planned: PlannedRows | undefined,
+    canUseReserve: boolean,
+  ): boolean {
+    const groups = planned && groupsOf(entry, planned.changes);
+    return groupsOf(entry, entry.rows).every(
+      (rows, at) =>
+        this.#journal(partition, entry, at, rows, canUseReserve) &&
+        this.#mergeRows(
+          partition,
+          rows,
+          planned && { ...planned, changes: groups![at]! },
+          canUseReserve,
+        ),
+    );
+  }
+
+  #mergeRows(
+    partition: number,
+    rows: readonly RowDelta[],
+    planned: PlannedRows | undefined,
+    canUseReserve: boolean,
+  ): boolean {
+    return planned === undefined
+      ? this.#rows.mergeChosen(partition, rows, canUseReserve)
+      : this.#rows.storeChosen(partition, planned.changes, planned.canUseReserve);
   }
 
   /** A token is a wall-clock time, so it stands in for the stamp of a leader without journals. */
@@ -140,7 +220,7 @@ export class LogAcceptor {
     return this.#rows.journalChosen(commit, rows, stamp || token, canUseReserve);
   }
 
-  #accept(now: Instant, request: LogAccept, respond: Respond): LogRejection | undefined {
+  #accept(now: Instant, request: LogAccept, respond: Respond): Refusal | undefined {
     const { partition, ballot, sequence, entry, canUseReserve } = request;
     const { tail, isMerged } = this.#store.log(partition);
     const done = (at: Instant): void => {
@@ -162,8 +242,10 @@ export class LogAcceptor {
     this.#replies.add(now, partition, sequence - 1, previous);
     // Rule L4: Once the new entry is chosen, later leaders look for the previous one only in the
     // rows of a quorum. This acceptance therefore also states that these rows have it.
-    if (!(isNext && isMerged) && !this.mergePrevious(partition, previous, canUseReserve)) {
-      return "full";
+    if (!(isNext && isMerged)) {
+      const chosen = { partition, ballot, sequence: sequence - 1, entry: previous };
+      const result = this.mergePrevious(chosen, canUseReserve);
+      if (result !== "merged") return result;
     }
     const next = { ballot, sequence, entry, previous };
     if (!this.#store.accept(partition, next, canUseReserve, done)) return "full";

@@ -49,7 +49,7 @@ import type { ReplyStore } from "./reply-store.ts";
 import type { Subsystem } from "../../../protocol/subsystem.ts";
 import type { RowReader } from "../../../storage/engine.ts";
 import type { PendingRows } from "./pending-rows.ts";
-import { type ChosenRows, LogAcceptor, type Respond } from "./acceptor.ts";
+import { type ChosenRows, LogAcceptor, type Refusal, type Respond } from "./acceptor.ts";
 import { CurrentKeys } from "./current-keys.ts";
 import { DIRECT_TOKENS, DirectCommits, type DirectDeps } from "./direct-commits.ts";
 import type { LogEnv } from "./env.ts";
@@ -58,15 +58,17 @@ import { Leader } from "./leader.ts";
 import { LogStore } from "./log-store.ts";
 import {
   type AcceptorRequest,
+  type LogAccept,
   type LogEnvelope,
   type LogMessage,
-  type LogRejection,
   entryBytes,
+  handlingMs,
   NO_ENTRY,
 } from "./messages.ts";
 import { LogRecovery, type RowRefill } from "./recovery.ts";
 import { StoredReplies } from "./stored-replies.ts";
 import { Voters } from "./voters.ts";
+import { WaitingEntries } from "./waiting-entries.ts";
 
 /** An envelope is sent when it reaches this size, so that it cannot delay other traffic. */
 const ENVELOPE_BYTES_MAX = 128 * 1024;
@@ -82,6 +84,7 @@ export interface CommitLogsDeps {
   readonly actor: ActorId;
   readonly isVolatile?: boolean;
   readonly replyStore: ReplyStore;
+  readonly sliceRows: number;
   readonly rows: RowReader;
   readonly replica: ChosenRows;
   readonly hasLaterLayout: DirectDeps["hasLaterLayout"];
@@ -94,6 +97,8 @@ export interface CommitLogsDeps {
   readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
   readonly gcEpoch: () => number;
+  /** Whether a message that a peer has sent in this GC epoch must be discarded by now. */
+  readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
   readonly wallMs: () => number;
   readonly refill: RowRefill;
   /** Reports the epoch in a peer's message, which may reveal a later layout. */
@@ -124,6 +129,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
   readonly #deadline: Deadline = new Deadline(this);
   readonly #deferred: ((now: Instant) => void)[] = [];
   readonly #outbox: Map<NodeId, OpenEnvelope> = new Map();
+  readonly #waiting: WaitingEntries;
   #fullUntil: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(deps: CommitLogsDeps) {
@@ -142,12 +148,19 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       self,
       proposer: random.integer(PROPOSER_ID_LIMIT),
       isVolatile: deps.isVolatile === true,
+      sliceRows: deps.sliceRows,
       store,
       replies,
       direct: this.direct,
-      acceptor: new LogAcceptor(store, deps.replica, replies, (now, partition, rows) => {
-        this.#onLogged(now, partition, rows);
-      }),
+      acceptor: new LogAcceptor(
+        store,
+        deps.replica,
+        replies,
+        deps.sliceRows,
+        (now, partition, rows) => {
+          this.#onLogged(now, partition, rows);
+        },
+      ),
       pending: deps.pending,
       deadlines: deps.deadlines,
       random,
@@ -164,6 +177,11 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       storeHint: deps.storeHint,
       onFull: (now) => (this.#fullUntil = now + FULL_MS),
     };
+    this.#waiting = new WaitingEntries(deps.deadlines, deps.sliceRows, (now, waiting) => {
+      const { from, gcEpoch, request } = waiting;
+      // Rule L36: The request may have waited until a tombstone of its deltas could be collected.
+      return deps.isGcEpochExpired(from, gcEpoch) || this.#onRequest(now, from, request);
+    });
     this.recovery = new LogRecovery(this.#env, deps.refill, {
       lead: (now, partition, until, done) => {
         if (this.termOf(partition) === undefined) this.awaitTerm(now, partition, until, done);
@@ -237,6 +255,13 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     return now >= this.#fullUntil && this.#canVote(partition);
   }
 
+  largeEntryMs(partition: number): number {
+    const tail = this.#unsettled.has(partition) ? this.#env.store.log(partition).tail : undefined;
+    if (tail === undefined) return 0;
+    const rows = Math.max(tail.entry.rows.length, tail.previous.rows.length);
+    return rows > this.#env.sliceRows ? handlingMs(tail) : 0;
+  }
+
   isContested(now: Instant, partition: number): boolean {
     return now < (this.#leaders.get(partition)?.contestedUntil ?? now);
   }
@@ -296,8 +321,8 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
   unmergedSequence(now: Instant, partition: number): number {
     if (!this.#unsettled.has(partition)) return 0;
     const { tail, isMerged, acceptedAt } = this.#env.store.log(partition);
-    if (now >= acceptedAt + MERGE_WAIT_MS_MAX) return 0;
-    return tail === undefined || isMerged || tail.entry.rows.length === 0 ? 0 : tail.sequence;
+    if (tail === undefined || isMerged || tail.entry.rows.length === 0) return 0;
+    return now >= acceptedAt + MERGE_WAIT_MS_MAX + handlingMs(tail) ? 0 : tail.sequence;
   }
 
   /** Whether this node leads the log, and reads from a quorum because its rows differ. */
@@ -311,10 +336,12 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     this.#leaders.get(partition)?.term?.end(now);
   }
 
-  receive(now: Instant, from: NodeId, { messages }: LogEnvelope): void {
+  receive(now: Instant, from: NodeId, { messages, gcEpoch }: LogEnvelope): void {
     const { partitionCount } = this.#env.layout();
     for (const message of messages) {
-      if (message.partition < partitionCount) this.#handle(now, from, message);
+      if (message.partition >= partitionCount) continue;
+      if (message.kind !== "log-accept") this.#handle(now, from, message);
+      else this.#waiting.receive(now, { from, gcEpoch, request: message });
     }
   }
 
@@ -372,7 +399,8 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
         continue;
       }
       const rank = layout().holders(partition).all.indexOf(self);
-      if (now < writtenAt + ABANDONED_MS.first + rank * ABANDONED_MS.step) continue;
+      const silentMs = now - writtenAt - handlingMs(tail);
+      if (silentMs < ABANDONED_MS.first + rank * ABANDONED_MS.step) continue;
       if (!this.#canVote(partition) || this.#leaders.get(partition)?.isIdle === false) continue;
       const voters = new Voters(layout(), partition);
       if (!voters.isQuorum(voters.maskOf(isUp))) continue;
@@ -403,30 +431,35 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     if (!this.#deadline.isSet) this.#env.deadlines.set(this.#deadline, now + ABANDONED_MS.check);
   }
 
-  #handle(now: Instant, from: NodeId, message: LogMessage): void {
-    const { partition } = message;
-    const epoch = this.#env.layout().epochOf(partition);
+  /** Returns the epoch of the partition. A later one in the message reveals a later layout. */
+  #compareEpochs(now: Instant, from: NodeId, message: LogMessage): number {
+    const epoch = this.#env.layout().epochOf(message.partition);
     if ("epoch" in message && message.epoch > epoch) {
       this.#deps.onPeerEpoch(now, from, message.epoch);
     }
+    return epoch;
+  }
+
+  /** Returns false if the request must be repeated, because a large entry is not merged yet. */
+  #onRequest(now: Instant, from: NodeId, request: AcceptorRequest): boolean {
+    const { partition, ballot } = request;
+    const epoch = this.#compareEpochs(now, from, request);
+    // Rule L31: The quorums of a leader in another epoch need not overlap the current ones.
+    const reason = request.epoch === epoch ? this.#vote(now, from, request) : "other-epoch";
+    if (reason === "merging") return false;
+    if (reason === undefined) return true;
+    const { promised } = this.#env.store.log(partition);
+    this.#send(from, { kind: "log-rejected", partition, ballot, epoch, reason, promised });
+    return true;
+  }
+
+  #handle(now: Instant, from: NodeId, message: Exclude<LogMessage, LogAccept>): void {
+    if (message.kind === "log-prepare" || message.kind === "log-confirm") {
+      return void this.#onRequest(now, from, message);
+    }
+    const { partition } = message;
+    const epoch = this.#compareEpochs(now, from, message);
     switch (message.kind) {
-      case "log-prepare":
-      case "log-accept":
-      case "log-confirm": {
-        // Rule L31: The quorums of a leader in another epoch need not overlap the current ones.
-        const reason = message.epoch === epoch ? this.#vote(now, from, message) : "other-epoch";
-        if (reason === undefined) return;
-        const { promised } = this.#env.store.log(partition);
-        const { ballot } = message;
-        return this.#send(from, {
-          kind: "log-rejected",
-          partition,
-          ballot,
-          epoch,
-          reason,
-          promised,
-        });
-      }
       case "log-state-request":
         // Rule L33: A node that is still in an earlier epoch could vote there after its response.
         if (message.epoch === epoch) this.#send(from, this.recovery.stateOf(message));
@@ -442,7 +475,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     }
   }
 
-  #vote(now: Instant, from: NodeId, request: AcceptorRequest): LogRejection | undefined {
+  #vote(now: Instant, from: NodeId, request: AcceptorRequest): Refusal | undefined {
     const { partition, ballot } = request;
     // Rule L26: This log may lack a promise or an entry on which a quorum rests.
     if (!this.#canVote(partition)) return "not-voting";

@@ -7,10 +7,10 @@ import type { NodeId } from "../../../model/ring/node-id.ts";
 import type { RowDelta } from "../../../protocol/messages.ts";
 import type { PartitionRoot } from "./partition-root.ts";
 import type { PendingRows } from "./pending-rows.ts";
-import type { LogAcceptor } from "./acceptor.ts";
+import type { LogAcceptor, Refusal } from "./acceptor.ts";
 import type { DirectCommits } from "./direct-commits.ts";
 import type { LogStore } from "./log-store.ts";
-import type { AcceptorRequest, LogMessage, LogRejection } from "./messages.ts";
+import type { AcceptorRequest, LogMessage } from "./messages.ts";
 import type { StoredReplies } from "./stored-replies.ts";
 
 export interface LogEnv {
@@ -19,6 +19,8 @@ export interface LogEnv {
   readonly proposer: number;
   /** Whether this node loses its logs at every restart. */
   readonly isVolatile: boolean;
+  /** See `CollectionsConfig.sliceRows`. */
+  readonly sliceRows: number;
   readonly store: LogStore;
   readonly acceptor: LogAcceptor;
   readonly replies: StoredReplies;
@@ -39,7 +41,7 @@ export interface LogEnv {
   /** Sends the message at the end of the tick. */
   readonly send: (to: NodeId, message: LogMessage) => void;
   /** Passes a request to this node's own acceptor. Its response arrives like that of a peer. */
-  readonly askSelf: (now: Instant, request: AcceptorRequest) => LogRejection | undefined;
+  readonly askSelf: (now: Instant, request: AcceptorRequest) => Refusal | undefined;
   /** Runs the task at the end of the tick, so that it can serve all of its requests. */
   readonly defer: (task: (now: Instant) => void) => void;
   /** Keeps the rows of a chosen entry for a holder that is down. */

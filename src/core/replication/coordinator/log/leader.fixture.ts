@@ -23,6 +23,9 @@ import type { AcceptorResponse, LogMessage, LogRejection, LogTail } from "./mess
 import { StoredReplies } from "./stored-replies.ts";
 import type { Term } from "./term.ts";
 
+/** An entry with more rows is merged in several turns. */
+export const SLICE_ROWS = 4;
+
 export interface ProposalOptions extends Partial<LogProposal> {
   readonly call?: CallId;
   readonly bytes?: number;
@@ -48,6 +51,8 @@ export class ScriptedLeader {
   directResult: DirectResult = "stored";
   /** What has happened to the rows, the hints and the proposals, in order. */
   readonly events: string[] = [];
+  /** The keys of each group that has been passed to the journals. */
+  readonly journaled: string[] = [];
   readonly down: Set<string> = new Set();
   readonly damaged: Set<string> = new Set();
   readonly layout: { epoch: number; partitionEpoch: number; regions: string[]; fenceMs: number } = {
@@ -88,11 +93,18 @@ export class ScriptedLeader {
       send: (to: string, message: LogMessage) => void this.sent.push({ to, message }),
     };
     const replies = new StoredReplies({ ...shared, replyStore: new ReplyStore() });
-    const acceptor = new LogAcceptor(store, this.#rows(), replies, (_now, _partition, rows) => {
-      if (rows.length > 0) this.events.push(`logged ${keysOf(rows)}`);
-    });
+    const acceptor = new LogAcceptor(
+      store,
+      this.#rows(),
+      replies,
+      SLICE_ROWS,
+      (_now, _partition, rows) => {
+        if (rows.length > 0) this.events.push(`logged ${keysOf(rows)}`);
+      },
+    );
     this.env = {
       ...shared,
+      sliceRows: SLICE_ROWS,
       store,
       replies,
       acceptor,
@@ -244,10 +256,12 @@ export class ScriptedLeader {
     };
     const rows = {
       skippedChanges: 0,
-      journalChosen: (_commit, _rows, _stamp, canUseReserve) =>
-        hasSpace(this.journalSpace, canUseReserve),
+      journalChosen: (_commit, list, _stamp, canUseReserve) => {
+        this.journaled.push(keysOf(list));
+        return hasSpace(this.journalSpace, canUseReserve);
+      },
       mergeChosen: (_partition, list, canUseReserve) => merge(list, canUseReserve),
-      storeChosen: (_partition, list) => merge(list, true),
+      storeChosen: (_partition, list, canUseReserve) => merge(list, canUseReserve),
     } satisfies ChosenRows;
     return rows;
   }
@@ -261,12 +275,14 @@ function keysOf(rows: readonly { readonly key: Key }[]): string {
   return rows.map(({ key }) => key).join(",");
 }
 
-/** Returns a tail of an earlier leader, whose two entries each change one key. */
+/** Returns a tail of an earlier leader, whose two entries each change a list of keys. */
 export function tailOf(counter: number, sequence: number, previous: string, last: string): LogTail {
-  const entryOf = (key: string, token: number) => ({
+  const entryOf = (keys: string, token: number) => ({
     token,
-    groupSizes: [1],
-    rows: [{ key: key as Key, delta: Uint8Array.of(1), result: EMPTY_BYTES }],
+    groupSizes: [keys.split(",").length],
+    rows: keys
+      .split(",")
+      .map((key) => ({ key: key as Key, delta: Uint8Array.of(1), result: EMPTY_BYTES })),
     stamp: 0,
     fenceMs: 0,
     replies: EMPTY_BYTES,

@@ -9,7 +9,6 @@
  * routing of requests normally leaves one contender.
  */
 import { assert } from "../../../base/assert.ts";
-import { copyTransient } from "../../../base/bytes.ts";
 import { Deadline, type DeadlineTarget } from "../../../base/deadlines.ts";
 import type { Instant } from "../../../base/instant.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
@@ -24,8 +23,9 @@ import type { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";
 import {
   type AcceptorResponse,
+  copyEntry,
+  handlingMs,
   laterTail,
-  type LogEntry,
   type LogPrepare,
   type LogTail,
   NO_ENTRY,
@@ -225,7 +225,7 @@ export class Leader implements TermOwner, DeadlineTarget {
     this.#sendPrepare(now, this.#election);
   }
 
-  #sendPrepare(now: Instant, { request, voters, promised }: Election): void {
+  #sendPrepare(now: Instant, { request, voters, promised, tail }: Election): void {
     const env = this.#env;
     // Rule L34: The other holders vote without recovery. One that loses its disk after this promise
     // must find the ballot at the owners, or it could later help to elect a lower one.
@@ -236,7 +236,8 @@ export class Leader implements TermOwner, DeadlineTarget {
       const isMissing = node !== env.self && (promised & (1 << at)) === 0;
       if (isMissing && env.isUp(node)) env.send(node, request);
     }
-    env.deadlines.set(this.#deadline, now + RESEND_MS.min);
+    // Each promise has the tail of its sender, which is usually the one that is known here.
+    env.deadlines.set(this.#deadline, now + RESEND_MS.min + (tail ? handlingMs(tail) : 0));
   }
 
   #startTerm(now: Instant, { request, voters, promised, tail, startedAt }: Election): void {
@@ -260,14 +261,5 @@ function firstTail(wallMs: number): Omit<LogTail, "ballot"> {
 
 /** Copies a tail whose deltas are views of a receive buffer. */
 export function copyTail(tail: LogTail): LogTail {
-  const copy = (entry: LogEntry): LogEntry => {
-    return {
-      ...entry,
-      replies: copyTransient(entry.replies),
-      rows: entry.rows.map(({ key, delta, result }) => {
-        return { key, delta: copyTransient(delta), result: copyTransient(result) };
-      }),
-    };
-  };
-  return { ...tail, entry: copy(tail.entry), previous: copy(tail.previous) };
+  return { ...tail, entry: copyEntry(tail.entry), previous: copyEntry(tail.previous) };
 }

@@ -19,8 +19,7 @@ import { assert } from "../../../base/assert.ts";
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { decodeRecord, encodeRecord } from "../../../model/causality/record-codec.ts";
-import { isDead, keyExpiryOf } from "../../../model/causality/register.ts";
-import { HEADER_ROW } from "../../../model/crdt/collection.ts";
+import { ENDED_MS, isDead, keyExpiryOf } from "../../../model/causality/register.ts";
 import { routeChanges } from "../../../model/crdt/row-router.ts";
 import { type Key, kindOf } from "../../../model/ring/key.ts";
 import {
@@ -37,7 +36,7 @@ import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../pr
 import type { RowChange } from "../../../protocol/row-change.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
 import { encodeResult, type LogRow } from "../../journal/written-row.ts";
-import { Draft, type DraftKey, entryBytesMax, entryRowsOf } from "../plans/draft.ts";
+import { Draft, entryBytesMax, smallRemovalRowsOf } from "../plans/draft.ts";
 import { loadRow } from "../plans/local-rows.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { type AdmittedRequest, CoordinatorOperation, withReceipt } from "../operation.ts";
@@ -47,6 +46,7 @@ import { storePlainPut } from "../plans/plain-put.ts";
 import { storedOutcome } from "../plans/value-plan.ts";
 import { DirectWrite } from "./direct-commits.ts";
 import { bitCount } from "../../../base/bit-count.ts";
+import { complete } from "../../../base/steps.ts";
 import type { CausalRecord } from "../../../model/causality/record.ts";
 import type { PlanEnv } from "../plans/env.ts";
 import { reachableNodes } from "../fallback-selector.ts";
@@ -57,8 +57,6 @@ const REROUTE_MS = 500;
 const VOTERS_MS = 50;
 /** The part of its timeout for which a new write waits to be sent. */
 const REFUSAL_RATIO = 3 / 4;
-/** An expiry that has passed by every clock. */
-const LONG_AGO_MS = 1;
 
 export interface LinearizableEnv extends PlanEnv {
   readonly logs: LocalLogs;
@@ -119,11 +117,15 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   /**
    * A new write that has not been sent fails before its timeout. The refusal then reaches a
    * forwarder or a client in time, whose own timeout would leave the outcome unknown.
+   *
+   * The slices of a large plan do not count, or a busy node would start it over and over. If its
+   * caller resends the call meanwhile, that request waits for the plan, and then finds its reply.
    */
   get #deadlineAt(): Instant {
     const { request, runsAt, deadlineAt } = this.admitted;
     const isNew = request.call?.isResent === false && !this.#mayHaveWritten;
-    return isNew ? runsAt + (deadlineAt - runsAt) * REFUSAL_RATIO : deadlineAt;
+    const computedMs = this.#term === undefined ? 0 : this.keys.computedMs;
+    return computedMs + (isNew ? runsAt + (deadlineAt - runsAt) * REFUSAL_RATIO : deadlineAt);
   }
 
   /** Stores a plain put at once and without its plan, if it can be the next direct commit. */
@@ -360,7 +362,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   /** A plain range need not wait, because it comes before the pending changes. */
   #mustWait(term: LogTerm, { keys, ranges = [] }: Reads, writes: boolean): boolean {
-    if (!writes && (keys.length === 0 || ranges.length === 0)) return false;
+    // Rule L43: The rows must not show a part of a large entry, even to a plain range.
+    const isPlain = keys.length === 0 && !term.isMerging;
+    if (!writes && (isPlain || ranges.length === 0)) return false;
     const prefixes = ranges.map(({ key }) => key);
     const mustWait = term.awaitRanges(prefixes, this.#resume);
     if (mustWait) this.#phase = "waiting";
@@ -402,7 +406,10 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     });
   }
 
-  /** Returns the changes for as many of the keys as fit into one commit. */
+  /**
+   * Returns the changes for as many of the keys as fit into a small commit. A larger collection
+   * only gets an expiry that is final. Its marker check, or the next write, removes the chunks.
+   */
   #removalOf(now: Instant, expired: readonly Key[]): RowChange[] | Failed {
     const draft = new Draft(this, this.env.wall.ms);
     const removal: RowChange[] = [];
@@ -411,32 +418,18 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
       const opened = draft.open(now, key)!;
       if ("kind" in opened) return opened;
       const { chunkCount } = opened.view.stored;
-      const rowsMax = entryRowsOf(this.env, key);
+      const rowsMax = smallRemovalRowsOf(this.env, key);
       const isTooLarge = chunkCount > rowsMax;
       if (removal.length + (isTooLarge ? 0 : chunkCount) > rowsMax) continue;
       opened.view.clear();
       const changes = isTooLarge
-        ? this.#backdate(opened)
-        : draft.changes(opened, routeChanges(opened.view));
+        ? (checkExpiryConfirmed(this.env, opened.view.stored.header, draft.wallMs) ??
+          draft.endingOf(opened, ENDED_MS.expired))
+        : complete(draft.changes(opened, complete(routeChanges(opened.view))));
       if ("kind" in changes) return changes;
       for (const change of changes) removal.push(change);
     }
     return removal;
-  }
-
-  /**
-   * Makes the expiry of a collection final, if it is too large for one commit. Its marker check, or
-   * the next write, then removes the chunks in several commits.
-   */
-  #backdate(opened: DraftKey): RowChange[] | Failed {
-    const { header } = opened.view.stored;
-    if (keyExpiryOf(header) <= LONG_AGO_MS) return [];
-    const rows = [
-      { row: HEADER_ROW, steps: [{ kind: "expire-at", untilMs: LONG_AGO_MS }] },
-    ] as const;
-    // At the time 0, the header is live and keeps its marker.
-    const draft = new Draft(this, 0);
-    return checkExpiryConfirmed(this.env, header, this.env.wall.ms) ?? draft.changes(opened, rows);
   }
 
   /** Only the leader's rows are current, so it tells the acceptors what a change feed must show. */
@@ -468,7 +461,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const rows = changes.map(({ key, delta }) => {
       return { key, delta: encodeRecord(delta), result: EMPTY_BYTES };
     });
-    const onlyDeletes = commit === undefined || changes.every(({ isMinted }) => !isMinted);
+    const onlyDeletes = commit === undefined || changes.every(isDelete);
     const bytes = rows.reduce((sum, { key, delta }) => sum + key.length + delta.length, 0);
     const problem =
       checkSize(env, bytes) ??
@@ -506,8 +499,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
         return true;
       },
       // Each commit of a large removal must leave its reply, in case a later one is resent.
+      // A direct commit is one write, so a large one could not be merged in slices.
       onDirect:
-        this.#mayBeDirect && commit?.isPartial !== true
+        this.#mayBeDirect && commit?.isPartial !== true && rows.length <= env.collections.sliceRows
           ? () => {
               this.#releaseReservations();
               if (commit !== undefined) this.#onDirect();
@@ -650,6 +644,10 @@ function withReadQuorum(admitted: AdmittedRequest, mask: number, needed: number)
   const readSets = [{ mask, needed, primaries: needed }];
   const regions = { coordinators: -1, remote: [], ...admitted.regions, readSets };
   return { ...admitted, regions, readNeeded: needed, readPrimaries: needed };
+}
+
+function isDelete({ isMinted, delta }: RowChange): boolean {
+  return !isMinted || keyExpiryOf(delta) === ENDED_MS.deleted;
 }
 
 function isExpired(record: CausalRecord, wallMs: number): boolean {

@@ -50,6 +50,8 @@ export class PartitionLog {
   tail: LogTail | undefined = undefined;
   /** Whether the tail's last entry is known to be chosen, and has been merged into the rows. */
   isMerged = false;
+  /** How far the merge of a large entry has got. See `acceptor.ts`. */
+  merging: { readonly ballot: Ballot; readonly sequence: number; rows: number } | undefined;
   /** Whether a row of the log is unreadable, so that votes may be lost. */
   isDamaged = false;
   /** When a leader last stored something in the log. */

@@ -57,7 +57,9 @@ export interface LogTerm {
   readonly ownersNeeded: number;
   /** Once it is reached, all readable local rows have every chosen entry. */
   readonly agreement: { isReached(): boolean };
-  /** Whether the same is known of one row, so that its key needs no quorum read until then. */
+  /** Whether the rows have only a part of the last entry, which is being merged in slices. */
+  readonly isMerging: boolean;
+  /** Whether one row is known to have every chosen entry, so that it needs no quorum read. */
   isCurrent(key: Key): boolean;
   /** Records that a quorum read has shown this. Every later entry is merged here first. */
   markCurrent(key: Key): void;
@@ -93,6 +95,8 @@ export interface LocalLogs {
   awaitTerm(now: Instant, partition: number, until: Instant, resume: (now: Instant) => void): void;
   /** False if another replica is a better leader, because this node has no vote or no space. */
   shouldLead(now: Instant, partition: number): boolean;
+  /** Returns the `handlingMs` of this node's log if it has an entry of several slices, or 0. */
+  largeEntryMs(partition: number): number;
   /** Whether another node has just taken the ballot from this one. */
   isContested(now: Instant, partition: number): boolean;
   /** Whether this node, or too many other holders, have just had no space for an entry. */

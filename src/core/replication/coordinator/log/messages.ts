@@ -20,7 +20,7 @@
  *
  * Every request is repeated until it has enough responses.
  */
-import { EMPTY_BYTES } from "../../../base/bytes.ts";
+import { copyTransient, EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { CallId } from "../../../protocol/call-id.ts";
 import type { LogRow } from "../../journal/written-row.ts";
 import type { StoredReply } from "./log-term.ts";
@@ -217,4 +217,24 @@ export function rowBytes(rows: readonly LogRow[]): number {
 
 export function entryBytes({ rows, replies }: LogEntry): number {
   return rowBytes(rows) + replies.length;
+}
+
+/** Low estimates of the rates at which a healthy acceptor receives, stores and merges an entry. */
+const RATES_PER_MS = { bytes: 16 * 1024, rows: 8 };
+
+/** Returns the time that a node may need for the entries, by which every timeout is extended. */
+export function handlingMs({ entry, previous }: Pick<LogTail, "entry" | "previous">): number {
+  const rows = entry.rows.length + previous.rows.length;
+  return (entryBytes(entry) + entryBytes(previous)) / RATES_PER_MS.bytes + rows / RATES_PER_MS.rows;
+}
+
+/** Copies an entry whose deltas are views of a receive buffer. */
+export function copyEntry(entry: LogEntry): LogEntry {
+  return {
+    ...entry,
+    replies: copyTransient(entry.replies),
+    rows: entry.rows.map(({ key, delta, result }) => {
+      return { key, delta: copyTransient(delta), result: copyTransient(result) };
+    }),
+  };
 }

@@ -365,7 +365,7 @@ export class LogRecovery implements DeadlineTarget {
       // Rule L29: A quorum of the lost logs may have chosen entries that no other log has.
       survey.needsForce = isMajorityLost && mayFindDisk && !isAccepted;
       if (survey.needsForce) return;
-      if (!acceptor.mergePrevious(partition, tail.previous, true)) return;
+      if (!acceptor.mergeRecovered(partition, tail.previous)) return;
     }
     const promised = higherBallot(log.promised, survey.promised);
     const isEmpty = promised.counter === 0 && !log.isDamaged;

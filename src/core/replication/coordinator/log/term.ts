@@ -22,13 +22,14 @@ import { type CallId, isSameCall } from "../../../protocol/call-id.ts";
 import type { LogRow } from "../../journal/written-row.ts";
 import type { LogProposal, LogTerm, ProposalFate, ReplyLookup } from "./log-term.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
+import type { PlannedRows } from "./acceptor.ts";
 import type { CurrentKeys } from "./current-keys.ts";
 import { DIRECT_TOKENS, type DirectResult, DirectWrite } from "./direct-commits.ts";
 import type { LogEnv } from "./env.ts";
 import {
   type AcceptorResponse,
-  entryBytes,
   groupsOf,
+  handlingMs,
   type LogAccept,
   type LogEntry,
   type LogTail,
@@ -39,11 +40,10 @@ import { encodeReplies } from "./stored-replies.ts";
 import { TermAgreement } from "./term-agreement.ts";
 import type { Voters } from "./voters.ts";
 
-/** An entry takes no further commits beyond this size. */
+/** An entry takes no further commits beyond this size, or beyond the rows of this many slices. */
 const ENTRY_BYTES = 512 * 1024;
+const ENTRY_SLICES = 8;
 export const RESEND_MS = { min: 100, max: 400 } as const;
-/** A low estimate of the rate at which a healthy acceptor receives and stores an entry. */
-const TRANSFER_BYTES_PER_MS = 16 * 1024;
 /** How long a leader is idle before its first and its second empty entry. */
 const IDLE_MS = { merge: 100, forget: 500 };
 /** Leaves half of the safe integers to a log whose leader has an absurd clock. */
@@ -60,6 +60,12 @@ interface Round {
   readonly canUseReserve: boolean;
   accepted: number;
   full: number;
+}
+
+/** An inherited entry has no changes. */
+interface Merge extends PlannedRows {
+  /** Whether a change has been left out, because its row is damaged. */
+  hasSkipped: boolean;
 }
 
 type Callback = (now: Instant) => void;
@@ -103,6 +109,8 @@ export class Term implements LogTerm, DeadlineTarget {
   /** The last round of confirmation that was sent before the entry in flight. */
   #roundBeforeEntry = 0;
   #round: Round | undefined = undefined;
+  /** Set while the entry in flight is chosen, and is being merged into the rows. */
+  #merge: Merge | undefined = undefined;
   /** The voters to which the last entry was sent. */
   #sentTo = 0;
   #queue: LogProposal[] = [];
@@ -141,6 +149,10 @@ export class Term implements LogTerm, DeadlineTarget {
     assert(!this.isLeading, "a term completes its inherited entry only once");
     const commits = { proposals: [], tokens: [], canUseReserve: true };
     this.#start(now, { sequence, entry, previous, ...commits, accepted: 0, full: 0 });
+  }
+
+  get isMerging(): boolean {
+    return this.#merge !== undefined;
   }
 
   isCurrent(key: Key): boolean {
@@ -228,7 +240,7 @@ export class Term implements LogTerm, DeadlineTarget {
     if (round?.sequence !== response.sequence) return;
     round.accepted |= bit;
     // Rule L7: Every later election hears of an entry that a quorum has accepted.
-    if (this.voters.isQuorum(round.accepted)) this.#onChosen(now, round);
+    if (!this.isMerging && this.voters.isQuorum(round.accepted)) this.#onChosen(now, round);
   }
 
   /** The peer may return with an empty disk. */
@@ -365,11 +377,14 @@ export class Term implements LogTerm, DeadlineTarget {
   #startNext(now: Instant): void {
     const proposals: LogProposal[] = [];
     const dropped: LogProposal[] = [];
-    let bytes = 0;
+    let [bytes, rows] = [0, 0];
     this.#queue = this.#queue.filter((proposal) => {
       const isValid = !mayDependOn(proposal, dropped);
-      if (isValid && (bytes += bytesOf(proposal)) > ENTRY_BYTES && proposals.length > 0) {
-        return true;
+      if (isValid) {
+        bytes += bytesOf(proposal);
+        rows += proposal.rows.length;
+        const isFull = bytes > ENTRY_BYTES || rows > ENTRY_SLICES * this.#env.sliceRows;
+        if (isFull && proposals.length > 0) return true;
       }
       (isValid && proposal.onSend() ? proposals : dropped).push(proposal);
       return false;
@@ -404,6 +419,10 @@ export class Term implements LogTerm, DeadlineTarget {
     assert(this.#round === undefined, "entry {} would be the second in flight", round.sequence);
     this.#env.deadlines.cancel(this.#idle);
     const rejection = this.#env.askSelf(now, this.#acceptOf(round, round.previous));
+    if (rejection === "merging") {
+      assert(!this.isLeading, "a leader has not merged the entry before its next one");
+      return this.#inNextTurn(now, (at) => this.#start(at, round));
+    }
     // Rule L11: No other node gets an entry that is not in the own log. A holder that accepts it
     // and then loses its disk learns it again from this log.
     if (rejection !== undefined) {
@@ -513,16 +532,45 @@ export class Term implements LogTerm, DeadlineTarget {
     this.end(now);
   }
 
-  #onChosen(now: Instant, { sequence, entry, proposals, tokens, accepted }: Round): void {
-    const env = this.#env;
+  #onChosen(now: Instant, round: Round): void {
+    const { sequence, entry, proposals, accepted, canUseReserve } = round;
     this.#assertCurrent();
     assert(this.voters.isQuorum(accepted), "entry {} has too few acceptances", sequence);
     assert(!this.isLeading || sequence === this.sequence + 1, "entry {} is out of order", sequence);
     assert(entry.fenceMs >= this.fenceMs, "entry {} would move the call fence back", sequence);
     assert(entry.token > this.token || !this.isLeading, "entry {} repeats a token", sequence);
+    this.#roundMs = now - this.#sentAt;
+    this.#merge = { changes: changesOf(proposals), canUseReserve, hasSkipped: false };
+    this.#mergeSlice(now, round, this.#merge);
+  }
+
+  /** The changes of a large entry stay pending, and no other entry starts, until its last slice. */
+  #mergeSlice(now: Instant, round: Round, merge: Merge): void {
+    const { acceptor, pending } = this.#env;
+    const { skippedChanges } = acceptor;
+    pending.isMerging = this.isLeading;
+    // Rule L5: Only now may the entry reach the rows, from which repair copies it to all replicas.
+    const result = acceptor.onChosen(this.#owner.partition, this.isLeading ? merge : undefined);
+    pending.isMerging = false;
+    merge.hasSkipped ||= acceptor.skippedChanges > skippedChanges;
+    assert(!this.isOver, "a term has ended within the merge of entry {}", round.sequence);
+    if (result === "merging") this.#inNextTurn(now, (at) => this.#mergeSlice(at, round, merge));
+    else this.#onMerged(now, round, merge, result === "merged");
+  }
+
+  #inNextTurn(now: Instant, task: Callback): void {
+    const onDeadline: Callback = (at) => {
+      if (!this.isOver) task(at);
+    };
+    this.#env.deadlines.deferSlice(now, { onDeadline });
+  }
+
+  #onMerged(now: Instant, round: Round, { changes, hasSkipped }: Merge, isMerged: boolean): void {
+    const env = this.#env;
+    const { sequence, entry, proposals, tokens, accepted } = round;
+    this.#merge = undefined;
     this.#round = undefined;
     this.sequence = sequence;
-    this.#roundMs = now - this.#sentAt;
     // The tokens of a key must not decrease when its bucket moves to this log.
     const floor = positionAt(this.#env.layout().catalogue.logFenceMs);
     const last = entry.token + entry.groupSizes.length - 1;
@@ -531,15 +579,6 @@ export class Term implements LogTerm, DeadlineTarget {
     this.token = Math.max(this.isLeading ? last : this.#directTokenMax, floor);
     this.fenceMs = entry.fenceMs;
     env.replies.add(now, this.#owner.partition, sequence, entry);
-    const changes = changesOf(proposals);
-    const { skippedChanges } = env.acceptor;
-    env.pending.isMerging = this.isLeading;
-    // Rule L5: Only now may the entry reach the rows, from which repair copies it to all replicas.
-    const isMerged = env.acceptor.onChosen(
-      this.#owner.partition,
-      this.isLeading ? changes : undefined,
-    );
-    env.pending.isMerging = false;
     for (const node of this.voters.nodes) {
       if (env.isUp(node)) continue;
       for (const rows of groupsOf(entry, entry.rows)) env.storeHint(now, rows, node);
@@ -547,7 +586,7 @@ export class Term implements LogTerm, DeadlineTarget {
     if (!isMerged) env.onFull(now);
     // Rule L16: The plans of this term would not see an entry that its rows have missed. A waiting
     // plan may also have read a row before that was damaged.
-    if (!isMerged || (this.isLeading && env.acceptor.skippedChanges > skippedChanges)) {
+    if (!isMerged || (this.isLeading && hasSkipped)) {
       this.end(now);
       env.pending.drop(changes);
     } else env.pending.remove(changes);
@@ -586,8 +625,8 @@ export class Term implements LogTerm, DeadlineTarget {
   }
 
   #setResend(now: Instant): void {
-    const bytes = this.#round === undefined ? 0 : entryBytes(this.#round.entry);
-    this.#env.deadlines.set(this.#deadline, now + this.#resendMs + bytes / TRANSFER_BYTES_PER_MS);
+    const entryMs = this.#round === undefined ? 0 : handlingMs(this.#round);
+    this.#env.deadlines.set(this.#deadline, now + this.#resendMs + entryMs);
   }
 
   #setIdle(now: Instant): void {

@@ -14,6 +14,7 @@
  */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
+import type { Steps } from "../../../base/steps.ts";
 import type { CommandCall } from "../../../commands/command.ts";
 import { type HybridTime, laterTime, TIME_ZERO } from "../../../model/causality/hybrid-time.ts";
 import { recordBytes } from "../../../model/causality/record-codec.ts";
@@ -147,8 +148,20 @@ export class BatchPlan implements Plan {
       const answer = this.#turn.ask(now, write, this.#writes, conflict ? this.#batch.checks : []);
       if (answer !== "go") return answer;
     }
-    if (conflict !== undefined) return conflict;
+    return (
+      conflict ?? write.keys.inSteps(now, () => this.#apply(now, write, draft, views, onViews))
+    );
+  }
 
+  *#apply(
+    now: Instant,
+    write: PlannedWrite,
+    draft: Draft,
+    views: ReadonlyMap<Key, DraftKey>,
+    onViews: readonly OpenedItem[],
+  ): Steps<Commit | Outcome> {
+    const { env, admitted } = write;
+    const { preview } = this.#batch;
     const existed = new Map<OpenedItem, boolean>();
     let writtenBytes = 0;
     for (const item of onViews) {
@@ -157,13 +170,13 @@ export class BatchPlan implements Plan {
       const run = commandRunOf(env, admitted, item.key, item.call, COMMIT_ROWS_MAX);
       const before = opened.view.writtenBytes;
       // The reply of an item is not returned, so its size does not matter.
-      const failure = run.proceed(opened.view);
+      const failure = yield* run.inSteps(opened.view);
       if (failure) return this.#naming(item.key, failed(failure.code, failure.message));
       // Items such as `APPEND` can compute far more bytes than the batch has.
       writtenBytes += opened.view.writtenBytes - before;
       if (!run.isDone || writtenBytes > env.config.recordBytesMax) return commitTooLarge(env);
     }
-    if (preview === undefined) return this.#commit(write, draft, views, existed);
+    if (preview === undefined) return yield* this.#commit(write, draft, views, existed);
     env.sizeLimits.onUse(now, preview.key);
     return previewOutcome(write, views.get(preview.key)!, preview.query);
   }
@@ -204,16 +217,16 @@ export class BatchPlan implements Plan {
   }
 
   /** `existed` has the items that have run on `views`. */
-  #commit(
+  *#commit(
     write: PlannedWrite,
     draft: Draft,
     views: ReadonlyMap<Key, DraftKey>,
     existed: ReadonlyMap<OpenedItem, boolean>,
-  ): Commit | Outcome {
+  ): Steps<Commit | Outcome> {
     const { env, admitted } = write;
     const mutated = [...new Set([...existed.keys()].map(({ key }) => views.get(key)!))];
+    const changes = yield* draft.allChanges(mutated);
     if (mutated.some((opened) => draft.isExpiring(opened))) return expiredMeanwhile(env);
-    const changes = draft.allChanges(mutated);
     if ("kind" in changes) return changes;
     const deltas = new Map(changes.map(({ key, delta }) => [key, delta]));
     const writtenResults = new Map(

@@ -38,7 +38,7 @@ import {
 import { type ClientRequest } from "../../../protocol/requests.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
 import { mayShareWrite } from "./command-group.ts";
-import { type DraftKey, removalRowsOf, Draft, entryRowsOf } from "./draft.ts";
+import { type DraftKey, removalRowsOf, Draft, entryRowsOf, smallRemovalRowsOf } from "./draft.ts";
 import type { LocalCollection, CoordinatorEnv } from "../env.ts";
 import {
   type AdmittedRequest,
@@ -57,14 +57,23 @@ import {
 } from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
 import { bitCount } from "../../../base/bit-count.ts";
-import { commandRunOf, replyOutcome, runOnView } from "../reads/read-outcomes.ts";
+import { advance, complete, type Steps } from "../../../base/steps.ts";
+import { commandRunOf, replyOutcome, runInSteps, runOnView } from "../reads/read-outcomes.ts";
 import { versionOfDots } from "../../../model/crdt/key-version.ts";
 import { commandOf } from "../../../commands/table.ts";
 
 /** The share of `request.recordBytesMax` that the rows and replies of a group may have. */
 const GROUP_BYTES_RATIO = 1 / 8;
+const GROUP_SLICES = 4;
 /** About the size of a stored reply, besides its data. */
 const REPLY_OVERHEAD_BYTES = 128;
+
+/** The changes of a commit after which the command goes on. */
+interface PartialWrite {
+  readonly kind: "partial";
+  readonly opened: DraftKey;
+  readonly changes: readonly RowChange[];
+}
 
 export class CommandPlan implements Plan {
   readonly #reads: Reads;
@@ -81,6 +90,8 @@ export class CommandPlan implements Plan {
   #locked: { readonly collection: LocalCollection; readonly index: Collection } | undefined;
   /** The chunks that the latest commit empties, if it is not the last one. */
   #removed: readonly RowChange[] | undefined = undefined;
+  /** Whether the command has begun to compute its next commit. */
+  #isStepStarted = false;
 
   constructor(admitted: AdmittedRequest) {
     const { request, rowId } = admitted;
@@ -99,9 +110,8 @@ export class CommandPlan implements Plan {
     return [admitted.rowId.key];
   }
 
-  run(now: Instant, write: PlannedWrite): Commit | Outcome {
-    const { env, admitted } = write;
-    const { key } = admitted.rowId;
+  run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
+    const { env, admitted, keys } = write;
     if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
     if (this.#hasFollowers) {
       this.#hasFollowers = false;
@@ -109,8 +119,26 @@ export class CommandPlan implements Plan {
       if (result !== undefined) return result;
       admitted.followers!.dissolve(false);
     }
-    const draft = new Draft(write, this.#cleared?.view.wallMs ?? planTimeOf(env, admitted));
+    // A step of a removal is small in a Dynamo bucket, and a concurrent write must not end it.
+    const isSmall = this.#locked !== undefined && !admitted.rules.isLinearizable;
+    const planned = isSmall
+      ? complete(this.#plan(now, write))
+      : keys.inSteps(now, () => this.#plan(now, write));
+    if (planned === undefined || planned.kind !== "partial") return planned;
+    this.#isStepStarted = false;
+    return this.#partialCommit(admitted, planned.opened, planned.changes);
+  }
+
+  *#plan(now: Instant, write: PlannedWrite): Steps<Commit | PartialWrite | Outcome> {
+    const { env, admitted } = write;
+    const { key } = admitted.rowId;
     const locked = this.#locked;
+    // A paused attempt may have been discarded. Only the first step of a removal can start again.
+    if (locked === undefined) this.#run = this.#cleared = undefined;
+    else if (this.#isStepStarted) return failed("OVERLOADED", "a repair has changed the key");
+    this.#isStepStarted = true;
+    while (locked?.collection.indexSlice() === true) yield env.collections.sliceRows;
+    const draft = new Draft(write, this.#cleared?.view.wallMs ?? planTimeOf(env, admitted));
     const opened = locked
       ? (this.#cleared ?? draft.viewOf(key, locked.index, locked.collection))
       : draft.open(now, key)!;
@@ -118,13 +146,17 @@ export class CommandPlan implements Plan {
     const problem = locked ? undefined : this.#checkStart(write, opened);
     if (problem !== undefined) return problem;
     const unconfirmed = opened.collection?.unconfirmed ?? [];
-    if (unconfirmed.length > 0) return this.#partialCommit(admitted, opened, unconfirmed);
+    if (unconfirmed.length > 0) return { kind: "partial", opened, changes: unconfirmed };
 
-    const rows = this.#apply(write, opened);
     const isStale = locked === undefined && !write.keys.hasQuorum(key);
-    if ("kind" in rows) return isStale ? unconfirmedValue(admitted) : rows;
+    const hasRun = this.#cleared !== undefined;
+    const failure = hasRun ? undefined : yield* this.#runCommand(write, opened);
+    if (failure !== undefined) return isStale ? unconfirmedValue(admitted) : failure;
+    const changes =
+      (locked === undefined && !this.#isMarkerCheck(admitted)
+        ? draft.deletionOf(opened)
+        : undefined) ?? (yield* draft.changes(opened, yield* this.#rowsOf(write, opened, hasRun)));
     if (locked === undefined && draft.isExpiring(opened)) return expiredMeanwhile(env);
-    const changes = draft.changes(opened, rows);
     if ("kind" in changes) return changes;
     if (isStale && changes.length === 0) return unconfirmedValue(admitted);
     const run = this.#run;
@@ -132,10 +164,10 @@ export class CommandPlan implements Plan {
       assert(changes.length > 0, "a step of a large removal has changed nothing");
       // A commit log applies a step everywhere or nowhere, so none has to be repeated.
       const isLogged = admitted.rules.isLinearizable;
-      if (isLogged) return this.#partialCommit(admitted, opened, changes);
+      if (isLogged) return { kind: "partial", opened, changes };
       // A delta with a dot could not be repeated safely after tombstone GC.
       opened.collection!.unconfirmed = this.#removed = changes.filter(({ isMinted }) => !isMinted);
-      return this.#partialCommit(admitted, opened, changes);
+      return { kind: "partial", opened, changes };
     }
     const header = changes.at(-1)?.key === key ? changes.at(-1)!.delta : opened.view.stored.header;
     const onQuorum = (receipt: CoreReceipt): Outcome => {
@@ -167,7 +199,7 @@ export class CommandPlan implements Plan {
   ): ReplyOutcome | Failed | undefined {
     const { steps } = view;
     const stepCount = steps.length;
-    const rowsMax = rowsMaxOf(env, admitted);
+    const rowsMax = Math.min(this.#rowsMax(env, admitted), env.collections.sliceRows);
     const run = commandRunOf(env, admitted, key, callOfWrite(admitted.request), rowsMax);
     const failure = runOnView(env, run, view);
     if (failure !== undefined) {
@@ -202,8 +234,10 @@ export class CommandPlan implements Plan {
     if (isCleared && steps.length === 1 && writtenBytes > 0) return undefined;
     // A value that is too large must fail even if a later command has removed it.
     if (writtenBytes > bytesLeft || draft.isExpiring(opened)) return undefined;
-    const changes = draft.allChanges([opened]);
-    if ("kind" in changes) return undefined;
+    // A group cannot pause, so the commands of a large one run one by one.
+    const step = advance(draft.allChanges([opened]), GROUP_SLICES * env.collections.sliceRows);
+    if (step.done !== true || "kind" in step.value) return undefined;
+    const changes = step.value;
     for (const change of changes) {
       bytesLeft -= change.key.length + recordBytes(change.delta);
       if (bytesLeft < 0) return undefined;
@@ -223,27 +257,46 @@ export class CommandPlan implements Plan {
     return keys.hasQuorum(key) || !view.hasObsoleteData ? undefined : unconfirmedValue(admitted);
   }
 
-  /** Runs the command, and returns the steps of as many rows as fit in one write. */
-  #apply({ env, admitted }: PlannedWrite, opened: DraftKey): readonly RowSteps[] | Failed {
+  /** From a client, a marker check only reads. */
+  #isMarkerCheck({ onOutcome }: AdmittedRequest): boolean {
+    return this.#call.command === CHECK_MARKER && onOutcome !== undefined;
+  }
+
+  *#runCommand(
+    { env, admitted }: PlannedWrite,
+    { key, view }: DraftKey,
+  ): Steps<Failed | undefined> {
+    this.#run ??= commandRunOf(env, admitted, key, this.#call, this.#rowsMax(env, admitted));
+    const failure = yield* runInSteps(env, this.#run, view);
+    if (this.#isMarkerCheck(admitted) && view.stored.isExpired(view.wallMs)) view.clear();
+    return failure;
+  }
+
+  /** In a linearizable bucket, no request may see a part of a removal from a live key. */
+  #rowsMax(env: CoordinatorEnv, admitted: AdmittedRequest): number {
+    if (!admitted.rules.isLinearizable) return removalRowsOf(env);
+    const rowsOf = this.#isMarkerCheck(admitted) ? smallRemovalRowsOf : entryRowsOf;
+    return rowsOf(env, admitted.request.key);
+  }
+
+  /** Returns the steps of as many rows as fit in one write. */
+  *#rowsOf(
+    { env, admitted }: PlannedWrite,
+    opened: DraftKey,
+    hasRun: boolean,
+  ): Steps<readonly RowSteps[]> {
     const { view } = opened;
-    const rowsMax = rowsMaxOf(env, admitted);
-    // From a client, a marker check only reads.
-    const isMarkerCheck = this.#call.command === CHECK_MARKER && admitted.onOutcome !== undefined;
+    const rowsMax = this.#rowsMax(env, admitted);
+    const isMarkerCheck = this.#isMarkerCheck(admitted);
     const isExpired = view.stored.isExpired(view.wallMs);
-    const hasRun = this.#cleared !== undefined;
-    if (!hasRun) {
-      this.#run ??= commandRunOf(env, admitted, opened.key, this.#call, rowsMax);
-      const failure = runOnView(env, this.#run, view);
-      if (failure !== undefined) return failure;
-      if (isMarkerCheck && isExpired) view.clear();
-    }
     const isPartial = view.isCleared && view.stored.chunkCount > rowsMax;
     // The command starts over after each such commit. Another coordinator may have replaced the
     // expired collection by then, and its new parts must stay.
     if (isPartial && isExpired && !hasRun) this.#run = undefined;
     else this.#cleared = isPartial ? opened : undefined;
     if (isPartial) return clearChunks(view.stored, rowsMax);
-    return isMarkerCheck && !isExpired ? reconcileMarker(view.stored, rowsMax) : routeChanges(view);
+    if (isMarkerCheck && !isExpired) return reconcileMarker(view.stored, rowsMax);
+    return yield* routeChanges(view);
   }
 
   /** Returns a commit after which the mutation goes on, and keeps other requests out until then. */
@@ -275,11 +328,6 @@ export function callOfWrite(write: ClientRequest | AtomicItem): CommandCall {
   if (write.operation === "mutate") return write.body;
   if (write.operation !== "put") return callOf(CLEAR, undefined);
   return callOf(REPLACE, { value: write.value, ttlMs: write.ttlMs || Infinity });
-}
-
-/** In a linearizable bucket, no request may see a part of a removal. */
-function rowsMaxOf(env: CoordinatorEnv, { request, rules }: AdmittedRequest): number {
-  return rules.isLinearizable ? entryRowsOf(env, request.key) : removalRowsOf(env);
 }
 
 function storedReplyBytes(outcome: ReplyOutcome | Failed): number {

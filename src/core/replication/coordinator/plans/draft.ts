@@ -3,13 +3,15 @@
  * views. `changes` then turns those into deltas, once for each row.
  */
 import type { Instant } from "../../../base/instant.ts";
+import { complete, type Steps } from "../../../base/steps.ts";
 import { resetsFor } from "../../../model/causality/counter.ts";
 import { type HybridTime, TIME_ZERO } from "../../../model/causality/hybrid-time.ts";
 import { recordBytes } from "../../../model/causality/record-codec.ts";
 import { deleteDelta, type CausalRecord, EMPTY_RECORD } from "../../../model/causality/record.ts";
-import { isDead } from "../../../model/causality/register.ts";
+import { ENDED_MS, isDead, keyExpiryOf } from "../../../model/causality/register.ts";
 import { type RowStep, applySteps } from "../../../model/crdt/apply-steps.ts";
 import { Collection, HEADER_ROW } from "../../../model/crdt/collection.ts";
+import { hasMarker } from "../../../model/crdt/data-type.ts";
 import { KeyView } from "../../../model/crdt/key-view.ts";
 import { routeChanges, type RowSteps } from "../../../model/crdt/row-router.ts";
 import { rowKeyOf } from "../../../model/ring/collection-row.ts";
@@ -23,9 +25,10 @@ import { checkExpiryConfirmed, type PlannedWrite } from "./plan.ts";
 import type { PreparedRow } from "./prepare.ts";
 import { cannotStore } from "../reads/collection-read.ts";
 
-/** Every replica merges the rows of a commit in one step. */
+/** The rows of a commit are one message, which each replica decodes in one turn. */
 export const COMMIT_ROWS_MAX = 40_960;
 const REMOVAL_ROWS_DEFAULT = 160;
+const SMALL_REMOVAL_SLICES = 2;
 /** A high estimate of the size of a delta that removes the parts of one chunk. */
 const REMOVAL_DELTA_BYTES = 256;
 /** The parts that leave a header take at most this share of the size limit of their commit. */
@@ -105,7 +108,7 @@ export class Draft {
   }
 
   /** Returns the deltas of these rows of a key. */
-  changes(opened: DraftKey, rows: readonly RowSteps[]): RowChange[] | Failed {
+  *changes(opened: DraftKey, rows: readonly RowSteps[]): Steps<RowChange[] | Failed> {
     const doubt = checkExpiryConfirmed(this.#write.env, opened.view.stored.header, this.wallMs);
     if (doubt !== undefined && rows.length > 0) return doubt;
     const changes: RowChange[] = [];
@@ -113,6 +116,7 @@ export class Draft {
       const change = this.#changeOf(opened, row, steps);
       if ("kind" in change) return change;
       if (change.delta.context.length > 0) changes.push(change);
+      yield 1;
     }
     const { key, view } = opened;
     if (!this.#write.keys.hadMismatch(key) || view.isCleared) return changes;
@@ -124,15 +128,44 @@ export class Draft {
     return changes;
   }
 
+  /**
+   * Returns the change that deletes a large collection of a linearizable bucket at once: its header
+   * expires, and its marker check removes the chunks later. Returns undefined if the view does
+   * anything else, or if the chunks must go with the key.
+   */
+  deletionOf(opened: DraftKey): RowChange[] | undefined {
+    const { env, admitted } = this.#write;
+    const { key, view } = opened;
+    const isDeleted = view.isCleared && view.steps.length === 1 && view.writtenBytes === 0;
+    // In a Dynamo bucket, the expiry would also end the parts of a concurrent write.
+    if (!isDeleted || !admitted.rules.isLinearizable) return undefined;
+    if (view.stored.chunkCount <= smallRemovalRowsOf(env, key)) return undefined;
+    // A feed shows the removal of each part in its commit, and a size limit needs the space.
+    if (env.journals.hasFeed(key) || env.sizeLimits.of(key) !== undefined) return undefined;
+    const changes = hasMarker(view.stored.header) && this.endingOf(opened, ENDED_MS.deleted);
+    // The new expiry needs a dot, which a full disk may not be able to provide.
+    return Array.isArray(changes) ? changes : undefined;
+  }
+
+  /** Returns the change that gives a header one of the times `ENDED_MS`, unless it has one. */
+  endingOf(opened: DraftKey, untilMs: number): RowChange[] | Failed {
+    if (keyExpiryOf(opened.view.stored.header) <= ENDED_MS.expired) return [];
+    const rows = [{ row: HEADER_ROW, steps: [{ kind: "expire-at", untilMs }] }] as const;
+    // At the time 0, the header is live and keeps its marker.
+    return complete(new Draft(this.#write, 0).changes(opened, rows));
+  }
+
   /** Returns one change for each row that these views have changed, for a single commit. */
-  allChanges(written: readonly DraftKey[]): RowChange[] | Failed {
+  *allChanges(written: readonly DraftKey[]): Steps<RowChange[] | Failed> {
     const { env } = this.#write;
     const changes: RowChange[] = [];
     let bytes = 0;
     for (const opened of written) {
       const { view, collection } = opened;
-      if (view.isCleared && view.stored.chunkCount > COMMIT_ROWS_MAX) return commitTooLarge(env);
-      const own = this.changes(opened, routeChanges(view));
+      const deletion = this.deletionOf(opened);
+      const isTooLarge = view.isCleared && view.stored.chunkCount > COMMIT_ROWS_MAX;
+      if (isTooLarge && deletion === undefined) return commitTooLarge(env);
+      const own = deletion ?? (yield* this.changes(opened, yield* routeChanges(view)));
       if ("kind" in own) return own;
       for (const { key, delta } of own) bytes += key.length + recordBytes(delta);
       // The failed step of an earlier removal must reach every replica that stores this write.
@@ -205,10 +238,15 @@ export function entryRowsOf(env: CoordinatorEnv, key: Key): number {
   return Math.min(COMMIT_ROWS_MAX, Math.max(1, fitting - 1));
 }
 
+/** Like `entryRowsOf`, for a removal that need not be atomic, and should not delay other writes. */
+export function smallRemovalRowsOf(env: CoordinatorEnv, key: Key): number {
+  return Math.min(entryRowsOf(env, key), SMALL_REMOVAL_SLICES * env.collections.sliceRows);
+}
+
 export function commitTooLarge({ config }: CoordinatorEnv): Failed {
   const detail =
     `the transaction changes more than ${COMMIT_ROWS_MAX} rows or ${config.recordBytesMax} bytes ` +
-    "(request.recordBytesMax); nothing was written, so split it, and delete very large " +
+    "(request.recordBytesMax); nothing was written, so split it, and replace very large " +
     "collections outside of it";
   return failed("VALUE_TOO_LARGE", detail);
 }

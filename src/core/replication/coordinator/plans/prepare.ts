@@ -17,6 +17,7 @@
  * if the read is slow and the write can succeed with fewer replicas.
  */
 import type { Instant } from "../../../base/instant.ts";
+import { advance, type Steps } from "../../../base/steps.ts";
 import { descends } from "../../../model/causality/context.ts";
 import { encodeRecord } from "../../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../../model/causality/record.ts";
@@ -45,6 +46,8 @@ import {
   RangePageRead,
   type RangeTotals,
 } from "./prepared-range.ts";
+import { PausedPlan } from "./paused-plan.ts";
+import { isReadOnly } from "../../../protocol/requests.ts";
 import { ReadOperation } from "../reads/read-operation.ts";
 import { RecordRead } from "../reads/record-read.ts";
 import { RangePage } from "../../../protocol/range-page.ts";
@@ -127,7 +130,9 @@ interface ReadTerm {
 
 export class PreparedKeys {
   /** The time by which the plan must have run. */
-  readonly deadlineAt: Instant;
+  deadlineAt: Instant;
+  /** The time that the plan has spent on its slices, which postpones that deadline. */
+  computedMs = 0;
   readonly #env: PlanEnv;
   readonly #admitted: AdmittedRequest;
   readonly #onReady: (now: Instant, failure: Failed | undefined) => void;
@@ -139,6 +144,7 @@ export class PreparedKeys {
   #entries: Map<string, PreparedEntry> | undefined = undefined;
   readonly #reads: Set<RowRead | ChunksRead | RangePageRead | HoldersRead> = new Set();
   #unread: (Key | PreparedRange | PreparedEntry)[] = [];
+  #paused: PausedPlan<unknown> | undefined = undefined;
   #needsQuorum = false;
   #hasGivenUp = false;
   /** Whether `prepare` is running, so that a read that ends at once must not call `onReady`. */
@@ -170,6 +176,7 @@ export class PreparedKeys {
 
   /** Returns true if all keys of `reads` are up to date, and all of their indexes are available. */
   prepare(now: Instant, reads: () => Reads): boolean {
+    if (this.#paused?.isComputing === true) return false;
     this.#ranges?.forEach((range) => (range.cachedPage = undefined));
     for (;;) {
       const { keys, ranges, listed, entries, needsQuorum } = reads();
@@ -183,10 +190,34 @@ export class PreparedKeys {
       for (const entry of entries ?? []) {
         if (!this.#entry(entry).isRead) this.#unread.push(this.#entry(entry));
       }
-      if (this.#unread.length === 0) return keys.every((key) => this.#hasIndex(now, key));
+      if (this.#unread.length === 0) {
+        return keys.every((key) => this.#isFree(key) && this.#hasIndex(now, key));
+      }
       this.#startReads(now);
       if (this.#isClosed || this.isReading) return false;
     }
+  }
+
+  /**
+   * Returns the result of the computation that `start` begins. If that takes more than one slice,
+   * it returns undefined, and the plan must call it again in its next run. See `paused-plan.ts`.
+   */
+  inSteps<Result>(now: Instant, start: () => Steps<Result>): Result | undefined {
+    const result = this.#paused?.takeResult();
+    if (result !== undefined) return result as Result;
+    const steps = start();
+    const step = advance(steps, this.#env.collections.sliceRows);
+    if (step.done === true) return step.value;
+    this.#paused ??= new PausedPlan(this.#env, {
+      openKeys: () => Array.from(this.#keys.values(), ({ open }) => open),
+      version: () => [...this.#keys.keys()].reduce((sum, key) => sum + this.versionOf(key), 0),
+      onSlice: (elapsedMs) => {
+        this.computedMs += elapsedMs;
+        this.deadlineAt += elapsedMs;
+      },
+      resume: (at) => this.#resume(at),
+    });
+    return this.#paused.pause(now, steps) as Result | undefined;
   }
 
   /** The time at which `giveUp` is due. The write must keep enough time to try a fallback. */
@@ -375,6 +406,7 @@ export class PreparedKeys {
   close(now: Instant): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#paused?.cancel();
     for (const read of this.#reads) read.retire(now);
     if (this.isReading) this.#reads.clear();
     for (const [key, { open }] of this.#keys) this.#env.openKeys.release(key, open);
@@ -478,10 +510,21 @@ export class PreparedKeys {
   #hasIndex(now: Instant, key: Key): boolean {
     const collection = this.collection(now, key);
     if (collection === undefined || collection.index(now) !== undefined) return true;
-    collection.enqueue(now, (at) => {
-      if (!this.#isClosed) this.#onReady(at, undefined);
-    });
+    collection.enqueue(now, (at) => this.#resume(at));
     return false;
+  }
+
+  /** A write waits for the paused plan of another one, which would else have to start again. */
+  #isFree(key: Key): boolean {
+    const { pausedPlan } = this.#key(key).open;
+    if (pausedPlan === undefined || pausedPlan === this.#paused) return true;
+    if (isReadOnly(this.#admitted.request.operation)) return true;
+    pausedPlan.enqueue((at) => this.#resume(at));
+    return false;
+  }
+
+  #resume(now: Instant): void {
+    if (!this.#isClosed) this.#onReady(now, undefined);
   }
 
   #startReads(now: Instant): void {

@@ -14,6 +14,7 @@
  */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
+import type { Steps } from "../../../base/steps.ts";
 import { CommandRun, type CommandSettings } from "../../../commands/command-run.ts";
 import type { CommandCall } from "../../../commands/command.ts";
 import { type Key, kindOf } from "../../../model/ring/key.ts";
@@ -120,7 +121,9 @@ export class ProgramPlan implements Plan {
     const run = this.#run;
     if (run?.end !== undefined && run.blockedKey === undefined && !this.#isOutdated(run)) {
       const isAborted = run.failure !== undefined || "kind" in run.end;
-      if (isAborted || run.listings?.isCurrent() !== false) return this.#finish(run, run.end);
+      if (isAborted || run.listings?.isCurrent() !== false) {
+        return write.keys.inSteps(now, () => this.#finish(run, run.end!));
+      }
     }
     this.#keptWallMs = run !== undefined && keepsTime(run) ? run.draft!.wallMs : Infinity;
     this.#run = new Run();
@@ -273,7 +276,7 @@ export class ProgramPlan implements Plan {
     return limit.check(request, admitted.rowId.partition, otherKeys, run.addedBytes);
   }
 
-  #finish(run: Run, end: ProgramEnd | Failed): Commit | Outcome {
+  *#finish(run: Run, end: ProgramEnd | Failed): Steps<Commit | Outcome> {
     const { env, admitted } = this.#write!;
     if (run.failure !== undefined) return run.failure;
     if ("kind" in end) return end;
@@ -281,7 +284,7 @@ export class ProgramPlan implements Plan {
       return { kind: "result", result: end.result, context: EMPTY_BYTES, receipt };
     };
     const mutated = end.commits ? [...run.opened.values()].filter((used) => used.isMutated) : [];
-    const changes = run.draft?.allChanges(mutated) ?? [];
+    const changes = run.draft === undefined ? [] : yield* run.draft.allChanges(mutated);
     if ("kind" in changes) return changes;
     if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
     const keys = mutated.filter(isWritten).map(({ key }) => key);

@@ -1,5 +1,6 @@
 /** Builds the outcomes that carry data: those of gets and commands. */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
+import { complete, type Steps } from "../../../base/steps.ts";
 import type { CausalContext } from "../../../model/causality/context.ts";
 import type { CausalRecord } from "../../../model/causality/record.ts";
 import { type Sibling, siblingsOf } from "../../../model/causality/register.ts";
@@ -91,13 +92,18 @@ export function commandSettingsOf(
 }
 
 /** Runs or continues a command, and limits the parts of a collection that its reply contains. */
-export function runOnView(
+export function runOnView(env: CoordinatorEnv, run: CommandRun, view: KeyView): Failed | undefined {
+  return complete(runInSteps(env, run, view));
+}
+
+/** Like `runOnView`, for a caller that can pause. */
+export function* runInSteps(
   { config: { recordBytesMax } }: CoordinatorEnv,
   run: CommandRun,
   view: KeyView,
-): Failed | undefined {
+): Steps<Failed | undefined> {
   const isText = view.dataType === "text";
-  const failure = run.proceed(view);
+  const failure = yield* run.inSteps(view);
   if (failure !== undefined) return failed(failure.code, failure.message);
   if (isText || typeof run.reply !== "object") return undefined;
   const bytes = run.call.command.replyBytes?.(run.reply) ?? 0;

@@ -25,6 +25,7 @@ import {
   type ForwardResponse,
 } from "../../../protocol/messages.ts";
 import { type Failed, type FailureCode, type Outcome, failed } from "../../../protocol/outcomes.ts";
+import { inputSizeOf } from "../../../protocol/request-size.ts";
 import {
   canResend,
   isReadOnly,
@@ -41,6 +42,8 @@ import type { SilenceWaiter, SilentPeers } from "./silence.ts";
 const RECENTLY_SEEN_MS = 1_000;
 /** A write that cannot be resent waits this long for a silent replica, which may only be paused. */
 const SILENT_WRITE_MS = 400;
+/** A low estimate of the rate at which a coordinator decodes the parts of a mutation. */
+const PARTS_PER_MS = 64;
 /**
  * Added to the cost of a replica in another region, because the write would cross the link twice.
  */
@@ -58,6 +61,7 @@ const NO_EFFECT_CODES: ReadonlySet<FailureCode> = new Set<FailureCode>([
 
 export interface ForwardEnv extends CoordinatorEnv {
   readonly silence: SilentPeers;
+  readonly logs: { largeEntryMs(partition: number): number };
 }
 
 /**
@@ -107,6 +111,13 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
   get isRelayed(): boolean {
     const { forwarded, declined } = this.admitted.request;
     return forwarded && declined === 0;
+  }
+
+  get largeWriteMs(): number {
+    const { request, rowId, rules } = this.admitted;
+    const parts = request.operation === "mutate" ? inputSizeOf(request.body).parts : 0;
+    const entryMs = rules.isLinearizable ? this.env.logs.largeEntryMs(rowId.partition) : 0;
+    return Math.floor(parts / PARTS_PER_MS) + entryMs;
   }
 
   get #isResentInOrder(): boolean {

@@ -34,6 +34,7 @@ import { firstResponsive, type ForwardEnv, ForwardOperation } from "./forward.ts
 import { StalledWrite, type StallTotals } from "./stalled-write.ts";
 
 export interface RouterEnv extends AdmissionEnv, ForwardEnv, DynamoEnv, LinearizableEnv {
+  readonly logs: LinearizableEnv["logs"];
   readonly groups: CommandGroups;
   readonly scheduler: BackgroundScheduler;
   readonly checkSpace: ((request: ClientRequest) => Failed | undefined) | undefined;

@@ -9,6 +9,9 @@
  * A slow request does not make its peer silent, because the peer still answers pings. The silence
  * is counted in ticks, so a pause of this node counts as one. Verdicts that follow each other
  * closely double the limit, so that an overloaded cluster does not keep changing its leaders.
+ *
+ * A large write extends the limit. Its message takes one long turn on a busy machine, and another
+ * coordinator would only start the same work again.
  */
 import { Deadline } from "../../../base/deadlines.ts";
 import type { Instant } from "../../../base/instant.ts";
@@ -22,11 +25,14 @@ const LIMIT_MS = { first: 80, confirming: 40 };
 /** The round trip to another region until it has been measured, and the most that counts. */
 const ROUND_TRIP_MS_MAX = 400;
 const BACKOFF = { factorMax: 8, resetMs: 1_500 };
+const LARGE_WRITE_MS_MAX = 1_000;
 const OPEN_PINGS_MAX = 64;
 
 export interface SilenceWaiter {
   /** Whether the request comes from a node that has skipped the peer. */
   readonly isRelayed: boolean;
+  /** The time that the peer may need for large writes of the request's partition. */
+  readonly largeWriteMs: number;
   onSilent(now: Instant): void;
 }
 
@@ -140,8 +146,12 @@ export class SilentPeers {
   }
 
   #limitMs({ waiters, roundTripMs }: WatchedPeer): number {
-    const isConfirming = [...waiters].some(({ isRelayed }) => isRelayed);
-    return this.#factor * LIMIT_MS[isConfirming ? "confirming" : "first"] + 2 * roundTripMs;
+    let [limitMs, writeMs] = [LIMIT_MS.first, 0];
+    for (const { isRelayed, largeWriteMs } of waiters) {
+      if (isRelayed) limitMs = LIMIT_MS.confirming;
+      writeMs = Math.max(writeMs, largeWriteMs);
+    }
+    return this.#factor * limitMs + 2 * roundTripMs + Math.min(writeMs, LARGE_WRITE_MS_MAX);
   }
 
   #ping(now: Instant, node: NodeId, { pings }: WatchedPeer): void {

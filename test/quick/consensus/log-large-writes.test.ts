@@ -1,0 +1,209 @@
+/** The rules for writes that take several turns. See docs/internals/safety-rules.md. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
+import { utf8Encode } from "#src/core/base/utf8.ts";
+import { decodeRow } from "#src/core/storage/row.ts";
+import { MERGE_WAIT_MS_MAX } from "#src/core/replication/coordinator/log/commit-logs.ts";
+import { handlingMs, type LogAccept } from "#src/core/replication/coordinator/log/messages.ts";
+import { decodeRangeResult, RANGE_END } from "#src/core/protocol/range.ts";
+import type { ResultOutcome } from "#src/core/protocol/outcomes.ts";
+import { Replica } from "#src/core/replication/replica/replica.ts";
+import { patchMethod } from "../../support/simulator/bugs/patch.ts";
+import {
+  type CallCluster,
+  callCluster,
+  type OpenRequest,
+  resent,
+} from "../../support/scenarios/log-calls.ts";
+import { PARTITION, SLICE_ROWS, SteppedLogs } from "../../support/scenarios/stepped-logs.ts";
+
+/** Each member of a collection has its own row, and a slice has two rows. */
+const SMALL_SLICES = { collections: { rowLimits: { parts: 1, bytes: 1_024 }, sliceRows: 2 } };
+
+function names(count: number, separator: string): string {
+  return Array.from({ length: count }, (_, at) => `k${at}`).join(separator);
+}
+
+function liveRows({ sim, first }: CallCluster): number {
+  return sim.contents(first).filter(({ key }) => {
+    const row = sim.row(first, key);
+    return typeof row === "object" && !decodeRow(row)!.record.isTombstone;
+  }).length;
+}
+
+/** Returns a cluster in which b has the first slice of a large entry, and c has nothing. */
+function withMergingAcceptor() {
+  const cluster = new SteppedLogs();
+  const [a, b] = cluster.nodes;
+  cluster.isolate("c");
+  a.write(names(40 * SLICE_ROWS, ","));
+  cluster.runFor(50);
+  assert.equal(a.write("next"), undefined);
+  assert.ok(b.rows.size > 0 && b.rows.size < 10 * SLICE_ROWS);
+  return { cluster, a, b };
+}
+
+test("rule L4: an acceptor stores the next entry only after the last slice of a large one", () => {
+  const { cluster, a, b } = withMergingAcceptor();
+  const { sequence } = a.log.tail!;
+  while (b.rows.size < 40 * SLICE_ROWS) {
+    assert.equal(b.log.tail!.sequence, sequence - 1);
+    cluster.runFor(1);
+  }
+  assert.ok(a.rows.has("next"));
+  assert.ok(cluster.sent.every(({ message }) => message.kind !== "log-rejected"));
+});
+
+test("rule L36: a request that waits for a merge is discarded when its GC epoch expires", () => {
+  const { cluster, b } = withMergingAcceptor();
+  const { size } = b.rows;
+  b.oldestGcEpoch = 2;
+  cluster.runFor(50);
+  assert.equal(b.rows.size, size);
+});
+
+test("rule L42: an acceptor merges each large entry from its first row", () => {
+  const { cluster, a, b } = withMergingAcceptor();
+  const sent = cluster.sent.findLast(({ to }) => to === "b")!;
+  const request = sent.message as LogAccept;
+  b.oldestGcEpoch = 2;
+  cluster.runFor(1);
+  b.rows.clear();
+  // A later entry of the same term has the same keys, and the acceptor has missed its request.
+  const later = { ...request, sequence: request.sequence + 2, previous: a.log.tail!.previous };
+  b.receive({ ...sent, gcEpoch: 2, message: later });
+  assert.ok(b.rows.has("k0"));
+});
+
+test("commit logs: a large entry postpones the takeover of its log, and the end of a scan's wait", () => {
+  const cluster = new SteppedLogs();
+  const [a, b] = cluster.nodes;
+  a.write(names(SLICE_ROWS, ","));
+  assert.equal(b.logs.largeEntryMs(PARTITION), 0);
+  a.write(names(8_000, ","));
+  a.crash();
+  const entryMs = handlingMs(b.log.tail!);
+  assert.deepEqual(
+    [0, PARTITION].map((each) => b.logs.largeEntryMs(each)),
+    [0, entryMs],
+  );
+  const prepares = cluster.hold({ kind: "log-prepare" });
+  cluster.runFor(1_000 + Math.floor(entryMs));
+  assert.equal(prepares.held.length, 0);
+  cluster.runFor(MERGE_WAIT_MS_MAX - 1_000);
+  assert.ok(prepares.held.length > 0);
+  assert.notEqual(b.logs.unmergedSequence(cluster.now, PARTITION), 0);
+});
+
+test("commit logs: an entry counts as large until its log has forgotten it", () => {
+  const { a } = withMergingAcceptor();
+  assert.equal(a.logs.largeEntryMs(PARTITION), handlingMs(a.log.tail!));
+});
+
+test("rule L43: a range shows all of a large commit or nothing", (t) => {
+  const { sim, client, send, resultOf, check } = callCluster(SMALL_SLICES);
+  const prefix = client.keyOf('["p"]');
+  const leader = sim.replicas(prefix)[0]!;
+  const range = { from: "", to: RANGE_END, reverse: false, limit: 100 };
+  const read = () => send(leader, "", { operation: "range", key: prefix, body: range }, 0);
+  resultOf(read());
+  const items = Array.from({ length: 30 }, (_, at) => {
+    const key = client.keyOf(`["p","${at}"]`);
+    const value = utf8Encode("v");
+    return { operation: "put", key, value, context: EMPTY_BYTES, ttlMs: 0 } as const;
+  });
+  const body = { checks: [], items };
+  const batch = send(leader, "", { operation: "batch", key: items[0]!.key, body }, 0);
+  let open!: OpenRequest;
+  const readAfterSlice = (original: Replica["storeChosen"]): Replica["storeChosen"] =>
+    function (this: Replica, ...args) {
+      sim.after(0, () => (open ??= read()));
+      return original.apply(this, args);
+    };
+  t.after(patchMethod(Replica.prototype, "storeChosen", readAfterSlice));
+  assert.deepEqual([resultOf(batch), resultOf(open)], ["result", "result"]);
+  const { result } = open.outcome as ResultOutcome;
+  assert.equal(decodeRangeResult(result)!.entries.length, 30);
+  check();
+});
+
+test("large writes: other writes of the key wait for a paused plan in order, and reads go on", () => {
+  const { first, send, ask, resultOf, check } = callCluster(SMALL_SLICES);
+  assert.equal(ask(first, "sadd a b"), 2);
+  const lines = [`sadd ${names(100, " ")}`, "scard", "srem k0", "sadd k0 k1"];
+  const open = lines.map((line) => send(first, line, {}, 0));
+  assert.deepEqual(open.map(resultOf), [100, 2, 1, 1]);
+  check();
+});
+
+test("large writes: a plan outlasts its timeout, and a resend finds its reply", () => {
+  const { first, newCall, send, ask, resultOf, check } = callCluster({
+    collections: { sliceRows: 1 },
+  });
+  ask(first, "scard");
+  const [line, call] = [`rpush ${names(2_000, " ")}`, newCall()];
+  const open = send(first, line, { call, timeoutMs: 1 }, 1);
+  assert.equal(open.result, undefined);
+  assert.equal(ask(first, line, { call: resent(call) }), 2_000);
+  assert.notEqual(resultOf(open), "QUORUM_NOT_MET");
+  assert.equal(ask(first, "llen"), 2_000);
+  check();
+});
+
+test("large writes: the only member commits a large write through its log", () => {
+  const collections = { ...SMALL_SLICES.collections, sliceRows: 3 };
+  const { client, first, ask, logOf } = callCluster({ collections, nodes: 1, replicas: 1 });
+  const takesEntry = (line: string): boolean => {
+    const before = logOf(first).tail?.sequence;
+    ask(first, line, { key: client.keyOf(`{0}${line}`) });
+    return logOf(first).tail!.sequence !== before;
+  };
+  // The first commit of a term takes an entry too. The others have three and four rows.
+  assert.deepEqual(["sadd x", "sadd x y", "sadd x y z"].map(takesEntry), [true, false, true]);
+});
+
+for (const isFull of [false, true]) {
+  const disks = isFull ? "full disks" : "free disks";
+  test(`large writes: a delete takes one row on ${disks}, and frees the others later`, () => {
+    const cluster = callCluster(SMALL_SLICES);
+    const { sim, first, ask, logOf, check } = cluster;
+    ask(first, `sadd ${names(50, " ")}`);
+    sim.runFor(1_000);
+    if (isFull) for (const node of sim.nodes) sim.node(node).fillDisk();
+    assert.equal(ask(first, "", { operation: "delete" }), "deleted");
+    const { entry, previous } = logOf(first).tail!;
+    assert.equal(Math.max(entry.rows.length, previous.rows.length), 1);
+    assert.deepEqual([ask(first, "scard"), liveRows(cluster)], [0, 51]);
+    sim.runFor(10_000);
+    assert.equal(liveRows(cluster), 0);
+    check();
+  });
+}
+
+test("large writes: a collection has none of the members of a deleted one", () => {
+  const cluster = callCluster(SMALL_SLICES);
+  const { sim, first, second, ask, check } = cluster;
+  ask(first, `sadd ${names(50, " ")}`);
+  ask(first, "", { operation: "delete" });
+  sim.node(first).crash();
+  sim.runFor(500);
+  assert.deepEqual(
+    ["sadd k1 new", "scard", "ttl"].map((line) => ask(second, line)),
+    [2, 2, -1],
+  );
+  check();
+});
+
+for (const [name, settings] of [
+  ["a change feed", { journal: { retentionMs: 600_000 } }],
+  ["a size limit", { maxKeys: 10 }],
+] as const) {
+  test(`large writes: a delete removes all rows at once in a bucket with ${name}`, () => {
+    const buckets = { linearizable: { kind: "linearizable", group: "g", ...settings } } as const;
+    const cluster = callCluster({ ...SMALL_SLICES, buckets });
+    cluster.ask(cluster.first, `sadd ${names(50, " ")}`);
+    assert.equal(cluster.ask(cluster.first, "", { operation: "delete" }), "deleted");
+    assert.equal(liveRows(cluster), 0);
+  });
+}
