@@ -1,7 +1,5 @@
 /** The actions with which one client tries to keep a node from answering the others. */
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { connect as connectHttp2 } from "node:http2";
 import { connect } from "node:net";
 import { Queue } from "bullmq";
 import { connect as connectNative } from "#src/client/index.ts";
@@ -25,7 +23,7 @@ type Measured = () => Promise<unknown>;
 const HOST = "127.0.0.1";
 const FLOOD_CONNECTIONS = 50;
 const FLOOD_BYTES = 64 * 1024;
-const FLOOD_STREAMS = 200;
+const FLOOD_STREAMS = 4_600;
 const RECONNECT_MS = 3_000;
 const JOBS = 10_000;
 const HTTP_GET = "GET /v1/kv/default/key HTTP/1.1\r\nHost: localhost\r\n";
@@ -37,7 +35,7 @@ export const ACTIONS: Readonly<Record<string, Action>> = {
   auth: (target) => () => flood(target.redis, "AUTH x\r\n"),
   unknown: (target) => () => flood(target.redis, "x\r\n"),
   http: (target) => () => flood(target.http, `${HTTP_GET}\r\n`),
-  grpc: (target) => () => times(FLOOD_CONNECTIONS, () => floodStreams(target.grpc)),
+  grpc: (target) => () => flood(target.grpc, grpcCalls()),
   native: (target) => () => flood(target.native, "\0\0\0\u0001@"),
   reconnect: (target) => async () => {
     const endsAt = performance.now() + RECONNECT_MS;
@@ -153,16 +151,23 @@ function send(port: number, text: string, endsInput = true): Promise<void> {
   return new Promise((resolve) => socket.resume().on("close", () => resolve()));
 }
 
-async function floodStreams(port: number): Promise<void> {
-  const session = connectHttp2(`http://${HOST}:${port}`).on("error", () => {});
-  await once(session, "connect");
-  const headers = { ":method": "POST", ":path": "/gramme.v1.KV/Get" };
-  await times(FLOOD_STREAMS, () => {
-    const stream = session.request({ ...headers, "content-type": "application/grpc" });
-    stream.on("error", () => {}).end(Buffer.alloc(5));
-    return new Promise((resolve) => stream.resume().on("close", () => resolve(undefined)));
-  });
-  session.destroy();
+/**
+ * Returns the start of an HTTP/2 connection with many gRPC calls. A real client would need so much
+ * time for them that it would delay the reads of the other tenant.
+ */
+function grpcCalls(): string {
+  const frame = (type: number, flags: number, stream: number, body: string): string => {
+    const head = [0, 0, body.length, type, flags, 0, 0, stream >> 8, stream & 0xff];
+    return String.fromCharCode(...head) + body;
+  };
+  // HPACK adds each of these headers to its table, from where the later calls take them.
+  const header = (name: number, value: string): string =>
+    String.fromCharCode(0x40 | name, value.length) + value;
+  const first = header(1, HOST) + header(4, "/gramme.v1.KV/Get") + header(31, "application/grpc");
+  const calls = range(FLOOD_STREAMS).map((at) =>
+    frame(1, 5, 2 * at + 1, `\x83\x86${at === 0 ? first : "\xc0\xbf\xbe"}`),
+  );
+  return `PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n${frame(4, 0, 0, "")}${calls.join("")}`;
 }
 
 function range(length: number): number[] {
