@@ -152,8 +152,13 @@ export function extendSlice(): void {
   scheduleSlice();
 }
 
+/** Returns the share of the running work, which needs it to continue after other work has run. */
+export function currentShare(): Share {
+  return current ?? UNNAMED;
+}
+
 /** Resolves in a later slice. By default, the work keeps the share under which it is running. */
-export function nextSlice(share: Share = current ?? UNNAMED): Promise<void> {
+export function nextSlice(share: Share = currentShare()): Promise<void> {
   return new Promise((resolve) => share.wait(resolve));
 }
 

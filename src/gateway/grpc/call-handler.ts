@@ -57,6 +57,11 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
 const UNAUTHENTICATED_BYTES_MAX = 4_096;
 /** Concurrent calls without a valid token on one connection. */
 const UNAUTHENTICATED_CALLS_MAX = 8;
+/**
+ * Node.js creates every stream that the limit allows before any of them can be refused. A lower
+ * limit would fail clients, which may assume this one until they have received the settings.
+ */
+const INITIAL_STREAMS_MAX = 100;
 /** A connection without credentials is closed after this many calls that need a token. */
 const FAILED_CALLS_MAX = 32;
 /** The approximate time that Connect needs for a call after its start. */
@@ -131,7 +136,10 @@ export class GrpcCallHandler {
     };
     this.#http2 = createHttp2({
       maxSessionMemory: SESSION_MEMORY_MB,
-      settings: { maxConcurrentStreams: callsMax, initialWindowSize: STREAM_WINDOW_BYTES },
+      settings: {
+        maxConcurrentStreams: Math.min(callsMax, INITIAL_STREAMS_MAX),
+        initialWindowSize: STREAM_WINDOW_BYTES,
+      },
     });
     this.#http2.on("session", (session) => this.#onSession(session));
     this.#http2.on("sessionError", () => {});
@@ -152,8 +160,11 @@ export class GrpcCallHandler {
         this.#http.emit("connection", socket);
         return socket.resume();
       }
-      this.#idleSockets.delete(socket);
-      return this.#http2.emit("connection", socket);
+      // A new session parses all input that has arrived.
+      return this.#deps.connections.find(socket)?.share.run(() => {
+        this.#idleSockets.delete(socket);
+        if (!socket.destroyed) this.#http2.emit("connection", socket);
+      });
     });
   }
 
@@ -180,6 +191,7 @@ export class GrpcCallHandler {
     const { connection } = state;
     if (!connection.isAuthenticated && !this.#isAnonymous(headers)) {
       connection.authenticate(this.#deps.authenticator.tokenName(headers.authorization));
+      stream.session?.settings({ maxConcurrentStreams: this.#deps.limits.callsMax });
     }
     const lease = connection.lease();
     stream.on("close", () => lease.release());

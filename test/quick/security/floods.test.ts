@@ -138,6 +138,18 @@ test("floods: a gRPC connection without credentials gets a few attempts", async 
   assert.equal(attempts, 32);
 });
 
+test("floods: a gRPC connection gets its full number of streams with a token", async (t) => {
+  const gateway = await GrpcGateway.listen({ ...LOOPBACK, tokens: writeTokenFile(t) });
+  const session = connectHttp2(`http://${gateway.address}`);
+  t.after(() => session.destroy());
+  t.after(() => gateway.close());
+  await once(session, "remoteSettings");
+  assert.equal(session.remoteSettings.maxConcurrentStreams, 100);
+  session.request({ ":path": "/", authorization: `Bearer ${LIGHT}` }).resume();
+  await once(session, "remoteSettings");
+  assert.equal(session.remoteSettings.maxConcurrentStreams, 256);
+});
+
 test("floods: Redis pipelines start within the slice, and another token passes them", async (t) => {
   await using node = await redisNode({ tokens: writeTokenFile(t) });
   const clients = Array.from({ length: 21 }, () => new RawRedisClient(node.port));

@@ -9,7 +9,7 @@ import { runTask, type Task } from "../tasks/task.ts";
 import type { TimeLimit } from "../tasks/time-limit.ts";
 import { loadLuaModules, type LuaModules, ScriptLimitError } from "./lua-state.ts";
 import { type LuaScript, type ScriptHost, ScriptSandbox } from "./script-sandbox.ts";
-import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";
+import { currentShare, nextSlice } from "../../../net/time-slice.ts";
 
 export type { ScriptHost };
 
@@ -116,6 +116,7 @@ export class LuaEngine {
     start: (sandbox: ScriptSandbox) => Task<Result>,
   ): Promise<Result> {
     const runs = limit.isLong ? this.#longRuns : this.#shortRuns;
+    const share = currentShare();
     const queuedAt = performance.now();
     const mustWait = runs.running === CONCURRENT_RUNS_MAX;
     if (!mustWait) runs.running++;
@@ -129,7 +130,7 @@ export class LuaEngine {
             "written, so try again later",
         );
       }
-      if (isSliceOver()) await nextSlice();
+      if (!share.tryStart()) await nextSlice(share);
       const idle = this.#idle.pop();
       sandbox = idle ?? new ScriptSandbox(this.#modules);
       const task = idle === undefined ? openAnd(sandbox, start) : start(sandbox);
