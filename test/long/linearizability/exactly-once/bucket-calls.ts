@@ -5,9 +5,10 @@ import type { Redis } from "ioredis";
 import type { Routine } from "./callers.ts";
 
 const KEYS = Array.from({ length: 10 }, (_, at) => `k${at}`);
-const PAUSE_MS = 100;
+/** The callers must leave CPU time for the nodes, which share their machine. */
+const PAUSE_MS = 250;
 /** A cluster has at most 1,024 declared buckets. */
-const DECLARATION_PAUSE_MS = 700;
+const DECLARATION_PAUSE_MS = 1_000;
 
 /** Fills a tiny bucket of each kind, and returns the routines that use them. */
 export async function bucketRoutines(store: Store): Promise<Record<string, Routine>> {

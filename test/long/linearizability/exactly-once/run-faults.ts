@@ -75,7 +75,8 @@ export const NODE_FAULTS: Readonly<Record<string, NodeFault>> = {
   async replace(cluster, node, ms) {
     const spare = membersOf(cluster).at(-1)! + 1;
     const live = cluster.addresses[membersOf(cluster).find((each) => each !== node)!]!;
-    await output(cluster.launch(spare, ["--join", live]), /layout apply/);
+    const running = cluster.launch(spare, ["--join", live]);
+    await eventually(`n${spare} waits`, () => output(running, /layout apply/), STEP_WITHIN_MS);
     await cluster.kill(node);
     await sleep(ms);
     const change = ["--add", `n${spare}=${cluster.addresses[spare]}`, "--remove", `n${node}`];
