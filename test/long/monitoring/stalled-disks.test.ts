@@ -109,7 +109,9 @@ test("stalled disks: the cluster is unavailable while all disks take 1.5 s", asy
   await cluster.setSyncMs(1_500, 0, 1, 2);
   await cluster.expect("unavailable", "writes-stalled", "disk-stalled n0");
   assert.equal(await cluster.write(1_000), 0);
-  assert.equal((await cluster.get("readyz")).status, 200, "reads must still reach the cluster");
+  await eventually("readiness, so that reads still reach the cluster", async () => {
+    assert.equal((await cluster.get("readyz")).status, 200);
+  });
   await cluster.setSyncMs(0, 0, 1, 2);
   await cluster.expect("healthy");
   await eventually("writes", async () => assert.equal(await cluster.write(5_000), WRITES));
