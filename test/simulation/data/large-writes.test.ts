@@ -5,6 +5,7 @@ import { Collection } from "#src/core/model/crdt/collection.ts";
 import { KeyView } from "#src/core/model/crdt/key-view.ts";
 import { Node } from "#src/core/node/node.ts";
 import { CommandPlan } from "#src/core/replication/coordinator/plans/command-plan.ts";
+import { Handoff } from "#src/core/replication/handoff/handoff.ts";
 import { Replica } from "#src/core/replication/replica/replica.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { callCluster } from "../../support/scenarios/log-calls.ts";
@@ -32,6 +33,7 @@ function countWork(t: TestContext): { rowsMax: number } {
     }),
     ...["put", "remove"].map((name) => count(KeyView.prototype, name, () => 1 / 8)),
     ...["setRow", "joinRow"].map((name) => count(Collection.prototype, name, () => 1)),
+    count(Handoff.prototype, "storeLocalHint", ([, rows]) => (rows as unknown[]).length),
     count(Replica.prototype, "load", () => 1),
     count(Replica.prototype, "storeChosen", ([, changes]) => (changes as unknown[]).length),
   ]);
@@ -69,6 +71,18 @@ for (const [bucket, nodes] of [
     assert.ok(work.rowsMax <= ROWS_PER_INPUT_MAX, `${work.rowsMax} rows in one input`);
   });
 }
+
+test("large writes: each turn is bounded with a change feed and a node that is down", (t) => {
+  const linearizable = { kind: "linearizable", journal: { retentionMs: 600_000 } } as const;
+  const { sim, first, third, ask } = callCluster({ buckets: { linearizable } });
+  sim.node(third).crash();
+  sim.runFor(5_000);
+  const work = countWork(t);
+  assert.equal(ask(first, `sadd ${members(false)}`), MEMBERS);
+  assert.equal(ask(first, "", { operation: "delete" }), "deleted");
+  sim.runFor(1_000);
+  assert.ok(work.rowsMax <= ROWS_PER_INPUT_MAX, `${work.rowsMax} rows in one input`);
+});
 
 test("large writes: a paused plan starts again if another coordinator writes its key", (t) => {
   const collections = { sliceRows: 2 };

@@ -323,7 +323,10 @@ export class SteppedNode {
       replyStore: new ReplyStore(),
       rows: { get: (_, key) => visible.get(key) },
       replica: {
-        journalChosen: () => true,
+        *journalChosen() {
+          yield 0;
+          return true;
+        },
         mergeChosen: (_, rows) => merge(rows),
         storeChosen: (_, changes) => store(changes),
         skippedChanges: 0,

@@ -22,6 +22,7 @@
 import { assert } from "../../base/assert.ts";
 import { bytesEqual } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
+import { complete, type Steps } from "../../base/steps.ts";
 import type { ActorId } from "../../model/causality/actor.ts";
 import { type CausalContext, contains, highestDotOf } from "../../model/causality/context.ts";
 import { resetsFor } from "../../model/causality/counter.ts";
@@ -469,13 +470,15 @@ export class Replica {
    * Adds a group of a chosen log entry to the journals. That comes before its rows, which are
    * written one by one: after a crash, the log merges them again.
    */
-  journalChosen(
+  *journalChosen(
     commit: CommitId,
     group: readonly LogRow[],
     stamp: number,
     canUseReserve: boolean,
-  ): boolean {
-    const entry = this.#entryOfCommit(commit, group, stamp);
+  ): Steps<boolean> {
+    const entry = this.#isJournaled(group)
+      ? yield* this.#entryOfCommit(commit, group, stamp)
+      : undefined;
     return entry === undefined || this.#journals.append(entry, canUseReserve);
   }
 
@@ -492,23 +495,31 @@ export class Replica {
     // The replacement of an unreadable row ends the term, which must know the commit's fate by
     // then.
     if (merged.some(({ before }) => before === DAMAGED)) return "refused";
-    this.#persistRows(commit.partition, merged, waiter, this.#entryOfCommit(commit, rows, stamp));
+    const entry = this.#isJournaled(rows)
+      ? complete(this.#entryOfCommit(commit, rows, stamp))
+      : undefined;
+    this.#persistRows(commit.partition, merged, waiter, entry);
     if (this.wasRejected) return "full";
     for (const { key, before, row } of merged) this.#onOwnWrite?.(key, before, row);
     return "stored";
   }
 
-  #entryOfCommit(
+  #isJournaled(rows: readonly { readonly key: Key }[]): boolean {
+    return rows.some(({ key }) => this.#journals.covers(key));
+  }
+
+  /** The entry has the rows of all buckets, because a journal may start between two steps. */
+  *#entryOfCommit(
     commit: CommitId,
     group: readonly LogRow[],
     stamp: number,
-  ): JournaledWrite | undefined {
+  ): Steps<JournaledWrite | undefined> {
     const { partition } = commit;
     const rows: JournalRow[] = [];
     let origin: JournaledWrite["origin"] = "rows";
     for (const row of group) {
       const { key, delta } = row;
-      if (!this.#journals.covers(key)) continue;
+      yield 1;
       const planned = rowOfResult(row);
       if (planned !== undefined) {
         // The delete of an absent key is no change.
@@ -829,7 +840,7 @@ export class Replica {
     deltas: readonly RowDelta[],
     stamp: number,
   ): JournaledWrite | undefined {
-    if (!merged.some(({ key }) => this.#journals.covers(key))) return undefined;
+    if (!this.#isJournaled(merged)) return undefined;
     const rows = merged.flatMap(({ key, before, row }, at) => {
       return writtenRows(key, before, recordBytesOf(row), deltas[at]!.delta);
     });

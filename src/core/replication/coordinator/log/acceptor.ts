@@ -13,6 +13,7 @@
  */
 import { assert } from "../../../base/assert.ts";
 import type { Instant } from "../../../base/instant.ts";
+import { advance, complete, type Steps } from "../../../base/steps.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import { isHigherBallot, isSameBallot } from "../../../protocol/ballot.ts";
 import type { LogRow } from "../../journal/written-row.ts";
@@ -22,6 +23,7 @@ import type { LogStore } from "./log-store.ts";
 import {
   type AcceptorRequest,
   type AcceptorResponse,
+  copyEntry,
   groupsOf,
   type LogAccept,
   type LogEntry,
@@ -37,7 +39,7 @@ export interface ChosenRows {
     rows: readonly LogRow[],
     stamp: number,
     canUseReserve: boolean,
-  ): boolean;
+  ): Steps<boolean>;
   mergeChosen(partition: number, rows: readonly RowDelta[], canUseReserve: boolean): boolean;
   /** Merges the changes that this node has planned from its current rows. */
   storeChosen(partition: number, changes: readonly RowChange[], canUseReserve: boolean): boolean;
@@ -136,7 +138,7 @@ export class LogAcceptor {
 
   /** Merges all of a chosen entry that a recovery has found. */
   mergeRecovered(partition: number, entry: LogEntry): boolean {
-    return this.#mergeGroups(partition, entry, undefined, true);
+    return complete(this.#merge(partition, entry, undefined, true));
   }
 
   /** Whether the log has a delta of this row, which may still be merged somewhere. */
@@ -155,69 +157,52 @@ export class LogAcceptor {
     // An entry of several groups is never very large, and its groups reach a journal in one turn. A
     // journal that was turned on between them would seem to have all commits from there on.
     if (entry.rows.length <= this.#sliceRows || entry.groupSizes.length > 1) {
-      return this.#mergeGroups(partition, entry, planned, canUseReserve) ? "merged" : "full";
+      return complete(this.#merge(partition, entry, planned, canUseReserve)) ? "merged" : "full";
     }
     const log = this.#store.log(partition);
-    const before = log.merging;
     // Rule L42: A new term merges the whole entry again, because a row may have been lost since.
-    const isContinued = before?.sequence === sequence && isSameBallot(before.ballot, ballot);
-    const from = isContinued ? before.rows : 0;
-    const to = from + this.#sliceRows;
+    if (log.merging?.sequence !== sequence || !isSameBallot(log.merging.ballot, ballot)) {
+      // The deltas of any other entry than the log's own may be views of a receive buffer.
+      const kept = entry === log.tail?.entry ? entry : copyEntry(entry);
+      log.merging = {
+        ballot,
+        sequence,
+        steps: this.#merge(partition, kept, planned, canUseReserve),
+      };
+    }
+    const step = advance(log.merging.steps, this.#sliceRows);
+    if (step.done !== true) return "merging";
     log.merging = undefined;
-    const isStored =
-      (isContinued || this.#journal(partition, entry, 0, entry.rows, canUseReserve)) &&
-      this.#mergeRows(
-        partition,
-        entry.rows.slice(from, to),
-        planned && { ...planned, changes: planned.changes.slice(from, to) },
-        canUseReserve,
-      );
-    if (!isStored) return "full";
-    if (to >= entry.rows.length) return "merged";
-    log.merging = { ballot, sequence, rows: to };
-    return "merging";
+    return step.value ? "merged" : "full";
   }
 
-  #mergeGroups(
+  *#merge(
     partition: number,
     entry: LogEntry,
     planned: PlannedRows | undefined,
     canUseReserve: boolean,
-  ): boolean {
-    const groups = planned && groupsOf(entry, planned.changes);
-    return groupsOf(entry, entry.rows).every(
-      (rows, at) =>
-        this.#journal(partition, entry, at, rows, canUseReserve) &&
-        this.#mergeRows(
-          partition,
-          rows,
-          planned && { ...planned, changes: groups![at]! },
-          canUseReserve,
-        ),
-    );
-  }
-
-  #mergeRows(
-    partition: number,
-    rows: readonly RowDelta[],
-    planned: PlannedRows | undefined,
-    canUseReserve: boolean,
-  ): boolean {
-    return planned === undefined
-      ? this.#rows.mergeChosen(partition, rows, canUseReserve)
-      : this.#rows.storeChosen(partition, planned.changes, planned.canUseReserve);
-  }
-
-  /** A token is a wall-clock time, so it stands in for the stamp of a leader without journals. */
-  #journal(
-    partition: number,
-    { token, stamp }: LogEntry,
-    group: number,
-    rows: readonly LogRow[],
-    canUseReserve: boolean,
-  ): boolean {
-    const commit = { partition, sequence: token + group };
-    return this.#rows.journalChosen(commit, rows, stamp || token, canUseReserve);
+  ): Steps<boolean> {
+    const { token, stamp } = entry;
+    const changes = planned && groupsOf(entry, planned.changes);
+    const size = this.#sliceRows;
+    for (const [at, rows] of groupsOf(entry, entry.rows).entries()) {
+      // A token is a wall-clock time, so it stands in for the stamp of a leader without journals.
+      const commit = { partition, sequence: token + at };
+      if (!(yield* this.#rows.journalChosen(commit, rows, stamp || token, canUseReserve)))
+        return false;
+      for (let from = 0; from < rows.length; from += size) {
+        if (from > 0) yield size;
+        const isStored = planned
+          ? this.#rows.storeChosen(
+              partition,
+              changes![at]!.slice(from, from + size),
+              planned.canUseReserve,
+            )
+          : this.#rows.mergeChosen(partition, rows.slice(from, from + size), canUseReserve);
+        if (!isStored) return false;
+      }
+    }
+    return true;
   }
 
   #accept(now: Instant, request: LogAccept, respond: Respond): Refusal | undefined {

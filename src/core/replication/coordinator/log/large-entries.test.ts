@@ -149,3 +149,12 @@ test("large entries: only a leader's deletes reach its rows through the reserve 
     assert.equal(term.isOver, !onlyDeletes);
   }
 });
+
+test("large entries: a holder that is down gets its hints in slices", () => {
+  const node = new ScriptedLeader().lead();
+  node.down.add("c");
+  node.propose("a,b,c,d,e,f,g,h");
+  node.accept("b");
+  assert.deepEqual(nextTurn(node).slice(-2), ["merged e,f,g,h", "hint a,b,c,d c"]);
+  assert.deepEqual(nextTurn(node), ["hint e,f,g,h c", "chosen [a,b,c,d,e,f,g,h] 1"]);
+});

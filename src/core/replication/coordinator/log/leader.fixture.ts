@@ -1,6 +1,7 @@
 /** One leader with its own acceptor and log. The test plays its peers, its rows and its clock. */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import { DeadlineWheel } from "../../../base/deadlines.ts";
+import type { Steps } from "../../../base/steps.ts";
 import { EMPTY_RECORD } from "../../../model/causality/record.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
@@ -258,13 +259,18 @@ export class ScriptedLeader {
       skippedChanges: 0,
       journalChosen: (_commit, list, _stamp, canUseReserve) => {
         this.journaled.push(keysOf(list));
-        return hasSpace(this.journalSpace, canUseReserve);
+        return withoutWork(hasSpace(this.journalSpace, canUseReserve));
       },
       mergeChosen: (_partition, list, canUseReserve) => merge(list, canUseReserve),
       storeChosen: (_partition, list, canUseReserve) => merge(list, canUseReserve),
     } satisfies ChosenRows;
     return rows;
   }
+}
+
+function* withoutWork(result: boolean): Steps<boolean> {
+  yield 0;
+  return result;
 }
 
 function hasSpace(space: ScriptedLeader["logSpace"], canUseReserve: boolean | undefined): boolean {

@@ -80,6 +80,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #freeRoom: (() => void) | undefined = undefined;
   /** Ends the claim of this commit on its entries in unique indexes. */
   #freeEntries: (() => void) | undefined = undefined;
+  /** See `encodeAhead`. */
+  #encoded: Map<RowChange, LogRow> | undefined = undefined;
   readonly #expiredInRanges: Key[] = [];
   readonly #resume = (now: Instant): void => {
     this.#phase = "preparing";
@@ -432,24 +434,19 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     return removal;
   }
 
+  encodeAhead(change: RowChange): void {
+    (this.#encoded ??= new Map()).set(change, this.#encode(change, false));
+  }
+
   /** Only the leader's rows are current, so it tells the acceptors what a change feed must show. */
-  #withResults(
-    rows: readonly LogRow[],
-    changes: readonly RowChange[],
-    bytesMax: number,
-    isExpiry: boolean,
-  ): readonly LogRow[] {
+  #encode({ key, delta }: RowChange, isExpiry: boolean): LogRow {
     const { env, admitted, keys } = this;
-    let bytes = 0;
-    return rows.map((row, at) => {
-      const { key } = row;
-      if (!env.journals.hasFeed(key)) return row;
-      const isChunk = kindOf(key) === "chunk";
-      const before = isChunk ? loadRow(env, admitted.rowId.partition, key) : keys.row(key);
-      if (before === DAMAGED) return row;
-      const result = encodeResult(before.record, changes[at]!.delta, row.delta, isExpiry);
-      return (bytes += result.length) > bytesMax ? row : { ...row, result };
-    });
+    const row = { key, delta: encodeRecord(delta), result: EMPTY_BYTES };
+    if (!env.journals.hasFeed(key)) return row;
+    const isChunk = kindOf(key) === "chunk";
+    const before = isChunk ? loadRow(env, admitted.rowId.partition, key) : keys.row(key);
+    if (before === DAMAGED) return row;
+    return { ...row, result: encodeResult(before.record, delta, row.delta, isExpiry) };
   }
 
   /** `commit` is undefined for the removal of expired keys, after which the plan runs. */
@@ -458,9 +455,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const { request, rowId } = admitted;
     const term = this.#term!;
     assert(this.#phase === "preparing" && !this.hasResponded, "a plan has run out of turn");
-    const rows = changes.map(({ key, delta }) => {
-      return { key, delta: encodeRecord(delta), result: EMPTY_BYTES };
-    });
+    const encoded = commit && this.#encoded;
+    const rows = changes.map((change) => encoded?.get(change) ?? this.#encode(change, !commit));
+    this.#encoded = undefined;
     const onlyDeletes = commit === undefined || changes.every(isDelete);
     const bytes = rows.reduce((sum, { key, delta }) => sum + key.length + delta.length, 0);
     const problem =
@@ -485,7 +482,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const tokenBefore = term.token;
     const proposal: LogProposal = {
       changes,
-      rows: this.#withResults(rows, changes, bytesLeft - (reply?.outcome.length ?? 0), !commit),
+      rows: withResultsUpTo(rows, bytesLeft - (reply?.outcome.length ?? 0)),
       replies,
       onlyDeletes,
       // Rule L17: The deltas and the reply are wrong without the changes that the plan has seen.
@@ -644,6 +641,15 @@ function withReadQuorum(admitted: AdmittedRequest, mask: number, needed: number)
   const readSets = [{ mask, needed, primaries: needed }];
   const regions = { coordinators: -1, remote: [], ...admitted.regions, readSets };
   return { ...admitted, regions, readNeeded: needed, readPrimaries: needed };
+}
+
+/** The acceptors derive the results that do not fit into the entry from their own rows. */
+function withResultsUpTo(rows: readonly LogRow[], bytesMax: number): readonly LogRow[] {
+  let bytes = 0;
+  return rows.map((row) => {
+    const fits = row.result.length === 0 || (bytes += row.result.length) <= bytesMax;
+    return fits ? row : { ...row, result: EMPTY_BYTES };
+  });
 }
 
 function isDelete({ isMinted, delta }: RowChange): boolean {

@@ -16,6 +16,7 @@
 import { assert } from "../../../base/assert.ts";
 import { allocTransient, ByteReader, ByteWriter, EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
+import type { Steps } from "../../../base/steps.ts";
 import { type ActorId, sameIdentity } from "../../../model/causality/actor.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import {
@@ -50,8 +51,10 @@ export class PartitionLog {
   tail: LogTail | undefined = undefined;
   /** Whether the tail's last entry is known to be chosen, and has been merged into the rows. */
   isMerged = false;
-  /** How far the merge of a large entry has got. See `acceptor.ts`. */
-  merging: { readonly ballot: Ballot; readonly sequence: number; rows: number } | undefined;
+  /** The rest of the merge of a large entry. See `acceptor.ts`. */
+  merging:
+    | { readonly ballot: Ballot; readonly sequence: number; readonly steps: Steps<boolean> }
+    | undefined;
   /** Whether a row of the log is unreadable, so that votes may be lost. */
   isDamaged = false;
   /** When a leader last stored something in the log. */
@@ -215,6 +218,7 @@ export class LogStore {
     if (!this.#writeLog(writes, done)) return false;
     log.tail = tail;
     log.isMerged = false;
+    log.merging = undefined;
     // Rule L1: This acceptor may have missed the ballot's election, but must now refuse lower ones.
     log.promised = higherBallot(log.promised, ballot);
     return true;

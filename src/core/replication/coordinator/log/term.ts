@@ -22,7 +22,7 @@ import { type CallId, isSameCall } from "../../../protocol/call-id.ts";
 import type { LogRow } from "../../journal/written-row.ts";
 import type { LogProposal, LogTerm, ProposalFate, ReplyLookup } from "./log-term.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
-import type { PlannedRows } from "./acceptor.ts";
+import type { MergeResult, PlannedRows } from "./acceptor.ts";
 import type { CurrentKeys } from "./current-keys.ts";
 import { DIRECT_TOKENS, type DirectResult, DirectWrite } from "./direct-commits.ts";
 import type { LogEnv } from "./env.ts";
@@ -66,6 +66,9 @@ interface Round {
 interface Merge extends PlannedRows {
   /** Whether a change has been left out, because its row is damaged. */
   hasSkipped: boolean;
+  result: MergeResult;
+  /** The number of rows that have been stored as hints. */
+  hinted: number;
 }
 
 type Callback = (now: Instant) => void;
@@ -540,22 +543,39 @@ export class Term implements LogTerm, DeadlineTarget {
     assert(entry.fenceMs >= this.fenceMs, "entry {} would move the call fence back", sequence);
     assert(entry.token > this.token || !this.isLeading, "entry {} repeats a token", sequence);
     this.#roundMs = now - this.#sentAt;
-    this.#merge = { changes: changesOf(proposals), canUseReserve, hasSkipped: false };
+    const changes = changesOf(proposals);
+    this.#merge = { changes, canUseReserve, hasSkipped: false, result: "merging", hinted: 0 };
     this.#mergeSlice(now, round, this.#merge);
   }
 
   /** The changes of a large entry stay pending, and no other entry starts, until its last slice. */
   #mergeSlice(now: Instant, round: Round, merge: Merge): void {
     const { acceptor, pending } = this.#env;
-    const { skippedChanges } = acceptor;
-    pending.isMerging = this.isLeading;
-    // Rule L5: Only now may the entry reach the rows, from which repair copies it to all replicas.
-    const result = acceptor.onChosen(this.#owner.partition, this.isLeading ? merge : undefined);
-    pending.isMerging = false;
-    merge.hasSkipped ||= acceptor.skippedChanges > skippedChanges;
-    assert(!this.isOver, "a term has ended within the merge of entry {}", round.sequence);
-    if (result === "merging") this.#inNextTurn(now, (at) => this.#mergeSlice(at, round, merge));
-    else this.#onMerged(now, round, merge, result === "merged");
+    if (merge.result === "merging") {
+      const { skippedChanges } = acceptor;
+      pending.isMerging = this.isLeading;
+      // Rule L5: Only now may the entry reach the rows, from which repair copies it everywhere.
+      merge.result = acceptor.onChosen(this.#owner.partition, this.isLeading ? merge : undefined);
+      pending.isMerging = false;
+      merge.hasSkipped ||= acceptor.skippedChanges > skippedChanges;
+      assert(!this.isOver, "a term has ended within the merge of entry {}", round.sequence);
+    }
+    if (merge.result !== "merging" && this.#storeHints(now, round.entry, merge)) {
+      this.#onMerged(now, round, merge);
+    } else this.#inNextTurn(now, (at) => this.#mergeSlice(at, round, merge));
+  }
+
+  /** Keeps the next slice of an entry for the holders that are down. Returns true at the end. */
+  #storeHints(now: Instant, entry: LogEntry, merge: Merge): boolean {
+    const { isUp, storeHint, sliceRows } = this.#env;
+    const down = this.voters.nodes.filter((node) => !isUp(node));
+    if (down.length === 0) return true;
+    // The rows of one hint must have distinct keys.
+    const groups = groupsOf(entry, entry.rows);
+    const isSliced = groups.length === 1;
+    const parts = isSliced ? [entry.rows.slice(merge.hinted, (merge.hinted += sliceRows))] : groups;
+    for (const node of down) for (const rows of parts) storeHint(now, rows, node);
+    return !isSliced || merge.hinted >= entry.rows.length;
   }
 
   #inNextTurn(now: Instant, task: Callback): void {
@@ -565,8 +585,9 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#env.deadlines.deferSlice(now, { onDeadline });
   }
 
-  #onMerged(now: Instant, round: Round, { changes, hasSkipped }: Merge, isMerged: boolean): void {
+  #onMerged(now: Instant, round: Round, { changes, hasSkipped, result }: Merge): void {
     const env = this.#env;
+    const isMerged = result === "merged";
     const { sequence, entry, proposals, tokens, accepted } = round;
     this.#merge = undefined;
     this.#round = undefined;
@@ -579,10 +600,6 @@ export class Term implements LogTerm, DeadlineTarget {
     this.token = Math.max(this.isLeading ? last : this.#directTokenMax, floor);
     this.fenceMs = entry.fenceMs;
     env.replies.add(now, this.#owner.partition, sequence, entry);
-    for (const node of this.voters.nodes) {
-      if (env.isUp(node)) continue;
-      for (const rows of groupsOf(entry, entry.rows)) env.storeHint(now, rows, node);
-    }
     if (!isMerged) env.onFull(now);
     // Rule L16: The plans of this term would not see an entry that its rows have missed. A waiting
     // plan may also have read a row before that was damaged.

@@ -57,6 +57,7 @@ export class Draft {
   readonly #write: PlannedWrite;
   /** The index that all keys without a row share. */
   #absent: Collection | undefined = undefined;
+  #changeCount = 0;
 
   constructor(write: PlannedWrite, wallMs: number, time: HybridTime = TIME_ZERO) {
     this.time = time;
@@ -116,6 +117,8 @@ export class Draft {
       const change = this.#changeOf(opened, row, steps);
       if ("kind" in change) return change;
       if (change.delta.context.length > 0) changes.push(change);
+      if (++this.#changeCount > this.#write.env.collections.sliceRows)
+        this.#write.encodeAhead?.(change);
       yield 1;
     }
     const { key, view } = opened;

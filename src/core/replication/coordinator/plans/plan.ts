@@ -53,6 +53,8 @@ export interface PlannedWrite {
   readonly keys: PreparedKeys;
   /** Prepares the keys that the plan needs now, and then runs it. */
   proceed(now: Instant): void;
+  /** Called for each change of a large commit, so that its encoding is a part of the same step. */
+  encodeAhead?(change: RowChange): void;
   /** Whether a commit may include the call of this follower now. */
   acceptsCall?(now: Instant, follower: AdmittedRequest): boolean;
 }
