@@ -176,12 +176,19 @@ test("floods: the requests of many HTTP connections start within the slice", asy
   const gateway = await HttpGateway.listen(LOOPBACK);
   t.after(() => gateway.close().then(() => node.host.close()));
   gateway.serve(node);
+  const port = Number(gateway.address.split(":")[1]);
+  const sockets = Array.from({ length: 100 }, () => connect(port, "127.0.0.1"));
+  t.after(() => sockets.forEach((socket) => socket.destroy()));
+  const put = "PUT /v1/kv/default/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx";
+  const putOnAll = (): Promise<unknown> => {
+    for (const socket of sockets) socket.write(put);
+    return Promise.all(sockets.map((socket) => once(socket, "data")));
+  };
+  // Node.js may accept only one connection in each turn.
+  await putOnAll();
   const turns = slowDownRequests(t);
-  const put = "PUT /v1/kv/default/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n";
-  const pipeline = `${`${put}\r\nx`.repeat(19)}${put}Connection: close\r\n\r\nx`;
-  const all = Array.from({ length: 60 }, () => exchange(gateway.address, pipeline));
-  for (const text of await Promise.all(all)) assert.equal(text.match(/HTTP\/1.1 /g)?.length, 20);
-  assertShortTurns(turns, 1_200);
+  await putOnAll();
+  assertShortTurns(turns, 100);
 });
 
 test("floods: a node runs a limited number of reads of whole pages at once", async (t) => {
