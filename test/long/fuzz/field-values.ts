@@ -8,6 +8,8 @@ export interface StoredKey {
   readonly dataType: DataType;
   /** The number of members. With more than 32 a key has chunks, and with more than 256, pages. */
   readonly size: number;
+  /** The length of a text that is not the default. */
+  readonly bytes?: number;
 }
 
 export const STORED_KEYS: readonly StoredKey[] = [
@@ -25,6 +27,16 @@ export const STORED_KEYS: readonly StoredKey[] = [
   { name: "zset3", dataType: "sorted-set", size: 300 },
   { name: "list3", dataType: "list", size: 300 },
   { name: "geo1", dataType: "sorted-set", size: 3 },
+];
+
+/** Each of these is the subject of a whole episode, because storing it takes long. */
+export const LARGE_KEYS: readonly StoredKey[] = [
+  { name: "str9", dataType: "text", size: 1, bytes: 15_000_000 },
+  { name: "zset9", dataType: "sorted-set", size: 20_000 },
+  { name: "list9", dataType: "list", size: 20_000 },
+  { name: "hash9", dataType: "hash", size: 20_000 },
+  { name: "set9", dataType: "set", size: 20_000 },
+  { name: "stream9", dataType: "stream", size: 5_000 },
 ];
 
 /** The integers that a varint can hold. */

@@ -6,6 +6,7 @@ import { HttpGateway } from "#src/gateway/http/http-gateway.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import type { RunningNode } from "#src/server/lifecycle/start-node.ts";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
+import { TurnMeter } from "../../support/turn-meter.ts";
 import type { FieldValues } from "./field-values.ts";
 
 export interface FuzzedNode {
@@ -34,7 +35,6 @@ export interface RoundResult {
   readonly succeeded: number;
 }
 
-const SAMPLE_MS = 10;
 const ANY_PORT = { listen: "127.0.0.1:0" };
 
 export class FuzzedCluster implements AsyncDisposable {
@@ -42,9 +42,7 @@ export class FuzzedCluster implements AsyncDisposable {
   /** The first error that stopped a node, or that a gateway did not expect. */
   error: unknown = undefined;
   readonly #cluster: LocalCluster;
-  readonly #timer = setInterval(() => this.#sample(), SAMPLE_MS);
-  #sampled = { cpuMs: cpuMs(), wallMs: performance.now() };
-  #longestTurnMs = 0;
+  readonly #turns = new TurnMeter();
 
   /** With three nodes, each key has two replicas, so the third node forwards every request. */
   static async start(count: 1 | 3): Promise<FuzzedCluster> {
@@ -71,15 +69,12 @@ export class FuzzedCluster implements AsyncDisposable {
 
   /** Returns the CPU time of the longest turn of the event loop since the previous call. */
   takeLongestTurnMs(): number {
-    this.#sample();
-    const longest = this.#longestTurnMs;
-    this.#longestTurnMs = 0;
     for (const events of this.#cluster.events) events.length = 0;
-    return longest;
+    return this.#turns.takeLongestMs();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    clearInterval(this.#timer);
+    this.#turns[Symbol.dispose]();
     const gateways = this.nodes.flatMap(({ redis, http, grpc }) => [redis, http, grpc]);
     await Promise.all(gateways.map((gateway) => gateway.close()));
     await this.#cluster.stop();
@@ -89,19 +84,6 @@ export class FuzzedCluster implements AsyncDisposable {
   readonly #onError = (error: unknown): void => {
     this.error ??= error;
   };
-
-  /** The CPU time of a process includes its helper threads, so the elapsed time bounds it. */
-  #sample(): void {
-    const before = this.#sampled;
-    const now = (this.#sampled = { cpuMs: cpuMs(), wallMs: performance.now() });
-    const turnMs = Math.min(now.cpuMs - before.cpuMs, now.wallMs - before.wallMs);
-    this.#longestTurnMs = Math.max(this.#longestTurnMs, turnMs);
-  }
-}
-
-export function cpuMs(): number {
-  const { user, system } = process.cpuUsage();
-  return (user + system) / 1_000;
 }
 
 /** Opens a connection. A node may reset it, which only closes it. */

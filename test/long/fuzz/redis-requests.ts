@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { Random } from "#src/core/base/random.ts";
 import { COMMAND_GROUPS } from "#src/gateway/redis/commands/groups.ts";
 import { drawCommand, FORMS } from "../../support/redis/redis-commands.ts";
-import type { FieldValues, StoredKey } from "./field-values.ts";
+import { type FieldValues, LARGE_KEYS, type StoredKey } from "./field-values.ts";
 import { dial, type FuzzedNode, type FuzzedPort } from "./fuzzed-cluster.ts";
 
 /** The arguments of a command, as binary strings. */
@@ -41,6 +41,15 @@ const CHANGES_CONNECTION = /^(.*subscribe|multi|client\|reply)$/;
 /** These would remove the data that the rest of the round needs, or close its connection. */
 const RARE = /^(flush.*|quit|select|gramme\.bucket)$/;
 const CALL = "return redis.pcall(unpack(ARGV))";
+const SIZE_COMMANDS = {
+  text: "STRLEN",
+  hash: "HLEN",
+  set: "SCARD",
+  "sorted-set": "ZCARD",
+  list: "LLEN",
+  stream: "XLEN",
+};
+const STORED_MEMBERS_MAX = 1_000;
 const UNBLOCK_MS = 1;
 const END = "end of the round";
 
@@ -65,6 +74,19 @@ const EXAMPLES = ((): readonly (readonly [name: string, examples: readonly Comma
 const VARIADIC = EXAMPLES.filter(([name]) => {
   return COMMANDS.some((command) => command.name === name && command.arity < 0);
 });
+
+/** The commands that use the type of each large key, with the examples in which they do. */
+const BY_LARGE_KEY = new Map(
+  LARGE_KEYS.map((key) => {
+    const isSameType = (arg: string): boolean =>
+      KEY.test(arg) && key.name.startsWith(arg.slice(0, -1));
+    const using = EXAMPLES.map(([name, examples]) => {
+      // The first example is only a filler of the right length.
+      return [name, examples.slice(1).filter((args) => args.some(isSameType))] as const;
+    });
+    return [key, using.filter(([, examples]) => examples.length > 0)];
+  }),
+);
 
 /** Returns the name, the key and the operands of the command that has this name in the table. */
 export function argumentsFor(values: FieldValues, name: string): string[] {
@@ -141,7 +163,8 @@ export const REDIS_PORT: FuzzedPort<readonly Command[]> = {
   name: "Redis",
   roundRequests: 256,
   draw(values) {
-    let [name, examples] = values.pick(values.isLarge && !values.oneIn(4) ? VARIADIC : EXAMPLES);
+    const usual = values.isLarge && !values.oneIn(4) ? VARIADIC : EXAMPLES;
+    let [name, examples] = values.pick(BY_LARGE_KEY.get(values.subject) ?? usual);
     while (RARE.test(name) && !values.oneIn(16)) [name, examples] = values.pick(EXAMPLES);
     const args = drawArguments(values, values.pick(examples), name.split("|").length);
     if (CHANGES_CONNECTION.test(name)) return [args, ["RESET"]];
@@ -166,26 +189,47 @@ export async function restore(target: FuzzedNode, key: string, stored: StoredKey
   await exchange(target, [...commands, ["GRAMME.BUCKET", "locks"], ...commands]);
 }
 
-function commandsThatStore(key: string, { name, dataType, size }: StoredKey): readonly Command[] {
-  const members = Array.from({ length: size }, (_, index) => `m${index}`);
+/** Stores a large key in the database of the Redis port, unless it still has its type and size. */
+export async function restoreLarge(
+  target: FuzzedNode,
+  key: string,
+  stored: StoredKey,
+): Promise<void> {
+  const sizeCommand = SIZE_COMMANDS[stored.dataType];
+  const size = Number.parseInt((await exchange(target, [[sizeCommand, key]])).slice(1), 10);
+  if (size >= (stored.bytes ?? stored.size) / 2) return;
+  await exchange(target, [["DEL", key], ...commandsThatStore(key, stored)]);
+}
+
+function commandsThatStore(key: string, { name, dataType, size, bytes }: StoredKey): Command[] {
+  const parts: number[][] = [];
+  for (let first = 0; first < size; first += STORED_MEMBERS_MAX) {
+    const length = Math.min(STORED_MEMBERS_MAX, size - first);
+    parts.push(Array.from({ length }, (_, at) => first + at));
+  }
+  const adding = (command: string, argsOf: (index: number) => Command): Command[] =>
+    parts.map((part) => [command, key, ...part.flatMap(argsOf)]);
   switch (dataType) {
     case "text":
+      if (bytes !== undefined) return [["SETRANGE", key, `${bytes - 1}`, "7"]];
       return [[{ hll1: "PFADD", num1: "INCRBY" }[name] ?? "SET", key, "7"]];
     case "hash":
-      return [["HSET", key, ...members.flatMap((member) => [member, "1"])]];
+      return adding("HSET", (index) => [`m${index}`, "1"]);
     case "set":
-      return [["SADD", key, ...members]];
+      return adding("SADD", (index) => [`m${index}`]);
     case "sorted-set":
-      return [["ZADD", key, ...members.flatMap((member, index) => [`${index}`, member])]];
+      return adding("ZADD", (index) => [`${index}`, `m${index}`]);
     case "list":
-      return [["RPUSH", key, ...members]];
+      return adding("RPUSH", (index) => [`m${index}`]);
     case "stream":
       return [
-        ["MULTI"],
-        ...members.map((member, index) => ["XADD", key, `${index + 1}-1`, member, "1"]),
+        ...parts.flatMap((part) => [
+          ["MULTI"],
+          ...part.map((index) => ["XADD", key, `${index + 1}-1`, `m${index}`, "1"]),
+          ["EXEC"],
+        ]),
         ["XGROUP", "CREATE", key, "g", "0"],
         ["XREADGROUP", "GROUP", "g", "c", "COUNT", "2", "STREAMS", key, ">"],
-        ["EXEC"],
       ];
   }
 }

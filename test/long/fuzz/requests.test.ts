@@ -12,16 +12,17 @@ import { test, type TestContext } from "node:test";
 import { inspect } from "node:util";
 import { Random } from "#src/core/base/random.ts";
 import { FIRST_SEED } from "../../support/seeds.ts";
-import { FieldValues, STORED_KEYS } from "./field-values.ts";
-import { cpuMs, FuzzedCluster, type FuzzedPort, type RoundResult } from "./fuzzed-cluster.ts";
+import { cpuMs } from "../../support/turn-meter.ts";
+import { FieldValues, LARGE_KEYS, STORED_KEYS, type StoredKey } from "./field-values.ts";
+import { FuzzedCluster, type FuzzedPort, type RoundResult } from "./fuzzed-cluster.ts";
 import { GRPC_PORT } from "./grpc-requests.ts";
 import { HTTP_PORT } from "./http-requests.ts";
 import { FRAME_PORT, NATIVE_PORT } from "./native-requests.ts";
-import { REDIS_PORT, restore } from "./redis-requests.ts";
+import { REDIS_PORT, restore, restoreLarge } from "./redis-requests.ts";
 
 const REQUESTS = Number(process.env["GRAMME_FUZZ"] ?? 6_000);
 /** The most CPU time that one request may take without letting other work run. */
-const TURN_MS_MAX = 1_000;
+const TURN_MS_MAX = 500;
 const RESPONSE_MS_MAX = 90_000;
 /** After a change to the layout, a request may wait for a member that does not exist. */
 const ADMIN_IDLE_MS = 100;
@@ -42,6 +43,8 @@ interface Episode {
   readonly nodes: 1 | 3;
   readonly wellFormedShare: number;
   readonly rounds: readonly Round[];
+  /** The subject of all rounds. Without it, the rounds draw small keys. */
+  readonly largeKey?: StoredKey;
 }
 
 interface Failure {
@@ -76,6 +79,13 @@ function largeEpisode(seed: number): Episode {
   return { seed, nodes: seed % 4 === 0 ? 3 : 1, wellFormedShare: 1, rounds };
 }
 
+/** The members of a collection are too slow to store for many requests, but a value is not. */
+function largeKeyEpisode(seed: number): Episode {
+  const largeKey = LARGE_KEYS[seed % LARGE_KEYS.length]!;
+  const rounds = roundsOf([0, largeKey.dataType === "text" ? 120 : 30, 0, 0, 0], { size: 1 });
+  return { seed, nodes: 1, wellFormedShare: 1, rounds, largeKey };
+}
+
 test("fuzz: boundary values in requests stop no node", async (t) => {
   const totals: Totals = new Map();
   for (let seed = FIRST_SEED; !isComplete(totals); seed++) {
@@ -91,6 +101,14 @@ test("fuzz: huge and repeated fields block no node", async (t) => {
   const totals: Totals = new Map();
   for (let episode = 0; episode < REQUESTS / 500_000; episode++) {
     await check(largeEpisode(FIRST_SEED + episode), totals);
+  }
+  report(t, totals);
+});
+
+test("fuzz: commands on large collections and values block no node", async (t) => {
+  const totals: Totals = new Map();
+  for (let episode = 0; episode < Math.max(LARGE_KEYS.length, REQUESTS / 100_000); episode++) {
+    await check(largeKeyEpisode(FIRST_SEED + episode), totals);
   }
   report(t, totals);
 });
@@ -128,20 +146,24 @@ async function check(episode: Episode, totals: Totals): Promise<void> {
 
 /** With `isolatedRound`, sends the requests of that round one by one, and stops after it. */
 async function run(
-  { seed, nodes, wellFormedShare, rounds }: Episode,
+  { seed, nodes, wellFormedShare, rounds, largeKey }: Episode,
   totals: Totals,
   isolatedRound: number | undefined,
 ): Promise<Failure | undefined> {
   const random = new Random(seed).fork("requests");
   const values = new FieldValues(random, random.chance(0.5) ? "{t}" : "");
   values.wellFormedShare = wellFormedShare;
+  if (largeKey !== undefined) values.subject = largeKey;
   await using cluster = await FuzzedCluster.start(nodes);
   for (const key of STORED_KEYS) await restore(cluster.nodes[0]!, values.keyPrefix + key.name, key);
   for (const [round, { port, size, isAdmin = false, isLarge = false }] of rounds.entries()) {
-    const startMs = cpuMs();
     const target = random.pick(cluster.nodes);
+    if (largeKey !== undefined) {
+      await restoreLarge(target, values.keyPrefix + largeKey.name, largeKey);
+    }
+    const startMs = cpuMs();
     // Few requests change the key if most are rejected, and restoring it is expensive.
-    const isNewSubject = wellFormedShare > 0.5 || round % 8 === 0;
+    const isNewSubject = largeKey === undefined && (wellFormedShare > 0.5 || round % 8 === 0);
     if (isNewSubject) values.subject = random.pick(STORED_KEYS);
     const { subject } = values;
     values.isAdmin = isAdmin;
@@ -154,8 +176,9 @@ async function run(
       }
     });
     const { idleTime } = performance.nodeTiming;
+    const mayBeLong = isLarge || largeKey !== undefined;
     const isOver = (): boolean => {
-      if (isLarge) return cpuMs() - startMs > LARGE_CPU_MS;
+      if (mayBeLong) return cpuMs() - startMs > LARGE_CPU_MS;
       return isAdmin && performance.nodeTiming.idleTime - idleTime > ADMIN_IDLE_MS;
     };
     let requests = drawn;
@@ -168,7 +191,7 @@ async function run(
         const result = await watch(cluster, port.send(requests, target), isOver);
         const turnMs = Math.round(cluster.takeLongestTurnMs());
         if (turnMs > TURN_MS_MAX) throw new BlockedError(`a turn took ${turnMs} ms of CPU time`);
-        if (result === undefined && isLarge) return undefined;
+        if (result === undefined && mayBeLong) return undefined;
         const before = totals.get(port) ?? { handled: 0, succeeded: 0, cpuMs: 0 };
         totals.set(port, {
           handled: before.handled + (result?.handled ?? 0),

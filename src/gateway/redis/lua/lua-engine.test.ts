@@ -2,10 +2,11 @@
  * Tests the sandbox and the limits. test/long/redis/lua-against-redis.test.ts tests the language.
  */
 import assert from "node:assert/strict";
-import { test, type TestContext } from "node:test";
+import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { ErrorReply, type RespReply } from "../../../core/commands/reply.ts";
+import { shortenSlices } from "../tasks/short-slices.fixture.ts";
 import { loadLuaEngine, type ScriptHost, type ScriptLimit } from "./lua-engine.ts";
 
 const engine = await loadLuaEngine();
@@ -24,17 +25,6 @@ async function run(
   if (!engine.has(script)) await engine.compile(script, Buffer.from(script, "latin1"), NO_LIMIT);
   const whole: ScriptHost = { call: async (args) => args.at(-1)!, isAllowed: () => true, ...host };
   return plain(await engine.run(script, [], [], whole, { ...NO_LIMIT, ...limit }));
-}
-
-/** Makes the clock so fast that every time slice ends at its second check. */
-function shortenSlices(t: TestContext): void {
-  let now = performance.now();
-  // A mock would record every call.
-  performance.now = () => (now += 1_000);
-  t.after(async () => {
-    await nextTurn();
-    Reflect.deleteProperty(performance, "now");
-  });
 }
 
 function plain(reply: RespReply): unknown {

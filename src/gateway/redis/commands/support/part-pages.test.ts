@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { GrammeError } from "../../../../client/request/gramme-error.ts";
 import { keyOf } from "../../../../core/model/ring/key.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
-import { PartPages, allOf } from "./part-pages.ts";
+import { shortenSlices } from "../../tasks/short-slices.fixture.ts";
+import { allOf, inPages, PartPages } from "./part-pages.ts";
 import { runTask, waitFor } from "../../tasks/task.ts";
 
 /** Pops from a set of a constant size. A response is an error, or has one member per letter. */
@@ -43,4 +45,19 @@ test("paged pop: members that another client has taken are replaced", async () =
 
 test("paged pop: stops if a stale replica returns only removed members", async () => {
   assert.equal(await pop("ab", "cd", ""), "ab");
+});
+
+test("pages: the pages of a hundred commands do not add up in one turn", async (t) => {
+  shortenSlices(t);
+  const seen = { items: 0 };
+  function* items(): Generator<number> {
+    for (let at = 0; at < 1_000; at++) yield seen.items++;
+  }
+  const running = Array.from({ length: 100 }, async () => runTask(allOf(inPages(items()))));
+  while (seen.items < 100 * 1_000) {
+    const before = seen.items;
+    await nextTurn();
+    assert.ok(seen.items - before < 1_000, `one turn has handled ${seen.items - before} items`);
+  }
+  await Promise.all(running);
 });
