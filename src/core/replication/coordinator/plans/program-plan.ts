@@ -284,7 +284,8 @@ export class ProgramPlan implements Plan {
       return { kind: "result", result: end.result, context: EMPTY_BYTES, receipt };
     };
     const mutated = end.commits ? [...run.opened.values()].filter((used) => used.isMutated) : [];
-    const changes = run.draft === undefined ? [] : yield* run.draft.allChanges(mutated);
+    const changed = mutated.filter((used) => !isDeleteOfAbsent(used));
+    const changes = run.draft === undefined ? [] : yield* run.draft.allChanges(changed);
     if ("kind" in changes) return changes;
     if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
     const keys = mutated.filter(isWritten).map(({ key }) => key);
@@ -301,6 +302,12 @@ function keepsTime({ listings, opened, draft }: Run): boolean {
 function addedKeysOf({ view }: DraftKey): number {
   if (view.steps.length === 0) return 0;
   return Number(view.dataType !== undefined) - Number(!view.stored.header.isTombstone);
+}
+
+/** Such a key has no change. BullMQ deletes five of them with every job. */
+function isDeleteOfAbsent({ view, collection }: DraftKey): boolean {
+  const isAbsent = collection === undefined && view.stored.header.context.length === 0;
+  return isAbsent && view.isCleared && view.steps.length === 1 && view.steps[0]!.kind === "clear";
 }
 
 function isWritten({ view }: DraftKey): boolean {
