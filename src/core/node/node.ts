@@ -30,7 +30,7 @@ import {
   forwarded,
 } from "../protocol/messages.ts";
 import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
-import type { ListedKeys, ListQuery, ProgramEnd, ProgramReply } from "../protocol/transaction.ts";
+import type { ListedKeys, ListQuery, ProgramEnd, CallProgress } from "../protocol/transaction.ts";
 import type { Failed, LocalValue } from "../protocol/outcomes.ts";
 import { canResend, type ClientRequest } from "../protocol/requests.ts";
 import type { RepairCommand, RepairReport } from "../replication/anti-entropy/admin.ts";
@@ -194,13 +194,7 @@ export class Node extends Subsystems {
   }
 
   /** Runs one command of a transaction's program. The first one sets the wall time of the run. */
-  call(
-    now: Instant,
-    run: number,
-    wallMs: number,
-    key: Key,
-    call: CommandCall,
-  ): ProgramReply | Failed {
+  call(now: Instant, run: number, wallMs: number, key: Key, call: CommandCall): CallProgress {
     this.now = now;
     this.background.onClientOperation(now);
     return this.coordinator.call(now, run, wallMs, key, call);

@@ -3,7 +3,7 @@
  * program that the core cannot read, such as a Lua script. The host runs it on the coordinator:
  *
  *     node ── `program-due` event ──▶ host
- *     node ◀── `Node.call`, once for each command ── host
+ *     node ◀── `Node.call`, once for each command, which may pause ── host
  *     node ◀── `Node.listKeys`, once for each page of a listing ── host
  *     node ◀── `Node.endProgram` ── host
  *
@@ -54,3 +54,11 @@ const COMMAND_ERRORS: ReadonlySet<FailureCode> = new Set<FailureCode>([
 export function abortsProgram({ code }: Failed): boolean {
   return !COMMAND_ERRORS.has(code);
 }
+
+/** A large command of a program after one slice. The host calls `resume` as a further input. */
+export interface PausedCall<Reply = ProgramReply> {
+  readonly kind: "paused";
+  resume(): CallProgress<Reply>;
+}
+
+export type CallProgress<Reply = ProgramReply> = Reply | Failed | PausedCall<Reply>;

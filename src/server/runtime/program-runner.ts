@@ -6,7 +6,12 @@ import type { CommandCall } from "../../core/commands/command.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Catalogue } from "../../core/model/ring/catalogue.ts";
 import { type Failed, failed, type ReplyOutcome } from "../../core/protocol/outcomes.ts";
-import type { ListedKeys, ListQuery, ProgramEnd } from "../../core/protocol/transaction.ts";
+import type {
+  CallProgress,
+  ListedKeys,
+  ListQuery,
+  ProgramEnd,
+} from "../../core/protocol/transaction.ts";
 import type { SubscriberCounts } from "./subscriber-counts.ts";
 
 /** The store as one run of a program sees it. */
@@ -19,7 +24,7 @@ export interface ProgramStore {
   wallMs(): number;
   /** Whether the node has stopped, so that the run is useless. */
   readonly isStopped: () => boolean;
-  call(key: Key, call: CommandCall): ReplyOutcome | Failed;
+  call(key: Key, call: CommandCall): CallProgress<ReplyOutcome>;
   /** After a failure, the run must end. */
   list(query: ListQuery): ListedKeys | Failed;
   /** Counts memory that the run keeps until it ends. After a failure, the run must end. */

@@ -6,6 +6,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Node } from "../../core/node/node.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
+import type { CallProgress } from "../../core/protocol/transaction.ts";
 import { type ProgramRunner, type ProgramStore, RUN_EVICTED } from "./program-runner.ts";
 import type { SubscriberCounts } from "./subscriber-counts.ts";
 import type { MemoryBudget } from "./memory-budget.ts";
@@ -58,17 +59,22 @@ export class ProgramRuns {
     let writtenBytes = 0;
     const whenRoom = (): Promise<void> | undefined => writes.whenRoom(run);
     let startMs: number | undefined;
+    const onProgress = (outcome: CallProgress = rejection()): CallProgress => {
+      if (outcome.kind === "failed") return outcome;
+      if (outcome.kind === "paused") {
+        return { kind: "paused", resume: () => onProgress(host.input(() => outcome.resume())) };
+      }
+      writes.onWrite(run, key, (writtenBytes += outcome.writtenBytes));
+      return hold(outcome.writtenBytes) ?? outcome;
+    };
     const call: ProgramStore["call"] = (target, body) => {
       const isWrite = body.command.effect !== "read";
       onCall(target, isWrite);
       const wallMs = (startMs ??= host.wallMs());
-      const outcome =
-        (isWrite ? checkSpace(target, body) : undefined) ??
-        host.input((node, now) => node.call(now, run, wallMs, target, body)) ??
-        rejection();
-      if (outcome.kind === "failed") return outcome;
-      writes.onWrite(run, key, (writtenBytes += outcome.writtenBytes));
-      return hold(outcome.writtenBytes) ?? outcome;
+      const refusal = isWrite ? checkSpace(target, body) : undefined;
+      return (
+        refusal ?? onProgress(host.input((node, now) => node.call(now, run, wallMs, target, body)))
+      );
     };
     const list: ProgramStore["list"] = (query) => {
       const wallMs = (startMs ??= host.wallMs());

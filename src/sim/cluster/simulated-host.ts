@@ -569,6 +569,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     const step = (): void => {
       if (node !== this.#node) return;
       const now = this.#scheduler.now + this.#originMs;
+      if (outcome !== undefined && "resume" in outcome) {
+        this.#stepScript(run, script, outcome.resume());
+        return this.#afterInput(node);
+      }
       const next = script.next(outcome!);
       if (next.done === true) node.endProgram(now, run, next.value);
       else if ("limit" in next.value) {

@@ -16,6 +16,7 @@ import {
   type OpenRequest,
   resent,
 } from "../../support/scenarios/log-calls.ts";
+import { KEY } from "../../support/scenarios/log-cluster.ts";
 import { PARTITION, SLICE_ROWS, SteppedLogs } from "../../support/scenarios/stepped-logs.ts";
 
 /** Each member of a collection has its own row, and a slice has two rows. */
@@ -207,3 +208,20 @@ for (const [name, settings] of [
     assert.equal(liveRows(cluster), 0);
   });
 }
+
+test("large writes: a long script commits while plain commands keep changing its key", () => {
+  const { first, start, send, resultOf, ask } = callCluster();
+  ask(first, "get");
+  const commands = Array.from({ length: 50 }, () => ({ kind: "get", key: KEY }) as const);
+  const script = start(first, { kind: "script", commands, commits: true }, 0);
+  const increments: OpenRequest[] = [];
+  while (script.entry === undefined && increments.length < 900) {
+    increments.push(send(first, "incr", {}, 1));
+  }
+  assert.equal(script.entry?.status, "ok");
+  assert.deepEqual(
+    increments.map(resultOf),
+    increments.map((_, at) => at + 1),
+  );
+  assert.equal(ask(first, "get"), String(increments.length));
+});

@@ -66,7 +66,7 @@ import type {
   ListedKeys,
   ListQuery,
   ProgramEnd,
-  ProgramReply,
+  CallProgress,
 } from "../../protocol/transaction.ts";
 import { Turns } from "./plans/turns.ts";
 import { UniquePlan } from "./plans/unique-plan.ts";
@@ -272,13 +272,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   }
 
   /** Runs a command of a transaction's program. It fails if the transaction has ended. */
-  call(
-    now: Instant,
-    run: number,
-    wallMs: number,
-    key: Key,
-    call: CommandCall,
-  ): ProgramReply | Failed {
+  call(now: Instant, run: number, wallMs: number, key: Key, call: CommandCall): CallProgress {
     const plan = this.#programOf(run);
     if (plan === undefined) return RUN_AGAIN;
     const { parts, bytes } = inputSizeOf(call);

@@ -87,7 +87,7 @@ export interface Keyspace {
     command: Command<Input, Reply>,
     input: NoInfer<Input>,
     format: (reply: Reply) => RespReply,
-  ): RespReply | StoreCall;
+  ): RespReply | StoreCall | Promise<RespReply>;
   /**
    * A node may answer at once, and a command may send thousands of requests. The task therefore
    * lets other work run when its time slice is over.

@@ -9,8 +9,9 @@ import { GrammeError, toGrammeError } from "../../../client/request/gramme-error
 import { bytesToBinary } from "../../../core/base/utf8.ts";
 import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
-import type { Failed } from "../../../core/protocol/outcomes.ts";
+import type { Failed, ReplyOutcome } from "../../../core/protocol/outcomes.ts";
 import {
+  type CallProgress,
   abortsProgram,
   type ListedKeys,
   type ListQuery,
@@ -46,9 +47,14 @@ import type { Program, ProgramBatch, ProgramBatchResult, ProgramResult } from ".
 import { channelName, CHANNELS, countReceivers, messageItem } from "./pubsub.ts";
 import { redisKey } from "./redis-key.ts";
 import { isUnchanged, watchVersions } from "./watch-version.ts";
-import { runTask, type Task } from "../tasks/task.ts";
+import { pause, runTask, type Task } from "../tasks/task.ts";
 import { TimeLimit, TimeLimitError, TOO_SLOW } from "../tasks/time-limit.ts";
-import { callOf, type Command, type EventClass } from "../../../core/commands/command.ts";
+import {
+  callOf,
+  type Command,
+  type EventClass,
+  type CommandCall,
+} from "../../../core/commands/command.ts";
 import { commandRequest } from "../../../core/protocol/requests.ts";
 import { keyEventItem } from "../../../server/admin/pubsub-buffer.ts";
 
@@ -258,8 +264,9 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
     command: Command<Input, Reply>,
     input: NoInfer<Input>,
     format: (reply: Reply) => RespReply,
-  ): RespReply {
-    return format(this.step(key, command, input));
+  ): RespReply | Promise<RespReply> {
+    const reply = runTask(this.#run(key, command, input));
+    return reply instanceof Promise ? reply.then(format) : format(reply);
   }
 
   *send<Input, Reply>(
@@ -267,13 +274,31 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
     command: Command<Input, Reply>,
     input: NoInfer<Input>,
   ): Task<Reply> {
-    const reply = this.step(key, command, input);
+    const reply = yield* this.#run(key, command, input);
     if (isSliceOver()) yield nextSlice();
     return reply;
   }
 
   step<Input, Reply>(key: Key, command: Command<Input, Reply>, input: NoInfer<Input>): Reply {
     const call = callOf(command, input);
+    let outcome = this.#startStep(key, call);
+    while (outcome.kind === "paused") outcome = outcome.resume();
+    return this.#endStep(key, call, outcome);
+  }
+
+  /** Like `step`, but a large command lets other work run between its slices. */
+  *#run<Input, Reply>(
+    key: Key,
+    command: Command<Input, Reply>,
+    input: NoInfer<Input>,
+  ): Task<Reply> {
+    const call = callOf(command, input);
+    let outcome = this.#startStep(key, call);
+    for (; outcome.kind === "paused"; outcome = outcome.resume()) yield* pause();
+    return this.#endStep(key, call, outcome);
+  }
+
+  #startStep(key: Key, call: CommandCall): CallProgress<ReplyOutcome> {
     if (this.#aborted !== undefined) throw this.#aborted;
     const { grants, stepsMax } = this.#program;
     if (++this.#steps > stepsMax && stepsMax > 0) this.#abort(TOO_MANY_STEPS);
@@ -281,12 +306,15 @@ class ProgramSession implements TransactionSession, ListingSession, Keyspace {
       for (const each of requiredPermissions(accessOf(call))) this.#assertAllowed(each, key);
     }
     // A script that has not declared a key gets its slot from the first one that it uses.
-    const outcome = this.#store.call(key, call);
+    return this.#store.call(key, call);
+  }
+
+  #endStep<Reply>(key: Key, call: CommandCall<Reply>, outcome: ReplyOutcome | Failed): Reply {
     if (outcome.kind === "failed" && abortsProgram(outcome)) this.#abort(outcome);
     if (this.#slot !== undefined && slotOf(key) !== this.#slot) this.#abort(CROSS_SLOT);
     this.#checkTime();
     if (outcome.kind === "failed") throw toGrammeError(outcome, commandRequest(key, call));
-    if (command.effect !== "read") this.#writtenKeys.add(key);
+    if (call.command.effect !== "read") this.#writtenKeys.add(key);
     for (const event of outcome.events) this.#messages.push(keyEventItem(key, event));
     return outcome.reply as Reply;
   }

@@ -5,11 +5,11 @@
  * The next plan must see both, or two writes of one coordinator would not be isolated. They are
  * therefore also kept here until no write uses the key. A later prepare finds them on the replicas.
  */
-import type { Instant } from "../../../base/instant.ts";
 import { EMPTY_RECORD, type CausalRecord } from "../../../model/causality/record.ts";
 import { bucketOf, headerKeyOf, type Key, type KeyBounds } from "../../../model/ring/key.ts";
 import type { IndexLookup } from "../../../protocol/messages.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
+import type { KeyHold } from "./key-hold.ts";
 
 export class OpenKey {
   users = 0;
@@ -24,8 +24,7 @@ export class OpenKey {
    * no quorum. A write that builds on one could make its change permanent for this key alone.
    */
   unstoredCommits = 0;
-  /** The plan that is computing a commit of the key over several turns. See `paused-plan.ts`. */
-  pausedPlan: { enqueue(resume: (now: Instant) => void): void } | undefined = undefined;
+  hold: KeyHold | undefined = undefined;
 }
 
 /** A range of keys that an open write reads. */

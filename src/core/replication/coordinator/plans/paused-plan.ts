@@ -4,23 +4,19 @@
  *     plan.run ──more than one slice──▶ paused ──the last slice──▶ plan.run takes the result
  *                                         └─a key has changed────▶ plan.run starts again
  *
- * The other writes of the plan's keys wait meanwhile, and reads go on. The rows can still change,
+ * The other writes of the plan's keys wait meanwhile (`key-hold.ts`). The rows can still change,
  * through a repair or another coordinator. The computation is then discarded, so a commit always
  * follows from the rows as they are when it is made.
  */
 import type { Instant } from "../../../base/instant.ts";
 import { advance, complete, type Steps } from "../../../base/steps.ts";
 import type { PlanEnv } from "./env.ts";
-import type { OpenKey } from "./open-keys.ts";
 
 /** Further attempts do not pause, so that a key which keeps changing cannot starve its plan. */
 const PAUSED_ATTEMPTS_MAX = 2;
 
-type Callback = (now: Instant) => void;
-
 /** The write whose plan may pause. */
 export interface PlanOwner {
-  openKeys(): Iterable<OpenKey>;
   /** Returns a number that differs after every change to one of the keys. */
   version(): number;
   /** Reports the time that a slice has taken, including the wait for its turn. */
@@ -38,7 +34,6 @@ export class PausedPlan<Result> {
   #version = 0;
   #attempts = 0;
   #pausedAt: Instant = 0;
-  readonly #waiters: Callback[] = [];
 
   constructor(env: PlanEnv, owner: PlanOwner) {
     this.#env = env;
@@ -63,38 +58,25 @@ export class PausedPlan<Result> {
     if (this.#attempts++ >= PAUSED_ATTEMPTS_MAX) return complete(steps);
     this.#steps = steps;
     this.#version = this.#owner.version();
-    for (const open of this.#owner.openKeys()) open.pausedPlan ??= this;
     this.#awaitTurn(now);
     return undefined;
   }
 
-  /** Calls `resume` once this plan has committed or given up, in the order of these calls. */
-  enqueue(resume: Callback): void {
-    this.#waiters.push(resume);
-  }
-
-  /** The waiting writes go on in the next turn. */
   cancel(): void {
     this.#steps = undefined;
   }
 
   onDeadline(now: Instant): void {
     const steps = this.#steps;
-    if (steps !== undefined) {
-      this.#owner.onSlice(now - this.#pausedAt);
-      // A view reads the index of its key, so it must not be used once that has changed.
-      const step = this.#isCurrent ? advance(steps, this.#env.collections.sliceRows) : undefined;
-      if (step !== undefined && step.done !== true) return this.#awaitTurn(now);
-      this.#steps = undefined;
-      this.#result = step?.value;
-      this.#owner.resume(now);
-      this.#result = undefined;
-      if (this.isComputing) return;
-    }
-    for (const open of this.#owner.openKeys()) {
-      if (open.pausedPlan === this) open.pausedPlan = undefined;
-    }
-    for (const resume of this.#waiters.splice(0)) resume(now);
+    if (steps === undefined) return;
+    this.#owner.onSlice(now - this.#pausedAt);
+    // A view reads the index of its key, so it must not be used once that has changed.
+    const step = this.#isCurrent ? advance(steps, this.#env.collections.sliceRows) : undefined;
+    if (step !== undefined && step.done !== true) return this.#awaitTurn(now);
+    this.#steps = undefined;
+    this.#result = step?.value;
+    this.#owner.resume(now);
+    this.#result = undefined;
   }
 
   get #isCurrent(): boolean {

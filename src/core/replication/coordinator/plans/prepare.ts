@@ -46,6 +46,7 @@ import {
   RangePageRead,
   type RangeTotals,
 } from "./prepared-range.ts";
+import { KeyHold } from "./key-hold.ts";
 import { PausedPlan } from "./paused-plan.ts";
 import { isReadOnly } from "../../../protocol/requests.ts";
 import { ReadOperation } from "../reads/read-operation.ts";
@@ -145,6 +146,8 @@ export class PreparedKeys {
   readonly #reads: Set<RowRead | ChunksRead | RangePageRead | HoldersRead> = new Set();
   #unread: (Key | PreparedRange | PreparedEntry)[] = [];
   #paused: PausedPlan<unknown> | undefined = undefined;
+  #hold: KeyHold | undefined = undefined;
+  #isHoldNeeded = false;
   #needsQuorum = false;
   #hasGivenUp = false;
   /** Whether `prepare` is running, so that a read that ends at once must not call `onReady`. */
@@ -209,15 +212,31 @@ export class PreparedKeys {
     const step = advance(steps, this.#env.collections.sliceRows);
     if (step.done === true) return step.value;
     this.#paused ??= new PausedPlan(this.#env, {
-      openKeys: () => Array.from(this.#keys.values(), ({ open }) => open),
       version: () => [...this.#keys.keys()].reduce((sum, key) => sum + this.versionOf(key), 0),
       onSlice: (elapsedMs) => {
         this.computedMs += elapsedMs;
         this.deadlineAt += elapsedMs;
       },
-      resume: (at) => this.#resume(at),
+      resume: (at) => this.whileHolding(at, () => this.#resume(at)),
     });
-    return this.#paused.pause(now, steps) as Result | undefined;
+    const completed = this.#paused.pause(now, steps);
+    if (completed === undefined) this.hold();
+    return completed as Result | undefined;
+  }
+
+  /** Makes the other writes of the keys that the plan has used so far wait. See `key-hold.ts`. */
+  hold(isOfRunningProgram = false): void {
+    this.#isHoldNeeded = true;
+    this.#hold ??= new KeyHold();
+    this.#hold.isOfRunningProgram = isOfRunningProgram;
+    for (const { open } of this.#keys.values()) this.#hold.add(open);
+  }
+
+  /** Lets the plan go on after its work, and then ends the hold unless the plan has renewed it. */
+  whileHolding(now: Instant, proceed: () => void): void {
+    this.#isHoldNeeded = false;
+    proceed();
+    if (!this.#isHoldNeeded) this.#hold?.release(now);
   }
 
   /** The time at which `giveUp` is due. The write must keep enough time to try a fallback. */
@@ -407,6 +426,9 @@ export class PreparedKeys {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#paused?.cancel();
+    // The waiting writes must not run within the step that ends this one.
+    if (this.#isHoldNeeded)
+      this.#env.deadlines.defer(now, { onDeadline: (at) => this.#hold!.release(at) });
     for (const read of this.#reads) read.retire(now);
     if (this.isReading) this.#reads.clear();
     for (const [key, { open }] of this.#keys) this.#env.openKeys.release(key, open);
@@ -514,12 +536,13 @@ export class PreparedKeys {
     return false;
   }
 
-  /** A write waits for the paused plan of another one, which would else have to start again. */
   #isFree(key: Key): boolean {
-    const { pausedPlan } = this.#key(key).open;
-    if (pausedPlan === undefined || pausedPlan === this.#paused) return true;
-    if (isReadOnly(this.#admitted.request.operation)) return true;
-    pausedPlan.enqueue((at) => this.#resume(at));
+    const { hold } = this.#key(key).open;
+    if (hold === undefined || hold === this.#hold) return true;
+    const { operation } = this.#admitted.request;
+    if (isReadOnly(operation) || (operation === "transaction" && hold.isOfRunningProgram))
+      return true;
+    hold.enqueue((at) => this.#resume(at));
     return false;
   }
 

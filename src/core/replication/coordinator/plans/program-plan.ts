@@ -9,18 +9,19 @@
  *
  * The keys of a program are not known in advance, so it first runs on views of the local rows, and
  * the keys that it used are prepared afterwards. If that or any other write changes one of them,
- * the program runs again. A key is read only once, so a repeated run normally commits at once. See
- * docs/internals/decisions.md#transactions-and-scripts.
+ * the program runs again. A key is read only once, and other writes of the known keys wait for a
+ * repeated run, so that one normally commits. See docs/internals/decisions.md#transactions-and-scripts.
  */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
-import type { Steps } from "../../../base/steps.ts";
+import { advance, type Steps } from "../../../base/steps.ts";
 import { CommandRun, type CommandSettings } from "../../../commands/command-run.ts";
 import type { CommandCall } from "../../../commands/command.ts";
 import { type Key, kindOf } from "../../../model/ring/key.ts";
 import { type CoreReceipt, type Outcome, type Failed, failed } from "../../../protocol/outcomes.ts";
 import { commandRequest } from "../../../protocol/requests.ts";
 import {
+  type CallProgress,
   type ListedKeys,
   type ListQuery,
   type ProgramEnd,
@@ -34,7 +35,7 @@ import { type Reads, NO_READS } from "./prepare.ts";
 import type { PlanQueues, QueuedPlan } from "./plan-queues.ts";
 import type { DeclaredRange } from "./prepared-range.ts";
 import { ProgramListings } from "./program-listings.ts";
-import { commandSettingsOf, runOnView } from "../reads/read-outcomes.ts";
+import { commandSettingsOf, runInSteps } from "../reads/read-outcomes.ts";
 
 /** The failure of every command after the run has become useless. The program then runs again. */
 export const RUN_AGAIN: Failed = failed("CONFLICT", "the transaction has to run again");
@@ -63,6 +64,8 @@ class Run {
   blockedKey: Key | undefined = undefined;
   /** Whether the run has stopped because an earlier program uses one of its keys. */
   isInterrupted = false;
+  /** Set while a large command is paused. It runs the rest of that command at once. */
+  finishCall: (() => void) | undefined = undefined;
   /** Why the run cannot commit. */
   failure: Failed | undefined = undefined;
   end: ProgramEnd | Failed | undefined = undefined;
@@ -126,6 +129,7 @@ export class ProgramPlan implements Plan {
       }
     }
     this.#keptWallMs = run !== undefined && keepsTime(run) ? run.draft!.wallMs : Infinity;
+    if (run !== undefined) write.keys.hold(true);
     this.#run = new Run();
     const { id, request, timer } = write.admitted;
     timer.begin(now, "script");
@@ -139,25 +143,37 @@ export class ProgramPlan implements Plan {
   }
 
   /** Runs a command of the program on the view of its key. */
-  call(now: Instant, wallMs: number, key: Key, call: CommandCall): ProgramReply | Failed {
-    const run = this.#run!;
+  call(now: Instant, wallMs: number, key: Key, call: CommandCall): CallProgress {
+    const run = this.#currentRun();
     if (run.failure !== undefined) return run.failure;
     const { keys } = this.#write!;
     run.draft ??= this.#newDraft(wallMs);
     const opened = run.opened.get(key) ?? this.#open(now, run, key);
-    const outcome =
-      "kind" in opened
-        ? opened
-        : opened.version === keys.versionOf(opened.key)
-          ? this.#runCommand(now, run, opened, call)
-          : RUN_AGAIN;
-    if (outcome.kind === "failed" && abortsProgram(outcome)) run.failure ??= outcome;
-    return outcome;
+    if ("kind" in opened) return endCall(run, opened);
+    const steps = this.#runCommand(now, run, opened, call);
+    const { sliceRows } = this.#write!.env.collections;
+    let outcome: ProgramReply | Failed | undefined;
+    const proceed = (rowsMax: number): CallProgress => {
+      if (outcome !== undefined) return outcome;
+      // A view reads the index of its key, so it must not be used once that has changed.
+      const isCurrent = this.#run === run && opened.version === keys.versionOf(key);
+      const step = isCurrent ? advance(steps, rowsMax) : undefined;
+      run.finishCall = step?.done === false ? () => void proceed(Infinity) : undefined;
+      if (step?.done === false) return { kind: "paused", resume: () => proceed(sliceRows) };
+      return (outcome = endCall(run, (step?.value as typeof outcome) ?? RUN_AGAIN));
+    };
+    return proceed(sliceRows);
+  }
+
+  /** No other step of a run may see half of a command. */
+  #currentRun(): Run {
+    this.#run!.finishCall?.();
+    return this.#run!;
   }
 
   /** Returns a page of keys, with the changes of the run. A failure ends the run. */
   listKeys(wallMs: number, query: ListQuery): ListedKeys | Failed {
-    const run = this.#run!;
+    const run = this.#currentRun();
     if (run.failure !== undefined) return run.failure;
     const write = this.#write!;
     run.draft ??= this.#newDraft(wallMs);
@@ -170,14 +186,15 @@ export class ProgramPlan implements Plan {
   }
 
   endProgram(now: Instant, end: ProgramEnd | Failed): void {
-    const run = this.#run!;
+    const run = this.#currentRun();
     run.end = end;
     if ((run.listings?.rangeCount ?? 0) * run.opened.size > RANGE_KEY_PAIRS_MAX) {
       const detail =
         "the transaction uses too many ranges and keys; nothing was written, so split it";
       run.failure ??= failed("VALUE_TOO_LARGE", detail);
     }
-    this.#write!.proceed(now);
+    const write = this.#write!;
+    write.keys.whileHolding(now, () => write.proceed(now));
   }
 
   /** The next transaction of its keys starts before this one is acknowledged. */
@@ -234,7 +251,12 @@ export class ProgramPlan implements Plan {
     return used;
   }
 
-  #runCommand(now: Instant, run: Run, opened: UsedKey, call: CommandCall): ProgramReply | Failed {
+  *#runCommand(
+    now: Instant,
+    run: Run,
+    opened: UsedKey,
+    call: CommandCall,
+  ): Steps<ProgramReply | Failed> {
     const { env, admitted } = this.#write!;
     const { key, view } = opened;
     const { effect } = call.command;
@@ -246,7 +268,7 @@ export class ProgramPlan implements Plan {
     const commandRun = new CommandRun(call, opened.settings);
     run.addedKeys -= addedKeysOf(opened);
     run.addedBytes -= view.addedBytes;
-    const failure = runOnView(env, commandRun, view);
+    const failure = yield* runInSteps(env, commandRun, view);
     run.addedKeys += addedKeysOf(opened);
     run.addedBytes += view.addedBytes;
     if (failure !== undefined) {
@@ -291,6 +313,11 @@ export class ProgramPlan implements Plan {
     const keys = mutated.filter(isWritten).map(({ key }) => key);
     return { kind: "commit", changes, keys, onQuorum: resultOf };
   }
+}
+
+function endCall(run: Run, outcome: ProgramReply | Failed): ProgramReply | Failed {
+  if (outcome.kind === "failed" && abortsProgram(outcome)) run.failure ??= outcome;
+  return outcome;
 }
 
 function keepsTime({ listings, opened, draft }: Run): boolean {
