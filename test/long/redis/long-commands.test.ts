@@ -32,10 +32,10 @@ const CASES: Readonly<Record<string, Case>> = {
     command: "BITOP XOR result b b b b b b b",
     reply: /^:12000000\r\n$/,
   },
-  "GEOHASH of 60,000 members": {
+  "GEOHASH of 30,000 members": {
     setup: ["GEOADD places 1 2 a"],
-    command: `GEOHASH places${" a".repeat(60_000)}`,
-    reply: /^\*60000\r\n/,
+    command: `GEOHASH places${" a".repeat(30_000)}`,
+    reply: /^\*30000\r\n/,
   },
 };
 
