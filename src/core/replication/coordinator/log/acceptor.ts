@@ -188,8 +188,9 @@ export class LogAcceptor {
     for (const [at, rows] of groupsOf(entry, entry.rows).entries()) {
       // A token is a wall-clock time, so it stands in for the stamp of a leader without journals.
       const commit = { partition, sequence: token + at };
-      if (!(yield* this.#rows.journalChosen(commit, rows, stamp || token, canUseReserve)))
+      if (!(yield* this.#rows.journalChosen(commit, rows, stamp || token, canUseReserve))) {
         return false;
+      }
       for (let from = 0; from < rows.length; from += size) {
         if (from > 0) yield size;
         const isStored = planned

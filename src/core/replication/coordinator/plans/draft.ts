@@ -117,8 +117,9 @@ export class Draft {
       const change = this.#changeOf(opened, row, steps);
       if ("kind" in change) return change;
       if (change.delta.context.length > 0) changes.push(change);
-      if (++this.#changeCount > this.#write.env.collections.sliceRows)
+      if (++this.#changeCount > this.#write.env.collections.sliceRows) {
         this.#write.encodeAhead?.(change);
+      }
       yield 1;
     }
     const { key, view } = opened;

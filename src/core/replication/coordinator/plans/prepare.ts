@@ -427,8 +427,9 @@ export class PreparedKeys {
     this.#isClosed = true;
     this.#paused?.cancel();
     // The waiting writes must not run within the step that ends this one.
-    if (this.#isHoldNeeded)
+    if (this.#isHoldNeeded) {
       this.#env.deadlines.defer(now, { onDeadline: (at) => this.#hold!.release(at) });
+    }
     for (const read of this.#reads) read.retire(now);
     if (this.isReading) this.#reads.clear();
     for (const [key, { open }] of this.#keys) this.#env.openKeys.release(key, open);
@@ -540,8 +541,9 @@ export class PreparedKeys {
     const { hold } = this.#key(key).open;
     if (hold === undefined || hold === this.#hold) return true;
     const { operation } = this.#admitted.request;
-    if (isReadOnly(operation) || (operation === "transaction" && hold.isOfRunningProgram))
+    if (isReadOnly(operation) || (operation === "transaction" && hold.isOfRunningProgram)) {
       return true;
+    }
     hold.enqueue((at) => this.#resume(at));
     return false;
   }
