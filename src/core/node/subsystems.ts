@@ -78,7 +78,7 @@ import type { ReplacementEnv } from "../cluster/rebalance/replacement/replacer.t
 import { partitionsWhere } from "./quorums.ts";
 
 /** Keeps the pings to a peer going. Its owner polls for the verdict. */
-const PROBING = { isRelayed: false, largeWriteMs: 0, onSilent: (): void => {} };
+const PROBING = { isRelayed: false, largeWriteMs: () => 0, onSilent: (): void => {} };
 
 export abstract class Subsystems {
   readonly id: NodeId;

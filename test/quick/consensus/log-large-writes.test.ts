@@ -83,6 +83,7 @@ test("commit logs: a large entry postpones the takeover of its log, and the end 
   a.write(names(SLICE_ROWS, ","));
   assert.equal(b.logs.largeEntryMs(PARTITION), 0);
   a.write(names(8_000, ","));
+  cluster.runFor(1);
   a.crash();
   const entryMs = handlingMs(b.log.tail!);
   assert.deepEqual(
@@ -90,7 +91,7 @@ test("commit logs: a large entry postpones the takeover of its log, and the end 
     [0, entryMs],
   );
   const prepares = cluster.hold({ kind: "log-prepare" });
-  cluster.runFor(1_000 + Math.floor(entryMs));
+  cluster.runFor(998 + Math.floor(entryMs));
   assert.equal(prepares.held.length, 0);
   cluster.runFor(MERGE_WAIT_MS_MAX - 1_000);
   assert.ok(prepares.held.length > 0);

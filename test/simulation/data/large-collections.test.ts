@@ -263,11 +263,11 @@ test("large collections: a step of a linearizable delete that the log drops is n
   const { mock } = t.mock.method(
     Term.prototype,
     "propose",
-    function (this: Term, step: LogProposal) {
+    function (this: Term, now: number, step: LogProposal) {
       mock.restore();
       dropped = step.changes.length;
       t.mock.method(CommandPlan.prototype, "run", () => failed("CONFLICT", "nothing was written"));
-      this.propose({ ...step, onSend: () => false });
+      this.propose(now, { ...step, onSend: () => false });
     },
   );
   const request = clientRequest({ operation: "delete", key });

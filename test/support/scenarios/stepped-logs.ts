@@ -252,7 +252,7 @@ export class SteppedNode {
     assert.ok(this.lead(), `${this.id} cannot lead`);
     const keys = names.split(",").map((name) => keyOf(BUCKET, name));
     let fate: ProposalFate | undefined;
-    this.logs.termOf(PARTITION)!.propose({
+    this.logs.termOf(PARTITION)!.propose(this.#cluster.now, {
       changes: keys.map((key) => ({ key, delta: EMPTY_RECORD }) as RowChange),
       rows: keys.map((key) => ({ key, delta: Buffer.from(userKeyOf(key)), result: EMPTY_BYTES })),
       replies,

@@ -66,6 +66,12 @@ test("large entries: commits share an entry only up to the rows of eight slices"
   assert.equal(node.tail.entry.rows.at(-1)!.key, "x");
 });
 
+test("large entries: a commit of up to eight slices starts its entry at once", () => {
+  const node = new ScriptedLeader().lead();
+  node.propose(keys(8 * SLICE_ROWS));
+  assert.equal(node.takeSent().length, 2);
+});
+
 test("large entries: a full disk ends the term in any slice", () => {
   const node = merging();
   const { term } = node;
@@ -125,6 +131,8 @@ test("large entries: the time to handle an entry grows with its rows and its byt
 test("large entries: a request is repeated only after the time for the entries of its response", () => {
   const node = new ScriptedLeader().lead();
   node.propose(keys(800));
+  assert.deepEqual(node.takeSent(), [], "the entry starts in the next turn");
+  node.advance(1);
   node.takeSent();
   const waitMs = RESEND_MS.min + Math.floor(handlingMs(node.tail));
   for (const request of [/accept/, /prepare/]) {

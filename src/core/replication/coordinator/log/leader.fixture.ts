@@ -221,7 +221,7 @@ export class ScriptedLeader {
   /** Proposes a change to each key of a list such as `x,y`. An event reports the fate. */
   propose(keys: string, { call, bytes = 0, ...options }: ProposalOptions = {}): void {
     const names = keys.split(",").filter((key) => key !== "") as Key[];
-    this.term.propose({
+    this.term.propose(this.now, {
       changes: names.map((key) => ({ key, delta: EMPTY_RECORD, isMinted: true })),
       rows: names.map((key) => ({ key, delta: new Uint8Array(bytes), result: EMPTY_BYTES })),
       replies: call === undefined ? [] : [{ call, outcome: EMPTY_BYTES }],

@@ -231,7 +231,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const term = this.#term!;
     if (term.isProposed(call)) {
       this.#phase = "waiting";
-      this.#followProposals(undefined, this.#resume);
+      this.#followProposals(now, undefined, this.#resume);
       return false;
     }
     const fenceMs = this.#fenceMs;
@@ -377,6 +377,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const reads = this.plan.reads(now, this);
     // A removal in several commits has locked its key, so a read of it would never end.
     if (this.#hasCommitted) return reads;
+    if (reads.hasWrites && this.#expiredInRanges.length === 0) return reads;
     const written = this.plan.writes(this);
     // Rule L14: A delta replaces only the values that its plan has seen, so even a put must read.
     if (written.length + this.#expiredInRanges.length === 0) return reads;
@@ -514,7 +515,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
         this.#onFate(at, commit, fate, withReceipt(outcome!, this.#receiptOf(token, accepted, 1)));
       },
     };
-    term.propose(proposal);
+    term.propose(now, proposal);
     if (commit !== undefined) this.plan.onCommitted?.(now);
   }
 
@@ -552,12 +553,12 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   /** Passes through the log behind all earlier proposals, without changes. */
-  #followProposals(reply: CallReply | undefined, done: LogProposal["done"]): void {
+  #followProposals(now: Instant, reply: CallReply | undefined, done: LogProposal["done"]): void {
     const onDirect = reply ? undefined : () => {};
     const replies = reply ? [reply] : NO_REPLIES;
     const empty = { changes: [], rows: [], replies, onlyDeletes: true, isDependent: true };
     const deadlineAt = this.#deadlineAt;
-    this.#term!.propose({ ...empty, deadlineAt, onSend: () => true, onDirect, done });
+    this.#term!.propose(now, { ...empty, deadlineAt, onSend: () => true, onDirect, done });
   }
 
   /** An outcome without a commit holds only if no other node has led the log in the meantime. */
@@ -583,7 +584,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     // Rule L17: The outcome may show a change that is never chosen, so it waits behind that change.
     // A plain range sees no pending changes, even of the keys that it has read to repair them.
     if (reply || (this.keys.hasPending && (keys.length > 0 || ranges.length === 0))) {
-      this.#followProposals(reply, done);
+      this.#followProposals(now, reply, done);
     } else {
       const { token, responders } = term;
       const onConfirmed = (at: Instant): void => {

@@ -73,7 +73,7 @@ export interface LogTerm {
   /** Returns undefined while other nodes are asked, and calls `resume` when there is news. */
   lookUp(now: Instant, call: CallId, resume: (now: Instant) => void): ReplyLookup | undefined;
   /** The changes are pending (`pending-rows.ts`) until their fate is known. */
-  propose(proposal: LogProposal): void;
+  propose(now: Instant, proposal: LogProposal): void;
   /** Whether a direct commit would be the next commit of the log now. */
   acceptsDirect(now: Instant): boolean;
   /** Returns the token of a direct commit that has just been stored without a proposal. */

@@ -188,7 +188,7 @@ export class Term implements LogTerm, DeadlineTarget {
     return this.#env.replies.lookUp(now, this.#owner.partition, this.sequence, call, resume);
   }
 
-  propose(proposal: LogProposal): void {
+  propose(now: Instant, proposal: LogProposal): void {
     assert(this.isLeading && !this.isOver, "a commit is proposed outside of a term");
     assert(proposal.changes.length === proposal.rows.length, "a commit lacks one of its deltas");
     for (const { call } of proposal.replies) {
@@ -196,7 +196,10 @@ export class Term implements LogTerm, DeadlineTarget {
     }
     this.#env.pending.add(proposal.changes);
     this.#queue.push(proposal);
-    if (this.#round === undefined) this.#defer();
+    if (this.#round !== undefined) return;
+    // The turn in which a large commit is made has no time left to encode its entry.
+    if (proposal.rows.length <= ENTRY_SLICES * this.#env.sliceRows) this.#defer();
+    else this.#env.deadlines.deferSlice(now, { onDeadline: () => this.#defer() });
   }
 
   acceptsDirect(now: Instant): boolean {

@@ -78,6 +78,8 @@ export interface Reads {
   readonly listedAtMs?: number;
   /** The lookups of indexes. They need `needsQuorum` too. */
   readonly entries?: readonly IndexLookup[];
+  /** Set if `keys` has every key that the plan writes. */
+  readonly hasWrites?: true;
   /** If false, the plan only adds data, and may run without a read quorum to stay available. */
   readonly needsQuorum: boolean;
 }
@@ -93,6 +95,9 @@ export interface PreparedRow {
 }
 
 class PreparedKey {
+  readonly key: Key;
+  /** The key that the write has first used after this one. */
+  next: PreparedKey | undefined = undefined;
   readonly open: OpenKey;
   /** The `generationOf` a large collection at its read, or -1 for the read of a single row. */
   readAt: number | undefined = undefined;
@@ -105,7 +110,8 @@ class PreparedKey {
   isLarge: boolean | undefined = undefined;
   version: number;
 
-  constructor(open: OpenKey) {
+  constructor(key: Key, open: OpenKey) {
+    this.key = key;
     this.open = open;
     this.version = open.version;
   }
@@ -140,6 +146,9 @@ export class PreparedKeys {
   readonly #term: ReadTerm | undefined;
   readonly #KeyRead: typeof RecordRead;
   readonly #keys: Map<Key, PreparedKey> = new Map();
+  /** A plan mostly asks about the same key again, or about the next one, which spares a lookup. */
+  #last: PreparedKey | undefined = undefined;
+  #newest: PreparedKey | undefined = undefined;
   #ranges: Map<DeclaredRange, PreparedRange> | undefined = undefined;
   #rangeTotals: RangeTotals | undefined = undefined;
   #entries: Map<string, PreparedEntry> | undefined = undefined;
@@ -212,7 +221,7 @@ export class PreparedKeys {
     const step = advance(steps, this.#env.collections.sliceRows);
     if (step.done === true) return step.value;
     this.#paused ??= new PausedPlan(this.#env, {
-      version: () => [...this.#keys.keys()].reduce((sum, key) => sum + this.versionOf(key), 0),
+      version: () => this.#versionOfAll(),
       onSlice: (elapsedMs) => {
         this.computedMs += elapsedMs;
         this.deadlineAt += elapsedMs;
@@ -297,6 +306,11 @@ export class PreparedKeys {
   versionOf(key: Key): number {
     // Damage changes the index of a large collection without a write.
     return this.#key(key).open.version + (this.#env.collections.loaded(key)?.rollbacks ?? 0);
+  }
+
+  /** Returns the version of a key that is one row, which can be read again without a lookup. */
+  stateOf(key: Key): { readonly version: number } {
+    return this.#key(key).open;
   }
 
   row(key: Key): PreparedRow | typeof DAMAGED {
@@ -473,15 +487,28 @@ export class PreparedKeys {
     for (const key of range.damagedKeys) if (!this.#isRead(now, key)) this.#unread.push(key);
   }
 
+  /** A script can use 100,000 keys, so this looks up only the large collections among them. */
+  #versionOfAll(): number {
+    let sum = 0;
+    for (const { open, key, isLarge } of this.#keys.values()) {
+      sum += isLarge === true ? this.versionOf(key) : open.version;
+    }
+    return sum;
+  }
+
   #key(key: Key): PreparedKey {
-    let prepared = this.#keys.get(key);
+    const last = this.#last;
+    let prepared =
+      last?.key === key ? last : last?.next?.key === key ? last.next : this.#keys.get(key);
     if (prepared === undefined) {
-      this.#keys.set(key, (prepared = new PreparedKey(this.#env.openKeys.acquire(key))));
+      this.#keys.set(key, (prepared = new PreparedKey(key, this.#env.openKeys.acquire(key))));
+      if (this.#newest !== undefined) this.#newest.next = prepared;
+      this.#newest = prepared;
     } else if (prepared.version !== prepared.open.version) {
       prepared.version = prepared.open.version;
       prepared.row = prepared.isLarge = undefined;
     }
-    return prepared;
+    return (this.#last = prepared);
   }
 
   /** Whether a read quorum has nothing that the intact local rows of the partition lack. */

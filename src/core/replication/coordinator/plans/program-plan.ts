@@ -10,7 +10,8 @@
  * The keys of a program are not known in advance, so it first runs on views of the local rows, and
  * the keys that it used are prepared afterwards. If that or any other write changes one of them,
  * the program runs again. A key is read only once, and other writes of the known keys wait for a
- * repeated run, so that one normally commits. See docs/internals/decisions.md#transactions-and-scripts.
+ * repeated run, so that one normally commits. See
+ * docs/internals/decisions.md#transactions-and-scripts.
  */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
@@ -43,9 +44,14 @@ export const RUN_AGAIN: Failed = failed("CONFLICT", "the transaction has to run 
 /** The prepare compares each listed range with each used key, without yielding. */
 const RANGE_KEY_PAIRS_MAX = 4_000_000;
 
+/** The cost of looking at a key, in the rows of `base/steps.ts`. */
+const KEY_COST = 1 / 32;
+
 interface UsedKey extends DraftKey {
   /** The version of the key when the view was opened. */
   readonly version: number;
+  /** Has the present version, unless the key is a large collection. */
+  readonly state: { readonly version: number };
   /** Whether a command has tried to change the key. */
   isMutated: boolean;
   readonly settings: CommandSettings;
@@ -104,7 +110,7 @@ export class ProgramPlan implements Plan {
     }
     return isAborted && !this.#isOutdated(run)
       ? NO_READS
-      : { keys: [...opened.keys()], needsQuorum: true };
+      : { keys: [...opened.keys()], hasWrites: true, needsQuorum: true };
   }
 
   writes(): readonly Key[] {
@@ -156,7 +162,7 @@ export class ProgramPlan implements Plan {
     const proceed = (rowsMax: number): CallProgress => {
       if (outcome !== undefined) return outcome;
       // A view reads the index of its key, so it must not be used once that has changed.
-      const isCurrent = this.#run === run && opened.version === keys.versionOf(key);
+      const isCurrent = this.#run === run && !hasChanged(keys, opened);
       const step = isCurrent ? advance(steps, rowsMax) : undefined;
       run.finishCall = step?.done === false ? () => void proceed(Infinity) : undefined;
       if (step?.done === false) return { kind: "paused", resume: () => proceed(sliceRows) };
@@ -218,7 +224,7 @@ export class ProgramPlan implements Plan {
     if (isInterrupted || draft?.isAheadOfClock === true) return true;
     const { keys } = this.#write!;
     for (const used of opened.values()) {
-      if (used.version !== keys.versionOf(used.key) || draft!.isExpiring(used)) return true;
+      if (hasChanged(keys, used) || draft!.isExpiring(used)) return true;
     }
     return false;
   }
@@ -238,12 +244,14 @@ export class ProgramPlan implements Plan {
     if (opened === undefined || ("kind" in opened && !keys.hasQuorum(key))) run.blockedKey = key;
     if (opened === undefined || "kind" in opened) return opened ?? RUN_AGAIN;
     const { view, collection } = opened;
+    const state = keys.stateOf(key);
     const settings = commandSettingsOf(env, admitted, key, COMMIT_ROWS_MAX);
     const used = {
       key,
       view,
       collection,
-      version: keys.versionOf(key),
+      version: collection === undefined ? state.version : keys.versionOf(key),
+      state,
       isMutated: false,
       settings,
     };
@@ -305,14 +313,21 @@ export class ProgramPlan implements Plan {
     const resultOf = (receipt: CoreReceipt): Outcome => {
       return { kind: "result", result: end.result, context: EMPTY_BYTES, receipt };
     };
-    const mutated = end.commits ? [...run.opened.values()].filter((used) => used.isMutated) : [];
-    const changed = mutated.filter((used) => !isDeleteOfAbsent(used));
+    const changed: UsedKey[] = [];
+    for (const used of end.commits ? run.opened.values() : []) {
+      if (used.isMutated && !isDeleteOfAbsent(used)) changed.push(used);
+      yield KEY_COST;
+    }
     const changes = run.draft === undefined ? [] : yield* run.draft.allChanges(changed);
     if ("kind" in changes) return changes;
     if (changes.length === 0) return resultOf(emptyReceipt(env, admitted));
-    const keys = mutated.filter(isWritten).map(({ key }) => key);
+    const keys = changed.filter(isWritten).map(({ key }) => key);
     return { kind: "commit", changes, keys, onQuorum: resultOf };
   }
+}
+
+function hasChanged(keys: PlannedWrite["keys"], used: UsedKey): boolean {
+  return used.version !== (used.collection ? keys.versionOf(used.key) : used.state.version);
 }
 
 function endCall(run: Run, outcome: ProgramReply | Failed): ProgramReply | Failed {

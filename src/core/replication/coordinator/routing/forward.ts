@@ -44,6 +44,7 @@ const RECENTLY_SEEN_MS = 1_000;
 const SILENT_WRITE_MS = 400;
 /** A low estimate of the rate at which a coordinator decodes the parts of a mutation. */
 const PARTS_PER_MS = 64;
+const COMMIT_RATIO = 1 / 8;
 /**
  * Added to the cost of a replica in another region, because the write would cross the link twice.
  */
@@ -113,11 +114,13 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
     return forwarded && declined === 0;
   }
 
-  get largeWriteMs(): number {
+  largeWriteMs(now: Instant): number {
     const { request, rowId, rules } = this.admitted;
     const parts = request.operation === "mutate" ? inputSizeOf(request.body).parts : 0;
     const entryMs = rules.isLinearizable ? this.env.logs.largeEntryMs(rowId.partition) : 0;
-    return Math.floor(parts / PARTS_PER_MS) + entryMs;
+    // The commit of a program grows with the time for which it has run.
+    const programMs = request.operation === "transaction" ? (now - this.#sentAt) * COMMIT_RATIO : 0;
+    return Math.floor(parts / PARTS_PER_MS + programMs) + entryMs;
   }
 
   get #isResentInOrder(): boolean {

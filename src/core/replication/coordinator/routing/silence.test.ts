@@ -24,7 +24,7 @@ function awaitSilence(largeWriteMs: number) {
     },
   };
   const peers = new SilentPeers(env as unknown as SilenceEnv);
-  peers.watch(0, PEER, { isRelayed: false, largeWriteMs, onSilent() {} });
+  peers.watch(0, PEER, { isRelayed: false, largeWriteMs: () => largeWriteMs, onSilent() {} });
   while (!state.isSilent) tick.target.onDeadline(state.now);
   return { peers, state };
 }

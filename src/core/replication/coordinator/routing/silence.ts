@@ -32,7 +32,7 @@ export interface SilenceWaiter {
   /** Whether the request comes from a node that has skipped the peer. */
   readonly isRelayed: boolean;
   /** The time that the peer may need for large writes of the request's partition. */
-  readonly largeWriteMs: number;
+  largeWriteMs(now: Instant): number;
   onSilent(now: Instant): void;
 }
 
@@ -136,7 +136,7 @@ export class SilentPeers {
     this.#ping(now, node, peer);
     if (!wasSilent) {
       if (now > this.#verdictAt + BACKOFF.resetMs) this.#factor = 1;
-      if ((peer.ticks - 2) * TICK_MS.waiting < this.#limitMs(peer)) return;
+      if ((peer.ticks - 2) * TICK_MS.waiting < this.#limitMs(now, peer)) return;
       this.#factor = Math.min(2 * this.#factor, BACKOFF.factorMax);
       this.#verdictAt = now;
       peer.isBack = false;
@@ -145,11 +145,11 @@ export class SilentPeers {
     notify(now, peer);
   }
 
-  #limitMs({ waiters, roundTripMs }: WatchedPeer): number {
+  #limitMs(now: Instant, { waiters, roundTripMs }: WatchedPeer): number {
     let [limitMs, writeMs] = [LIMIT_MS.first, 0];
-    for (const { isRelayed, largeWriteMs } of waiters) {
-      if (isRelayed) limitMs = LIMIT_MS.confirming;
-      writeMs = Math.max(writeMs, largeWriteMs);
+    for (const waiter of waiters) {
+      if (waiter.isRelayed) limitMs = LIMIT_MS.confirming;
+      writeMs = Math.max(writeMs, waiter.largeWriteMs(now));
     }
     return this.#factor * limitMs + 2 * roundTripMs + Math.min(writeMs, LARGE_WRITE_MS_MAX);
   }
