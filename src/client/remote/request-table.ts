@@ -7,8 +7,8 @@
  */
 import { Deadline, type DeadlineTarget, DeadlineWheel } from "../../core/base/deadlines.ts";
 import { IdTable } from "../../core/base/id-table.ts";
-import { tokenName } from "../../net/auth/token.ts";
-import { agedBy, callerOf, withCaller } from "../../core/protocol/call-id.ts";
+import { callerOf, tokenName } from "../../net/auth/token.ts";
+import { agedBy, withCaller } from "../../core/protocol/call-id.ts";
 import { forwardRequest } from "../../core/protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import {

@@ -4,7 +4,6 @@
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { hash32OfString } from "../base/hashes/hash.ts";
-import { sha256 } from "../base/hashes/sha256.ts";
 import type { Key } from "../model/ring/key.ts";
 
 export interface CallId {
@@ -41,7 +40,6 @@ export const NO_REPLIES: readonly CallReply[] = [];
 /** The most bytes that `writeCallId` writes. */
 export const CALL_ID_BYTES_MAX = 29;
 
-const CALLER_BYTES = 6;
 const CALLER_END = 2 ** 48;
 const NONCE_END = 2 ** 53;
 const TIME_MS_MAX = 2 ** 48 - 1;
@@ -52,12 +50,6 @@ export function newCallId(wallMs: number, fraction: number): CallId {
   const timeMs = Math.min(Math.max(1, Math.floor(wallMs)), TIME_MS_MAX);
   const nonce = Math.floor(fraction * NONCE_END);
   return { timeMs, nonce, caller: 0, keyHash: 0, isResent: false, ageMs: 0 };
-}
-
-/** Returns the `caller` of a token. It is slow, so keep the result. */
-export function callerOf(tokenName: string): number {
-  const bytes = sha256(tokenName).subarray(0, CALLER_BYTES);
-  return bytes.reduce((sum, byte) => sum * 256 + byte, 0);
 }
 
 export function withCaller(call: CallId, caller: number): CallId {

@@ -40,6 +40,8 @@ export interface ProgramEnd {
   readonly result: Uint8Array;
   /** False discards the writes. */
   readonly commits: boolean;
+  /** Set if the program has exceeded its time limit. It then shows and commits nothing. */
+  readonly hasTimedOut?: boolean;
 }
 
 const COMMAND_ERRORS: ReadonlySet<FailureCode> = new Set<FailureCode>([

@@ -15,7 +15,7 @@ import {
   prefixBounds,
 } from "../model/ring/key.ts";
 import { DAMAGED, type EngineReader, type RangeRow } from "./engine.ts";
-import { DAMAGED_KEYS_MAX } from "./page-reader.ts";
+import { DAMAGED_KEYS_MAX } from "./page-limits.ts";
 
 export const LISTED_PARTITIONS_MAX = 256;
 export const LISTED_ROWS_MAX: number = DAMAGED_KEYS_MAX;

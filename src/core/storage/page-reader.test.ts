@@ -3,13 +3,8 @@ import { test } from "node:test";
 import type { Key } from "../model/ring/key.ts";
 import type { RowScanner } from "./engine.ts";
 import { MemoryEngine } from "./memory-engine.ts";
-import {
-  DAMAGED_KEYS_MAX,
-  NO_CURSOR,
-  type PageRequest,
-  readRowPage,
-  type RowPage,
-} from "./page-reader.ts";
+import { DAMAGED_KEYS_MAX } from "./page-limits.ts";
+import { NO_CURSOR, type PageRequest, readRowPage, type RowPage } from "./page-reader.ts";
 
 const REQUEST: PageRequest = {
   boot: 1,

@@ -12,12 +12,10 @@
 import type { Key } from "../model/ring/key.ts";
 import type { RowScanner, ScanPosition, ScanSlice } from "./engine.ts";
 import { formatPosition, KeyspaceScanner, parsePosition } from "./keyspace-scanner.ts";
+import { DAMAGED_KEYS_MAX } from "./page-limits.ts";
 
 /** The cursor with which a scan starts, and the cursor that its last page returns. */
 export const NO_CURSOR = "";
-export const CURSOR_BYTES_MAX: number = 8 * 1024;
-/** The most keys of damaged rows that one page lists. */
-export const DAMAGED_KEYS_MAX = 4096;
 /** The most rows per engine scan. It is small because later rows may be much larger. */
 const SLICE_ROWS_MAX = 32;
 

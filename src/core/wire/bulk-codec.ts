@@ -11,7 +11,7 @@ import {
   LISTED_PARTITIONS_MAX,
   LISTED_ROWS_MAX,
 } from "../storage/key-listing.ts";
-import { CURSOR_BYTES_MAX, DAMAGED_KEYS_MAX } from "../storage/page-reader.ts";
+import { CURSOR_BYTES_MAX, DAMAGED_KEYS_MAX } from "../storage/page-limits.ts";
 import {
   isReceiverMessage,
   isSenderMessage,

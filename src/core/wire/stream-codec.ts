@@ -1,6 +1,6 @@
 /** The wire format of the messages of a stream. `stream/block.ts` has the format of a block. */
 import { ByteReader } from "../base/bytes.ts";
-import { CURSOR_BYTES_MAX } from "../storage/page-reader.ts";
+import { CURSOR_BYTES_MAX } from "../storage/page-limits.ts";
 import { SKIPPED_ROWS_MAX, type StreamMessage, SUBJECT_KINDS } from "../stream/messages.ts";
 import {
   binary,

@@ -6,6 +6,7 @@ import { COMMANDS } from "./commands/groups.ts";
 import { decodePrograms, encodeResults } from "./session/program.ts";
 import { runPrograms } from "./session/program-session.ts";
 import { runTask } from "./tasks/task.ts";
+import { TOO_SLOW } from "./tasks/time-limit.ts";
 
 export const runEncodedPrograms: ProgramRunner = async (bytes, store) => {
   const batch = await runTask(decodePrograms(bytes));
@@ -16,7 +17,12 @@ export const runEncodedPrograms: ProgramRunner = async (bytes, store) => {
   const ended = await runPrograms(COMMANDS, batch, store);
   if ("kind" in ended) return ended;
   const result = await runTask(encodeResults(ended));
-  if (result.length <= store.valueBytesMax) return { result, commits: ended.status === "done" };
+  const hasTimedOut =
+    ended.status === "needs-time" ||
+    (ended.status === "aborted" && ended.error.startsWith(TOO_SLOW));
+  if (result.length <= store.valueBytesMax) {
+    return { result, commits: ended.status === "done", hasTimedOut };
+  }
   const detail =
     `the replies and messages of the transaction have ${result.length} bytes, but ` +
     `request.valueBytesMax is ${store.valueBytesMax}; nothing was written, so do less at a time`;

@@ -43,6 +43,11 @@ export function hashToken(secret: string): string {
   return nodeCrypto().createHash("sha256").update(secret).digest("hex");
 }
 
+/** Returns the 48 bits of `CallId.caller` for a token's name. It is slow, so keep the result. */
+export function callerOf(name: string): number {
+  return nodeCrypto().createHash("sha256").update(name).digest().readUIntBE(0, 6);
+}
+
 export function matchesToken(token: Token, secret: string): boolean {
   return nodeCrypto().timingSafeEqual(
     Buffer.from(token.hash, "hex"),

@@ -230,8 +230,10 @@ export class BulkDataService {
     const partition = this.#partitionStartedBy(request);
     if (partition === undefined) return undefined;
     const now = performance.now();
-    const sequence = this.#host.node.logs.unmergedSequence(now, partition);
-    return sequence === 0 ? undefined : { partition, sequence, until: now + MERGE_WAIT_MS_MAX };
+    const { logs } = this.#host.node;
+    const sequence = logs.unmergedSequence(now, partition);
+    const until = now + MERGE_WAIT_MS_MAX + logs.largeEntryMs(partition);
+    return sequence === 0 ? undefined : { partition, sequence, until };
   }
 
   /** Returns the partition whose rows the request starts to read, unless it continues a read. */

@@ -10,7 +10,8 @@
 import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import { CURSOR_BYTES_MAX, NO_CURSOR } from "../../core/storage/page-reader.ts";
+import { CURSOR_BYTES_MAX } from "../../core/storage/page-limits.ts";
+import { NO_CURSOR } from "../../core/storage/page-reader.ts";
 
 const CIPHER = "aes-256-gcm";
 const NONCE_BYTES = 12;

@@ -19,7 +19,8 @@ import { IdTable } from "../../core/base/id-table.ts";
 import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/admin.ts";
 import { statsWithoutSystemRows } from "../../core/cluster/rebalance/system-rows.ts";
 import type { Key } from "../../core/model/ring/key.ts";
-import { asLocal, type CallId, callerOf, withCaller } from "../../core/protocol/call-id.ts";
+import { asLocal, type CallId, withCaller } from "../../core/protocol/call-id.ts";
+import { callerOf } from "../../net/auth/token.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
@@ -182,7 +183,7 @@ export interface NodeQueries extends Pick<
     readonly mover: Pick<Node["layouts"]["mover"], "shareOf">;
   };
   readonly load: Pick<Node["load"], "report">;
-  readonly logs: Pick<Node["logs"], "unmergedSequence"> & {
+  readonly logs: Pick<Node["logs"], "unmergedSequence" | "largeEntryMs"> & {
     readonly recovery: Pick<Node["logs"]["recovery"], "hasAllVotes">;
   };
   readonly sizeLimits: Pick<Node["sizeLimits"], "report">;

@@ -1,7 +1,11 @@
 /** The rules for writes that take several turns. See docs/internals/safety-rules.md. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
+import { Deadline, type DeadlineTarget, DeadlineWheel } from "#src/core/base/deadlines.ts";
+import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
+import { PausedPlan } from "#src/core/replication/coordinator/plans/paused-plan.ts";
+import { ProgramPlan } from "#src/core/replication/coordinator/plans/program-plan.ts";
 import { utf8Encode } from "#src/core/base/utf8.ts";
 import { decodeRow } from "#src/core/storage/row.ts";
 import { MERGE_WAIT_MS_MAX } from "#src/core/replication/coordinator/log/commit-logs.ts";
@@ -17,7 +21,12 @@ import {
   resent,
 } from "../../support/scenarios/log-calls.ts";
 import { KEY } from "../../support/scenarios/log-cluster.ts";
-import { PARTITION, SLICE_ROWS, SteppedLogs } from "../../support/scenarios/stepped-logs.ts";
+import {
+  BUCKET,
+  PARTITION,
+  SLICE_ROWS,
+  SteppedLogs,
+} from "../../support/scenarios/stepped-logs.ts";
 
 /** Each member of a collection has its own row, and a slice has two rows. */
 const SMALL_SLICES = { collections: { rowLimits: { parts: 1, bytes: 1_024 }, sliceRows: 2 } };
@@ -98,23 +107,28 @@ test("commit logs: a large entry postpones the takeover of its log, and the end 
   assert.notEqual(b.logs.unmergedSequence(cluster.now, PARTITION), 0);
 });
 
+test("commit logs: a new feed starts after an entry that its leader is merging", () => {
+  const cluster = new SteppedLogs();
+  const [a] = cluster.nodes;
+  a.write(names(8 * SLICE_ROWS, ","));
+  assert.ok(a.rows.size > 0 && a.rows.size < 8 * SLICE_ROWS);
+  assert.equal(a.logs.progress(BUCKET)[0]!.sequence, a.log.tail!.entry.token);
+});
+
 test("commit logs: an entry counts as large until its log has forgotten it", () => {
   const { a } = withMergingAcceptor();
   assert.equal(a.logs.largeEntryMs(PARTITION), handlingMs(a.log.tail!));
 });
 
 test("rule L43: a range shows all of a large commit or nothing", (t) => {
-  const { sim, client, send, resultOf, check } = callCluster(SMALL_SLICES);
+  const cluster = callCluster(SMALL_SLICES);
+  const { sim, client, send, resultOf, check } = cluster;
   const prefix = client.keyOf('["p"]');
   const leader = sim.replicas(prefix)[0]!;
   const range = { from: "", to: RANGE_END, reverse: false, limit: 100 };
   const read = () => send(leader, "", { operation: "range", key: prefix, body: range }, 0);
   resultOf(read());
-  const items = Array.from({ length: 30 }, (_, at) => {
-    const key = client.keyOf(`["p","${at}"]`);
-    const value = utf8Encode("v");
-    return { operation: "put", key, value, context: EMPTY_BYTES, ttlMs: 0 } as const;
-  });
+  const items = putsOf(cluster, 30);
   const body = { checks: [], items };
   const batch = send(leader, "", { operation: "batch", key: items[0]!.key, body }, 0);
   let open!: OpenRequest;
@@ -225,4 +239,79 @@ test("large writes: a long script commits while plain commands keep changing its
     increments.map((_, at) => at + 1),
   );
   assert.equal(ask(first, "get"), String(increments.length));
+});
+
+/** Slices take almost no virtual time otherwise. */
+function slowSlices(t: TestContext): void {
+  t.mock.method(
+    DeadlineWheel.prototype,
+    "deferSlice",
+    function (this: DeadlineWheel, now: number, target: DeadlineTarget) {
+      this.set(new Deadline(target), now + 1);
+    },
+  );
+}
+
+function putsOf({ client }: CallCluster, count: number) {
+  return Array.from({ length: count }, (_, at) => {
+    const [key, value] = [client.keyOf(`["p","${at}"]`), utf8Encode("v")];
+    return { operation: "put", key, value, context: EMPTY_BYTES, ttlMs: 0 } as const;
+  });
+}
+
+test("rule L43: the only member reads no row of a large entry whose request has timed out", (t) => {
+  slowSlices(t);
+  const cluster = callCluster({ ...SMALL_SLICES, nodes: 1, replicas: 1 });
+  const { first, ask } = cluster;
+  const items = putsOf(cluster, 100);
+  const { key } = items[0]!;
+  ask(first, "", { key });
+  const body = { checks: [], items };
+  assert.equal(ask(first, "", { operation: "batch", key, body, timeoutMs: 20 }), "OUTCOME_UNKNOWN");
+  assert.equal(ask(first, "", { key: items.at(-1)!.key }), "found");
+});
+
+test("large writes: no read sees a part of a removal whose slices outlast its timeout", (t) => {
+  slowSlices(t);
+  const config = { recordBytesMax: 8_192 };
+  const { sim, first, send, ask, resultOf } = callCluster({ ...SMALL_SLICES, config });
+  for (let at = 0; at < 90; at += 2) ask(first, `zadd 1 ${at} 1 ${at + 1}`);
+  const removal = send(first, "zremrangebyrank 1 -1", { timeoutMs: 130 }, 0);
+  const reads: OpenRequest[] = [];
+  while (removal.outcome === undefined) reads.push(send(first, "zcard", {}, 5));
+  sim.runFor(100);
+  assert.deepEqual([removal.result, ...new Set(reads.map(resultOf))], [89, 90, 1]);
+});
+
+test("large writes: a plan keeps its result while it waits behind the check of a range", (t) => {
+  slowSlices(t);
+  const buckets = { linearizable: { kind: "linearizable", group: "g" } } as const;
+  const cluster = callCluster({ ...SMALL_SLICES, buckets });
+  const { client, first, send, ask } = cluster;
+  const items = putsOf(cluster, 1);
+  const { key, value } = items[0]!;
+  const bounds = { from: "", to: RANGE_END };
+  const checks = [{ key: client.keyOf('["p"]'), bounds, version: ABSENT_VERSION }];
+  ask(first, "scard");
+  const { mock } = t.mock.method(PausedPlan.prototype, "pause");
+  const large = send(first, `sadd ${names(40, " ")}`, {}, 0);
+  while (large.outcome === undefined) {
+    send(first, "", { operation: "put", key, value }, 0);
+    send(first, "", { operation: "batch", key, body: { checks, items } }, 1);
+  }
+  assert.deepEqual([large.result, mock.callCount()], [40, 1]);
+});
+
+test("large writes: a script holds a key that it only reads for a short time", (t) => {
+  const { first, start, send, resultOf, ask } = callCluster();
+  ask(first, "get");
+  const { mock } = t.mock.method(ProgramPlan.prototype, "endProgram");
+  // The first run is outdated at its end, and the second one never ends.
+  mock.mockImplementationOnce(() => {}, 1);
+  const commands = Array.from({ length: 50 }, () => ({ kind: "get", key: KEY }) as const);
+  start(first, { kind: "script", commands, commits: true }, 0);
+  while (mock.callCount() === 0) send(first, "incr", {}, 1);
+  const held = send(first, "incr", {}, 150);
+  assert.equal(held.result, undefined);
+  assert.equal(typeof resultOf(held), "number");
 });

@@ -94,6 +94,17 @@ test("scripts: a block of scripts that use no key ends at the time limit", async
   assert.match(await client.send("MULTI", ...block, "EXEC"), /-ERR .* time limit of 1000 ms/);
 });
 
+test("scripts: an endless one ends at the time limit although its key keeps changing", async () => {
+  await using node = await redisNode({}, { request: { timeoutMsMax: 2_000 } });
+  using client = new RawRedisClient(node.port);
+  using writer = new RawRedisClient(node.port);
+  const script = { reply: "" };
+  const ended = client.send(`EVAL_RO "redis.call('GET', KEYS[1]) while true do end" 1 k`);
+  void ended.then((reply) => (script.reply = reply));
+  while (script.reply === "") assert.match(await writer.send("INCR k"), /^:/);
+  assert.match(script.reply, /-ERR .* time limit of 1000 ms/);
+});
+
 test("scripts: one that outlasts the short limit runs again, in order, and acts once", async () => {
   await using node = await redisNode();
   using client = new RawRedisClient(node.port);

@@ -344,7 +344,18 @@ export class SmallCluster {
   do(at: string, options: Partial<ClientRequestInit> & Pick<ClientRequest, "operation">): Outcome {
     const id = this.submit(at, options);
     this.run();
+    // A large write takes further turns, which need no time.
+    while (!this.replies.has(id) && this.#hasDueWork) {
+      this.advance(0);
+      this.run();
+    }
     return this.reply(id);
+  }
+
+  get #hasDueWork(): boolean {
+    return [...this.members.values()].some(
+      ({ node }) => (node.nextDeadline ?? Infinity) <= this.now,
+    );
   }
 
   put(at: string, text: string, options: Partial<ClientRequestInit> = {}): Outcome {

@@ -225,7 +225,8 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
   isFinal(partition: number, key: Key): boolean {
     // Rule L38: Any other voter may have elected another leader, and a crash could undo the row.
     if (this.termOf(partition)?.isSoleVoter !== true || !this.direct.isDurable(key)) return false;
-    return !this.#env.layout().catalogue.isClosed(key);
+    // Rule L43: A large entry may have reached some of its rows, and not this one.
+    return !this.#env.pending.has(key) && !this.#env.layout().catalogue.isClosed(key);
   }
 
   awaitTerm(
@@ -292,12 +293,14 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     const { layout, store } = this.#env;
     const all: LogProgress[] = [];
     for (let partition = 0; this.hasLogs && partition < layout().partitionCount; partition++) {
-      const { tail, isMerged } = store.log(partition);
+      const { tail, isMerged, merging } = store.log(partition);
       if (tail === undefined) continue;
       // The next term of a sole voter is sure to choose this entry, and journals it again. A new
       // feed must skip it, because direct commits may have replaced its values.
       const isInherited = !this.termOf(partition) && layout().holders(partition).all.length === 1;
-      const { token, groupSizes } = isMerged || isInherited ? tail.entry : tail.previous;
+      // An entry that is being merged is chosen, and may have passed a journal that was still off.
+      const isChosen = isMerged || isInherited || merging?.sequence === tail.sequence;
+      const { token, groupSizes } = isChosen ? tail.entry : tail.previous;
       const sequence = Math.max(1, token + groupSizes.length - 1);
       all.push({ partition, sequence, isActive: this.#hasRowsOf(partition, bucket) });
     }

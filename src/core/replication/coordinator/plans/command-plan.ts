@@ -73,6 +73,8 @@ interface PartialWrite {
   readonly kind: "partial";
   readonly opened: DraftKey;
   readonly changes: readonly RowChange[];
+  /** Whether these are the changes of an earlier step that too few replicas have stored. */
+  readonly isRepeated: boolean;
 }
 
 export class CommandPlan implements Plan {
@@ -126,7 +128,13 @@ export class CommandPlan implements Plan {
       : keys.inSteps(now, () => this.#plan(now, write));
     if (planned === undefined || planned.kind !== "partial") return planned;
     this.#isStepStarted = false;
-    return this.#partialCommit(admitted, planned.opened, planned.changes);
+    const { opened, changes, isRepeated } = planned;
+    // A commit log applies a step everywhere or nowhere, so none has to be repeated.
+    if (!isRepeated && !admitted.rules.isLinearizable) {
+      // A delta with a dot could not be repeated safely after tombstone GC.
+      opened.collection!.unconfirmed = this.#removed = changes.filter(({ isMinted }) => !isMinted);
+    }
+    return this.#partialCommit(write, opened, changes);
   }
 
   *#plan(now: Instant, write: PlannedWrite): Steps<Commit | PartialWrite | Outcome> {
@@ -146,7 +154,8 @@ export class CommandPlan implements Plan {
     const problem = locked ? undefined : this.#checkStart(write, opened);
     if (problem !== undefined) return problem;
     const unconfirmed = opened.collection?.unconfirmed ?? [];
-    if (unconfirmed.length > 0) return { kind: "partial", opened, changes: unconfirmed };
+    if (unconfirmed.length > 0)
+      return { kind: "partial", opened, changes: unconfirmed, isRepeated: true };
 
     const isStale = locked === undefined && !write.keys.hasQuorum(key);
     const hasRun = this.#cleared !== undefined;
@@ -162,12 +171,7 @@ export class CommandPlan implements Plan {
     const run = this.#run;
     if (run === undefined || !run.isDone || this.#cleared !== undefined) {
       assert(changes.length > 0, "a step of a large removal has changed nothing");
-      // A commit log applies a step everywhere or nowhere, so none has to be repeated.
-      const isLogged = admitted.rules.isLinearizable;
-      if (isLogged) return { kind: "partial", opened, changes };
-      // A delta with a dot could not be repeated safely after tombstone GC.
-      opened.collection!.unconfirmed = this.#removed = changes.filter(({ isMinted }) => !isMinted);
-      return { kind: "partial", opened, changes };
+      return { kind: "partial", opened, changes, isRepeated: false };
     }
     const header = changes.at(-1)?.key === key ? changes.at(-1)!.delta : opened.view.stored.header;
     const onQuorum = (receipt: CoreReceipt): Outcome => {
@@ -301,13 +305,15 @@ export class CommandPlan implements Plan {
 
   /** Returns a commit after which the mutation goes on, and keeps other requests out until then. */
   #partialCommit(
-    admitted: AdmittedRequest,
+    { env, admitted }: PlannedWrite,
     opened: DraftKey,
     changes: readonly RowChange[],
   ): Commit {
     const collection = opened.collection!;
     this.#locked = { collection, index: opened.view.stored };
-    collection.lock(admitted.deadlineAt + 1);
+    // The slices of a linearizable plan postpone its deadline, and the lock must last as long.
+    const postponedMs = admitted.rules.isLinearizable ? env.config.requestTimeoutMsMax : 0;
+    collection.lock(admitted.deadlineAt + postponedMs + 1);
     const onQuorum: Commit["onQuorum"] = (receipt, acks) => {
       if (!isReadable(acks.admitted, ~acks.failed)) {
         return failed(

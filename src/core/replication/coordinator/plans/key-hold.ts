@@ -30,9 +30,11 @@ export class KeyHold {
     this.#waiters.push(resume);
   }
 
-  release(now: Instant): void {
+  /** The writes of the `kept` keys wait again. */
+  release(now: Instant, kept: readonly { hold: KeyHold | undefined }[] = []): void {
     for (const key of this.#keys) key.hold = undefined;
     this.#keys = [];
+    for (const key of kept) this.add(key);
     for (const resume of this.#waiters.splice(0)) resume(now);
   }
 }

@@ -29,7 +29,7 @@ export class PausedPlan<Result> {
   readonly #env: PlanEnv;
   readonly #owner: PlanOwner;
   #steps: Steps<Result> | undefined = undefined;
-  /** It is set only while the plan resumes. */
+  /** It is kept until the plan runs again, which may first have to wait for something else. */
   #result: Result | undefined = undefined;
   #version = 0;
   #attempts = 0;
@@ -44,7 +44,7 @@ export class PausedPlan<Result> {
     return this.#steps !== undefined;
   }
 
-  /** Returns the result of the paused computation, if it has just ended and still holds. */
+  /** Returns the result of the paused computation, if it has ended and still holds. */
   takeResult(): Result | undefined {
     const result = this.#result;
     this.#result = undefined;
@@ -63,7 +63,7 @@ export class PausedPlan<Result> {
   }
 
   cancel(): void {
-    this.#steps = undefined;
+    this.#steps = this.#result = undefined;
   }
 
   onDeadline(now: Instant): void {
@@ -76,7 +76,6 @@ export class PausedPlan<Result> {
     this.#steps = undefined;
     this.#result = step?.value;
     this.#owner.resume(now);
-    this.#result = undefined;
   }
 
   get #isCurrent(): boolean {

@@ -16,6 +16,7 @@
  * A plan that only adds data may run without the quorum. It does so if the read cannot succeed, or
  * if the read is slow and the write can succeed with fewer replicas.
  */
+import { Deadline } from "../../../base/deadlines.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { advance, type Steps } from "../../../base/steps.ts";
 import { descends } from "../../../model/causality/context.ts";
@@ -65,6 +66,7 @@ const DISTANT_ROUND_TRIPS = 2.5;
 const READ_ROUND_TRIPS = 1.5;
 /** The number of keys that one write reads at the same time. On a busy node, it is one. */
 const READS_MAX = 16;
+const READ_HOLD_MS = 200;
 const UNCONFIRMED_EXPIRY = "too few replicas are reachable to confirm that the key has expired";
 
 /** The keys and ranges that must be brought up to date before a plan runs. */
@@ -138,7 +140,7 @@ interface ReadTerm {
 export class PreparedKeys {
   /** The time by which the plan must have run. */
   deadlineAt: Instant;
-  /** The time that the plan has spent on its slices, which postpones that deadline. */
+  /** The time for the plan's slices, up to `requestTimeoutMsMax`. It postpones that deadline. */
   computedMs = 0;
   readonly #env: PlanEnv;
   readonly #admitted: AdmittedRequest;
@@ -156,6 +158,7 @@ export class PreparedKeys {
   #unread: (Key | PreparedRange | PreparedEntry)[] = [];
   #paused: PausedPlan<unknown> | undefined = undefined;
   #hold: KeyHold | undefined = undefined;
+  #holdEnd: Deadline | undefined = undefined;
   #isHoldNeeded = false;
   #needsQuorum = false;
   #hasGivenUp = false;
@@ -223,22 +226,41 @@ export class PreparedKeys {
     this.#paused ??= new PausedPlan(this.#env, {
       version: () => this.#versionOfAll(),
       onSlice: (elapsedMs) => {
-        this.computedMs += elapsedMs;
-        this.deadlineAt += elapsedMs;
+        const addedMs = Math.min(elapsedMs, this.#env.config.requestTimeoutMsMax - this.computedMs);
+        this.computedMs += addedMs;
+        this.deadlineAt += addedMs;
       },
       resume: (at) => this.whileHolding(at, () => this.#resume(at)),
     });
     const completed = this.#paused.pause(now, steps);
-    if (completed === undefined) this.hold();
+    if (completed === undefined) this.#holdKeys(false);
     return completed as Result | undefined;
   }
 
+  /**
+   * Prepares the keys for a repeated run of a program. Keys that it has only read are held briefly,
+   * or a client that may only read a key could keep its writers waiting.
+   */
+  repeatProgram(now: Instant, written: ReadonlySet<Key>): void {
+    this.#paused?.cancel();
+    const hold = this.#holdKeys(true);
+    const onDeadline = (at: Instant): void => {
+      if (!this.#isHoldNeeded || !hold.isOfRunningProgram) return;
+      hold.release(
+        at,
+        [...written].map((key) => this.#key(key).open),
+      );
+    };
+    this.#env.deadlines.set((this.#holdEnd ??= new Deadline({ onDeadline })), now + READ_HOLD_MS);
+  }
+
   /** Makes the other writes of the keys that the plan has used so far wait. See `key-hold.ts`. */
-  hold(isOfRunningProgram = false): void {
+  #holdKeys(isOfRunningProgram: boolean): KeyHold {
+    const hold = (this.#hold ??= new KeyHold());
     this.#isHoldNeeded = true;
-    this.#hold ??= new KeyHold();
-    this.#hold.isOfRunningProgram = isOfRunningProgram;
-    for (const { open } of this.#keys.values()) this.#hold.add(open);
+    hold.isOfRunningProgram = isOfRunningProgram;
+    for (const { open } of this.#keys.values()) hold.add(open);
+    return hold;
   }
 
   /** Lets the plan go on after its work, and then ends the hold unless the plan has renewed it. */
@@ -440,6 +462,7 @@ export class PreparedKeys {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#paused?.cancel();
+    if (this.#holdEnd !== undefined) this.#env.deadlines.cancel(this.#holdEnd);
     // The waiting writes must not run within the step that ends this one.
     if (this.#isHoldNeeded) {
       this.#env.deadlines.defer(now, { onDeadline: (at) => this.#hold!.release(at) });

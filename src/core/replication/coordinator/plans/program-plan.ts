@@ -15,7 +15,7 @@
  */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
-import { advance, type Steps } from "../../../base/steps.ts";
+import { advance, complete, type Steps } from "../../../base/steps.ts";
 import { CommandRun, type CommandSettings } from "../../../commands/command-run.ts";
 import type { CommandCall } from "../../../commands/command.ts";
 import { type Key, kindOf } from "../../../model/ring/key.ts";
@@ -84,6 +84,8 @@ export class ProgramPlan implements Plan {
   #write: PlannedWrite | undefined = undefined;
   #queued: QueuedPlan | undefined = undefined;
   #run: Run | undefined = undefined;
+  /** The keys that any run has tried to change. */
+  readonly #written: Set<Key> = new Set();
   #listed: DeclaredRange[] | undefined = undefined;
   /**
    * The time of the last run, if that has listed expired keys. The next run keeps it, or it would
@@ -97,7 +99,7 @@ export class ProgramPlan implements Plan {
 
   reads(): Reads {
     const run = this.#run;
-    if (run?.end === undefined || run.isInterrupted) return NO_READS;
+    if (run?.end === undefined || run.isInterrupted || hasTimedOut(run)) return NO_READS;
     const { opened, blockedKey, listings } = run;
     if (blockedKey !== undefined) {
       return { keys: [...opened.keys(), blockedKey], needsQuorum: true };
@@ -114,7 +116,8 @@ export class ProgramPlan implements Plan {
   }
 
   writes(): readonly Key[] {
-    const used = this.#run?.end === undefined ? [] : [...this.#run.opened.values()];
+    const used =
+      this.#run?.end === undefined || hasTimedOut(this.#run) ? [] : [...this.#run.opened.values()];
     return used.filter(({ isMutated }) => isMutated).map(({ key }) => key);
   }
 
@@ -128,6 +131,7 @@ export class ProgramPlan implements Plan {
     this.#queued!.isWaiting = this.#queued!.blockers > 0;
     if (this.#queued!.isWaiting) return undefined;
     const run = this.#run;
+    if (run !== undefined && hasTimedOut(run)) return complete(this.#finish(run, run.end!));
     if (run?.end !== undefined && run.blockedKey === undefined && !this.#isOutdated(run)) {
       const isAborted = run.failure !== undefined || "kind" in run.end;
       if (isAborted || run.listings?.isCurrent() !== false) {
@@ -135,7 +139,7 @@ export class ProgramPlan implements Plan {
       }
     }
     this.#keptWallMs = run !== undefined && keepsTime(run) ? run.draft!.wallMs : Infinity;
-    if (run !== undefined) write.keys.hold(true);
+    if (run !== undefined) write.keys.repeatProgram(now, this.#written);
     this.#run = new Run();
     const { id, request, timer } = write.admitted;
     timer.begin(now, "script");
@@ -156,6 +160,7 @@ export class ProgramPlan implements Plan {
     run.draft ??= this.#newDraft(wallMs);
     const opened = run.opened.get(key) ?? this.#open(now, run, key);
     if ("kind" in opened) return endCall(run, opened);
+    if (call.command.effect !== "read") this.#written.add(key);
     const steps = this.#runCommand(now, run, opened, call);
     const { sliceRows } = this.#write!.env.collections;
     let outcome: ProgramReply | Failed | undefined;
@@ -324,6 +329,13 @@ export class ProgramPlan implements Plan {
     const keys = changed.filter(isWritten).map(({ key }) => key);
     return { kind: "commit", changes, keys, onQuorum: resultOf };
   }
+}
+
+/** Such a run has no result that could be outdated, and another one would only time out too. */
+function hasTimedOut({ end, failure }: Run): boolean {
+  return (
+    failure === undefined && end !== undefined && "hasTimedOut" in end && end.hasTimedOut === true
+  );
 }
 
 function hasChanged(keys: PlannedWrite["keys"], used: UsedKey): boolean {
