@@ -39,8 +39,14 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
       checker: "index-queries",
       apply: () =>
         patchMethod(IndexPage.prototype, "hasQuorum", () => {
+          // The progress can depend on whether the page has its quorums.
+          let isAsking = false;
           return function (this: IndexPage) {
-            return this.progress === 1;
+            if (isAsking) return true;
+            isAsking = true;
+            const { progress } = this;
+            isAsking = false;
+            return progress === 1;
           };
         }),
       provoke: withIsolation,

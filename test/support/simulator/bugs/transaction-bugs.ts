@@ -3,7 +3,7 @@ import { PreparedKeys } from "#src/core/replication/coordinator/plans/prepare.ts
 import { Draft } from "#src/core/replication/coordinator/plans/draft.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { onHealthyCluster } from "./write-path-bugs.ts";
-import { patchMethod } from "./patch.ts";
+import { undoAll, patchMethod } from "./patch.ts";
 import { BatchPlan } from "#src/core/replication/coordinator/plans/batch-plan.ts";
 import { bucketOf } from "#src/core/model/ring/key.ts";
 import { IndexChecks } from "#src/core/replication/coordinator/plans/index-checks.ts";
@@ -19,7 +19,11 @@ export const TRANSACTION_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string
     {
       description: "a script commits although another write has changed a key that it read",
       checker: "script-isolation",
-      apply: () => patchMethod(PreparedKeys.prototype, "versionOf", () => () => 0),
+      apply: () =>
+        undoAll([
+          patchMethod(PreparedKeys.prototype, "versionOf", () => () => 0),
+          patchMethod(PreparedKeys.prototype, "stateOf", () => () => ({ version: 0 })),
+        ]),
       provoke: (base) => withCommands(onHealthyCluster(base), { teams: [8], shapes: ["slot"] }),
     },
   ],

@@ -154,8 +154,9 @@ export class CommandPlan implements Plan {
     const problem = locked ? undefined : this.#checkStart(write, opened);
     if (problem !== undefined) return problem;
     const unconfirmed = opened.collection?.unconfirmed ?? [];
-    if (unconfirmed.length > 0)
+    if (unconfirmed.length > 0) {
       return { kind: "partial", opened, changes: unconfirmed, isRepeated: true };
+    }
 
     const isStale = locked === undefined && !write.keys.hasQuorum(key);
     const hasRun = this.#cleared !== undefined;

@@ -513,8 +513,8 @@ export class PreparedKeys {
   /** A script can use 100,000 keys, so this looks up only the large collections among them. */
   #versionOfAll(): number {
     let sum = 0;
-    for (const { open, key, isLarge } of this.#keys.values()) {
-      sum += isLarge === true ? this.versionOf(key) : open.version;
+    for (const each of this.#keys.values()) {
+      sum += each.isLarge === true ? this.versionOf(each.key) : each.open.version;
     }
     return sum;
   }
