@@ -91,7 +91,10 @@ test("audit: the native port", async () => {
   await assert.rejects(connect([at(native)], { token: generateToken("ops") }));
   await eventually("the last record", async () => assert.match(node.log, /^login-failed/m));
   assert.match(node.log, /Token ops at \S+ \(native\) sent 1 request to read raw rows/);
-  assert.match(node.log, /ran bucket\.change \{"bucket":"carts","change":\{"ttlMs":60000\}\}/);
+  assert.match(
+    node.log,
+    /ran bucket\.change \{"bucket":"carts","change":\{"ttlMs":60000\},"baseEpoch":\d+\}/,
+  );
   assert.match(node.log, /has failed: its secret is not that of token ops/);
   await assertRecords("native", [
     "admin-operation ops backup started",
