@@ -130,6 +130,8 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
    */
   #layoutSentInWrite = -1;
   #statusSentInWrite = -1;
+  /** The last layout also answers the requests in these bytes, which later slices may reach. */
+  #layoutCoversBytes = -1;
 
   constructor(frames: FrameSocket, delegate: ClientConnectionDelegate) {
     this.frames = frames;
@@ -263,6 +265,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
       return this.frames.end(invalid.detail);
     }
     this.#layoutSentInWrite = this.frames.writeCount;
+    this.#layoutCoversBytes = this.frames.receivedBytes;
     encodeMessage(
       this.frames.writer,
       layoutResponse(this.#delegate.layout(), this.#delegate.isLayoutProvisional),
@@ -317,7 +320,10 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
       return true;
     }
     if (message?.kind !== "layout-request") return false;
-    if (this.#layoutSentInWrite !== this.frames.writeCount) this.sendLayout();
+    const { writeCount, receivedBytes } = this.frames;
+    const isAnswered =
+      this.#layoutSentInWrite === writeCount || this.#layoutCoversBytes === receivedBytes;
+    if (!isAnswered) this.sendLayout();
     return true;
   }
 
