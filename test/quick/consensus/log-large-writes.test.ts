@@ -12,6 +12,7 @@ import { MERGE_WAIT_MS_MAX } from "#src/core/replication/coordinator/log/commit-
 import { handlingMs, type LogAccept } from "#src/core/replication/coordinator/log/messages.ts";
 import { decodeRangeResult, RANGE_END } from "#src/core/protocol/range.ts";
 import type { ResultOutcome } from "#src/core/protocol/outcomes.ts";
+import { rowOfResult } from "#src/core/replication/journal/written-row.ts";
 import { Replica } from "#src/core/replication/replica/replica.ts";
 import { patchMethod } from "../../support/simulator/bugs/patch.ts";
 import {
@@ -113,6 +114,20 @@ test("commit logs: a new feed starts after an entry that its leader is merging",
   a.write(names(8 * SLICE_ROWS, ","));
   assert.ok(a.rows.size > 0 && a.rows.size < 8 * SLICE_ROWS);
   assert.equal(a.logs.progress(BUCKET)[0]!.sequence, a.log.tail!.entry.token);
+});
+
+test("commit logs: a new feed starts after an entry that an acceptor is merging", () => {
+  const { b } = withMergingAcceptor();
+  assert.equal(b.logs.progress(BUCKET)[0]!.sequence, b.log.tail!.entry.token);
+});
+
+test("large writes: a feed does not take the rows of a large commit for expiries", () => {
+  const journal = { retentionMs: 600_000 };
+  const buckets = { linearizable: { kind: "linearizable", journal } } as const;
+  const { first, ask, logOf } = callCluster({ ...SMALL_SLICES, buckets });
+  ask(first, `sadd ${names(20, " ")}`);
+  const { rows } = logOf(first).tail!.entry;
+  assert.deepEqual(new Set(rows.map((row) => rowOfResult(row)!.isExpiry)), new Set([false]));
 });
 
 test("commit logs: an entry counts as large until its log has forgotten it", () => {

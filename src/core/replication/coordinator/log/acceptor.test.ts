@@ -4,6 +4,9 @@ import type { Key } from "../../../model/ring/key.ts";
 import { ScriptedLeader, tailOf } from "./leader.fixture.ts";
 import type { LogTail } from "./messages.ts";
 
+/** An entry with these keys takes two slices. */
+const LARGE = "a,b,c,d,e";
+
 /** Passes an entry of another leader to the node's acceptor, and returns its rejection. */
 function offer(node: ScriptedLeader, tail: LogTail, changes: object = {}) {
   const request = { kind: "log-accept", partition: 0, epoch: 1, canUseReserve: false } as const;
@@ -52,4 +55,30 @@ test("acceptor: it holds the keys of both entries of its tail, and no other", ()
   const rows = [...tail.entry.rows, ...tailOf(1, 5, "x", "z").entry.rows];
   offer(node, { ...tail, entry: { ...tail.entry, rows, groupSizes: [2] } });
   assert.deepEqual(held(), ["x", "y", "z"]);
+});
+
+test("rule L42: an acceptor merges a large entry from its first row under a new ballot", () => {
+  const node = new ScriptedLeader();
+  assert.equal(offer(node, tailOf(1, 5, LARGE, "z")), "merging");
+  assert.equal(offer(node, tailOf(2, 5, LARGE, "z")), "merging");
+  assert.deepEqual(node.takeEvents(), ["merged a,b,c,d as news", "merged a,b,c,d as news"]);
+});
+
+test("acceptor: the later slices of an entry do not use the buffer of its first request", (t) => {
+  const node = new ScriptedLeader();
+  const first = tailOf(1, 5, LARGE, "z");
+  const { mock } = t.mock.method(node.rows, "mergeChosen");
+  offer(node, first);
+  for (const { delta } of first.previous.rows) delta.fill(0);
+  assert.equal(offer(node, tailOf(1, 5, LARGE, "z")), undefined);
+  assert.deepEqual(mock.calls[1]!.arguments[1][0]!.delta, Uint8Array.of(1));
+});
+
+test("acceptor: it accepts an entry behind a large one once its full log has space again", () => {
+  const node = new ScriptedLeader();
+  const twice = () => [1, 2].map(() => offer(node, tailOf(1, 5, LARGE, "z")));
+  node.logSpace = "none";
+  assert.deepEqual(twice(), ["merging", "full"]);
+  node.logSpace = "free";
+  assert.deepEqual(twice(), ["merging", undefined]);
 });

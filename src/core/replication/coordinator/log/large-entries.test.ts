@@ -50,10 +50,10 @@ test("large entries: an entry of whole slices takes no further turn", () => {
 
 test("large entries: the groups of one entry reach the journals in one turn", () => {
   const node = new ScriptedLeader().lead();
-  node.propose("a,b,c");
+  node.propose(LARGE);
   node.propose("a,d,e", { isDependent: true });
   node.accept("b");
-  assert.deepEqual(node.journaled, ["a,b,c", "a,d,e"]);
+  assert.deepEqual(node.journaled, [LARGE, "a,d,e"]);
   assert.equal(node.term.isMerging, false);
 });
 
@@ -165,4 +165,14 @@ test("large entries: a holder that is down gets its hints in slices", () => {
   node.accept("b");
   assert.deepEqual(nextTurn(node).slice(-2), ["merged e,f,g,h", "hint a,b,c,d c"]);
   assert.deepEqual(nextTurn(node), ["hint e,f,g,h c", "chosen [a,b,c,d,e,f,g,h] 1"]);
+});
+
+test("large entries: a holder that is down gets one hint for each group of an entry", () => {
+  const node = new ScriptedLeader().lead();
+  node.down.add("c");
+  node.propose("a,b,c");
+  node.propose("a,d", { isDependent: true });
+  node.accept("b");
+  const hints = node.takeEvents().filter((event) => event.startsWith("hint"));
+  assert.deepEqual(hints, ["hint a,b,c c", "hint a,d c"]);
 });

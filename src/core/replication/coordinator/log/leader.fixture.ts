@@ -62,6 +62,7 @@ export class ScriptedLeader {
     regions: [],
     fenceMs: 0,
   };
+  readonly rows: ChosenRows = this.#rows();
   readonly env: LogEnv;
   readonly leader: Leader;
   readonly sent: { readonly to: string; readonly message: LogMessage }[] = [];
@@ -96,7 +97,7 @@ export class ScriptedLeader {
     const replies = new StoredReplies({ ...shared, replyStore: new ReplyStore() });
     const acceptor = new LogAcceptor(
       store,
-      this.#rows(),
+      this.rows,
       replies,
       SLICE_ROWS,
       (_now, _partition, rows) => {

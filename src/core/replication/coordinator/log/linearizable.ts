@@ -377,7 +377,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const reads = this.plan.reads(now, this);
     // A removal in several commits has locked its key, so a read of it would never end.
     if (this.#hasCommitted) return reads;
-    if (reads.hasWrites && this.#expiredInRanges.length === 0) return reads;
+    if (reads.hasWrites) return reads;
     const written = this.plan.writes(this);
     // Rule L14: A delta replaces only the values that its plan has seen, so even a put must read.
     if (written.length + this.#expiredInRanges.length === 0) return reads;

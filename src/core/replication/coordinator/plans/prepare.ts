@@ -80,7 +80,7 @@ export interface Reads {
   readonly listedAtMs?: number;
   /** The lookups of indexes. They need `needsQuorum` too. */
   readonly entries?: readonly IndexLookup[];
-  /** Set if `keys` has every key that the plan writes. */
+  /** Set if `keys` has every key that the plan writes, and the plan has no `ranges`. */
   readonly hasWrites?: true;
   /** If false, the plan only adds data, and may run without a read quorum to stay available. */
   readonly needsQuorum: boolean;
