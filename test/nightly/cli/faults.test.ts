@@ -94,7 +94,7 @@ test("cli: a frozen node is shown as down and does not block requests", async ()
     const { nodes } = await dev.json(["status"]);
     const frozen = (nodes as readonly Record<string, unknown>[])[1]!;
     assert.deepEqual([frozen["id"], frozen["state"], frozen["pid"]], ["n1", "down", undefined]);
-    assert.match(frozen["reason"] as string, /no response in time/);
+    assert.match(frozen["reason"] as string, /no response within \d+ ms/);
   } finally {
     process.kill(pid, "SIGCONT");
     await dev.stop();

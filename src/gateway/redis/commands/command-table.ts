@@ -4,7 +4,7 @@ import { binaryToBytes } from "../../../core/base/utf8.ts";
 import { keylessCommand, type GatewayCommand } from "./command.ts";
 import { hasMovableKeys } from "../session/command-spec.ts";
 import type { CommandLookup } from "../session/session.ts";
-import type { CommandArgs } from "../resp/command-reader.ts";
+import { COMMAND_ARGS_MAX, type CommandArgs } from "../resp/command-reader.ts";
 import { ErrorReply, StatusReply } from "../../../core/commands/reply.ts";
 import { textOf } from "../../../core/commands/arguments.ts";
 import { unsupportedError } from "./unsupported-commands.ts";
@@ -13,8 +13,6 @@ const NAME_LENGTH_MAX = 64;
 const SHORT_NAME_LENGTH_MAX = 6;
 const NOT_SHORT = 0;
 const SHOWN_LENGTH_MAX = 128;
-/** A command runs without yielding, so its argument count bounds how long it delays others. */
-const ARGS_MAX = 65_538;
 /** For commands without keys or channels, such as `COMMAND INFO`, whose reply can be far larger. */
 const KEYLESS_ARGS_MAX = 1_024;
 
@@ -66,7 +64,7 @@ export class CommandTable implements CommandLookup {
     const { arity, keys, flags } = command;
     if (args.length > KEYLESS_ARGS_MAX) {
       const takesData = keys.first > 0 || hasMovableKeys(keys) || flags.includes("pubsub");
-      const max = takesData ? (command.argsMax ?? ARGS_MAX) : KEYLESS_ARGS_MAX;
+      const max = takesData ? (command.argsMax ?? COMMAND_ARGS_MAX) : KEYLESS_ARGS_MAX;
       if (args.length > max) {
         const problem = `too many arguments for '${command.name}' command: the limit is ${max}`;
         return new ErrorReply(`ERR ${problem}; split it into several commands`);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
-import { type CommandLimits, CommandReader } from "./command-reader.ts";
+import { COMMAND_ARGS_MAX, type CommandLimits, CommandReader } from "./command-reader.ts";
 
 const LIMITS: CommandLimits = { argsMax: 1_000, argBytesMax: 2_000, commandBytesMax: 70_000 };
 
@@ -145,4 +145,12 @@ test("command reader: keeps chunk order when a chunk arrives just as another is 
   assert.equal(name(), "a");
   send("c");
   assert.deepEqual([name(), name()], ["b", "c"]);
+});
+
+test("command reader: it keeps only enough arguments of a very long command to refuse it", () => {
+  const count = 2 * COMMAND_ARGS_MAX;
+  const text = `*${count}\r\n${"$1\r\nx\r\n".repeat(count)}PING\r\n`;
+  const limits = { ...LIMITS, argsMax: count, commandBytesMax: Infinity };
+  const lengths = read([binaryToBytes(text)], limits).map((args) => (args as string[]).length);
+  assert.deepEqual(lengths, [COMMAND_ARGS_MAX + 1, 1]);
 });

@@ -22,6 +22,11 @@ export interface CommandLimits {
   readonly commandBytesMax: number;
 }
 
+/**
+ * No command accepts more arguments. Of a longer one, the reader keeps one more, which is enough to
+ * refuse it. The views of a million arguments would take over 100 MB.
+ */
+export const COMMAND_ARGS_MAX = 65_538;
 const LINE_BYTES_MAX = 64 * 1024;
 const PARTIAL_BYTES_MIN = 1024;
 /**
@@ -195,8 +200,10 @@ export class CommandReader {
     const arg = this.#readBody(length);
     if (arg === undefined) return undefined;
     this.#argBytes = NOT_READY;
-    this.#args.push(arg);
-    this.#arrivedBytes += length + ARG_OVERHEAD_BYTES;
+    if (this.#args.length <= COMMAND_ARGS_MAX) {
+      this.#args.push(arg);
+      this.#arrivedBytes += length + ARG_OVERHEAD_BYTES;
+    }
     if (--this.#argsLeft > 0) return undefined;
     this.#arrivedBytes = 0;
     const args = this.#args;
