@@ -15,20 +15,20 @@ COPY . .
 RUN mkdir /packed && npm pack --loglevel warn --pack-destination /packed
 
 # `npm install TARBALL` would ignore the lock file, so the tarball is unpacked next to it instead.
-# RocksDB and AWS's credential provider are optional peer dependencies. npm selects the binary of
-# RocksDB for the C library of this image.
+# RocksDB and AWS's credential provider are optional peer dependencies. The provider is not named
+# in `npm install`, so that it keeps the versions of the lock file. npm selects the binary of RocksDB
+# for the C library of this image.
 WORKDIR /opt/gramme
 RUN cat /packed/*.tgz \
     | node -e 'process.stdin.pipe(require("node:zlib").createGunzip()).pipe(process.stdout)' \
     | tar --extract --file - --strip-components 1 --no-same-owner \
   && cp /source/package-lock.json /source/.npmrc . \
-  && npm ci --omit dev --ignore-scripts --no-audit \
   && rocksdb=@harperfast/rocksdb-js \
   && rocksdb=$rocksdb@$(node --print "require('./package.json').peerDependencies['$rocksdb']") \
   && aws=@aws-sdk/credential-provider-node \
-  && aws=$aws@$(node --print "require('./package.json').devDependencies['$aws']") \
-  && npm pkg delete peerDependencies peerDependenciesMeta \
-  && npm install --save-prod --omit dev --ignore-scripts --no-audit "$rocksdb" "$aws" \
+  && npm pkg set "dependencies.$aws=$(node --print "require('./package.json').devDependencies['$aws']")" \
+  && npm pkg delete devDependencies peerDependencies peerDependenciesMeta \
+  && npm install --ignore-scripts --no-audit "$rocksdb" \
   && rm package-lock.json .npmrc \
   && chmod 755 dist/bin/gramme.js
 
