@@ -51,6 +51,11 @@ const LONG_CONCURRENCY = 4;
 const PROGRESS_INTERVAL_MS = 20_000;
 const CAUSE_LENGTH_MAX = 400;
 const SLOWEST_SHOWN = 10;
+/**
+ * Tests already run while later files load. The first import of a built-in module fixes its
+ * exports, so it must not happen while a test has mocked the timers.
+ */
+const TIMERS_STATEMENT = 'import "node:timers";\nimport "node:timers/promises";\n';
 
 /** One process to start. */
 interface Job {
@@ -246,7 +251,8 @@ function createJobs(paths: readonly string[]): Job[] {
   return [...groups].map(([name, members]) => {
     if (name === members[0]) return { name, file: compiled(name) };
     const file = join(entryFolder, `${name.replaceAll("/", "-")}.test.mjs`);
-    writeFileSync(file, seedStatement(members) + members.map(importStatement).join(""));
+    const imports = members.map(importStatement).join("");
+    writeFileSync(file, TIMERS_STATEMENT + seedStatement(members) + imports);
     return { name, file };
   });
 }
