@@ -16,8 +16,8 @@ spec:
         - |
           export GRAMME_BUCKET=helm-test
           gramme status
-          gramme put probe written --consistency all --pw all --ttl 10min
-          value=$(gramme get probe --consistency all --raw)
+          gramme put probe written --ttl 10min
+          value=$(gramme get probe --raw)
           test "$value" = written
           gramme delete probe
       {{- include "gramme.clientContainer" . | nindent 6 }}
