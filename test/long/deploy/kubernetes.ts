@@ -24,8 +24,10 @@ const FILL_SCRIPT = `
   const token = readFileSync(process.env.GRAMME_TOKEN_FILE, "utf8");
   const store = await connect(["127.0.0.1:7400"], { token, requestTimeoutMs: 60_000 });
   let count = 0;
+  // A Dynamo write is not resent, and a node can fall silent on a busy machine.
+  const put = (key) => store.put(key, 0).catch(() => store.put(key, 0));
   const fill = async () => {
-    while (count < 100_000) await store.put(String(count++).padStart(1_000, "k"), 0);
+    while (count < 100_000) await put(String(count++).padStart(1_000, "k"));
   };
   await Promise.all(Array.from({ length: 128 }, fill));
   await store.close();`;
