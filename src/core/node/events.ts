@@ -1,7 +1,7 @@
 /** Every event that the core emits. Logs, metrics, traces and the simulator consume this stream. */
 import type { MembershipEvent } from "../cluster/membership/events.ts";
 import type { LayoutEvent } from "../cluster/rebalance/events.ts";
-import type { LogReset } from "../replication/coordinator/log/events.ts";
+import type { LogReset } from "../replication/coordinator/log/env.ts";
 import type { ReplicationEvent } from "../protocol/events.ts";
 import type { AntiEntropyEvent } from "../replication/anti-entropy/events.ts";
 import type { WatchedKeyChanged } from "../replication/key-watch/events.ts";

@@ -151,12 +151,8 @@ export class Node extends Subsystems {
     if (requests.length === 0) return;
     this.background.onClientOperation(now, requests.length);
     for (const request of requests) this.sizeLimits.onRequest(now, request);
-    // A single request has nothing to share.
-    if (requests.length === 1) this.coordinator.request(now, requests[0]!, undefined);
-    else {
-      this.outbox.open();
-      this.coordinator.requestBatch(now, requests);
-    }
+    this.outbox.open();
+    this.coordinator.requestBatch(now, requests);
     this.#endInput(now);
   }
 
@@ -236,20 +232,18 @@ export class Node extends Subsystems {
 
   /** Whether `endTick` has work to do. */
   get isTickOpen(): boolean {
-    return this.coordinator.groups.needsFlush || this.logs.needsFlush || this.journals.needsFlush;
+    return this.logs.needsFlush || this.journals.needsFlush;
   }
 
   /**
-   * Does the work that the inputs of one tick share: it starts the command groups and the next
-   * entry of each commit log, sends one frame of log messages to each peer, and stores the journal
-   * entries. The host must call this before it flushes or closes the engine.
+   * Does the work that the inputs of one tick share: it starts the next entry of each commit log,
+   * sends one frame of log messages to each peer, and stores the journal entries. The host must
+   * call this before it flushes or closes the engine.
    */
   endTick(now: Instant): void {
     this.now = now;
-    const { groups } = this.coordinator;
-    while (groups.needsFlush || this.logs.needsFlush) {
+    while (this.logs.needsFlush) {
       this.outbox.open();
-      groups.flush(now);
       this.logs.flush(now);
       this.#endInput(now);
     }

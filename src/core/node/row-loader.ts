@@ -293,10 +293,11 @@ export function unloadedFailure(self: NodeId): Failed {
 }
 
 /** A program chooses its keys while it runs, so only the key of its request is loaded. */
-function needsOfRequest({ operation, key, body }: ClientRequest): Needs {
+function needsOfRequest({ operation, key, body, later }: ClientRequest): Needs {
   // The request has not been admitted yet, so its range may be invalid.
   if (operation === "range" && isValidRangeQuery(body)) return { keys: [key], range: body };
-  return { keys: operation === "batch" ? batchKeysOf(body) : [key] };
+  if (operation === "batch") return { keys: batchKeysOf(body) };
+  return { keys: [...new Set([key, ...later.map((command) => command.key)])] };
 }
 
 function needsOfMessage(message: Message): Needs | undefined {

@@ -16,7 +16,7 @@ export interface CallId {
    * it, so a client cannot name the call of another token.
    */
   readonly caller: number;
-  /** A hash of the request's bucket and key. Every node that admits the request overwrites it. */
+  /** A hash of the keys of the run. Every node that admits the request overwrites it. */
   readonly keyHash: number;
   /** Whether an earlier request with this ID may have taken effect, or may still do so. */
   readonly isResent: boolean;
@@ -34,8 +34,6 @@ export interface CallReply {
   readonly call: CallId;
   readonly outcome: Uint8Array;
 }
-
-export const NO_REPLIES: readonly CallReply[] = [];
 
 /** The most bytes that `writeCallId` writes. */
 export const CALL_ID_BYTES_MAX = 29;
@@ -56,8 +54,12 @@ export function withCaller(call: CallId, caller: number): CallId {
   return call.caller === caller ? call : { ...call, caller };
 }
 
-export function boundToKey(call: CallId, key: Key): CallId {
-  return { ...call, keyHash: hash32OfString(key, 0) };
+export function boundToKeys(call: CallId, key: Key, later: readonly { key: Key }[]): CallId {
+  let keyHash = hash32OfString(key, 0);
+  for (const command of later) keyHash = hash32OfString(command.key, keyHash | 0);
+  const { timeMs, nonce, caller, isResent, ageMs } = call;
+  const bound = { timeMs, nonce, caller, keyHash, isResent, ageMs };
+  return call.isLocal ? asLocal(bound) : bound;
 }
 
 /** Returns the ID as it must be sent after its sender has held it for this long. */

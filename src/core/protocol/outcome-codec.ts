@@ -9,6 +9,7 @@
  *     5 reply      │ receipt │ context │ existed │ count │ count × event │ command │ reply
  *     6 result     │ receipt │ context │ result
  *     7 settled    │ like `failed`
+ *     8 run        │ the first outcome │ count │ count × an outcome without its receipt
  *
  *     receipt      coordinator (name) · epoch · needed · answered · stored · hinted · siblings ·
  *                  sequence
@@ -25,18 +26,15 @@ import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
 import { binary, bool, list, name, u8, type WireField } from "../codec/schema.ts";
 import {
-  type DeletedOutcome,
   type Failed,
   type FoundOutcome,
-  type NotFoundOutcome,
   type Outcome,
   type CoreReceipt,
   type ReplyOutcome,
-  type StoredOutcome,
   FAILURE_CODES,
   SIBLINGS_MAX,
-  type ResultOutcome,
 } from "./outcomes.ts";
+import { laterOutcomesOf, RUN_COMMANDS_MAX } from "./run.ts";
 import { REPLICAS_MAX } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/ring/node-id.ts";
 import { readBytes, readName, readText, writeText } from "../codec/field-codec.ts";
@@ -55,6 +53,7 @@ const FAILED = 4;
 const REPLY = 5;
 const RESULT = 6;
 const SETTLED = 7;
+const RUN = 8;
 
 /** The exclusive upper bound of a replica bit mask. */
 const MASK_END: number = 1 << REPLICAS_MAX;
@@ -64,31 +63,11 @@ const EVENTS = list(u8, name);
 export const COMMAND_NAME: WireField<string> = binary(64);
 
 export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
-  switch (outcome.kind) {
-    case "found":
-      return writeFound(writer, outcome);
-    case "not-found":
-      writer.u8(NOT_FOUND);
-      return writeReceiptAndContext(writer, outcome);
-    case "stored":
-      writer.u8(STORED);
-      writeReceiptAndContext(writer, outcome);
-      return writeOptionalVersion(writer, outcome.version);
-    case "deleted":
-      writer.u8(DELETED);
-      writer.u8(outcome.existed ? 1 : 0);
-      return writeReceiptAndContext(writer, outcome);
-    case "failed":
-      return writeFailed(writer, outcome);
-    case "reply":
-      return writeReply(writer, outcome);
-    case "result":
-      writer.u8(RESULT);
-      writeReceiptAndContext(writer, outcome);
-      return writer.blob(outcome.result);
-    default:
-      unreachable(outcome);
-  }
+  const later = laterOutcomesOf(outcome);
+  if (later.length > 0) writer.u8(RUN);
+  writeOne(writer, outcome, true);
+  if (later.length > 0) writer.varint(later.length);
+  for (const each of later) writeOne(writer, each, false);
 }
 
 /**
@@ -96,36 +75,89 @@ export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
  * or fails the reader, so check both.
  */
 export function readOutcome(reader: ByteReader): Outcome | undefined {
-  switch (reader.u8()) {
+  const code = reader.u8();
+  if (code !== RUN) return readOne(reader, code, undefined);
+  const first = readOne(reader, reader.u8(), undefined);
+  const count = reader.varint();
+  if (first === undefined || first.kind === "failed") return undefined;
+  if (count === 0 || count >= RUN_COMMANDS_MAX) return undefined;
+  const later: Outcome[] = [];
+  while (later.length < count) {
+    const outcome = readOne(reader, reader.u8(), first.receipt);
+    if (outcome === undefined || reader.failed) return undefined;
+    later.push(outcome);
+  }
+  return { ...first, later };
+}
+
+function writeOne(writer: ByteWriter, outcome: Outcome, hasReceipt: boolean): void {
+  if (outcome.kind === "failed") return writeFailed(writer, outcome);
+  writer.u8(codeOf(outcome));
+  if (outcome.kind === "deleted") bool.write(writer, outcome.existed);
+  if (hasReceipt) writeReceipt(writer, outcome.receipt);
+  writer.blob(outcome.context);
+  if (outcome.kind === "found") writeFound(writer, outcome);
+  else if (outcome.kind === "stored") writeOptionalVersion(writer, outcome.version);
+  else if (outcome.kind === "reply") writeReply(writer, outcome);
+  else if (outcome.kind === "result") writer.blob(outcome.result);
+}
+
+function codeOf({ kind }: Exclude<Outcome, Failed>): number {
+  switch (kind) {
+    case "found":
+      return FOUND;
+    case "not-found":
+      return NOT_FOUND;
+    case "stored":
+      return STORED;
+    case "deleted":
+      return DELETED;
+    case "reply":
+      return REPLY;
+    case "result":
+      return RESULT;
+    default:
+      return unreachable(kind);
+  }
+}
+
+/** `shared` is the receipt of the run, if this is one of its later outcomes. */
+function readOne(
+  reader: ByteReader,
+  code: number,
+  shared: CoreReceipt | undefined,
+): Outcome | undefined {
+  if (code === FAILED || code === SETTLED) {
+    const failure = readFailed(reader);
+    return code === FAILED ? failure : failure && { ...failure, isSettled: true };
+  }
+  const existed = code === DELETED && bool.read(reader);
+  const receipt = shared ?? readReceipt(reader);
+  const context = readBytes(reader);
+  switch (code) {
     case FOUND:
-      return readFound(reader);
+      return readFound(reader, context, receipt);
     case NOT_FOUND:
-      return readNotFound(reader);
-    case STORED:
-      return readStored(reader);
-    case DELETED:
-      return readDeleted(reader);
-    case FAILED:
-      return readFailed(reader);
-    case SETTLED: {
-      const failure = readFailed(reader);
-      return failure && { ...failure, isSettled: true };
+      return { kind: "not-found", context, receipt };
+    case STORED: {
+      const version = readOptionalVersion(reader);
+      if (version === undefined) return { kind: "stored", context, receipt };
+      return { kind: "stored", context, receipt, version };
     }
+    case DELETED:
+      return { kind: "deleted", existed, context, receipt };
     case REPLY:
-      return readReply(reader);
+      return readReply(reader, context, receipt);
     case RESULT:
-      return readResult(reader);
+      return { kind: "result", result: readBytes(reader), context, receipt };
     default:
       return undefined;
   }
 }
 
-function writeFound(writer: ByteWriter, outcome: FoundOutcome): void {
-  const { siblings } = outcome;
+function writeFound(writer: ByteWriter, { version, siblings }: FoundOutcome): void {
   assert(siblings.length <= SIBLINGS_MAX, "too many siblings in one response: {}", siblings.length);
-  writer.u8(FOUND);
-  writeReceiptAndContext(writer, outcome);
-  writeOptionalVersion(writer, outcome.version);
+  writeOptionalVersion(writer, version);
   writer.varint(siblings.length);
   for (const sibling of siblings) {
     writer.varint(sibling.writtenMs);
@@ -133,68 +165,43 @@ function writeFound(writer: ByteWriter, outcome: FoundOutcome): void {
   }
 }
 
-function readFound(reader: ByteReader): FoundOutcome | undefined {
-  const receipt = readReceipt(reader);
-  const context = readBytes(reader);
+function readFound(
+  reader: ByteReader,
+  context: Uint8Array,
+  receipt: CoreReceipt,
+): FoundOutcome | undefined {
   const version = readOptionalVersion(reader);
   const count = reader.varint();
   if (count > SIBLINGS_MAX || count * SIBLING_BYTES_MIN > reader.remaining) return undefined;
-  const siblings: Sibling[] = [];
-  for (let i = 0; i < count; i++) {
+  // An array that grows from empty takes room for 17 elements.
+  const siblings = new Array<Sibling>(count);
+  for (let at = 0; at < count; at++) {
     const writtenMs = reader.varint();
-    const value = readBytes(reader);
+    siblings[at] = { value: readBytes(reader), writtenMs };
     if (reader.failed) return undefined;
-    siblings.push({ value, writtenMs });
   }
   if (version === undefined) return { kind: "found", siblings, context, receipt };
   return { kind: "found", siblings, context, receipt, version };
 }
 
-function readNotFound(reader: ByteReader): NotFoundOutcome {
-  const receipt = readReceipt(reader);
-  const context = readBytes(reader);
-  return { kind: "not-found", context, receipt };
-}
-
-function readStored(reader: ByteReader): StoredOutcome {
-  const receipt = readReceipt(reader);
-  const context = readBytes(reader);
-  const version = readOptionalVersion(reader);
-  if (version === undefined) return { kind: "stored", context, receipt };
-  return { kind: "stored", context, receipt, version };
-}
-
 function writeReply(writer: ByteWriter, outcome: ReplyOutcome): void {
-  writer.u8(REPLY);
-  writeReceiptAndContext(writer, outcome);
   bool.write(writer, outcome.existed);
   EVENTS.write(writer, outcome.events);
   writer.binary(outcome.command.name);
   outcome.command.reply.write(writer, outcome.reply);
 }
 
-function readReply(reader: ByteReader): ReplyOutcome | undefined {
-  const receipt = readReceipt(reader);
-  const context = readBytes(reader);
+function readReply(
+  reader: ByteReader,
+  context: Uint8Array,
+  receipt: CoreReceipt,
+): ReplyOutcome | undefined {
   const existed = bool.read(reader);
   const events = EVENTS.read(reader);
   const command = replySignatureNamed(COMMAND_NAME.read(reader));
   if (command === undefined) return undefined;
   const reply = command.reply.read(reader);
   return { kind: "reply", command, reply, events, existed, context, receipt };
-}
-
-function readResult(reader: ByteReader): ResultOutcome {
-  const receipt = readReceipt(reader);
-  const context = readBytes(reader);
-  return { kind: "result", result: readBytes(reader), context, receipt };
-}
-
-function readDeleted(reader: ByteReader): DeletedOutcome | undefined {
-  const existed = reader.u8();
-  const receipt = readReceipt(reader);
-  const context = readBytes(reader);
-  return existed > 1 ? undefined : { kind: "deleted", existed: existed === 1, context, receipt };
 }
 
 function writeFailed(writer: ByteWriter, outcome: Failed): void {
@@ -218,9 +225,7 @@ function readFailed(reader: ByteReader): Failed | undefined {
   return { kind: "failed", code, needed, got, retryAfterMs, detail, context };
 }
 
-/** Writes the two fields that all successful outcomes share. */
-function writeReceiptAndContext(writer: ByteWriter, outcome: Exclude<Outcome, Failed>): void {
-  const { receipt, context } = outcome;
+function writeReceipt(writer: ByteWriter, receipt: CoreReceipt): void {
   writer.binary(receipt.coordinator);
   writer.varint(receipt.epoch);
   writer.varint(receipt.needed);
@@ -229,7 +234,6 @@ function writeReceiptAndContext(writer: ByteWriter, outcome: Exclude<Outcome, Fa
   writer.varint(receipt.hinted);
   writer.varint(receipt.siblings);
   writer.varint(receipt.sequence ?? 0);
-  writer.blob(context);
 }
 
 function readReceipt(reader: ByteReader): CoreReceipt {

@@ -46,37 +46,42 @@ export interface CoreReceipt {
 /** More siblings than any configuration allows, but few enough to decode safely. */
 export const SIBLINGS_MAX = 65_535;
 
-export interface FoundOutcome {
+interface Succeeded {
+  readonly receipt: CoreReceipt;
+  /**
+   * The outcomes of the later commands of the request's run (`run.ts`). They have no receipts of
+   * their own, because `receipt` covers the whole run.
+   */
+  readonly later?: readonly Outcome[];
+}
+
+export interface FoundOutcome extends Succeeded {
   readonly kind: "found";
   readonly siblings: readonly Sibling[];
   /** Absent if the request ignores its context. */
   readonly version?: KeyVersion;
   readonly context: Uint8Array;
-  readonly receipt: CoreReceipt;
 }
 
-export interface NotFoundOutcome {
+export interface NotFoundOutcome extends Succeeded {
   readonly kind: "not-found";
   readonly context: Uint8Array;
-  readonly receipt: CoreReceipt;
 }
 
-export interface StoredOutcome {
+export interface StoredOutcome extends Succeeded {
   readonly kind: "stored";
   /** The version that the key has while this is its only value. It may be absent, as for a get. */
   readonly version?: KeyVersion;
   readonly context: Uint8Array;
-  readonly receipt: CoreReceipt;
 }
 
-export interface DeletedOutcome {
+export interface DeletedOutcome extends Succeeded {
   readonly kind: "deleted";
   readonly existed: boolean;
   readonly context: Uint8Array;
-  readonly receipt: CoreReceipt;
 }
 
-export interface ReplyOutcome {
+export interface ReplyOutcome extends Succeeded {
   readonly kind: "reply";
   readonly command: ReplySignature;
   /** `replyOf` returns it with its type. */
@@ -87,17 +92,15 @@ export interface ReplyOutcome {
   readonly existed: boolean;
   /** Empty unless the command reads the whole key and the key is a single row. */
   readonly context: Uint8Array;
-  readonly receipt: CoreReceipt;
 }
 
-export interface ResultOutcome {
+export interface ResultOutcome extends Succeeded {
   readonly kind: "result";
   /**
    * The encoding depends on the request: see `range.ts`, `atomic-batch.ts` and `transaction.ts`.
    */
   readonly result: Uint8Array;
   readonly context: Uint8Array;
-  readonly receipt: CoreReceipt;
 }
 
 /** The index of an entry is its wire encoding, so only append to this list. */

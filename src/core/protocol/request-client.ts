@@ -15,4 +15,10 @@ export interface RequestClient {
   readonly command?: string | undefined;
 }
 
+/** The sender of a run. */
+export interface RunClient extends RequestClient {
+  /** Returns the sender of a later command, which may be another connection with the same token. */
+  readonly senderOfLater?: (at: number) => RequestClient;
+}
+
 export const LOCAL_CLIENT: RequestClient = { protocol: "local", address: "" };

@@ -13,9 +13,11 @@ const PADDING_BYTES_MAX = 8 * 1024 * 1024;
 
 /** Like `payloadBytes`, for memory budgets. A decoded body has an object for each part. */
 export function heldBytes(request: ClientRequest): number {
-  if (request.body === undefined) return request.value.length;
+  let bytes = request.value.length;
+  for (const command of request.later) bytes += heldBytes(command);
+  if (request.body === undefined) return bytes;
   const padding = Math.min(paddedBytes(request), PADDING_BYTES_MAX);
-  return request.value.length + bodyBytes(request, DECODED_PART_BYTES) + padding;
+  return bytes + bodyBytes(request, DECODED_PART_BYTES) + padding;
 }
 
 /**

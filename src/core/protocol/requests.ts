@@ -81,7 +81,11 @@ export interface RequestOf<Operation, Body> {
   readonly isOrdered: boolean;
   /** Set for a write that its caller resends after a lost response. It acts at most once. */
   readonly call: CallId | undefined;
+  /** The commands that follow this one in its run. See `run.ts`. */
+  readonly later: readonly ClientRequest[];
 }
+
+export const NO_COMMANDS: readonly ClientRequest[] = [];
 
 /** Whether the request is a write to a linearizable bucket, whose log recognizes a repetition. */
 export function takesCallId({ operation, key }: ClientRequest, catalogue: Catalogue): boolean {
@@ -145,6 +149,7 @@ export function clientRequest(init: ClientRequestInit): ClientRequest {
     ignoresContext: init.ignoresContext ?? false,
     isOrdered: init.isOrdered ?? false,
     call: init.call,
+    later: init.later ?? NO_COMMANDS,
   } as ClientRequest;
 }
 
@@ -162,7 +167,7 @@ export function operationOf({ command }: CommandCall): "query" | "mutate" {
 export function withEnvelope(
   request: ClientRequest,
   envelope: Pick<ClientRequest, "id" | "timeoutMs" | "wallMs" | "forwarded"> &
-    Partial<Pick<ClientRequest, "declined" | "call">>,
+    Partial<Pick<ClientRequest, "declined" | "call" | "later">>,
 ): ClientRequest {
   return {
     id: envelope.id,
@@ -185,6 +190,7 @@ export function withEnvelope(
     ignoresContext: request.ignoresContext,
     isOrdered: request.isOrdered,
     call: envelope.call ?? request.call,
+    later: envelope.later ?? request.later,
   } as ClientRequest;
 }
 

@@ -1,5 +1,6 @@
 /** The wire format of the messages of the commit logs. */
-import type { ByteReader, ByteWriter } from "../base/bytes.ts";
+import { type ByteReader, type ByteWriter, copyTransient } from "../base/bytes.ts";
+import { decodeEntry, withEncoding } from "../replication/coordinator/log/entry-codec.ts";
 import {
   type EntrySpan,
   LOG_REJECTIONS,
@@ -7,18 +8,17 @@ import {
   type LogEnvelope,
   type LogMessage,
   type LogTail,
+  NO_ENTRY,
 } from "../replication/coordinator/log/messages.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
 import { type Ballot, readBallot, writeBallot } from "../protocol/ballot.ts";
 import { type CallId, readCallId, writeCallId } from "../protocol/call-id.ts";
-import type { LogRow } from "../replication/journal/written-row.ts";
 import type { StoredReply } from "../replication/coordinator/log/log-term.ts";
 import {
   blob,
   bool,
   firstFlag,
   inRange,
-  key,
   list,
   MessageTable,
   nextFlag,
@@ -96,38 +96,12 @@ export const LOG_ENVELOPE: WireFields<LogEnvelope> = {
   }),
 };
 
-/** Every linearizable write passes through this codec, so it is written by hand for speed. */
 function writeEntry(writer: ByteWriter, value: LogEntry): void {
-  writer.varint(value.token);
-  writer.varint(value.groupSizes.length);
-  for (const size of value.groupSizes) writer.varint(size);
-  writer.varint(value.rows.length);
-  for (const row of value.rows) {
-    key.write(writer, row.key);
-    writer.blob(row.delta);
-    writer.blob(row.result);
-  }
-  writer.varint(value.stamp);
-  writer.varint(value.fenceMs);
-  writer.blob(value.replies);
+  writer.blob(withEncoding(value).encoded);
 }
 
 function readEntry(reader: ByteReader): LogEntry {
-  const token = reader.varint();
-  const groupSizes: number[] = [];
-  let count = 0;
-  for (let left = reader.varint(); left > 0 && !reader.failed; left--) {
-    const size = reader.varint();
-    if (size === 0) reader.fail();
-    groupSizes.push(size);
-    count += size;
-  }
-  if (reader.varint() !== count) reader.fail();
-  const rows: LogRow[] = [];
-  while (rows.length < count && !reader.failed) {
-    rows.push({ key: key.read(reader), delta: blob.read(reader), result: blob.read(reader) });
-  }
-  const stamp = reader.varint();
-  const fenceMs = reader.varint();
-  return { token, groupSizes, rows, stamp, fenceMs, replies: blob.read(reader) };
+  const decoded = decodeEntry(copyTransient(reader.blob()));
+  if (decoded === undefined) reader.fail();
+  return decoded ?? NO_ENTRY;
 }

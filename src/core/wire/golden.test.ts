@@ -59,6 +59,7 @@ import { readFixtures } from "./payload-codec.fixture.ts";
 import { type ConnectionRejection, decodeRejection, encodeRejection } from "./rejection.ts";
 import { decodeFormatVersion, encodeFormatVersion } from "./format-version.ts";
 import { decodeRouting, encodeRouting } from "./routing-codec.ts";
+import { withEncoding } from "../replication/coordinator/log/entry-codec.ts";
 import { type LogMessage, NO_ENTRY } from "../replication/coordinator/log/messages.ts";
 import { CLEAR_SIGNATURE } from "../commands/signatures.ts";
 import * as messages from "../protocol/messages.ts";
@@ -209,6 +210,29 @@ const MESSAGES: readonly (readonly [name: string, message: Message])[] = [
       clientRequest({ id: 5, operation: "delete", key: KEY, forwarded: true }),
       { epoch: 3, high: 1, low: 2 },
     ),
+  ],
+  [
+    "ask-run",
+    messages.forwardRequest(
+      clientRequest({
+        operation: "delete",
+        key: KEY,
+        later: [
+          clientRequest({ operation: "put", key: KEY, value: BYTES, ttlMs: 300 }),
+          clientRequest({ operation: "get", key: KEY, ignoresContext: true }),
+          commandRequest(KEY, callOf(HGET, [BYTES])),
+        ],
+      }),
+    ),
+  ],
+  [
+    "answer-run",
+    messages.forwardResponse(7, {
+      kind: "stored",
+      context: EMPTY_BYTES,
+      receipt: RECEIPT,
+      later: [{ kind: "not-found", context: BYTES, receipt: RECEIPT }, failed("WRONG_TYPE", "no")],
+    }),
   ],
   ["ask-command", messages.forwardRequest(commandRequest(KEY, callOf(HSET, [EMPTY_BYTES, BYTES])))],
   [
@@ -950,16 +974,16 @@ test("golden bytes: a new frame kind needs a new protocol version", () => {
 
 function logMessages(): readonly LogMessage[] {
   const ballot = { counter: 7, proposer: 0x1234 };
-  const entry = {
+  const entry = withEncoding({
     fenceMs: 9,
     replies: Uint8Array.of(1, 2),
     token: 400,
     groupSizes: [1],
     rows: [{ key: keyOf("a", "b"), delta: Uint8Array.of(1, 2), result: Uint8Array.of(3) }],
     stamp: 5,
-  };
+  });
   const call = { timeMs: 8, nonce: 6, caller: 5, keyHash: 4, isResent: true, ageMs: 0 };
-  const tail = { ballot, sequence: 300, entry, previous: NO_ENTRY };
+  const tail = { ballot, sequence: 300, entry, previous: withEncoding(NO_ENTRY) };
   const [vote, request] = [
     { partition: 9, ballot },
     { partition: 9, ballot, epoch: 2 },

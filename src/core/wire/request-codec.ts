@@ -9,6 +9,11 @@
  *     ttlMs (varint), traceparent (blob), declined (varint) and the call ID follow timeoutMs if
  *     their flags are set
  *
+ *     If bit 7 of the operation is set, the context is followed by the size (u32) of the later
+ *     commands of the run, and then by these commands. Each has its operation (bit 7: it ignores
+ *     the context) and its key. A put adds ttlMs and a value blob, and a query or mutation
+ *     its call.
+ *
  *     level   0 default · 1 to 6 the names in `NAMED_LEVELS` · 7 + n for the number n
  *     flags   bit 0 forwarded, bit 1 session, bit 2 expires, bit 3 traced, bit 4 ignores the
  *             context, bit 5 declined, bit 6 has a call ID, bit 7 ordered
@@ -69,6 +74,9 @@ export const IGNORES_CONTEXT = 16;
 export const DECLINED = 32;
 export const HAS_CALL = 64;
 export const ORDERED = 128;
+/** These two are bits beside the code of an operation. */
+export const HAS_LATER = 128;
+export const LATER_IGNORES_CONTEXT = 128;
 
 const CHECK = { key: 0, range: 1, index: 2 } as const;
 export const ENTRY_COUNT: WireField<number> = inRange(varint, 0, ATOMIC_ITEMS_MAX);
@@ -90,7 +98,7 @@ export const TURN: WireField<TurnRequest> = struct<TurnRequest>({
 
 export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   writer.u64(request.id);
-  writer.u8(OPERATIONS.indexOf(request.operation));
+  writer.u8(OPERATIONS.indexOf(request.operation) | (request.later.length > 0 ? HAS_LATER : 0));
   writer.u8(flagsOf(request));
   writeLevel(writer, request.r);
   writeLevel(writer, request.w);
@@ -104,8 +112,24 @@ export function writeRequest(writer: ByteWriter, request: ClientRequest): void {
   if (request.call !== undefined) writeCallId(writer, request.call);
   writeKey(writer, request.key);
   writer.blob(request.context);
+  if (request.later.length > 0) writeLater(writer, request.later);
   if (request.body === undefined || isUndecodable(request)) writer.raw(request.value);
   else writeBody(writer, request);
+}
+
+function writeLater(writer: ByteWriter, later: readonly ClientRequest[]): void {
+  const start = writer.length;
+  writer.u32(0);
+  for (const { operation, ignoresContext, key, ttlMs, value, body } of later) {
+    writer.u8(OPERATIONS.indexOf(operation) | (ignoresContext ? LATER_IGNORES_CONTEXT : 0));
+    writeKey(writer, key);
+    if (operation === "query" || operation === "mutate") writeCall(writer, body);
+    else if (operation === "put") {
+      writer.varint(ttlMs);
+      writer.blob(value);
+    }
+  }
+  writer.patchU32(start, writer.length - start - 4);
 }
 
 function flagsOf(request: ClientRequest): number {

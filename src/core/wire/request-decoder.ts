@@ -6,12 +6,15 @@ import type { AtomicBatch, AtomicItem } from "../protocol/atomic-batch.ts";
 import { decodeRangeQuery } from "../protocol/range.ts";
 import { UNDECODABLE_BODIES } from "../protocol/undecodable-body.ts";
 import { inputSizeOf } from "../protocol/request-size.ts";
-import type {
-  ClientRequest,
-  ClientRequestBody,
-  Level,
-  OperationKind,
+import {
+  type ClientRequest,
+  clientRequest,
+  type ClientRequestBody,
+  type Level,
+  NO_COMMANDS,
+  type OperationKind,
 } from "../protocol/requests.ts";
+import { RUN_COMMANDS_MAX } from "../protocol/run.ts";
 import { readCallId } from "../protocol/call-id.ts";
 import { readBytes, readRest } from "../codec/field-codec.ts";
 import { readKey, readKeyOrPrefix } from "../codec/key-codec.ts";
@@ -29,6 +32,8 @@ import {
   IGNORES_CONTEXT,
   DECLINED,
   HAS_CALL,
+  HAS_LATER,
+  LATER_IGNORES_CONTEXT,
   ENTRY_COUNT,
   CHECKS,
   ITEM_OPERATION,
@@ -39,7 +44,8 @@ import type { ForwardRequest } from "../protocol/messages.ts";
 /** Reads to the end of the frame. Returns undefined if the bytes are malformed. */
 export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const id = reader.u64();
-  const operation = OPERATIONS[reader.u8()];
+  const code = reader.u8();
+  const operation = OPERATIONS[code & ~HAS_LATER];
   const flags = reader.u8();
   const r = readLevel(reader);
   const w = readLevel(reader);
@@ -54,8 +60,9 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
   const call = (flags & HAS_CALL) === 0 ? undefined : readCallId(reader);
   const key = readKeyOrPrefix(reader, operation === "range" || operation === "batch");
   const context = readBytes(reader);
+  const later = (code & HAS_LATER) === 0 ? NO_COMMANDS : decodeLater(reader.raw(reader.u32()));
   const rest = readRest(reader);
-  if (reader.failed || operation === undefined) return undefined;
+  if (reader.failed || operation === undefined || later === undefined) return undefined;
   if ((flags & DECLINED) !== 0 && declined === 0) return undefined;
   if ((expires && ttlMs === 0) || (isTraced && !isTraceparent(traceparent))) return undefined;
   const forwarded = (flags & FORWARDED) !== 0;
@@ -84,7 +91,31 @@ export function readRequest(reader: ByteReader): ClientRequest | undefined {
     ignoresContext: (flags & IGNORES_CONTEXT) !== 0,
     isOrdered: (flags & ORDERED) !== 0,
     call,
+    later,
   } as ClientRequest;
+}
+
+/** Returns undefined if the bytes are malformed. The commands outlive their frame. */
+function decodeLater(bytes: Uint8Array): readonly ClientRequest[] | undefined {
+  const reader = new ByteReader(copyTransient(bytes));
+  const later: ClientRequest[] = [];
+  let parts = 0;
+  do {
+    const code = reader.u8();
+    const operation = OPERATIONS[code & ~LATER_IGNORES_CONTEXT];
+    const key = readKey(reader);
+    const ttlMs = operation === "put" ? reader.varint() : 0;
+    const value = operation === "put" ? readBytes(reader) : EMPTY_BYTES;
+    const body = operation === "query" || operation === "mutate" ? readCall(reader) : undefined;
+    const isPlain = operation === "get" || operation === "put" || operation === "delete";
+    if (operation === undefined || reader.failed || !(isPlain || body)) return undefined;
+    if (body !== undefined && (parts += inputSizeOf(body).parts) > NAMED_PARTS_MAX) {
+      return undefined;
+    }
+    const ignoresContext = (code & LATER_IGNORES_CONTEXT) !== 0;
+    later.push(clientRequest({ operation, key, value, body, ttlMs, ignoresContext }));
+  } while (reader.remaining > 0 && later.length < RUN_COMMANDS_MAX - 1);
+  return reader.finished ? later : undefined;
 }
 
 function readLevel(reader: ByteReader): Level {

@@ -5,8 +5,8 @@
  *     GET a ─▶ reply 1 ……………… ready ─▶ written
  *     PING  ─▶ reply 2   ready ………………… written after reply 1
  */
-import type { ResultHandler, SuccessOutcome } from "../../client/request/call.ts";
-import type { ClientRequest } from "../../core/protocol/requests.ts";
+import type { SuccessOutcome } from "../../client/request/call.ts";
+import type { Receiver } from "./session/runs.ts";
 import type { CommandSpec, StoreCall } from "./session/command-spec.ts";
 import { toErrorReply } from "./resp/redis-error.ts";
 import { ErrorReply, replyBytes, type RespReply } from "../../core/commands/reply.ts";
@@ -31,7 +31,7 @@ export interface ReplySink {
  * The placeholder for one command's reply. It receives the store's result directly, which avoids a
  * promise per command.
  */
-class QueuedReply implements ResultHandler<RespReply> {
+class QueuedReply implements Receiver<SuccessOutcome> {
   readonly isSuppressed: boolean;
   readonly command: CommandSpec | undefined;
   readonly startedAt: number;
@@ -63,11 +63,14 @@ class QueuedReply implements ResultHandler<RespReply> {
     return this.#call !== undefined;
   }
 
-  read(done: SuccessOutcome, request: ClientRequest): RespReply {
-    const { receipts, server } = this.#queue.session;
-    receipts.add(done, request);
-    server.stats.onOutcome(done, request);
-    return this.#call!.read(done);
+  onResult(done: SuccessOutcome): void {
+    let reply: RespReply;
+    try {
+      reply = this.#call!.read(done);
+    } catch (error) {
+      reply = toErrorReply(error);
+    }
+    this.resolve(reply);
   }
 
   resolve(reply: RespReply): void {

@@ -5,10 +5,13 @@
  *     reader ─▶ known, allowed? ─▶ queued for EXEC
  *                     └──────────▶ run ─▶ place in the reply queue ─▶ one socket write per tick
  *
- * Pipelined commands run concurrently unless they conflict on a slot. Commands that cannot start
- * yet stay in the receive buffer. When that buffer is full, the connection stops reading, and TCP
- * backpressure slows the client. All buffers count toward the node's `BufferBudget`. Commands start
- * only within the time slice, under the share of their session.
+ * The commands that start together are sent as runs (`session/runs.ts`), which keep their order. A
+ * command of several requests could be overtaken, so later ones wait for it, unless both only read.
+ *
+ * Commands that cannot start yet stay in the receive buffer. When that buffer is full, the
+ * connection stops reading, and TCP backpressure slows the client. All buffers count toward the
+ * node's `BufferBudget`. Commands start only within the time slice, under the share of their
+ * session.
  */
 import type { Socket } from "node:net";
 import { GrammeError } from "../../client/request/gramme-error.ts";
@@ -37,7 +40,6 @@ import {
   type CommandResult,
   StoreCall,
 } from "./session/command-spec.ts";
-import { InFlightKeys } from "./session/in-flight-keys.ts";
 import { redisKey } from "./session/redis-key.ts";
 import type { RedisSession } from "./session/session.ts";
 import type { BufferAccount, BufferBudget } from "../../server/runtime/buffer-budget.ts";
@@ -106,8 +108,6 @@ export interface RespConnectionDeps {
   readonly limits: ServerLimits;
   readonly commandLimits: CommandLimits;
   readonly buffers: BufferBudget;
-  /** Returns the total size of the rows that all store requests have loaded so far. */
-  readonly loadedBytes: () => number;
   /** Called once, when the client has authenticated. Returns false if there are too many. */
   readonly admit: () => boolean;
   readonly onClosed: (session: RedisSession) => void;
@@ -118,7 +118,8 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   readonly #deps: RespConnectionDeps;
   readonly #socket: CommandSocket;
   readonly #replies: ReplyQueue;
-  readonly #inFlightKeys: InFlightKeys = new InFlightKeys();
+  /** The commands that must wait until all open replies are written. */
+  #barred: "none" | "writes" | "all" = "none";
   /** The next command, if it is waiting for in-flight commands to finish. */
   #waiting: Invocation<GatewayCommand> | undefined = undefined;
   readonly #account: BufferAccount;
@@ -297,9 +298,11 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   #serve(): void {
     // A command that completes synchronously re-enters this method through `onDequeued`.
     if (this.#isServing) return;
-    this.#isServing = true;
+    const { runs } = this.#session;
+    this.#isServing = runs.isCorked = true;
     while (this.#startNext()) continue;
-    this.#isServing = false;
+    this.#isServing = runs.isCorked = false;
+    runs.flush();
     if (this.#uncheckedCommands !== undefined) endWork();
     this.#servedAt = this.#uncheckedCommands = undefined;
     this.#updateAccount();
@@ -334,11 +337,12 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       return false;
     }
     this.#waiting = undefined;
-    const loadedBefore = this.#deps.loadedBytes();
+    const { runs } = this.#session;
+    const loadedBefore = runs.loadedBytes;
     this.#start(next);
     const { name } = next.command;
     if (name !== "get" && name !== "set") this.#uncheckedCommands = 0;
-    this.#replies.chargeLast(bytesOfArgs(next), this.#deps.loadedBytes() - loadedBefore);
+    this.#replies.chargeLast(bytesOfArgs(next), runs.loadedBytes - loadedBefore);
     // The command may have been `AUTH`, and the client may now stay idle.
     return this.#isAdmitted || this.#session.user === undefined || this.#admit();
   }
@@ -361,9 +365,8 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     const bytes = this.#socket.outboundBytes + heldBytes + expectedBytes;
     if (bytes >= this.#account.budget.windowBytes || !this.isWritable) return true;
     if (length === 0) return false;
-    // One command of each connection may wait in the node's gate. The rest wait in their buffers.
-    const { host, batches } = this.#session.server;
-    const isBusy = host.pipelineCapacity <= batches.activeLanes;
+    // One run of each connection may wait in the node's gate. The rest wait in their buffers.
+    const isBusy = this.#session.server.host.pipelineCapacity <= length;
     return isBusy || length >= this.#deps.limits.clientInFlightMax;
   }
 
@@ -403,9 +406,6 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     if (!(command instanceof ErrorReply)) {
       // The account counts the arguments of a waiting command, and not the chunks around them.
       const mayWait = session.transaction !== undefined || command.flags.includes("blocking");
-      if (command.isBatchable && !mayWait && this.#replies.length + reader.waitingBytes > 0) {
-        return { command, args, isBatched: true };
-      }
       return { command, args: mayWait ? args.map(retainable) : args };
     }
     if (session.transaction !== undefined) session.transaction.isAborted = true;
@@ -433,11 +433,13 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
   }
 
   #canStart(invocation: Invocation<GatewayCommand>): boolean {
-    if (this.#replies.length > 0) {
-      return this.#inFlightKeys.tryAdd(invocation, this.#session.isSharded);
+    const isAlone = isExclusive(invocation);
+    if (this.#replies.length === 0) {
+      this.#barred = isAlone ? "all" : "none";
+      return true;
     }
-    this.#inFlightKeys.start(invocation);
-    return true;
+    if (isAlone || this.#barred === "all") return false;
+    return this.#barred === "none" || !invocation.command.flags.includes("write");
   }
 
   #start(invocation: Invocation<GatewayCommand>): void {
@@ -457,6 +459,13 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       const isProgram =
         (isBlock || command.isScript) && result instanceof Promise && session.isLinearizable;
       const onFailed = isBlock ? this.#onBlockFailed : this.#onScriptFailed;
+      // A script and a command that needs isolation have joined a run by now.
+      if (result instanceof Promise && !command.isScript && !command.needsIsolation) {
+        if (command.flags.includes("write")) this.#barred = "all";
+        else if (command.flags.includes("readonly") && this.#barred === "none") {
+          this.#barred = "writes";
+        }
+      }
       this.#enqueueReply(isProgram ? result.catch(onFailed) : result, command);
     } catch (error) {
       this.#enqueueReply(toErrorReply(error), command);
@@ -472,14 +481,13 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
    */
   readonly #onScriptFailed = async (error: unknown): Promise<never> => {
     if (!GrammeError.is(error, "OUTCOME_UNKNOWN")) throw error;
-    const session = this.#session;
-    const { batches } = session.server;
+    const { runs } = this.#session;
     this.#unknownScripts++;
-    // The other scripts of its batch fail in the meantime.
+    // The other scripts of its run fail in the meantime.
     await new Promise((resolve) => process.nextTick(resolve));
-    const expendable = this.#unknownScripts-- + batches.countWaiting(session);
+    const expendable = this.#unknownScripts-- + runs.waitingPrograms;
     if (this.#replies.length === expendable && this.#socket.outboundBytes === 0) {
-      batches.cancel(session);
+      runs.cancelPrograms();
       this.destroy("the outcome of a script is unknown");
     }
     throw error;
@@ -516,10 +524,9 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
     const session = this.#session;
     const isSuppressed = !session.shouldReply();
     if (result instanceof StoreCall) {
-      return session.keyspace.start(
-        result.request,
-        this.#replies.add(isSuppressed, command, result),
-      );
+      const receiver = this.#replies.add(isSuppressed, command, result);
+      if (!session.keyspace.start(result.request, receiver)) this.#barred = "all";
+      return;
     }
     const queued = this.#replies.add(isSuppressed, command);
     if (!(result instanceof Promise)) return queued.resolve(result);
@@ -543,7 +550,6 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
 
   #endWhenDone(): void {
     if (this.#replies.length > 0) return;
-    this.#inFlightKeys.end();
     // Flush first, because `end` gives the client only one second to read the remaining data.
     if (this.#socket.outboundBytes > 0) return;
     if (this.#session.afterReply !== undefined) return this.#settle();
@@ -553,6 +559,12 @@ export class RespConnection implements CommandHandler, ReplySink, TickTask {
       else this.#socket.end("the client connection ended");
     }
   }
+}
+
+/** The partition of a script without keys is not known in advance. */
+function isExclusive(invocation: Invocation): boolean {
+  const { command } = invocation;
+  return command.isScript ? commandKeys(invocation).length === 0 : command.isExclusive === true;
 }
 
 function bytesOfArgs({ args }: Invocation): number {

@@ -33,8 +33,8 @@ import { SubscriberReports } from "./session/subscriber-reports.ts";
 import { CLUSTER_LISTENER, SlotMap } from "./session/slot-map.ts";
 import type { ResolvedSettings } from "../../server/config/node-settings.ts";
 import type { GatewayHost } from "./session/keyspace.ts";
+import type { RunsInFlight } from "./session/runs.ts";
 import { ScriptCache } from "./session/script-cache.ts";
-import { ProgramBatches } from "./session/program-batches.ts";
 import { CatalogueClient } from "../../client/api/catalogue-client.ts";
 import type { MemoryStatus } from "../../core/node/reports/status.ts";
 import { UNAUTHENTICATED } from "../../net/tcp/unauthenticated-pool.ts";
@@ -51,7 +51,7 @@ export class RespServer implements RespServerState {
   readonly keyLocks: KeyQueue = new KeyQueue();
   readonly channels: PubSub;
   readonly scripts: ScriptCache = new ScriptCache();
-  readonly batches: ProgramBatches;
+  readonly runsInFlight: RunsInFlight = new Map();
   readonly blocked: BlockedClients;
   readonly pages: KeyPages;
   readonly cursors: ScanCursors;
@@ -112,7 +112,6 @@ export class RespServer implements RespServerState {
       retryBudget: retryBudget(),
       isClosed: false,
     };
-    this.batches = new ProgramBatches(this.scope, () => this.host.requestTimeoutMsMax);
     const { limits } = node.settings;
     this.#admitted = new FairLimit(
       () => limits.clientConnectionsMax,
@@ -213,7 +212,7 @@ export class RespServer implements RespServerState {
     const onClosed = (): void => {
       this.#admitted.delete(socket);
       this.channels.unsubscribeAll(session);
-      this.batches.cancel(session);
+      session.runs.cancelPrograms();
       this.sessions.delete(session.id);
       this.#connections.delete(session);
     };
@@ -222,7 +221,6 @@ export class RespServer implements RespServerState {
       limits,
       commandLimits: this.#limits,
       buffers: this.#node.host.memory.buffers,
-      loadedBytes: () => this.#node.host.loadedBytes,
       admit,
       onClosed,
     };

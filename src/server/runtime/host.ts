@@ -278,8 +278,6 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   overlay: OverlayService | undefined = undefined;
   /** Grows with each admin command, so that cached reports can be discarded. */
   adminCommandCount = 0;
-  /** The approximate total size of the stored rows that all requests so far have loaded. */
-  loadedBytes = 0;
   readonly programs: ProgramRuns;
   /** Called at the end of a tick in which journal entries have become readable. */
   onJournaled: (() => void) | undefined = undefined;
@@ -311,6 +309,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly #fatalListeners: Set<(error: unknown) => void> = new Set();
   /** The requests that the node receives at the end of this tick. */
   #batch: UnstampedRequest[] = [];
+  /** The later commands of the runs in `#batch`, and of those in `#open`. */
+  #laterInBatch = 0;
+  #laterOpen = 0;
   /** Like `#batch`, for the requests that peers have forwarded. */
   #forwarded: Forwarded[] = [];
   #completedTokens: number[] = [];
@@ -369,7 +370,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       rejection: () => this.#rejection(),
     });
     this.#gate = new RequestGate({
-      isSaturated: () => this.#batch.length >= this.#node.coordinator.capacity.free,
+      isSaturated: () =>
+        this.#batch.length + this.#laterInBatch >= this.#node.coordinator.capacity.free,
       start: (id, request, timeoutMs) => this.#start(id, request, timeoutMs),
       reject: (id, failure) => {
         this.#refusedAt = performance.now();
@@ -617,10 +619,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return checkSafeToStop(this.layout(), this.id, conditions);
   }
 
-  /** Returns about the size of a key's local row without reading it, or 0 if it is not known. */
-  #rowLength(key: Key): number {
+  /** Returns about the size of the rows that a command loads, as far as this node can tell. */
+  loadedBytesOf(request: ClientRequest): number {
     if (this.#stopped !== undefined) return 0;
-    return this.#engine.rowLength?.(this.#node.layout.partitioner.of(key), key) ?? 0;
+    const { key } = request;
+    const rowBytes = this.#engine.rowLength?.(this.#node.layout.partitioner.of(key), key) ?? 0;
+    return Math.max(rowBytes, pageBytes(request));
   }
 
   /** Executes a hint command. The report is empty once the node has stopped. */
@@ -730,12 +734,13 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   }
 
   /**
-   * The number of requests that pipelines may still start. They leave half of the node's capacity
+   * The number of commands that pipelines may still start. They leave half of the node's capacity
    * to other clients and to forwarded requests.
    */
   get pipelineCapacity(): number {
     if (!this.#gate.isEmpty) return 0;
-    return Math.min(PIPELINED_REQUESTS_MAX, this.#node.coordinator.capacity.free) - this.#open.size;
+    const open = this.#open.size + this.#laterOpen;
+    return Math.min(PIPELINED_REQUESTS_MAX, this.#node.coordinator.capacity.free) - open;
   }
 
   submit(
@@ -973,8 +978,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const arrival = (this.#arrival ??= { at: performance.now() });
     this.hotKeys.onRequest(arrival.at, request);
     const id = this.#open.nextId();
-    const rowBytes = Math.max(this.#rowLength(request.key), pageBytes(request));
-    this.loadedBytes += rowBytes;
+    const rowBytes = this.loadedBytesOf(request);
     const valueBytes = heldBytes(request);
     const open: OpenRequest = {
       id,
@@ -997,6 +1001,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       this.#reject(open, rejection);
     } else {
       this.#open.set(id, open);
+      this.#laterOpen += request.later.length;
       this.#gate.submit(open);
     }
     this.#tick.schedule();
@@ -1037,6 +1042,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const count = this.#batch.push(
       withEnvelope(request, { id, timeoutMs, wallMs: 0, forwarded: false, call }),
     );
+    this.#laterInBatch += request.later.length;
     // The memory budget and the gate must see a large row before they admit the next request.
     const isLarge = payloadBytes(request) > BATCHED_BYTES_MAX;
     if (count === BATCH_REQUESTS_MAX || isLarge) this.#startBatch();
@@ -1085,6 +1091,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const batch = this.#batch;
     if (batch.length === 0) return;
     this.#batch = [];
+    this.#laterInBatch = 0;
     this.#arrival = undefined;
     if (this.#stopped !== undefined) return;
     // A timestamp from before a request arrived could order it before a write that preceded it.
@@ -1101,7 +1108,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   #take(id: number): OpenRequest | undefined {
     const open = this.#open.take(id);
-    if (open !== undefined) this.#gate.finish(open);
+    if (open === undefined) return undefined;
+    this.#laterOpen -= open.request.later.length;
+    this.#gate.finish(open);
     return open;
   }
 
@@ -1146,14 +1155,15 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const { request, client } = open;
     // The work for a small get or put cannot make it slow, so the time of the input suffices.
     const isPlain = request.operation === "get" || request.operation === "put";
-    const isCheap = isPlain && open.bytes < LARGE_BYTES_MIN && timing !== undefined;
+    const isCheap =
+      isPlain && request.later.length === 0 && open.bytes < LARGE_BYTES_MIN && timing !== undefined;
     if (isCheap && this.#inputAt - open.arrival.at < this.log.slowMs) return;
     const now = performance.now();
     const elapsedMs = now - open.arrival.at;
     if (elapsedMs < this.log.slowMs) return;
     const cpuMs = timing === undefined ? 0 : now - Math.max(this.#inputAt, open.arrival.at);
     const slow = { request, client, outcome, elapsedMs, cpuMs, timing: timing ?? NO_WAITS };
-    this.emit(this.slowRequests.add(slow));
+    for (const event of this.slowRequests.add(slow)) this.emit(event);
   }
 
   #rejection(): CallFailure {

@@ -116,7 +116,8 @@ export class HotKeys {
   }
 
   /** A transaction is not counted, because each command of its program is. */
-  onRequest(now: number, { operation, key, body }: ClientRequest): void {
+  onRequest(now: number, { operation, key, body, later }: ClientRequest): void {
+    for (const command of later) this.count(now, command.key, !isReadOnly(command.operation));
     if (operation === "batch") this.#onBatch(now, body);
     else if (operation !== "transaction") this.count(now, key, !isReadOnly(operation));
   }

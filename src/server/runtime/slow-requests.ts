@@ -14,9 +14,10 @@ import {
   TOP_ENTRIES_MAX,
 } from "../../core/node/reports/top-report.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
-import type { RequestClient } from "../../core/protocol/request-client.ts";
+import type { RunClient } from "../../core/protocol/request-client.ts";
 import { type RequestTiming, totalMsOf } from "../../core/protocol/request-timing.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { laterOutcomesOf } from "../../core/protocol/run.ts";
 import type { SlowRequestEvent } from "./events.ts";
 
 /** A Redis client chooses its own name. */
@@ -24,7 +25,7 @@ const CLIENT_NAME_LENGTH_MAX = 64;
 
 interface FinishedRequest {
   readonly request: ClientRequest;
-  readonly client: RequestClient;
+  readonly client: RunClient;
   readonly outcome: Outcome;
   readonly elapsedMs: number;
   /** The time since the start of the input that has led to the response. */
@@ -51,8 +52,19 @@ export class SlowRequests {
     this.#entries.length = 0;
   }
 
-  /** Records a slow request, and returns its event. */
-  add(finished: FinishedRequest): SlowRequestEvent {
+  /** Records each command of a slow request that has run, and returns their events. */
+  add(finished: FinishedRequest): readonly SlowRequestEvent[] {
+    const { request, outcome } = finished;
+    const { senderOfLater, ...client } = finished.client;
+    const outcomes = laterOutcomesOf(outcome);
+    const later = request.later.slice(0, outcomes.length).map((each, at) => {
+      const sender = senderOfLater?.(at) ?? client;
+      return { ...finished, request: each, client: sender, outcome: outcomes[at]! };
+    });
+    return [{ ...finished, client }, ...later].map((command) => this.#add(command));
+  }
+
+  #add(finished: FinishedRequest): SlowRequestEvent {
     const { key, operation, traceparent } = finished.request;
     const name = finished.client.name?.slice(0, CLIENT_NAME_LENGTH_MAX);
     const client = { ...finished.client, name };

@@ -72,8 +72,14 @@ const SMALL_RESULT_BYTES = 256;
 /** This many small frames or queued requests may follow one reading of the clock. */
 const REQUESTS_PER_CHECK = 16;
 
-/** A program names its own grants, so only a gateway in a node's process may send one. */
-const NO_TRANSACTIONS = failed("FORBIDDEN", "transactions are available only on the Redis port");
+/**
+ * A program names its own grants, and the gateway checks each command of a run. Only a gateway in a
+ * node's process may therefore send them.
+ */
+const NO_TRANSACTIONS = failed(
+  "FORBIDDEN",
+  "programs and runs are available only on the Redis port",
+);
 
 /** The services that a client connection needs from its node. */
 export interface ClientConnectionDelegate {
@@ -416,7 +422,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     this.#inFlightCount++;
     if (request.operation !== "get" && request.operation !== "put") this.#uncheckedRequests = 0;
     const denial =
-      request.operation === "transaction"
+      request.operation === "transaction" || request.later.length > 0
         ? NO_TRANSACTIONS
         : this.frames.access?.checkRequest(request);
     if (denial !== undefined) return this.onOutcome(request.id, denial, request.operation);

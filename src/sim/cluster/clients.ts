@@ -238,7 +238,7 @@ export class Clients {
     const host = this.#hostFor(node);
     const options = { bucket, r, w, session, ttlMs };
     const entry = this.#entry(client.name, operation, key, { host, value: undefined, options });
-    this.#addKey(key);
+    for (const each of [request, ...request.later]) this.#addKey(each.key);
     const first = this.#identified(request, host);
     // Only the caller may replace an ID of its own.
     const repeated = request.call === undefined ? first : { ...request, call: undefined };

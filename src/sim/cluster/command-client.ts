@@ -19,6 +19,7 @@ import {
   clientRequest,
   type ClientRequestInit,
 } from "../../core/protocol/requests.ts";
+import { laterOutcomesOf } from "../../core/protocol/run.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
 import type { Client } from "./client.ts";
 import { type Caller, keyIn } from "./clients.ts";
@@ -84,38 +85,63 @@ export class CommandClient {
     options: RequestOptions,
     onDone: (entry: CommandEntry) => void,
   ): void {
+    this.sendRun([command], node, options, ([entry]) => onDone(entry!));
+  }
+
+  /** Sends the commands as one run. Those that it is known not to have reached get no entry. */
+  sendRun(
+    commands: readonly SimulatedCommand[],
+    node: string,
+    options: RequestOptions,
+    onDone: (entries: readonly CommandEntry[]) => void,
+  ): void {
     const fromMs = Math.min(...this.#clocks);
-    const checks = command.kind === "batch" ? (command.checks ?? []) : [];
+    const checks = commands[0]!.kind === "batch" ? (commands[0]!.checks ?? []) : [];
     const checked = checks.map((name) => this.#reads.get(name)!);
     const sentAt = this.#sim.commandHistory.length;
     const isFinal = this.#sim.phase === "liveness";
-    const request = { ...this.#requestOf(command), ...options };
+    const { ignoresContext = false } = options;
+    const [first, ...later] = commands.map((each) => ({
+      ...this.#requestOf(each),
+      ignoresContext,
+    }));
+    const request = { ...first!, ...options, later };
     const operation = this.#caller
       ? this.#client.sendThrough(this.#caller, request, node)
       : this.#client.send(request, node, this.#retries);
     operation.onDone = () => {
-      const outcome = operation.outcome!;
-      const isAnswered = outcome.kind !== "failed" || DATA_ERRORS.has(outcome.code);
-      const entry: CommandEntry = {
-        command,
-        node,
-        status: isAnswered ? "ok" : operation.entry.status,
-        reply: isAnswered ? this.#replyOf(command, outcome) : undefined,
-        period: this.#periodSince(fromMs),
-        checked,
-        sentAt,
-        endedAt: this.#sim.commandHistory.length,
-        isFinal,
-        call: operation.entry,
-        token: outcome.kind === "failed" ? undefined : outcome.receipt.sequence,
-      };
-      const versioned = entry.reply && versionedKeyOf(command, entry.reply);
-      if (versioned !== undefined) {
-        this.#remember(versioned, command, outcome);
-        this.#reads.set(versioned, entry);
+      const whole = operation.outcome!;
+      const outcomes = whole.kind === "failed" ? [whole] : [whole, ...laterOutcomesOf(whole)];
+      const earlier: CommandEntry[] = [];
+      const isUnknown = operation.entry.status === "info";
+      for (const [at, command] of commands
+        .slice(0, isUnknown ? undefined : outcomes.length)
+        .entries()) {
+        const outcome = outcomes[at] ?? whole;
+        const isAnswered = outcome.kind !== "failed" || DATA_ERRORS.has(outcome.code);
+        const entry: CommandEntry = {
+          command,
+          node,
+          status: isAnswered ? "ok" : at > 0 && !isUnknown ? "fail" : operation.entry.status,
+          reply: isAnswered ? this.#replyOf(command, outcome) : undefined,
+          period: this.#periodSince(fromMs),
+          checked,
+          sentAt,
+          endedAt: this.#sim.commandHistory.length,
+          isFinal,
+          call: operation.entry,
+          token: isAnswered && whole.kind !== "failed" ? whole.receipt.sequence : undefined,
+          earlier: [...earlier],
+        };
+        const versioned = entry.reply && versionedKeyOf(command, entry.reply);
+        if (versioned !== undefined) {
+          this.#remember(versioned, command, outcome);
+          this.#reads.set(versioned, entry);
+        }
+        earlier.push(entry);
+        this.#sim.reportCommand(entry);
       }
-      this.#sim.reportCommand(entry);
-      onDone(entry);
+      onDone(earlier);
     };
     if (operation.isDone) operation.onDone();
   }

@@ -190,6 +190,8 @@ export interface CommandEntry {
   readonly call: HistoryEntry;
   /** The fencing token of a command that has succeeded in a linearizable bucket. */
   readonly token: number | undefined;
+  /** The commands before it in its run, with which it shares `call` and `token`. */
+  readonly earlier: readonly CommandEntry[];
 }
 
 export function keysOf(command: SimulatedCommand): readonly string[] {

@@ -1,6 +1,10 @@
 /** The direct commits and the reads of a cluster with one member. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Key } from "#src/core/model/ring/key.ts";
+import { LimitedBucket } from "#src/core/replication/size-limit/limited-bucket.ts";
+import { commandRequest } from "#src/core/protocol/requests.ts";
+import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import { Random } from "#src/core/base/random.ts";
 import { decodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { Catalogue } from "#src/core/model/ring/catalogue.ts";
@@ -228,11 +232,13 @@ test("rule L40: a direct commit waits for a slow disk, and its timeout allows no
   }
 });
 
-test("rule L40: commands that share a write take an entry, which has the reply of each", () => {
-  const { sim, local, entryCount, check } = oneMember({ turnMsMax: 1 });
-  const commands = [local("incr", {}, 0), local("incr", {}, 0)];
-  sim.runFor(20);
-  assert.deepEqual([...commands.map(valueOf), entryCount()], [1, 2, 1]);
+test("one voter: a run takes an entry only if it changes a key with several commits", () => {
+  const { key, client, local, entryCount, check } = oneMember();
+  const incrementOf = (target: Key) => commandRequest(target, redisCall("incr"));
+  local("incr", { later: [incrementOf(client.keyOf("{0}b"))] });
+  assert.equal(entryCount(), 0);
+  local("incr", { later: [incrementOf(key)] });
+  assert.deepEqual([entryCount(), valueOf(local("incr"))], [1, 4]);
   check();
 });
 
@@ -268,7 +274,9 @@ test("one voter: a put needs its plan only for a check, an open write or a damag
   assert.equal(entryCount(), 1);
   sim.changeBucket("linearizable", { maxKeys: 9 }, NODE);
   sim.runFor(3_000);
-  assert.equal(isPlanned(), true);
+  const { mock: reserve } = t.mock.method(LimitedBucket.prototype, "reserve");
+  local("", putOf("1"));
+  assert.equal(reserve.callCount(), 1);
   sim.changeBucket("linearizable", { maxKeys: null }, NODE);
   sim.runFor(3_000);
   local("", putOf("1"));

@@ -109,7 +109,7 @@ test("rule L22: a resent call runs if the proposal of its first request is dropp
 });
 
 for (const state of ["proposed", "chosen"]) {
-  test(`rule L22: a command whose call is ${state} does not run again in a group`, () => {
+  test(`rule L22: a command whose call is ${state} does not run again among others`, () => {
     const { first, newCall, send, resultOf, ask, hold, check } = callCluster({ turnMsMax: 5 });
     assert.equal(ask(first, "incr"), 1);
     const acceptances = hold(ACCEPTANCES);
@@ -117,10 +117,9 @@ for (const state of ["proposed", "chosen"]) {
     send(first, "incr", { call: resent(late) });
     if (state === "chosen") acceptances.release();
     const calls = [newCall(), late, newCall(60_000), newCall()];
-    const group = calls.map((call, at) => send(first, "incr", { call }, at === 3 ? 20 : 0));
+    const open = calls.map((call, at) => send(first, "incr", { call }, at === 3 ? 20 : 0));
     acceptances.release();
-    assert.deepEqual(group.map(resultOf), [3, 2, "STALE_CALL", 4]);
-    assert.equal(group[0]!.token, group[3]!.token);
+    assert.deepEqual(open.map(resultOf), [3, 2, "STALE_CALL", 4]);
     assert.equal(ask(first, "incr", { call: resent(calls[3]!) }), 4);
     assert.equal(ask(first, "get"), "4");
     check();
@@ -169,11 +168,10 @@ test("rule L23: a leader that has missed the entry of a call gets its reply from
   check();
 });
 
-test("rule L23: a late first request does not run in a group while its search is open", () => {
+test("rule L23: a late first request does not run while its search is open", () => {
   const { second, call, newCall, send, resultOf, ask, check } = withMissedCall();
-  const group = [newCall(), call, newCall()].map((each) => send(second, "incr", { call: each }, 0));
-  assert.deepEqual([...group.map(resultOf), ask(second, "get")], [8, 3, 9, "9"]);
-  assert.equal(group[0]!.token, group[2]!.token);
+  const open = [newCall(), call, newCall()].map((each) => send(second, "incr", { call: each }, 0));
+  assert.deepEqual([...open.map(resultOf), ask(second, "get")], [8, 3, 9, "9"]);
   check();
 });
 
@@ -293,13 +291,12 @@ for (const nodes of [3, 5]) {
   });
 }
 
-test("rule L41: the commands of a group have one reply for each token", () => {
+test("rule L41: the calls of one entry have one reply for each token", () => {
   const { first, newCall, send, resultOf, ask, check } = callCluster();
   const call = newCall();
   const calls = [1, 2, 3].map((caller) => ({ ...call, caller }));
-  const group = calls.map((each) => send(first, "incr", { call: each }, 0));
-  assert.deepEqual(group.map(resultOf), [1, 2, 3]);
-  assert.equal(group[1]!.token, group[2]!.token);
+  const open = calls.map((each) => send(first, "incr", { call: each }, 0));
+  assert.deepEqual(open.map(resultOf), [1, 2, 3]);
   const again = calls.map((each) => ask(first, "incr", { call: resent(each) }));
   assert.deepEqual(again, [1, 2, 3]);
   check();

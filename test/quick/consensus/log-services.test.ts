@@ -75,7 +75,7 @@ test("commit logs: a bucket that moves gets a fence after all tokens and calls i
     isResent: false,
     ageMs: 0,
   };
-  a.write("y", [{ call, outcome: new Uint8Array(1) }]);
+  a.write("y", { call, outcome: new Uint8Array(1) });
   assert.equal(b.logs.latestMs, call.timeMs);
 });
 
@@ -178,7 +178,7 @@ test("commit logs: the messages of one tick share an envelope of at most 128 KiB
   const cluster = new SteppedLogs();
   const [a, b] = cluster.nodes;
   const call = { timeMs: 1, nonce: 1, caller: 0, keyHash: 0, isResent: false, ageMs: 0 };
-  a.write("x", [{ call, outcome: new Uint8Array(50 * 1_024) }]);
+  a.write("x", { call, outcome: new Uint8Array(50 * 1_024) });
   const message = { kind: "log-state-request", partition: PARTITION, epoch: 1, id: 1 } as const;
   cluster.envelopeCount = 0;
   for (let count = 0; count < 3; count++) a.receive({ from: b.id, to: a.id, gcEpoch: 1, message });

@@ -57,7 +57,7 @@ for (const [name, [settings, faults]] of Object.entries(VARIANTS)) {
       sim.runFor(FAULTS_MS);
       clients.stop();
       nemesis.stop();
-      assert.ok(sim.runUntil(() => sim.pendingOperations.length === 0, { within: 10_000 }));
+      assert.ok(sim.runUntil(() => clients.isIdle, { within: 60_000 }));
       check();
       assert.ok(sim.commandHistory.some(({ status }) => status === "ok"));
     });

@@ -83,28 +83,3 @@ test("redis pipeline: commands that complete at once do not hold the event loop"
   for (const client of clients) client[Symbol.dispose]();
   assert.ok(turns.commandsMax < 5_000, `${turns.commandsMax} commands ran in one turn`);
 });
-
-test("redis pipeline: the appends and stream writes of one key share transactions, in order", async (t) => {
-  await using node = await redisNode();
-  using client = new RawRedisClient(node.port);
-  // A program runs again after the first read of its key.
-  const programs = new Set<string>();
-  node.host.programs.runner = (program, store) => {
-    programs.add(program.join());
-    return runProgram(program, store);
-  };
-  const numbers = Array.from({ length: 20 }, (_, at) => at + 10);
-  await client.send("SET text 123456789", "XGROUP CREATE stream g 0 MKSTREAM");
-  // A batch ends at a time limit or with the time slice, which a busy machine could reach.
-  const now = performance.now();
-  t.mock.method(performance, "now", () => now);
-  for (const [lineOf, replyOf] of [
-    [() => "APPEND text x", (n: number) => `:${n}\r\n`],
-    [(n: number) => `XADD stream ${n}-0 f v`, (n: number) => `$4\r\n${n}-0\r\n`],
-    [(n: number) => `XACK stream g ${n}-0`, () => ":0\r\n"],
-  ] as const) {
-    programs.clear();
-    assert.equal(await client.send(...numbers.map(lineOf)), numbers.map(replyOf).join(""));
-    assert.equal(programs.size, 1);
-  }
-});

@@ -57,6 +57,7 @@ test("forward: sends the whole request and its remaining time to the preferred c
     declined: 0,
     call: undefined,
     body: undefined,
+    later: [],
   };
   assert.deepEqual(rest, { ...expected, ...options, ...defaults });
   assert.equal(cluster.at("x").eventsOf("request-forwarded").length, 1);

@@ -15,6 +15,8 @@ import { writeTokens } from "#src/net/auth/token-file.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";
 import { temporaryDirectory } from "#src/server/disk/temporary-directory.fixture.ts";
 import { startStandaloneNode } from "#src/server/lifecycle/standalone-node.ts";
+import type { ClientRequest } from "#src/core/protocol/requests.ts";
+import { TokenAccess } from "#src/net/auth/token-access.ts";
 import { Host } from "#src/server/runtime/host.ts";
 import { RawRedisClient, redisNode } from "../../support/redis/raw-redis-client.ts";
 
@@ -50,13 +52,23 @@ function slowDownRequests(t: TestContext): (string | undefined)[][] {
     }
     turn.push(token);
   };
-  for (const name of ["submit", "submitWaiting", "handleRequest"] as const) {
+  for (const name of ["submit", "handleRequest"] as const) {
     const original = Reflect.get(Host.prototype, name);
     t.mock.method(Host.prototype, name, function (this: Host, ...args: unknown[]) {
       onRequest((args[2] as { token?: string } | undefined)?.token);
       return Reflect.apply(original, this, args) as unknown;
     });
   }
+  // A run of Redis commands is one request, but each of its commands is checked.
+  const check = Reflect.get(TokenAccess.prototype, "checkRequest");
+  t.mock.method(
+    TokenAccess.prototype,
+    "checkRequest",
+    function (this: TokenAccess, request: ClientRequest) {
+      onRequest(this.tokenName);
+      return check.call(this, request);
+    },
+  );
   return turns;
 }
 

@@ -36,6 +36,7 @@ function checkWith(factory: CheckerFactory, bucket: SimulatedBucket = "strict") 
         sentAt: overlaps ? at - 1 : at,
         endedAt: at,
         token: undefined,
+        earlier: [],
         isFinal: false,
         call: {
           ...LEVELS,

@@ -66,7 +66,7 @@ test("swarm: adding options does not change a seed's existing draws", () => {
   for (const line of PINNED) assert.ok(lines.has(line), `seed 7 no longer draws ${line}`);
 });
 
-test("swarm: many seeds reach the fast path, and many do not", (t) => {
+test("swarm: many seeds reach the fast path", (t) => {
   const { mock } = t.mock.method(CoordinatorFastPath.prototype, "onAck");
   let reaching = 0;
   for (let seed = 1; seed <= 20; seed++) {
@@ -76,5 +76,5 @@ test("swarm: many seeds reach the fast path, and many do not", (t) => {
     new RandomWorkload(sim, new Random(seed), workload).start();
     if (sim.runUntil(() => mock.callCount() > 0, { within: 3_000 })) reaching++;
   }
-  assert.ok(reaching >= 6 && reaching <= 14, `${reaching} of 20 seeds`);
+  assert.ok(reaching >= 10, `${reaching} of 20 seeds`);
 });

@@ -74,7 +74,7 @@ export function resent(call: CallId): CallId {
   return { ...call, isResent: true };
 }
 
-function resultIn(outcome: Outcome): unknown {
+export function resultIn(outcome: Outcome): unknown {
   if (outcome.kind === "failed") return outcome.code;
   if (outcome.kind !== "reply") return outcome.kind;
   const { reply } = outcome;

@@ -3,7 +3,8 @@
  * refill and GC epoch by hand, and thus reaches states that are rare in a simulated cluster.
  */
 import assert from "node:assert/strict";
-import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
+import { ByteReader, ByteWriter, EMPTY_BYTES } from "#src/core/base/bytes.ts";
+import { LOG_ENVELOPE } from "#src/core/wire/commit-log-codec.ts";
 import { DeadlineWheel } from "#src/core/base/deadlines.ts";
 import { Random } from "#src/core/base/random.ts";
 import { CommitLogs } from "#src/core/replication/coordinator/log/commit-logs.ts";
@@ -120,7 +121,7 @@ export class SteppedLogs {
     assert.notEqual(from, to);
     this.envelopeCount++;
     for (const message of messages) {
-      const sent = { from, to, gcEpoch, message: copyOf(message, []) };
+      const sent = { from, to, gcEpoch, message };
       const hold = this.#holds.find(({ filters }) => filters.some((each) => matches(each, sent)));
       this.sent.push(sent);
       (hold?.held ?? this.#inFlight).push(sent);
@@ -166,6 +167,7 @@ export class SteppedNode {
   /** What the logs have told the rest of the node, such as `log-reset` or `logged x`. */
   readonly reports: string[] = [];
   readonly #cluster: SteppedLogs;
+  #pending!: PendingRows;
   #deadlines: DeadlineWheel = new DeadlineWheel();
   #completions: Completions = new Completions();
   #unsynced: { readonly writes: readonly RowWrite[]; readonly token: number }[] = [];
@@ -248,14 +250,16 @@ export class SteppedNode {
   }
 
   /** Leads, and proposes a write of keys such as `x,y`. Returns its fate, if that is known. */
-  write(names: string, replies: LogProposal["replies"] = []): ProposalFate | undefined {
+  write(names: string, reply?: LogProposal["reply"]): ProposalFate | undefined {
     assert.ok(this.lead(), `${this.id} cannot lead`);
     const keys = names.split(",").map((name) => keyOf(BUCKET, name));
     let fate: ProposalFate | undefined;
+    const changes = keys.map((key) => ({ key, delta: EMPTY_RECORD }) as RowChange);
+    this.#pending.add(changes);
     this.logs.termOf(PARTITION)!.propose(this.#cluster.now, {
-      changes: keys.map((key) => ({ key, delta: EMPTY_RECORD }) as RowChange),
+      changes,
       rows: keys.map((key) => ({ key, delta: Buffer.from(userKeyOf(key)), result: EMPTY_BYTES })),
-      replies,
+      reply,
       onlyDeletes: false,
       isDependent: false,
       deadlineAt: Infinity,
@@ -277,13 +281,14 @@ export class SteppedNode {
     return move;
   }
 
-  /** Like a real connection, this reuses the buffers of a message once it has been handled. */
+  /** Like a real connection, this reuses the buffer of a message once it has been handled. */
   receive({ from, gcEpoch, message }: SentMessage): void {
     if (!this.isUp) return;
-    const buffers: Uint8Array[] = [];
-    const messages = [copyOf(message, buffers)];
+    const writer = new ByteWriter();
+    LOG_ENVELOPE.messages.write(writer, [message]);
+    const messages = LOG_ENVELOPE.messages.read(new ByteReader(writer.view()));
     this.logs.receive(this.#cluster.now, from, { kind: "commit-log", gcEpoch, messages });
-    for (const buffer of buffers) buffer.fill(0);
+    writer.bytes.fill(0);
   }
 
   /** Returns whether the node had anything to do. */
@@ -345,7 +350,7 @@ export class SteppedNode {
         },
         emit: ({ kind, partition }) => this.reports.push(`${kind} ${partition}`),
       },
-      pending: new PendingRows(() => {}),
+      pending: (this.#pending = new PendingRows(() => {})),
       deadlines: this.#deadlines,
       completions: this.#completions,
       random: new Random(`${this.id} ${this.#boots++}`),
@@ -402,13 +407,4 @@ function layoutOf(sketch: LayoutSketch, epoch: number): Layout {
     isHolder: (node: NodeId, partition: number) => holders(partition).all.includes(node),
   };
   return layout as unknown as Layout;
-}
-
-/** Copies a message, and adds the buffers of the copy to `buffers`. */
-function copyOf<Value>(value: Value, buffers: Uint8Array[]): Value {
-  if (value instanceof Uint8Array) return buffers[buffers.push(new Uint8Array(value)) - 1] as Value;
-  if (Array.isArray(value)) return value.map((item: unknown) => copyOf(item, buffers)) as Value;
-  if (typeof value !== "object" || value === null) return value;
-  const fields = Object.entries(value).map(([name, field]) => [name, copyOf(field, buffers)]);
-  return Object.fromEntries(fields) as Value;
 }

@@ -139,9 +139,13 @@ export function withoutExpiry(expiring: Uint8Array): Uint8Array {
 
 /** Returns the time at which the value of this dot expires, or Infinity if it does not. */
 export function expiryOf({ kind, payload }: Dot): number {
-  if (kind !== EXPIRING) return Number.POSITIVE_INFINITY;
+  return kind === EXPIRING ? expiryAt(payload, 0) : Number.POSITIVE_INFINITY;
+}
+
+/** Returns the expiry in an `EXPIRING` payload that starts at `at` and ends with `bytes`. */
+export function expiryAt(bytes: Uint8Array, at: number): number {
   // A payload that is too short for an expiry cannot hold a value either, so it counts as expired.
-  return payload.length < EXPIRING_HEAD_BYTES ? 0 : millisecondsAt(payload, TIME_BYTES);
+  return bytes.length - at < EXPIRING_HEAD_BYTES ? 0 : millisecondsAt(bytes, at + TIME_BYTES);
 }
 
 export function isExpired(dot: Dot, wallMs: number): boolean {

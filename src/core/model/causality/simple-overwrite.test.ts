@@ -10,7 +10,7 @@ import { EMPTY_CONTEXT, createEntry, highestDotOf, joinContexts, withDot } from 
 import { decodeRecord, encodeRecord } from "./record-codec.ts";
 import { deleteDelta, EMPTY_RECORD, EXPIRING, putDelta, CausalRecord, REGISTER } from "./record.ts";
 import { TICK_MAX } from "./hybrid-time.ts";
-import { expiringPayload, nextTime, registerPayload } from "./register.ts";
+import { expiringPayload, expiryOf, nextTime, registerPayload } from "./register.ts";
 import { isSimpleOverwrite, overwriteOf } from "./simple-overwrite.ts";
 import { scaled } from "../../base/sweep-size.fixture.ts";
 
@@ -132,8 +132,10 @@ test("simple overwrite: creates the same bytes as the encoder, or none", () => {
       kind: put.ttlMs === 0 ? REGISTER : EXPIRING,
       payload: put.ttlMs === 0 ? registerPayload(stamp, value) : expiringPayload(stamp, 60, value),
     };
-    const bytes = Uint8Array.of(0, ...encodeRecord(putDelta(record.context, dot)));
-    assert.deepEqual(next, { bytes, epoch: dot.epoch, n: dot.n });
+    const row = Uint8Array.of(0, ...encodeRecord(putDelta(record.context, dot)));
+    const replacedExpiryMs = expiryOf(record.dots[0]!);
+    const { epoch, n } = dot;
+    assert.deepEqual(next, { row, record: row.subarray(1), epoch, n, replacedExpiryMs });
     created++;
   }
   assert.ok(created > scaled(2_000), `only ${created} overwrites`);

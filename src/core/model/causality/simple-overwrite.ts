@@ -25,6 +25,7 @@ import { RECORD_VERSION } from "./record-codec.ts";
 import { timeAfter } from "./hybrid-time.ts";
 import { EXPIRING, KEY_TTL, MARKER, REGISTER } from "./record.ts";
 import {
+  expiryAt,
   payloadBytes,
   plainValueAt,
   registerTime,
@@ -95,9 +96,13 @@ export interface ValueWrite {
 
 /** An encoded record with one dot, and the epoch and number of that dot. */
 export interface Overwrite {
-  readonly bytes: Uint8Array;
+  /** The new row, and the record within it, which is also the delta. */
+  readonly row: Uint8Array;
+  readonly record: Uint8Array;
   readonly epoch: number;
   readonly n: number;
+  /** The time at which the replaced value expires, or Infinity. */
+  readonly replacedExpiryMs: number;
 }
 
 /**
@@ -141,7 +146,8 @@ export function overwriteOf(
   writer.varint(length);
   const time = timeAfter(wallMs, registerTime(row, DOT.payloadAt));
   writePayload(bytes, headBytes, time, ttlMs === 0 ? undefined : wallMs + ttlMs, value);
-  return { bytes, epoch, n };
+  const replacedExpiryMs = DOT.kind === REGISTER ? Infinity : expiryAt(row, DOT.payloadAt);
+  return { row: bytes, record: bytes.subarray(start), epoch, n, replacedExpiryMs };
 }
 
 /**

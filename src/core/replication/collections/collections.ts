@@ -3,6 +3,7 @@
  * and the checks of their markers. The coordinator's side is in `coordinator/collection-read.ts`
  * and `coordinator/prepare.ts`. See docs/internals/large-collections.md.
  */
+import type { RowChange } from "../../protocol/row-change.ts";
 import { Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
@@ -150,8 +151,9 @@ export class Collections implements Subsystem, SyncRegistry {
   }
 
   /** See `PendingRows`. */
-  onPending(now: Instant, key: Key, added: CausalRecord | undefined): void {
-    if (this.#loaded.size > 0) this.#loaded.get(headerKeyOf(key))?.onPending(now, key, added);
+  onPending(now: Instant, key: Key, added: RowChange | undefined): void {
+    if (this.#loaded.size === 0) return;
+    this.#loaded.get(headerKeyOf(key))?.onPending(now, key, added?.delta);
   }
 
   /** Schedules a check of the marker. `key` is that of the header or of a chunk. */

@@ -53,7 +53,6 @@ import type {
   RowId,
   RequestChanges,
 } from "./env.ts";
-import { CommandGroups, Follower } from "./plans/command-group.ts";
 import { OpenKeys } from "./plans/open-keys.ts";
 import type { Plan } from "./plans/plan.ts";
 import { RUN_AGAIN, ProgramPlan } from "./plans/program-plan.ts";
@@ -77,7 +76,7 @@ import { LinearizableOperation } from "./log/linearizable.ts";
 import { type RouterEnv, RequestRouter } from "./routing/router.ts";
 import { Capacity } from "./routing/capacity.ts";
 import { admit, readmit, checkLimits } from "./routing/admission.ts";
-import type { PendingChanges } from "./plans/env.ts";
+import type { PendingRows } from "./log/pending-rows.ts";
 import type { LocalHints } from "./dynamo/env.ts";
 import { getLocally, isFinal, respondLocally } from "./routing/local-get.ts";
 
@@ -99,7 +98,6 @@ export interface CoordinatorDeps extends Omit<
   | "onResponded"
   | "restart"
   | "capacity"
-  | "groups"
 > {
   /** The number of requests that the node holds back. They count toward the in-flight limit. */
   readonly heldRequests: () => number;
@@ -121,7 +119,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   readonly journals: LocalJournals;
   readonly indexes: LocalUniqueIndexes;
   readonly logs: LocalLogs;
-  readonly pending: PendingChanges;
+  readonly pending: PendingRows;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;
   readonly fallbacks: Fallbacks = new Fallbacks();
@@ -142,7 +140,6 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   readonly silence: SilentPeers = new SilentPeers(this);
   readonly programs: PlanQueues = new PlanQueues();
   readonly turns: Turns = new Turns();
-  readonly groups: CommandGroups = new CommandGroups(this);
   readonly #operations: IdTable<CoordinatorOperation | FastRequest>;
   readonly #fastPath: CoordinatorFastPath;
   readonly #router: RequestRouter = new RequestRouter(this);
@@ -259,10 +256,6 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     if ("kind" in operation) return this.#reject(request, forwarder, operation);
     this.#count(operation.admitted);
     this.#add(now, operation);
-    if (admitted.rules.isLinearizable && !(operation instanceof Follower)) {
-      this.groups.flushBefore(now, request);
-      if (operation instanceof LinearizableOperation && this.groups.begin(operation)) return;
-    }
     operation.start(now);
   }
 
@@ -328,9 +321,9 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     operation.start(now);
   }
 
-  #count({ bytes }: RequestSpan): void {
-    this.capacity.onAdmitted(bytes);
-    this.#openBytes += bytes;
+  #count(span: RequestSpan): void {
+    this.capacity.onAdmitted(span);
+    this.#openBytes += span.bytes;
   }
 
   #admitFast(
@@ -513,10 +506,6 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
       admitted.request = withCallId(request, { ...request.call!, isResent: true });
     }
     const successor = before.successor(admitted);
-    if (successor === undefined) {
-      admitted.followers?.dissolve(admitted.isInDoubt === true);
-      admitted.followers = undefined;
-    }
     const operation = successor ?? this.#router.operationFor(now, admitted, false);
     if ("kind" in operation) return this.#fail(now, admitted, operation);
     this.#openBytes += admitted.bytes;
@@ -540,7 +529,6 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     this.onResponded(now, admitted);
     if (admitted.onOutcome !== undefined) return admitted.onOutcome(now, outcome);
     this.#reject(admitted.request, admitted.forwarder, outcome, admitted.timer.timing);
-    admitted.followers?.end(now, outcome);
   }
 
   #reject(

@@ -27,7 +27,7 @@ import type { IndexLookup } from "../../protocol/messages.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
 import type { DAMAGED } from "../../storage/engine.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
-import type { Overwrite } from "../../model/causality/simple-overwrite.ts";
+import type { Overwrite, ValueWrite } from "../../model/causality/simple-overwrite.ts";
 import type { TimerEnv } from "./request-timer.ts";
 
 /** This node's view of its peers' availability and latency, used to choose replicas. */
@@ -153,7 +153,7 @@ export interface LocalReplica {
     context: CausalContext | undefined,
   ): { readonly epoch: number; readonly n: number } | undefined;
   isBlockedByFullDisk(key: Key): boolean;
-  planOverwrite(rowId: RowId, put: ClientRequest): Overwrite | undefined;
+  planOverwrite(rowId: RowId, put: ValueWrite, pending?: Overwrite): Overwrite | undefined;
   storeOverwrite(rowId: RowId, overwrite: Overwrite, waiter: StoreWaiter): boolean;
   readonly wasRejected: boolean;
   storeRows(
@@ -206,9 +206,12 @@ export interface LocalCollections {
 
 /** The start time, deadline and size of an admitted request. */
 export interface RequestSpan {
+  readonly request: ClientRequest;
   readonly runsAt: Instant;
   readonly deadlineAt: Instant;
   readonly bytes: number;
+  /** The number of later commands of a run for which the node had room. */
+  readonly laterCount?: number;
 }
 
 /** The fields of an admitted request that a restart can change. */
@@ -217,6 +220,7 @@ export interface RequestChanges {
   readonly runsHere?: boolean;
   readonly isInDoubt?: true;
   readonly skipsStall?: boolean;
+  readonly runsAlone?: true;
   readonly startedAt?: Instant;
   readonly runsAt?: Instant;
   readonly deadlineAt?: Instant;

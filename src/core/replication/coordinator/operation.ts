@@ -22,6 +22,7 @@ import {
 } from "../../protocol/messages.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../protocol/requests.ts";
+import { laterOutcomesOf } from "../../protocol/run.ts";
 import type { CoordinatorEnv, RequestSpan, RowId } from "./env.ts";
 import { type QuorumSet, QuorumTracker } from "./quorum.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
@@ -38,30 +39,14 @@ export interface RegionRoute {
   readonly remote: readonly number[];
 }
 
-/** The later commands that share the write of a request (`command-group.ts`). */
-export interface Followers {
-  /** Whether the result of the request's plan includes their commands. */
-  readonly hasRun: boolean;
-  /** Lets no further command join. Returns whether any has joined. */
-  close(): boolean;
-  /** Returns those that may run now, in order. The others leave. */
-  select(now: Instant, mayRun: (follower: AdmittedRequest) => boolean): readonly AdmittedRequest[];
-  /** Takes the outcomes of the selected followers. */
-  onRun(outcomes: readonly Outcome[], hasChanges: boolean): void;
-  /** The outcomes of those that have run. The commit must store them atomically with its rows. */
-  results(): readonly { readonly request: ClientRequest; readonly outcome: Outcome }[];
-  /** Takes the outcome of the request. */
-  end(now: Instant, outcome: Outcome): void;
-  /** Lets each go on alone. Set `isInDoubt` if the commit may still take effect. */
-  dissolve(isInDoubt: boolean): void;
-}
-
 /** A validated request, with its consistency levels resolved to replica counts. */
 export interface AdmittedRequest {
   readonly id: number;
   readonly request: ClientRequest;
   /** The request without its bucket's defaults, which a forwarder leaves to the coordinator. */
   readonly received?: ClientRequest;
+  /** See `RequestSpan.laterCount`. */
+  readonly laterCount?: number;
   /** The rules of the bucket. They are chosen once, at admission. */
   readonly rules: BucketRules;
   readonly rowId: RowId;
@@ -89,8 +74,8 @@ export interface AdmittedRequest {
   /** The peer that forwarded the request, or undefined if a client sent it to this node. */
   readonly forwarder: NodeId | undefined;
   readonly forwarderDigest?: ForwarderDigest | undefined;
-  /** Set for the first command of a group. */
-  followers?: Followers | undefined;
+  /** Set if the run ends after its first command, because the prepare of the others has failed. */
+  readonly runsAlone?: true;
   /** Set for a request that the node itself has made. It replaces the reply and its event. */
   readonly onOutcome?: (now: Instant, outcome: Outcome) => void;
   /** Set for an eviction, which is canceled if its collection has changed in the meantime. */
@@ -294,14 +279,25 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
     const outcome = result.kind === "failed" ? failureFor(this.admitted, result) : result;
     assert(!this.#hasResponded, "request {} responded twice", this.admitted.id);
     this.#hasResponded = true;
-    const { forwarder, request, startedAt, replicas, onOutcome, timer } = this.admitted;
+    const { forwarder, request, onOutcome, timer } = this.admitted;
     const { effects } = this.env;
     this.env.onResponded(now, this.span);
     if (onOutcome !== undefined) return onOutcome(now, outcome);
-    effects.emit({
+    this.#report(now, request, outcome);
+    const later = laterOutcomesOf(outcome);
+    const count = Math.min(later.length, request.later.length);
+    for (let at = 0; at < count; at++) this.#report(now, request.later[at]!, later[at]!);
+    this.#accountWait(now);
+    if (forwarder === undefined) effects.reply(request.id, outcome, timer.timing);
+    else effects.send(forwarder, forwardResponse(request.id, outcome, timer.timing));
+  }
+
+  #report(now: Instant, { operation, key }: ClientRequest, outcome: Outcome): void {
+    const { request, startedAt, replicas } = this.admitted;
+    this.env.effects.emit({
       kind: "request-finished",
-      operation: request.operation,
-      key: request.key,
+      operation,
+      key,
       outcome: outcome.kind === "failed" ? outcome.code : outcome.kind,
       elapsedMs: now - startedAt,
       needed: requiredReplicas(this.admitted),
@@ -309,10 +305,6 @@ export abstract class CoordinatorOperation implements DeadlineTarget {
       isForwarded: this.isForwarded,
       traceparent: request.traceparent,
     });
-    this.#accountWait(now);
-    if (forwarder === undefined) effects.reply(request.id, outcome, timer.timing);
-    else effects.send(forwarder, forwardResponse(request.id, outcome, timer.timing));
-    this.admitted.followers?.end(now, outcome);
   }
 
   #accountWait(now: Instant): void {

@@ -340,11 +340,12 @@ export class Replica {
   /**
    * Does the work of `load` and `nextDot` for a put without a context, on the encoded row. Returns
    * the new row, unless the old one has several values or the epoch of its last dot has ended.
+   * `pending` is an overwrite of the key that a commit log has not merged yet.
    */
-  planOverwrite(rowId: RowId, put: ValueWrite): Overwrite | undefined {
+  planOverwrite(rowId: RowId, put: ValueWrite, pending?: Overwrite): Overwrite | undefined {
     const { partition, key } = rowId;
     if (this.#unpersisted.isFull || this.#unpersisted.get(key) !== undefined) return undefined;
-    const row = this.#read(partition, key);
+    const row = pending?.row ?? this.#read(partition, key);
     if (typeof row !== "object" || hasReservation(row)) return undefined;
     const next = overwriteOf(row, UNRESERVED_HEAD_BYTES, this.#identity, put);
     if (next === undefined || next.epoch <= this.#epochs.bootFloor) return undefined;
@@ -353,15 +354,20 @@ export class Replica {
 
   /** Like `storeRows`, without decoding. Returns false if the new row would need a merge. */
   storeOverwrite(rowId: RowId, overwrite: Overwrite, waiter: Waiter): boolean {
-    const { bytes, epoch, n } = overwrite;
-    const { high, low } = this.#identity;
-    const record = recordBytesOf(bytes);
-    if (!this.#replacesRow(rowId, record, NO_ACTOR)) return false;
-    this.#effects.emit({ kind: "dot-minted", key: rowId.key, high, low, epoch, n });
+    const { row, record, epoch, n } = overwrite;
+    if (!this.#acceptsOverwrite(rowId, overwrite)) return false;
     const entry = this.#entryOf(rowId, record, waiter.stamp ?? OWN_STAMP);
     const dot = { epoch, n };
-    this.wasRejected = !this.#persist(rowId, bytes, waiter, dot, entry);
+    this.wasRejected = !this.#persist(rowId, row, waiter, dot, entry);
     this.#unpersisted.onWritten(rowId.key, dot, !this.wasRejected);
+    return true;
+  }
+
+  /** Returns true, and reports the new dot, if the row of the overwrite needs no merge. */
+  #acceptsOverwrite(rowId: RowId, { record, epoch, n }: Overwrite): boolean {
+    if (!this.#replacesRow(rowId, record, NO_ACTOR)) return false;
+    const { high, low } = this.#identity;
+    this.#effects.emit({ kind: "dot-minted", key: rowId.key, high, low, epoch, n });
     return true;
   }
 
@@ -547,7 +553,17 @@ export class Replica {
     isOwn = true,
   ): boolean {
     for (const change of changes) {
-      const { key, delta, isMinted } = change;
+      const { key, overwrite } = change;
+      const rowId = { partition, key };
+      if (overwrite !== undefined && this.#acceptsOverwrite(rowId, overwrite)) {
+        const [before, { row }] = [this.#lastRow, overwrite];
+        if (!this.#persist(rowId, row, undefined, undefined, undefined, canUseReserve)) {
+          return false;
+        }
+        this.#onOwnWrite?.(key, before, row);
+        continue;
+      }
+      const { delta, isMinted } = change;
       const merged = this.#merge(partition, change);
       if (merged === "damaged") {
         this.skippedChanges++;
@@ -558,7 +574,6 @@ export class Replica {
         this.#effects.emit({ kind: "dot-minted", key, high, low, epoch, n });
       }
       const dot = this.#unpersisted.get(key) && merged.dot;
-      const rowId = { partition, key };
       if (!this.#persist(rowId, merged.row, undefined, dot, undefined, canUseReserve, delta)) {
         return false;
       }

@@ -64,14 +64,6 @@ export function writeCommand(
 }
 
 /**
- * The writes that pipelines typically repeat for one key. Requests may overtake each other when
- * they are resent, so each would have to wait for the one before. For distinct keys, requests cost
- * less than transactions.
- */
-const BATCHABLE =
-  /^(?:append|pfadd|lset|x(?:add|ack|del|setid|claim|autoclaim|group\|(?:create|setid).*))$/;
-
-/**
  * Makes the table entry of a command of the core. One that can make a large value from a short
  * input runs in a transaction, because transactions take turns when memory is scarce.
  */
@@ -87,9 +79,7 @@ export function servedCommand(command: RedisCommand): DataCommand {
     isData: true,
     ...(argsMax !== undefined && { argsMax }),
     ...(concurrencyNote !== undefined && { concurrencyNote }),
-    // A read bypasses the queue of transactions, so it would overtake earlier commands there.
     ...(needsIsolation && command.asRead === undefined && { needsIsolation }),
-    ...(BATCHABLE.test(name) && { isBatchable: true }),
     run(session, args) {
       const key = redisKey(session.bucket, args[keyAt]!);
       const operands = args.slice(operandsAt);

@@ -23,7 +23,7 @@ import {
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import { StoreCall } from "../session/command-spec.ts";
-import { sendRequest } from "../session/keyspace.ts";
+import { sendRequest } from "../session/send-request.ts";
 import type { RecentWrite } from "../session/receipts.ts";
 import { assertDynamo, assertOptionsFit, parseSessionOption } from "../session/session-options.ts";
 import type { RedisSession } from "../session/session.ts";

@@ -27,7 +27,7 @@ import { runTask, type Task } from "../tasks/task.ts";
 type Queued = Invocation<GatewayCommand>;
 
 const WATCHED_MAX = 4_096;
-/** The first keys of a block choose its coordinator and its lane. The coordinator checks all. */
+/** The first keys of a block choose its coordinator. The coordinator checks all. */
 const ROUTED_KEYS_MAX = 2 * WATCHED_MAX;
 const QUEUED = new StatusReply("QUEUED");
 /** These commands would change the meaning of the rest of their block. */

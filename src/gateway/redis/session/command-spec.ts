@@ -64,8 +64,6 @@ export interface CommandSpec {
   readonly isExclusive?: true;
   /** The command always runs in a transaction, so its keys must share a slot. */
   readonly needsIsolation?: true;
-  /** In a pipeline, the command runs in a transaction, which the next ones of its key can share. */
-  readonly isBatchable?: true;
   /** The handler needs only a `DataSession`, so a transaction can run it. */
   readonly isData?: true;
   readonly isScript?: true;
@@ -80,8 +78,6 @@ export interface RunnableCommand<S> extends CommandSpec {
 export interface Invocation<C extends CommandSpec = CommandSpec> {
   readonly command: C;
   readonly args: CommandArgs;
-  /** Set for a batchable command that is part of a pipeline. */
-  readonly isBatched?: true;
 }
 
 /**

@@ -4,11 +4,9 @@
  * bucket, they are therefore isolated only while all nodes prefer the same coordinator. A script
  * without keys runs on this node until it uses a key, and then starts again there.
  */
-import { toGrammeError, GrammeError } from "../../../client/request/gramme-error.ts";
-import type { CallScope } from "../../../client/request/call.ts";
+import { toGrammeError } from "../../../client/request/gramme-error.ts";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
 import { type Key } from "../../../core/model/ring/key.ts";
-import { slotOf } from "../../../core/model/ring/slot.ts";
 import { type Failed, failed } from "../../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";
@@ -22,27 +20,22 @@ import { type GatewayHost } from "./keyspace.ts";
 import type { Program, ProgramBatch, ProgramResult } from "./program.ts";
 import { type CommandFinder, CROSS_SLOT, runPrograms } from "./program-session.ts";
 import type { PubSub } from "./pubsub.ts";
-import type { Receipts } from "./receipts.ts";
 import { redisKey } from "./redis-key.ts";
 import { type SessionOptions, withOptions } from "./session-options.ts";
-import { type ProgramBatches, type Tie } from "./program-batches.ts";
+import type { Runs } from "./runs.ts";
 import { longRunMsOf } from "../tasks/time-limit.ts";
-
-const READ_RETRIES = 2;
 
 /** The part of a session that sends transactions. */
 export interface IsolatingSession extends DataSession {
   readonly server: {
-    readonly scope: CallScope;
     readonly commands: CommandFinder;
     readonly host: GatewayHost;
     readonly channels: PubSub;
-    readonly batches: ProgramBatches;
   };
   readonly client: RequestClient;
   readonly databases: readonly string[];
   readonly options: SessionOptions;
-  readonly receipts: Receipts;
+  readonly runs: Runs;
   readonly grants: readonly Grant[] | undefined;
   checkRequest(request: ClientRequest): Failed | undefined;
 }
@@ -69,9 +62,8 @@ export function canIsolate(session: IsolatingSession, keys: readonly Key[]): boo
 }
 
 /**
- * Returns one reply for each command, or null if a watched key has changed. Calls for one slot or
- * one key take effect in the order of the calls, and so do a connection's scripts in a grouped
- * bucket.
+ * Returns one reply for each command, or null if a watched key has changed. A program with keys
+ * joins the connection's runs before this returns, and so keeps its place among its commands.
  */
 export async function runIsolated(
   session: IsolatingSession,
@@ -92,46 +84,22 @@ export async function runIsolated(
   const request = requestOf(session, batch);
   const rejection = session.checkRequest(request);
   if (rejection !== undefined) throw toGrammeError(rejection, request);
-  for (let retries = isolated.isReadOnly ? READ_RETRIES : 0; ; retries--) {
-    try {
-      const { replies, messages } = await (keys.length === 0
-        ? runWithoutKeys(session, batch)
-        : runOnCoordinator(session, batch, request, keys));
-      for (const item of messages) server.channels.publish(item);
-      return replies;
-    } catch (error) {
-      if (retries === 0 || !GrammeError.is(error, "OUTCOME_UNKNOWN")) throw error;
-    }
-  }
+  const writes = isolated.isReadOnly !== true;
+  const { replies, messages } = await (keys.length === 0
+    ? runWithoutKeys(session, batch, writes)
+    : session.runs.addProgram(request, { batch, keys }, writes));
+  for (const item of messages) server.channels.publish(item);
+  return replies;
 }
 
 function requestOf({ options }: IsolatingSession, { key }: ProgramBatch): ClientRequest {
   return withOptions(clientRequest({ operation: "transaction", key }), options);
 }
 
-/** A script may use keys that it has not declared, so its connection decides its order. */
-function tiesOf(
-  session: IsolatingSession,
-  batch: ProgramBatch,
-  keys: readonly Key[],
-): readonly Tie[] {
-  const { partitioner } = session.server.host.layout();
-  if (partitioner.groupPartitionOf(batch.key) === undefined) return [slotOf(batch.key)];
-  return batch.sources.length > 0 ? [session, ...keys] : keys;
-}
-
-function runOnCoordinator(
-  session: IsolatingSession,
-  batch: ProgramBatch,
-  request: ClientRequest,
-  keys: readonly Key[],
-): Promise<ProgramResult> {
-  return session.server.batches.submit(session, batch, request, tiesOf(session, batch, keys));
-}
-
 async function runWithoutKeys(
   session: IsolatingSession,
   batch: ProgramBatch,
+  writes: boolean,
 ): Promise<ProgramResult> {
   let key: Key | undefined = undefined;
   try {
@@ -142,7 +110,11 @@ async function runWithoutKeys(
   } catch (error) {
     if (key === undefined) throw error;
     const keyed = { ...batch, key };
-    return runOnCoordinator(session, keyed, requestOf(session, keyed), [key]);
+    return session.runs.addProgram(
+      requestOf(session, keyed),
+      { batch: keyed, keys: [key] },
+      writes,
+    );
   }
 }
 

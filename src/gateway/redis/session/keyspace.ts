@@ -5,15 +5,8 @@
  * runs in a transaction (`isolation.ts`). One that cannot, such as a `RENAME` across slots, locks
  * its keys within this server, and the plain writes of other connections wait for the lock.
  */
-import {
-  Call,
-  type CallScope,
-  type ResultHandler,
-  type SuccessOutcome,
-} from "../../../client/request/call.ts";
-import type { AnyOptions } from "../../../client/request/call-options.ts";
+import type { SuccessOutcome } from "../../../client/request/call.ts";
 import type { KeyQueue } from "../../../client/api/key-queue.ts";
-import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import {
   type ClientRequest,
   clientRequest,
@@ -25,8 +18,7 @@ import { type Failed, replyOf } from "../../../core/protocol/outcomes.ts";
 import type { Host } from "../../../server/runtime/host.ts";
 import { type CommandResult, StoreCall } from "./command-spec.ts";
 import { OK, type RespReply } from "../../../core/commands/reply.ts";
-import type { ListenerStats } from "./listener-stats.ts";
-import type { Receipts } from "./receipts.ts";
+import type { Receiver, Runs } from "./runs.ts";
 import { type SessionOptions, withOptions } from "./session-options.ts";
 import { nextSlice, type Share } from "../../../net/time-slice.ts";
 import { type Task, waitFor } from "../tasks/task.ts";
@@ -45,13 +37,13 @@ import { keyEventItem } from "../../../server/admin/pubsub-buffer.ts";
 
 /** A command that waits this long for a key lock fails, so the queue of a hot key stays bounded. */
 const LOCK_TIMEOUT_MS = 10_000;
-const NO_OPTIONS: AnyOptions = {};
 
 export type GatewayHost = Pick<
   Host,
   | "layout"
   | "subscribers"
   | "pipelineCapacity"
+  | "loadedBytesOf"
   | "isConnected"
   | "log"
   | "wallMs"
@@ -66,16 +58,13 @@ interface KeyspaceSession {
   readonly server: {
     readonly keyLocks: KeyQueue;
     readonly host: GatewayHost;
-    readonly scope: CallScope;
-    readonly stats: ListenerStats;
     readonly channels: { publish(item: PubSubMessage): void };
   };
-  readonly client: RequestClient;
+  readonly runs: Runs;
   readonly share: Share;
   /** Returns a failure if the session's token does not allow the request now. */
   checkRequest(request: ClientRequest): Failed | undefined;
   readonly options: SessionOptions;
-  readonly receipts: Receipts;
   notify(eventClass: EventClass, name: string, key: Key): void;
 }
 
@@ -107,12 +96,16 @@ export class SessionKeyspace implements Keyspace {
     this.#session = session;
   }
 
-  start<T>(request: ClientRequest, caller: ResultHandler<T>): void {
+  /** Returns false if the request first waits for a lock, so that later ones could overtake it. */
+  start(request: ClientRequest, receiver: Receiver<SuccessOutcome>): boolean {
     const { operation, key } = request;
     const isFree = isReadOnly(operation) || !this.#session.server.keyLocks.isLocked(key);
-    if (isFree) return this.#call(request, caller);
-    const started = this.#inOrder([key], async () => this.#call(request, caller));
-    started.catch((error: unknown) => caller.reject(error));
+    if (isFree) this.#add(request, receiver);
+    else {
+      const started = this.#inOrder([key], async () => this.#add(request, receiver));
+      started.catch((error: unknown) => receiver.reject(error));
+    }
+    return isFree;
   }
 
   answer<Input, Reply>(
@@ -164,14 +157,7 @@ export class SessionKeyspace implements Keyspace {
 
   /** A promise-based `start`. */
   request(request: ClientRequest): Promise<SuccessOutcome> {
-    return new Promise((resolve, reject) => {
-      const read = (done: SuccessOutcome, original: ClientRequest): SuccessOutcome => {
-        this.#session.receipts.add(done, original);
-        this.#session.server.stats.onOutcome(done, original);
-        return done;
-      };
-      this.start(request, { read, resolve, reject });
-    });
+    return new Promise((onResult, reject) => this.start(request, { onResult, reject }));
   }
 
   /** Turns any command result into its reply, sending the store request if there is one. */
@@ -210,12 +196,11 @@ export class SessionKeyspace implements Keyspace {
     }
   }
 
-  #call<T>(original: ClientRequest, caller: ResultHandler<T>): void {
-    const { options, server } = this.#session;
-    const request = withOptions(original, options);
+  #add(original: ClientRequest, receiver: Receiver<SuccessOutcome>): void {
+    const request = withOptions(original, this.#session.options);
     const rejection = this.#session.checkRequest(request);
-    if (rejection !== undefined) return caller.reject(toGrammeError(rejection, request));
-    new Call(server.scope, request, NO_OPTIONS, caller, this.#session.client).start();
+    if (rejection === undefined) this.#session.runs.add(request, receiver);
+    else receiver.reject(toGrammeError(rejection, request));
   }
 }
 
@@ -237,16 +222,5 @@ function requestOf(key: Key, call: CommandCall): ClientRequest {
     ttlMs,
     ignoresContext: true,
     isOrdered: true,
-  });
-}
-
-/** Sends a request unchanged, ignoring the connection's request options. */
-export function sendRequest(
-  scope: CallScope,
-  request: ClientRequest,
-  options: AnyOptions = NO_OPTIONS,
-): Promise<SuccessOutcome> {
-  return new Promise((resolve, reject) => {
-    new Call(scope, request, options, { read: (done) => done, resolve, reject }).start();
   });
 }

@@ -1,6 +1,6 @@
 /**
  * The programs that the Redis gateway sends in a transaction, and their results. A program is a
- * script, a `MULTI` block or one command. A batch has the programs that were waiting in one lane.
+ * script, a `MULTI` block or one command. A batch has the programs of one run (`runs.ts`).
  */
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
 import { fromBinary, toBinary } from "../../../core/base/utf8.ts";

@@ -1,5 +1,4 @@
 /** Records the receipts of a connection's recent requests, for `GRAMME.RECEIPT` and `WAIT`. */
-import type { SuccessOutcome } from "../../../client/request/call.ts";
 import type { CoreReceipt } from "../../../core/protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
@@ -21,7 +20,7 @@ export class Receipts {
   readonly writes: RecentWrite[] = [];
   #count = 0;
 
-  add({ receipt }: SuccessOutcome, { operation, key }: ClientRequest): void {
+  add(receipt: CoreReceipt, { operation, key }: ClientRequest): void {
     this.last = receipt;
     if (!isReadOnly(operation)) this.addWrite(receipt, key);
   }

@@ -24,7 +24,7 @@ import { NO_SUCH_DATABASE } from "./databases.ts";
 import { canIsolate, type IsolatingSession, keysOf, runIsolated } from "./isolation.ts";
 import type { ListenerStats } from "./listener-stats.ts";
 import type { ScriptCache } from "./script-cache.ts";
-import type { ProgramBatches } from "./program-batches.ts";
+import { Runs, type RunsInFlight } from "./runs.ts";
 import type { BlockedClients, BlockingSession } from "./blocked-clients.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { ErrorReply, RespReply } from "../../../core/commands/reply.ts";
@@ -77,7 +77,7 @@ export interface RespServerState {
   readonly keyLocks: KeyQueue;
   readonly channels: PubSub;
   readonly scripts: ScriptCache;
-  readonly batches: ProgramBatches;
+  readonly runsInFlight: RunsInFlight;
   readonly blocked: BlockedClients;
   readonly pages: KeyPages;
   readonly cursors: ScanCursors;
@@ -127,6 +127,7 @@ export class RedisSession implements IsolatingSession {
   /** The only bucket that the connection can select, if its token is bound to one. */
   boundBucket: string | undefined = undefined;
   options: SessionOptions = DEFAULT_SESSION_OPTIONS;
+  readonly runs: Runs = new Runs(this);
   readonly keyspace: SessionKeyspace = new SessionKeyspace(this);
   transaction: MultiBlock<RedisSession> | undefined = undefined;
   /** The hash of each watched key's record at the time of `WATCH`. */
@@ -223,7 +224,6 @@ export class RedisSession implements IsolatingSession {
     run: SessionCommand["run"] = invocation.command.run,
   ): CommandResult {
     const { command, args } = invocation;
-    if (invocation.isBatched) return this.isolate(args);
     const mayIsolate =
       command.keys !== ONE_KEY && command.isData && !command.flags.includes("blocking");
     const keys = mayIsolate && !this.isSharded ? keysOf(this.bucket, invocation) : NO_KEYS;

@@ -5,7 +5,7 @@ import { LogRecovery } from "#src/core/replication/coordinator/log/recovery.ts";
 import { StoredReplies } from "#src/core/replication/coordinator/log/stored-replies.ts";
 import { Term } from "#src/core/replication/coordinator/log/term.ts";
 import { PendingRows } from "#src/core/replication/coordinator/log/pending-rows.ts";
-import { CommandPlan } from "#src/core/replication/coordinator/plans/command-plan.ts";
+import { LaterCommands } from "#src/core/replication/coordinator/log/later-commands.ts";
 import { LinearizableOperation } from "#src/core/replication/coordinator/log/linearizable.ts";
 import { withCommands, withLinearizable, withSingleFaults } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
@@ -86,15 +86,15 @@ function repliesForgotten(): Undo {
   });
 }
 
-/** The command replaces a key of another type before it fails, and the group keeps that view. */
+/** The command replaces a key of another type before it fails, and the run keeps that view. */
 function failedCommandLeaks(): Undo {
-  return patchMethod(CommandPlan.prototype, "runInGroup", (original) => {
-    return function (this: CommandPlan, env, admitted, opened) {
-      const outcome = original.call(this, env, admitted, opened);
-      if (outcome?.kind !== "failed") return outcome;
-      opened.view.clear();
-      original.call(this, env, admitted, opened);
-      return outcome;
+  return patchMethod(LaterCommands.prototype, "runOnView", (original) => {
+    return function (this: LaterCommands, command, view, settings) {
+      const run = original.call(this, command, view, settings);
+      if (run === undefined || !("kind" in run)) return run;
+      view.clear();
+      original.call(this, command, view, settings);
+      return run;
     };
   });
 }
@@ -220,11 +220,7 @@ export const COMMIT_LOG_BUGS: readonly (readonly [string, InjectedBug])[] = [
   ],
   [
     "failed-command-leaks",
-    bug(
-      "a command group commits the changes of a command that has failed",
-      failedCommandLeaks,
-      onBusyKeys,
-    ),
+    bug("a run commits the changes of a command that has failed", failedCommandLeaks, onBusyKeys),
   ],
   [
     "resend-not-recognized",

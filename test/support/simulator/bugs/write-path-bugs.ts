@@ -1,6 +1,7 @@
 /** Injected bugs in the phases of a write. Each makes a coordinator trust its own row. */
 import { keyExpiryOf } from "#src/core/model/causality/register.ts";
 import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
+import type { Plan } from "#src/core/replication/coordinator/plans/plan.ts";
 import { CommandPlan } from "#src/core/replication/coordinator/plans/command-plan.ts";
 import { NO_READS } from "#src/core/replication/coordinator/plans/prepare.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
@@ -19,8 +20,9 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
       checker: "sequences",
       apply: () =>
         patchMethod(CommandPlan.prototype, "reads", (original) => {
-          return function (this: CommandPlan, now, write) {
-            const reads = original.call(this, now, write);
+          return function (this: CommandPlan, ...args: unknown[]) {
+            const [now, write] = args as Parameters<Plan["reads"]>;
+            const reads = original.call(this);
             const { key } = write.admitted.rowId;
             const isSmall = write.keys.collection(now, key) === undefined;
             const row = write.keys.row(key);

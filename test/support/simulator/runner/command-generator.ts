@@ -57,6 +57,8 @@ export interface GroupGenerator {
   followersOf(first: SimulatedCommand): readonly SimulatedCommand[];
 }
 
+const RUN_COMMANDS_MAX = 5;
+
 export class CommandGenerator implements GroupGenerator {
   readonly #random: Random;
   readonly #group: KeyGroup;
@@ -111,8 +113,10 @@ export class CommandGenerator implements GroupGenerator {
     return draw < 77 ? this.#increment() : this.#drawScript();
   }
 
-  /** Returns further mutations of the same key, which can form a command group with this one. */
-  followersOf(first: SimulatedCommand): readonly Mutation[] {
+  /** Returns the later commands of a run, or in a Dynamo bucket further mutations of the key. */
+  followersOf(first: SimulatedCommand): readonly SimulatedCommand[] {
+    if ("commands" in first || first.kind === "range") return [];
+    if (this.#targets[0]!.bucket === "linearizable") return this.#drawRun(first);
     if (first.kind !== "mutate") return [];
     const target = this.#targets.find(({ key }) => key === first.key);
     if (target !== undefined) return [this.#drawMutation(target), this.#drawMutation(target)];
@@ -145,6 +149,20 @@ export class CommandGenerator implements GroupGenerator {
     const { prefix, hasIndex } = this.#group;
     const range = { kind: "range", key: prefix, reverse: random.chance(0.5), limit } as const;
     return hasIndex === true && random.chance(0.7) ? { ...range, byIndex: true } : range;
+  }
+
+  /** The keys may be in other partitions, and a write may follow a read. The run then ends. */
+  #drawRun(first: KeyCommand): readonly KeyCommand[] {
+    const random = this.#random;
+    let target = this.targetOf(first);
+    return Array.from({ length: 1 + random.integer(RUN_COMMANDS_MAX) }, () => {
+      if (random.chance(0.4)) target = random.pick(this.#targets);
+      const { weights } = this.#group;
+      if (weights === undefined) return this.#drawKeyCommand(target as Target);
+      return random.chance(0.4)
+        ? { kind: "get", key: target.key }
+        : this.#drawPlainWrite(target.key);
+    });
   }
 
   #increment(): Mutation {

@@ -25,13 +25,6 @@ export interface WorkloadKey {
   readonly id: Key;
 }
 
-/** A key that is never written. Its gets only accompany other requests. */
-export const BYSTANDER: WorkloadKey = {
-  key: "bystander",
-  bucket: "default",
-  id: keyIn("default", "bystander"),
-};
-
 export interface TypedKey extends WorkloadKey {
   readonly type: ValueType;
 }

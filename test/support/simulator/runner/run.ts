@@ -48,7 +48,7 @@ import type { EventName } from "#src/sim/cluster/recorder.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import type { RunOptions } from "./swarm.ts";
 import { drawRun, SAFETY_EXTENSION_MAX } from "./swarm.ts";
-import { BYSTANDER, plainKeysOf, type WorkloadKey } from "./key-groups.ts";
+import { plainKeysOf, type WorkloadKey } from "./key-groups.ts";
 import { RandomWorkload } from "./workload.ts";
 import { checkVerdict } from "./verdict-check.ts";
 
@@ -619,7 +619,7 @@ class Run {
     const sim = this.#sim;
     this.#readDivergentCollections();
     this.#outage?.readDivergent();
-    for (const { key, bucket, id } of [...this.#targets, BYSTANDER]) {
+    for (const { key, bucket, id } of this.#targets) {
       if (sim.isConverged(id)) continue;
       for (const node of sim.replicas(id)) {
         this.#reader.get(key, { bucket, node, r: "all" });

@@ -65,7 +65,7 @@ export interface CommandOptions {
   readonly expiryRate: number;
   /** The probability that a replica coordinates a concurrent command itself, as in a failover. */
   readonly failoverRate: number;
-  /** The share of a team's writes that are sent with two more of their key, in one tick. */
+  /** The share of a team's commands that start a run, or have two more writes in their tick. */
   readonly followerRate: number;
   /** Whether a command is retried until the deadline of the client library, and not three times. */
   readonly hasDefaultRetries?: boolean;

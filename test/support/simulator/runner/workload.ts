@@ -18,7 +18,7 @@ import { CONTEXTS_MAX, PlainClient } from "#src/sim/cluster/plain-client.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { LibraryClient } from "../client-library/library-client.ts";
 import { CommandGenerator, type GroupGenerator } from "./command-generator.ts";
-import { BYSTANDER, drawGroup, plainGroup, type WorkloadKey } from "./key-groups.ts";
+import { drawGroup, plainGroup, type WorkloadKey } from "./key-groups.ts";
 import { OverwriteGenerator } from "./overwrite-generator.ts";
 import type { QueueWorkers } from "./queue-workers.ts";
 import type { CommandOptions, WorkloadOptions } from "./workload-options.ts";
@@ -35,6 +35,8 @@ interface Group {
   readonly generator: GroupGenerator;
   readonly client: CommandClient;
   readonly drawsLevels: boolean;
+  /** Whether a command and its followers are one run. */
+  readonly hasRuns: boolean;
   readonly followerRate: number;
   commandsLeft: number;
   unknownLeft: number;
@@ -64,6 +66,7 @@ export class RandomWorkload {
   readonly #groups: Group[] = [];
   readonly #loops: ClientLoop[] = [];
   #isStopped = false;
+  #openSteps = 0;
 
   constructor(sim: Simulation, random: Random, options: WorkloadOptions) {
     this.#sim = sim;
@@ -85,6 +88,11 @@ export class RandomWorkload {
   /** The numbers of the steps performed, client by client. Those of teams are negative. */
   get stepsDone(): readonly number[] {
     return this.#loops.flatMap(({ done }) => done);
+  }
+
+  /** Whether every step has ended. A step that waits for a retry is pending on no node. */
+  get isIdle(): boolean {
+    return this.#openSteps === 0;
   }
 
   /** Starts no more steps. Pending ones on plain keys finish without retries. */
@@ -125,7 +133,11 @@ export class RandomWorkload {
     if (this.#skipped.has(step)) return this.#think(loop);
     loop.budget.steps--;
     loop.done.push(step);
-    send(() => this.#think(loop));
+    this.#openSteps++;
+    send(() => {
+      this.#openSteps--;
+      this.#think(loop);
+    });
   }
 
   #plainLoop(number: number, budget: ClientLoop["budget"]): ClientLoop {
@@ -211,12 +223,14 @@ export class RandomWorkload {
       if (keys.queue) workers!.add(keys.queue.id, (node) => client.run(generator.nextPush(), node));
       return generator;
     };
+    const hasRuns = bucket === "linearizable" && shape !== "overwrites";
     const hasFollowers =
-      shape === "overwrites" || (clients > 1 && this.#sim.settings.turnMsMax > 0);
+      hasRuns || shape === "overwrites" || (clients > 1 && this.#sim.settings.turnMsMax > 0);
     const group = {
       generator: drawGenerator(),
       client,
       drawsLevels: random.chance(LEVELS_RATE),
+      hasRuns,
       followerRate: hasFollowers ? commands.followerRate : 0,
       commandsLeft: commands.commandsPerGroup ?? COMMANDS_PER_GROUP,
       // In a Dynamo bucket, a write with an unknown outcome is concurrent with all later ones.
@@ -228,7 +242,7 @@ export class RandomWorkload {
 
   #drawTeamStep(random: Random, group: Group, step: number, forwarded: boolean): Send {
     const sim = this.#sim;
-    const { generator, client, drawsLevels, followerRate } = group;
+    const { generator, client, drawsLevels, followerRate, hasRuns } = group;
     const command = generator.next(step, client.checkable);
     let node: string;
     // A client soon stops using a node that does not respond.
@@ -240,13 +254,14 @@ export class RandomWorkload {
     const commands = [command, ...(hasFollowers ? generator.followersOf(command) : [])];
     group.commandsLeft -= commands.length;
     return (onDone) => {
-      // A request takes the fast path only if it arrives together with another one.
-      if (sim.settings.turnMsMax > 0) sim.client("bystander").get(BYSTANDER.key, { node });
-      let open = commands.length;
-      for (const each of commands) {
-        client.send(each, node, options, (entry) => {
-          if (entry.status === "info") group.unknownLeft--;
-          generator.onDone(entry);
+      const runs = hasRuns ? [commands] : commands.map((each) => [each]);
+      let open = runs.length;
+      for (const run of runs) {
+        client.sendRun(run, node, options, (entries) => {
+          for (const entry of entries) {
+            if (entry.status === "info") group.unknownLeft--;
+            generator.onDone(entry);
+          }
           if (--open === 0) onDone();
         });
       }

@@ -278,8 +278,11 @@ export class CoordinatorFastPath {
     for (const fast of batch.requests) {
       if (!fast.isOpen) continue;
       const dueAt = fast.isWrite ? writesDueAt : readsDueAt;
-      if (now >= dueAt || (!fast.isWrite && hedgesLeft-- > 0)) this.promote(now, fast);
-      else nextAt = Math.min(nextAt, dueAt);
+      if (fast.isWrite && now >= dueAt) this.promote(now, fast);
+      else if (!fast.isWrite && (now >= dueAt || hedgesLeft-- > 0)) {
+        // The deadline that the operation sets could only fire in the next millisecond.
+        this.promote(now, fast).onDeadline(now);
+      } else nextAt = Math.min(nextAt, dueAt);
     }
     if (nextAt !== Infinity) deadlines.set(batch.deadline, nextAt);
   }

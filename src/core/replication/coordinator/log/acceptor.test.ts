@@ -64,16 +64,6 @@ test("rule L42: an acceptor merges a large entry from its first row under a new 
   assert.deepEqual(node.takeEvents(), ["merged a,b,c,d as news", "merged a,b,c,d as news"]);
 });
 
-test("acceptor: the later slices of an entry do not use the buffer of its first request", (t) => {
-  const node = new ScriptedLeader();
-  const first = tailOf(1, 5, LARGE, "z");
-  const { mock } = t.mock.method(node.rows, "mergeChosen");
-  offer(node, first);
-  for (const { delta } of first.previous.rows) delta.fill(0);
-  assert.equal(offer(node, tailOf(1, 5, LARGE, "z")), undefined);
-  assert.deepEqual(mock.calls[1]!.arguments[1][0]!.delta, Uint8Array.of(1));
-});
-
 test("acceptor: it accepts an entry behind a large one once its full log has space again", () => {
   const node = new ScriptedLeader();
   const twice = () => [1, 2].map(() => offer(node, tailOf(1, 5, LARGE, "z")));

@@ -23,7 +23,6 @@ import type { LogStore } from "./log-store.ts";
 import {
   type AcceptorRequest,
   type AcceptorResponse,
-  copyEntry,
   groupsOf,
   type LogAccept,
   type LogEntry,
@@ -162,12 +161,10 @@ export class LogAcceptor {
     const log = this.#store.log(partition);
     // Rule L42: A new term merges the whole entry again, because a row may have been lost since.
     if (log.merging?.sequence !== sequence || !isSameBallot(log.merging.ballot, ballot)) {
-      // The deltas of any other entry than the log's own may be views of a receive buffer.
-      const kept = entry === log.tail?.entry ? entry : copyEntry(entry);
       log.merging = {
         ballot,
         sequence,
-        steps: this.#merge(partition, kept, planned, canUseReserve),
+        steps: this.#merge(partition, entry, planned, canUseReserve),
       };
     }
     const step = advance(log.merging.steps, this.#sliceRows);

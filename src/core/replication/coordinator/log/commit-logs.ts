@@ -52,8 +52,7 @@ import type { PendingRows } from "./pending-rows.ts";
 import { type ChosenRows, LogAcceptor, type Refusal, type Respond } from "./acceptor.ts";
 import { CurrentKeys } from "./current-keys.ts";
 import { DIRECT_TOKENS, DirectCommits, type DirectDeps } from "./direct-commits.ts";
-import type { LogEnv } from "./env.ts";
-import type { LogReset } from "./events.ts";
+import type { LogEnv, LogReset } from "./env.ts";
 import { Leader } from "./leader.ts";
 import { LogStore } from "./log-store.ts";
 import {

@@ -49,3 +49,12 @@ export interface LogEnv {
   /** Reports that this node's disk could not store an entry or its rows. */
   readonly onFull: (now: Instant) => void;
 }
+
+/**
+ * Most owners of a partition have lost its log, or one was removed before it could respond. This
+ * node continues from what the others have, so acknowledged writes may be lost.
+ */
+export interface LogReset {
+  readonly kind: "log-reset";
+  readonly partition: number;
+}

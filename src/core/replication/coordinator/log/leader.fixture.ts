@@ -62,7 +62,6 @@ export class ScriptedLeader {
     regions: [],
     fenceMs: 0,
   };
-  readonly rows: ChosenRows = this.#rows();
   readonly env: LogEnv;
   readonly leader: Leader;
   readonly sent: { readonly to: string; readonly message: LogMessage }[] = [];
@@ -97,7 +96,7 @@ export class ScriptedLeader {
     const replies = new StoredReplies({ ...shared, replyStore: new ReplyStore() });
     const acceptor = new LogAcceptor(
       store,
-      this.rows,
+      this.#rows(),
       replies,
       SLICE_ROWS,
       (_now, _partition, rows) => {
@@ -222,10 +221,12 @@ export class ScriptedLeader {
   /** Proposes a change to each key of a list such as `x,y`. An event reports the fate. */
   propose(keys: string, { call, bytes = 0, ...options }: ProposalOptions = {}): void {
     const names = keys.split(",").filter((key) => key !== "") as Key[];
+    const changes = names.map((key) => ({ key, delta: EMPTY_RECORD, isMinted: true }));
+    this.env.pending.add(changes);
     this.term.propose(this.now, {
-      changes: names.map((key) => ({ key, delta: EMPTY_RECORD, isMinted: true })),
+      changes,
       rows: names.map((key) => ({ key, delta: new Uint8Array(bytes), result: EMPTY_BYTES })),
-      replies: call === undefined ? [] : [{ call, outcome: EMPTY_BYTES }],
+      reply: call && { call, outcome: EMPTY_BYTES },
       onlyDeletes: false,
       isDependent: false,
       deadlineAt: Infinity,

@@ -109,21 +109,6 @@ test("leader: an election of an expired GC epoch does not propose the tail that 
   assert.deepEqual(node.tail.entry.rows, []);
 });
 
-test("leader: an inherited tail outlasts the buffer in which it has arrived", () => {
-  const node = new ScriptedLeader(5);
-  const tail = tailOf(0, 5, "x", "y");
-  const [replies, result] = [Uint8Array.of(2), Uint8Array.of(3)];
-  const rows = [{ ...tail.entry.rows[0]!, result }];
-  const received = { ...tail, entry: { ...tail.entry, replies, rows, stamp: 1 } };
-  const expected = structuredClone([received.entry, received.previous]);
-  node.awaitTerm();
-  node.promise("b", received);
-  const views = [replies, result, rows[0]!.delta, tail.previous.rows[0]!.delta];
-  for (const bytes of views) bytes.fill(9);
-  node.promise("c");
-  assert.deepEqual([node.tail.entry, node.tail.previous], expected);
-});
-
 /** Returns the shortest backoff of a leader that wins an election, and is then preempted twice. */
 function backoffMsAfter(electionMs: number, regions: string[]): number {
   const node = new ScriptedLeader();

@@ -23,7 +23,6 @@ import type { CurrentKeys } from "./current-keys.ts";
 import type { LogEnv } from "./env.ts";
 import {
   type AcceptorResponse,
-  copyEntry,
   handlingMs,
   laterTail,
   type LogPrepare,
@@ -116,9 +115,7 @@ export class Leader implements TermOwner, DeadlineTarget {
     const hadOwners = election.voters.hasOwnerQuorum(election.promised);
     election.promised |= election.voters.bitOf(from);
     // Rule L9: The latest tail of a quorum has every entry that can be chosen under a lower ballot.
-    if (laterTail(election.tail, response.tail) !== election.tail) {
-      election.tail = copyTail(response.tail!);
-    }
+    election.tail = laterTail(election.tail, response.tail);
     // Rule L7: A quorum of promises includes an acceptor of every chosen entry, and leaves no
     // quorum for a lower ballot.
     if (election.voters.isQuorum(election.promised)) this.#startTerm(now, election);
@@ -257,9 +254,4 @@ export class Leader implements TermOwner, DeadlineTarget {
 function firstTail(wallMs: number): Omit<LogTail, "ballot"> {
   const sequence = positionAt(wallMs);
   return { sequence, entry: { ...NO_ENTRY, token: sequence + 1 }, previous: NO_ENTRY };
-}
-
-/** Copies a tail whose deltas are views of a receive buffer. */
-export function copyTail(tail: LogTail): LogTail {
-  return { ...tail, entry: copyEntry(tail.entry), previous: copyEntry(tail.previous) };
 }

@@ -10,6 +10,10 @@
  * order. An outcome that rests on pending changes follows them through the log, even if it writes
  * nothing. If they are dropped, the plan runs again.
  *
+ * The request may be a run of several commands. The plan is that of the first one, and the others
+ * follow in the same step (`later-commands.ts`). All of them share one proposal and one reply. A
+ * get or a put normally needs neither the prepare nor its plan (`plain-commands.ts`).
+ *
  * A commit carries the reply of its call, and a plan runs only if its call has none yet.
  *
  * A key that has expired is deleted through the log before a plan may see it as absent. Otherwise
@@ -18,10 +22,10 @@
 import { assert } from "../../../base/assert.ts";
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
-import { decodeRecord, encodeRecord } from "../../../model/causality/record-codec.ts";
-import { ENDED_MS, isDead, keyExpiryOf } from "../../../model/causality/register.ts";
+import { decodeRecord } from "../../../model/causality/record-codec.ts";
+import { ENDED_MS } from "../../../model/causality/register.ts";
 import { routeChanges } from "../../../model/crdt/row-router.ts";
-import { type Key, kindOf } from "../../../model/ring/key.ts";
+import type { Key } from "../../../model/ring/key.ts";
 import {
   checkCallTime,
   decodeReply,
@@ -30,15 +34,13 @@ import {
   STORED_IN_PART,
   unknownCall,
 } from "./calls.ts";
-import { type CallReply, NO_REPLIES } from "../../../protocol/call-id.ts";
-import type { LogProposal, LogTerm, ProposalFate, LocalLogs } from "./log-term.ts";
+import type { CallReply } from "../../../protocol/call-id.ts";
+import type { LogProposal, LogTerm, ProposalFate } from "./log-term.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
-import { encodeResult, type LogRow } from "../../journal/written-row.ts";
+import type { LogRow } from "../../journal/written-row.ts";
 import { Draft, entryBytesMax, smallRemovalRowsOf } from "../plans/draft.ts";
-import { loadRow } from "../plans/local-rows.ts";
-import type { CoordinatorEnv } from "../env.ts";
 import { type AdmittedRequest, CoordinatorOperation, withReceipt } from "../operation.ts";
 import { checkExpiryConfirmed, type Commit, type Plan, type PlannedWrite } from "../plans/plan.ts";
 import { NO_READS, PreparedKeys, type Reads } from "../plans/prepare.ts";
@@ -47,7 +49,17 @@ import { storedOutcome } from "../plans/value-plan.ts";
 import { DirectWrite } from "./direct-commits.ts";
 import { bitCount } from "../../../base/bit-count.ts";
 import { complete } from "../../../base/steps.ts";
-import type { CausalRecord } from "../../../model/causality/record.ts";
+import { type ClientRequest, NO_COMMANDS } from "../../../protocol/requests.ts";
+import { laterOutcomesOf } from "../../../protocol/run.ts";
+import { keysToPrepare, LaterCommands } from "./later-commands.ts";
+import {
+  hasCurrentRows,
+  isExpired,
+  plainGet,
+  plainPut,
+  plainPutOutcome,
+} from "./plain-commands.ts";
+import { type LinearizableEnv, logRowOf, StagedCommits } from "./staged-commits.ts";
 import type { PlanEnv } from "../plans/env.ts";
 import { reachableNodes } from "../fallback-selector.ts";
 
@@ -57,17 +69,14 @@ const REROUTE_MS = 500;
 const VOTERS_MS = 50;
 /** The part of its timeout for which a new write waits to be sent. */
 const REFUSAL_RATIO = 3 / 4;
-
-export interface LinearizableEnv extends PlanEnv {
-  readonly logs: LocalLogs;
-}
+const NO_KEYS: readonly Key[] = [];
 
 export class LinearizableOperation extends CoordinatorOperation implements PlannedWrite {
   declare readonly env: LinearizableEnv;
   readonly plan: Plan;
-  /** These two are set once this node leads. */
-  keys!: PreparedKeys;
+  /** It is set once this node leads. */
   #term: LogTerm | undefined = undefined;
+  #keys: PreparedKeys | undefined = undefined;
   /** The replicas that the reads of the prepare may count. */
   #readable = 0;
   #phase: "preparing" | "waiting" | "proposed" | "sent" = "preparing";
@@ -76,21 +85,48 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #hasCommitted = false;
   /** Whether the commit of the plan is direct, so that no entry has its reply. */
   #isDirect = false;
-  /** Frees the room that this commit has reserved under the bucket's size limit. */
-  #freeRoom: (() => void) | undefined = undefined;
+  /** The commits that are in the log, until their fate is known. */
+  #staged: StagedCommits | undefined = undefined;
   /** Ends the claim of this commit on its entries in unique indexes. */
   #freeEntries: (() => void) | undefined = undefined;
   /** See `encodeAhead`. */
   #encoded: Map<RowChange, LogRow> | undefined = undefined;
-  readonly #expiredInRanges: Key[] = [];
+  #expiredInRanges: readonly Key[] = NO_KEYS;
+  /** The later commands of the run, and those of their keys that the prepare includes. */
+  readonly #later: readonly ClientRequest[];
+  #laterKeys: readonly Key[] | undefined = undefined;
   readonly #resume = (now: Instant): void => {
     this.#phase = "preparing";
     this.proceed(now);
   };
 
-  constructor(env: LinearizableEnv, admitted: AdmittedRequest, plan: Plan) {
+  constructor(
+    env: LinearizableEnv,
+    admitted: AdmittedRequest,
+    plan: Plan,
+    later: readonly ClientRequest[],
+  ) {
     super(env, admitted);
     this.plan = plan;
+    this.#later = later;
+  }
+
+  /** It is created at the first use, which must not be before this node leads. */
+  get keys(): PreparedKeys {
+    if (this.#keys !== undefined) return this.#keys;
+    const { env, admitted } = this;
+    const [mask, needed] = [this.#readable, this.#term!.ownersNeeded];
+    const isUsual = mask === this.#allReplicas && needed === admitted.readNeeded;
+    const reading = isUsual ? admitted : withReadQuorum(admitted, mask, needed);
+    const onReady = (at: Instant, failure: Failed | undefined): void => {
+      if (failure === undefined) this.proceed(at);
+      else this.#onReadFailed(at, failure);
+    };
+    return (this.#keys = new PreparedKeys(env, reading, onReady, this.#term));
+  }
+
+  get #allReplicas(): number {
+    return (1 << this.admitted.replicas.length) - 1;
   }
 
   start(now: Instant): void {
@@ -126,7 +162,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   get #deadlineAt(): Instant {
     const { request, runsAt, deadlineAt } = this.admitted;
     const isNew = request.call?.isResent === false && !this.#mayHaveWritten;
-    const computedMs = this.#term === undefined ? 0 : this.keys.computedMs;
+    const computedMs = this.#keys?.computedMs ?? 0;
     return computedMs + (isNew ? runsAt + (deadlineAt - runsAt) * REFUSAL_RATIO : deadlineAt);
   }
 
@@ -136,7 +172,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const { request, rowId } = admitted;
     const term = request.operation === "put" ? env.logs.termOf(rowId.partition) : undefined;
     if (term?.acceptsDirect(now) !== true || !this.#mayBeDirect) return false;
-    if (!isPlainPut(env, admitted)) return false;
+    if (request.later.length > 0 || !isPlainPut(env, admitted)) return false;
     const write = new DirectWrite(env.logs.direct, [rowId], (at) => {
       if (this.hasResponded) return;
       const receipt = this.#receiptOf(token, 1, 1);
@@ -160,10 +196,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   get #mayBeDirect(): boolean {
-    const { request, followers } = this.admitted;
-    // Rule L40: Any other caller may resend its call, and so may a follower that has timed out.
-    if (request.call === undefined) return true;
-    return request.call.isLocal === true && !request.call.isResent && followers?.hasRun !== true;
+    const { call } = this.admitted.request;
+    // Rule L40: Any other caller may resend its call.
+    return call === undefined || (call.isLocal === true && !call.isResent);
   }
 
   /**
@@ -193,15 +228,19 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     // After a pause, a response can arrive before the timer. The client may have moved on by then.
     if (now >= this.#deadlineAt) return this.expire(now);
     this.admitted.timer.begin(now, "queue");
-    const { plan, keys } = this;
     const term = this.#term!;
     if (term.isOver) return this.#startOver(now);
     // Rule L15: A replica that has been disconnected may be back with an empty disk.
     if ((this.#readable & ~term.responders) !== 0 && !this.#hasCommitted) {
       return this.#startOver(now);
     }
+    if (this.#keys === undefined && this.#tryPlain(now, term)) return;
+    const { plan, keys } = this;
     let reads!: Reads;
-    const isPrepared = keys.prepare(now, () => (reads = this.#readsOf(now)));
+    const isPrepared = keys.prepare(
+      now,
+      () => (reads = this.#withLaterKeys(now, this.#readsOf(now))),
+    );
     if (!isPrepared) return;
     if (term.isOver) return this.#startOver(now);
     // Rule L22: This check precedes every run, because another request of the call may have been
@@ -214,13 +253,81 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     // Rule L18: The commit would follow the pending changes of a range without having seen them.
     if (this.#mustWait(term, reads, writes)) return;
     const removal = expired.length > 0 ? this.#removalOf(now, expired) : [];
-    if ("kind" in removal) return this.#finish(now, removal);
+    if ("kind" in removal) return this.#onPrepareFailed(now, removal);
     // Rule L19: The plan runs once the removal is chosen, so no clock can bring the key back.
-    if (removal.length > 0) return this.#propose(now, removal, undefined);
+    if (removal.length > 0) return this.#remove(now, removal);
     const result = plan.run(now, this);
-    if (result === undefined) return;
-    if (result.kind === "commit") this.#propose(now, result.changes, result);
-    else this.#confirm(now, result, reads);
+    if (result !== undefined) this.#onPlanned(now, result, reads);
+  }
+
+  /** Returns false if the first command needs the prepare and its plan. */
+  #tryPlain(now: Instant, term: LogTerm): boolean {
+    const { env, admitted } = this;
+    const { request, rowId } = admitted;
+    const isGet = request.operation === "get";
+    // Rule L18: A put must not starve a plan that waits for a range without pending changes.
+    const isPut = request.operation === "put" && !term.hasWaiters;
+    if (!(isGet || isPut) || !hasCurrentRows(env, term, rowId.partition)) return false;
+    // Rule L22: The put may have been proposed or chosen already.
+    if (!this.isFirstOfCall(now)) return true;
+    const result = isGet
+      ? plainGet(now, env, admitted, request, this.#receiptOf(0, -1, 1))
+      : this.#plainPut(now);
+    if (result !== undefined) this.#onPlanned(now, result, NO_READS);
+    return result !== undefined;
+  }
+
+  #plainPut(now: Instant): Commit | undefined {
+    const { env, admitted } = this;
+    // The plan of a resent put may have to refuse it for lack of space.
+    if (admitted.request.call?.isResent === true) return undefined;
+    const change = plainPut(now, env, admitted, admitted.request);
+    if (change === undefined) return undefined;
+    const onQuorum = (receipt: CoreReceipt): Outcome =>
+      plainPutOutcome(env, admitted.request, change, receipt);
+    return { kind: "commit", changes: [change], onQuorum };
+  }
+
+  /** Runs the later commands, and then proposes all commits, or confirms a result without any. */
+  #onPlanned(now: Instant, result: Commit | Outcome, reads: Reads): void {
+    const { env, admitted } = this;
+    const { request, rowId } = admitted;
+    const isPartial = result.kind === "commit" && result.isPartial === true;
+    const isAlone = isPartial || this.#hasCommitted || result.kind === "failed";
+    const commands = isAlone ? NO_COMMANDS : this.#later;
+    if (result.kind !== "commit" && commands.length === 0) return this.#confirm(now, result, reads);
+    // Rule L17: The deltas and the reply are wrong without the changes that the plan has seen.
+    const isDependent =
+      commands.length > 0 || (this.#keys?.hasPending ?? env.pending.has(rowId.key));
+    const staged = new StagedCommits(env, rowId.partition);
+    let outcome = result as Outcome;
+    if (result.kind === "commit") {
+      const rows = result.changes.map((each) => this.#encoded?.get(each) ?? this.#encode(each));
+      this.#encoded = undefined;
+      const problem = staged.add(now, request, result.changes, rows);
+      if (problem !== undefined) return this.#refuse(now, problem);
+      outcome = isPartial
+        ? failed("OUTCOME_UNKNOWN", STORED_IN_PART)
+        : (this.#onQuorum(result) as Outcome);
+    }
+    if (commands.length > 0) {
+      const later = new LaterCommands(now, this, this.#term!, commands, staged).run(outcome);
+      if (later.length > 0) outcome = { ...outcome, later } as Outcome;
+    }
+    if (staged.rows.length === 0) return this.#confirm(now, outcome, reads);
+    this.#propose(now, staged, isDependent, outcome, isPartial ? result : undefined);
+    this.plan.onCommitted?.(now);
+  }
+
+  /** Proposes the removal of expired keys, after which the plan runs. */
+  #remove(now: Instant, removal: readonly RowChange[]): void {
+    const { env, admitted, keys } = this;
+    const { partition } = admitted.rowId;
+    const [staged, isDependent] = [new StagedCommits(env, partition), keys.hasPending];
+    const rows = removal.map((change) => logRowOf(this, change, true));
+    const problem = staged.add(now, undefined, removal, rows);
+    if (problem === undefined) this.#propose(now, staged, isDependent, undefined, undefined);
+    else this.#refuse(now, problem);
   }
 
   /** Returns false, and deals with the request, if another one of its call may have committed. */
@@ -248,13 +355,6 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     return false;
   }
 
-  acceptsCall(now: Instant, follower: AdmittedRequest): boolean {
-    const term = this.#term!;
-    const call = follower.request.call!;
-    if (checkCallTime(this.env, follower, this.#fenceMs) !== undefined) return false;
-    return !term.isProposed(call) && term.lookUp(now, call, () => {}) === "absent";
-  }
-
   /** The time that a refusal offers must also pass the fence of a bucket move. */
   get #fenceMs(): number {
     return Math.max(this.#term!.fenceMs, this.env.layout().catalogue.logFenceMs);
@@ -278,7 +378,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     const deadlineAt = this.#deadlineAt;
     if (now >= deadlineAt) return this.expire(now);
     if (this.#term === undefined) return this.env.restart(now, id);
-    const isReading = this.keys.isReading && !this.#hasCommitted;
+    const isReading = this.#keys?.isReading === true && !this.#hasCommitted;
     if (isReading && (this.#term.isOver || this.#hasNewVoters)) return this.#startOver(now);
     // The responses to a confirmation show which replicas vote.
     if (isReading) this.#term.confirm(deadlineAt, () => {});
@@ -287,8 +387,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   get #hasNewVoters(): boolean {
-    const all = (1 << this.admitted.replicas.length) - 1;
-    return (this.#term!.responders & all & ~this.#readable) !== 0;
+    return (this.#term!.responders & this.#allReplicas & ~this.#readable) !== 0;
   }
 
   expire(now: Instant): void {
@@ -310,56 +409,60 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   protected override abandonPending(now: Instant): void {
-    if (this.#term !== undefined) this.keys.close(now);
+    this.#keys?.close(now);
     if (this.#phase === "proposed") this.#releaseReservations();
   }
 
   #releaseReservations(): void {
-    this.#freeRoom?.();
+    this.#staged?.release();
     this.#freeEntries?.();
-    this.#freeRoom = this.#freeEntries = undefined;
+    this.#staged = this.#freeEntries = undefined;
   }
 
   #begin(now: Instant, term: LogTerm): void {
     const { env, admitted } = this;
     if (this.hasResponded) return;
     if (term.isOver) return this.#startOver(now);
-    const all = (1 << admitted.replicas.length) - 1;
+    const all = this.#allReplicas;
     // Rule L15: A replica that has not voted in this term may have lost rows with its disk.
     const mask = (this.#readable = term.responders & all);
-    const needed = term.ownersNeeded;
-    if (bitCount(mask) < needed) {
+    if (bitCount(mask) < term.ownersNeeded) {
       return term.confirm(this.#deadlineAt, (at) => this.#begin(at, term));
     }
-    const isUsual = mask === all && needed === admitted.readNeeded;
-    const reading = isUsual ? admitted : withReadQuorum(admitted, mask, needed);
-    const onReady = (at: Instant, failure: Failed | undefined): void => {
-      if (failure === undefined) this.proceed(at);
-      else this.#onReadFailed(at, failure);
-    };
     // Across regions, every read takes longer, and a second one would not fit into the timeout.
     if (mask !== all && admitted.regions === undefined) {
       env.deadlines.set(this.deadline, Math.min(now + VOTERS_MS, this.#deadlineAt));
     }
     this.#term = term;
-    this.keys = new PreparedKeys(env, reading, onReady, term);
     this.proceed(now);
   }
 
   /** The read is repeated in the next term, or if other replicas vote by now. */
   #onReadFailed(now: Instant, failure: Failed): void {
     const term = this.#term!;
-    const all = (1 << this.admitted.replicas.length) - 1;
     if (this.hasResponded) return;
     if (term.isOver) return this.#startOver(now);
-    if (this.#readable === all) return this.#finish(now, failure);
+    if (this.#readable === this.#allReplicas) return this.#onPrepareFailed(now, failure);
     this.#phase = "waiting";
     this.keys.close(now);
     term.confirm(this.#deadlineAt, (at) => {
       if (this.hasResponded) return;
       if (term.isOver || this.#hasNewVoters) this.#startOver(at);
-      else this.#finish(at, failure);
+      else this.#onPrepareFailed(at, failure);
     });
+  }
+
+  /** The first command must not fail because of the key of a later one. */
+  #onPrepareFailed(now: Instant, failure: Failed): void {
+    const isOwn = this.#hasCommitted || (this.#laterKeys?.length ?? 0) === 0;
+    if (isOwn) this.#finish(now, failure);
+    else this.env.restart(now, this.admitted.id, { runsAlone: true });
+  }
+
+  #withLaterKeys(now: Instant, reads: Reads): Reads {
+    if (this.#later.length === 0 || this.#hasCommitted) return reads;
+    this.#laterKeys ??= keysToPrepare(now, this, this.#term!, this.#later);
+    return { ...reads, keys: [...new Set([...reads.keys, ...this.#laterKeys])] };
   }
 
   /** A plain range need not wait, because it comes before the pending changes. */
@@ -390,15 +493,16 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   /** Returns true if the ranges have expired keys that are not prepared yet. */
   #findsExpiredInRanges({ keys, ranges = [] }: Reads): boolean {
-    const before = this.#expiredInRanges.length;
+    const found: Key[] = [];
     for (const range of ranges) {
       const records = this.keys.range(range);
       const [prepared, wallMs] = [new Set(keys), this.env.wall.ms];
       for (const [key, record] of "kind" in records ? [] : records) {
-        if (isExpired(record, wallMs) && !prepared.has(key)) this.#expiredInRanges.push(key);
+        if (isExpired(record, wallMs) && !prepared.has(key)) found.push(key);
       }
     }
-    return this.#expiredInRanges.length > before;
+    if (found.length > 0) this.#expiredInRanges = [...this.#expiredInRanges, ...found];
+    return found.length > 0;
   }
 
   expiredKeys(keys: readonly Key[], atMs: number = Infinity): readonly Key[] {
@@ -436,73 +540,58 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   encodeAhead(change: RowChange): void {
-    (this.#encoded ??= new Map()).set(change, this.#encode(change, false));
+    (this.#encoded ??= new Map()).set(change, this.#encode(change));
   }
 
-  /** Only the leader's rows are current, so it tells the acceptors what a change feed must show. */
-  #encode({ key, delta }: RowChange, isExpiry: boolean): LogRow {
-    const { env, admitted, keys } = this;
-    const row = { key, delta: encodeRecord(delta), result: EMPTY_BYTES };
-    if (!env.journals.hasFeed(key)) return row;
-    const isChunk = kindOf(key) === "chunk";
-    const before = isChunk ? loadRow(env, admitted.rowId.partition, key) : keys.row(key);
-    if (before === DAMAGED) return row;
-    return { ...row, result: encodeResult(before.record, delta, row.delta, isExpiry) };
+  #encode(change: RowChange): LogRow {
+    return logRowOf(this, change, false);
   }
 
-  /** `commit` is undefined for the removal of expired keys, after which the plan runs. */
-  #propose(now: Instant, changes: readonly RowChange[], commit: Commit | undefined): void {
+  /**
+   * `outcome` is undefined for the removal of expired keys. `partial` is set for a commit after
+   * which the plan goes on.
+   */
+  #propose(
+    now: Instant,
+    staged: StagedCommits,
+    isDependent: boolean,
+    outcome: Outcome | undefined,
+    partial: Commit | undefined,
+  ): void {
     const { env, admitted } = this;
-    const { request, rowId } = admitted;
+    const { changes, rows, groupSizes, onlyDeletes } = staged;
     const term = this.#term!;
     assert(this.#phase === "preparing" && !this.hasResponded, "a plan has run out of turn");
-    const encoded = commit && this.#encoded;
-    const rows = changes.map((change) => encoded?.get(change) ?? this.#encode(change, !commit));
-    this.#encoded = undefined;
-    const onlyDeletes = commit === undefined || changes.every(isDelete);
-    const bytes = rows.reduce((sum, { key, delta }) => sum + key.length + delta.length, 0);
-    const problem =
-      checkSize(env, bytes) ??
-      (!onlyDeletes && env.logs.isFull(now, rowId.partition) ? noSpace(env) : undefined);
-    if (problem !== undefined) return this.#refuse(now, problem);
-    const room = commit && env.sizeLimits.ofWrite(request)?.reserve(request, rowId.partition);
-    if (typeof room === "object") return this.#refuse(now, room);
-    this.#freeRoom = room;
-    this.#freeEntries = this.keys.keepEntries();
+    this.#staged = staged;
+    this.#freeEntries = this.#keys?.keepEntries();
     this.#phase = "proposed";
     admitted.timer.begin(now, "replicas");
-    const outcome = commit?.isPartial
-      ? failed("OUTCOME_UNKNOWN", STORED_IN_PART)
-      : commit && (this.#onQuorum(commit) as Outcome);
-    const bytesLeft = entryBytesMax(env) - bytes;
-    const reply = outcome && encodeReply(request, outcome, bytesLeft);
-    const replies = reply ? [reply] : [];
-    for (const each of admitted.followers?.results() ?? []) {
-      replies.push(encodeReply(each.request, each.outcome, Infinity)!);
-    }
+    const bytesLeft = entryBytesMax(env) - staged.bytes;
+    const reply = outcome && encodeReply(admitted.request, outcome, bytesLeft);
+    // Each commit of a large removal must leave its reply, in case a later one is resent. A direct
+    // commit is one write of distinct rows, so a large one could not be merged in slices.
+    const isOneWrite = groupSizes.length === 1 && rows.length <= env.collections.sliceRows;
     const tokenBefore = term.token;
     const proposal: LogProposal = {
       changes,
       rows: withResultsUpTo(rows, bytesLeft - (reply?.outcome.length ?? 0)),
-      replies,
+      groupSizes: outcome && laterOutcomesOf(outcome).length > 0 ? groupSizes : undefined,
+      reply,
       onlyDeletes,
-      // Rule L17: The deltas and the reply are wrong without the changes that the plan has seen.
-      isDependent: this.keys.hasPending,
+      isDependent,
       deadlineAt: this.#deadlineAt,
       onSend: () => {
         // Rule L21: The request has failed definitely, or has started again elsewhere.
         if (this.hasResponded) return false;
         this.#phase = "sent";
-        this.#mayHaveWritten ||= commit !== undefined;
+        this.#mayHaveWritten ||= outcome !== undefined;
         return true;
       },
-      // Each commit of a large removal must leave its reply, in case a later one is resent.
-      // A direct commit is one write, so a large one could not be merged in slices.
       onDirect:
-        this.#mayBeDirect && commit?.isPartial !== true && rows.length <= env.collections.sliceRows
+        this.#mayBeDirect && partial === undefined && isOneWrite
           ? () => {
               this.#releaseReservations();
-              if (commit !== undefined) this.#onDirect();
+              if (outcome !== undefined) this.#onDirect();
             }
           : undefined,
       done: (at, fate, token, accepted) => {
@@ -511,15 +600,14 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
         this.#releaseReservations();
         this.#phase = "preparing";
         if (this.hasResponded) return;
-        if (commit === undefined) return this.proceed(at);
-        this.#onFate(at, commit, fate, withReceipt(outcome!, this.#receiptOf(token, accepted, 1)));
+        if (outcome === undefined) return this.proceed(at);
+        this.#onFate(at, partial, fate, withReceipt(outcome, this.#receiptOf(token, accepted, 1)));
       },
     };
     term.propose(now, proposal);
-    if (commit !== undefined) this.plan.onCommitted?.(now);
   }
 
-  #onFate(now: Instant, commit: Commit, fate: ProposalFate, outcome: Outcome): void {
+  #onFate(now: Instant, partial: Commit | undefined, fate: ProposalFate, outcome: Outcome): void {
     const { id, request, writeNeeded: needed } = this.admitted;
     // Rule L21: The next leader may choose the commit, which only its stored reply can show.
     if (fate === "unknown") {
@@ -529,8 +617,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     }
     if (fate === "dropped") return this.#startOver(now);
     this.#hasCommitted = true;
-    if (commit.isPartial !== true) return this.#finish(now, outcome);
-    this.#onQuorum(commit);
+    if (partial === undefined) return this.#finish(now, outcome);
+    this.#onQuorum(partial);
     this.proceed(now);
   }
 
@@ -540,10 +628,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     return commit.onQuorum(this.#receiptOf(0, -1, 1), acks);
   }
 
-  /** Fails a write whose commit cannot be proposed, unless a follower may be the cause. */
+  /** Fails a write whose commit cannot be proposed. */
   #refuse(now: Instant, failure: Failed): void {
-    if (this.admitted.followers?.hasRun) this.#startOver(now);
-    else if (this.mustStoreReply()) this.#confirm(now, failure, NO_READS);
+    if (this.mustStoreReply()) this.#confirm(now, failure, NO_READS);
     else this.#finish(now, failure);
   }
 
@@ -555,8 +642,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   /** Passes through the log behind all earlier proposals, without changes. */
   #followProposals(now: Instant, reply: CallReply | undefined, done: LogProposal["done"]): void {
     const onDirect = reply ? undefined : () => {};
-    const replies = reply ? [reply] : NO_REPLIES;
-    const empty = { changes: [], rows: [], replies, onlyDeletes: true, isDependent: true };
+    const empty = { changes: [], rows: [], reply, onlyDeletes: true, isDependent: true };
     const deadlineAt = this.#deadlineAt;
     this.#term!.propose(now, { ...empty, deadlineAt, onSend: () => true, onDirect, done });
   }
@@ -583,14 +669,15 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     timer.begin(now, "replicas");
     // Rule L17: The outcome may show a change that is never chosen, so it waits behind that change.
     // A plain range sees no pending changes, even of the keys that it has read to repair them.
-    if (reply || (this.keys.hasPending && (keys.length > 0 || ranges.length === 0))) {
+    if (reply || (this.#keys?.hasPending && (keys.length > 0 || ranges.length === 0))) {
       this.#followProposals(now, reply, done);
     } else {
       const { token, responders } = term;
       const onConfirmed = (at: Instant): void => {
         done(at, term.isOver ? "dropped" : "chosen", token, responders);
       };
-      const isOneKey = request.operation === "get" || request.operation === "query";
+      const isRead = request.operation === "get" || request.operation === "query";
+      const isOneKey = isRead && request.later.length === 0;
       if (!term.isSoleVoter) term.confirm(this.#deadlineAt, onConfirmed);
       // Rule L38: No other node can lead, but a crash could undo a direct commit that the plan saw.
       else if (
@@ -646,34 +733,10 @@ function withReadQuorum(admitted: AdmittedRequest, mask: number, needed: number)
 
 /** The acceptors derive the results that do not fit into the entry from their own rows. */
 function withResultsUpTo(rows: readonly LogRow[], bytesMax: number): readonly LogRow[] {
+  if (rows.every(({ result }) => result.length === 0)) return rows;
   let bytes = 0;
   return rows.map((row) => {
     const fits = row.result.length === 0 || (bytes += row.result.length) <= bytesMax;
     return fits ? row : { ...row, result: EMPTY_BYTES };
   });
-}
-
-function isDelete({ isMinted, delta }: RowChange): boolean {
-  return !isMinted || keyExpiryOf(delta) === ENDED_MS.deleted;
-}
-
-function isExpired(record: CausalRecord, wallMs: number): boolean {
-  return !record.isTombstone && isDead(record, wallMs);
-}
-
-function checkSize(env: CoordinatorEnv, bytes: number): Failed | undefined {
-  const needed = entryBytesMax(env);
-  if (bytes <= needed) return undefined;
-  const detail =
-    `the write has ${bytes} bytes, but a linearizable bucket allows half of ` +
-    `request.recordBytesMax, which is ${env.config.recordBytesMax}; nothing was written, so ` +
-    "split it";
-  return failed("VALUE_TOO_LARGE", detail, { needed, got: bytes });
-}
-
-function noSpace({ self }: CoordinatorEnv): Failed {
-  const detail =
-    `node ${self} or too many other replicas have a full disk or memory; nothing was written, ` +
-    "so free up space, for example by deleting keys";
-  return failed("OVERLOADED", detail, { retryAfterMs: 200 });
 }

@@ -69,7 +69,8 @@ function assertLog(log: PartitionLog, promised: Ballot, tail: LogTail | undefine
   const plain = (value: unknown): unknown => {
     if (value instanceof Uint8Array) return [...value];
     if (typeof value !== "object" || value === null) return value;
-    return Object.fromEntries(Object.entries(value).map(([name, each]) => [name, plain(each)]));
+    const fields = Object.entries(value).filter(([name]) => name !== "encoded");
+    return Object.fromEntries(fields.map(([name, each]) => [name, plain(each)]));
   };
   assert.deepEqual(plain([log.promised, log.tail, log.isDamaged]), plain([promised, tail, false]));
 }
@@ -113,17 +114,12 @@ test("log store: an entry is written once, unless it gets another sequence", () 
   assert.deepEqual(disk.writes, ["log/12-1,log/12-0,log/used", "log/12-0", "log/12-0,log/12-1"]);
 });
 
-test("log store: a log keeps no view of a request or of a row that it has read", () => {
+test("log store: a log keeps no view of a row that it has read", () => {
   const disk = new Disk();
-  const store = disk.open();
-  const tail = tailOf(1, 5);
-  store.accept(PARTITION, tail, false, ignore);
+  disk.open().accept(PARTITION, tailOf(1, 5), false, ignore);
   const loaded = disk.open().log(PARTITION);
-  for (const { rows, replies } of [tail.entry, tail.previous]) {
-    for (const bytes of [replies, ...rows.flatMap((row) => [row.delta, row.result])]) bytes.fill(0);
-  }
   for (const row of disk.rows.values()) (row as Uint8Array).fill(0);
-  for (const log of [store.log(PARTITION), loaded]) assertLog(log, ballot(1), tailOf(1, 5));
+  assertLog(loaded, ballot(1), tailOf(1, 5));
 });
 
 test("rule L2: a write that the disk refuses changes nothing, and is never reported", () => {

@@ -2,8 +2,7 @@
  * Stores this node's commit logs, in a reserved partition that replication never reads.
  *
  *     log/12                 │ promised ballot │                            of partition 12
- *     log/12-0, log/12-1     │ ballot │ sequence │ token │ fence │ replies │ group sizes │ rows │
- *                            and with a journal: │ stamp │ the result of each row │
+ *     log/12-0, log/12-1     │ ballot │ sequence │ entry │                  see `entry-codec.ts`
  *     log/intact             │ actor │ a bitmap of partitions │
  *     log/used               present once any log has a row
  *
@@ -14,7 +13,7 @@
  * may have forgotten votes.
  */
 import { assert } from "../../../base/assert.ts";
-import { allocTransient, ByteReader, ByteWriter, EMPTY_BYTES } from "../../../base/bytes.ts";
+import { allocTransient, ByteReader, ByteWriter } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
 import type { Steps } from "../../../base/steps.ts";
 import { type ActorId, sameIdentity } from "../../../model/causality/actor.ts";
@@ -29,7 +28,6 @@ import {
 } from "../../../protocol/ballot.ts";
 import { type Completions, NO_TOKEN } from "../../../protocol/completions.ts";
 import type { Effects } from "../../../protocol/effects.ts";
-import type { RowDelta } from "../../../protocol/messages.ts";
 import {
   DAMAGED,
   type DiskWriteResult,
@@ -38,12 +36,13 @@ import {
   type RowWrite,
   LOG_PARTITION,
 } from "../../../storage/engine.ts";
-import { entryBytes, laterTail, type LogEntry, type LogTail } from "./messages.ts";
+import { decodeEntry, withEncoding } from "./entry-codec.ts";
+import { laterTail, type LogEntry, type LogTail } from "./messages.ts";
 
 const INTACT_KEY = "log/intact" as Key;
 const USED_KEY = "log/used" as Key;
-/** The most bytes that an entry's row needs beside its keys and deltas. */
-const ENTRY_HEAD_BYTES_MAX = 64;
+/** The most bytes that an entry's row needs beside the entry. */
+const ENTRY_HEAD_BYTES_MAX = 32;
 
 /** The acceptor state of one partition. */
 export class PartitionLog {
@@ -156,7 +155,7 @@ export class LogStore {
     return true;
   }
 
-  /** Like `promise`. The log keeps copies of the entries. */
+  /** Like `promise`. */
   accept(partition: number, tail: LogTail, canUseReserve: boolean, done: Done): boolean {
     this.#assertNotPreempted(partition, tail.ballot);
     assert(laterTail(this.log(partition).tail, tail) === tail, "log {} would go back", partition);
@@ -195,26 +194,22 @@ export class LogStore {
 
   #storeTail(
     partition: number,
-    { ballot, sequence, entry, previous }: LogTail,
+    tail: LogTail,
     canUseReserve: boolean,
     writes: RowWrite[],
     done?: Done,
   ): boolean {
+    const { ballot, sequence, entry, previous } = tail;
     assert(ballot.counter > 0 && sequence > 0, "log {} gets a tail of no leader", partition);
     const log = this.log(partition);
-    const copy = (at: number, source: LogEntry): LogEntry => {
-      const { row, stored } = encodeEntry(ballot, at, source);
-      const key = log.entryKeys[at % 2]!;
+    const add = (at: number, source: LogEntry): void => {
+      const [key, row] = [log.entryKeys[at % 2]!, entryRow(ballot, at, source)];
       writes.push({ partition: LOG_PARTITION, key, row, canUseReserve });
-      return stored;
     };
-    const isStored = previous === log.tail?.entry && sequence === log.tail.sequence + 1;
-    const tail = {
-      ballot,
-      sequence,
-      entry: copy(sequence, entry),
-      previous: isStored ? previous : copy(sequence - 1, previous),
-    };
+    add(sequence, entry);
+    if (previous !== log.tail?.entry || sequence !== log.tail.sequence + 1) {
+      add(sequence - 1, previous);
+    }
     if (!this.#writeLog(writes, done)) return false;
     log.tail = tail;
     log.isMerged = false;
@@ -258,7 +253,7 @@ export function readLog(partition: number, get: (key: Key) => RowRead): Partitio
     return reader?.finished ? value : undefined;
   };
   log.promised = read(log.promiseKey, readBallot) ?? NO_BALLOT;
-  const [even, odd] = log.entryKeys.map((key) => read(key, decodeEntry));
+  const [even, odd] = log.entryKeys.map((key) => read(key, readEntryRow));
   if (even === undefined && odd === undefined) return log;
   if (even === undefined || odd === undefined || Math.abs(even.sequence - odd.sequence) !== 1) {
     log.isDamaged = true;
@@ -281,57 +276,20 @@ function removals(keys: readonly Key[]): RowWrite[] {
   return keys.map((key) => ({ partition: LOG_PARTITION, key, row: undefined }));
 }
 
-/** Returns the row of an entry, and the same entry with deltas that are views of that row. */
-function encodeEntry(
-  ballot: Ballot,
-  sequence: number,
-  entry: LogEntry,
-): { readonly row: Uint8Array; readonly stored: LogEntry } {
-  const { token, groupSizes, rows, stamp, fenceMs } = entry;
-  const writer = new ByteWriter(
-    allocTransient(ENTRY_HEAD_BYTES_MAX + 3 * groupSizes.length + entryBytes(entry)),
-  );
+function entryRow(ballot: Ballot, sequence: number, entry: LogEntry): Uint8Array {
+  const { encoded } = withEncoding(entry);
+  const writer = new ByteWriter(allocTransient(ENTRY_HEAD_BYTES_MAX + encoded.length));
   writeBallot(writer, ballot);
   writer.varint(sequence);
-  writer.varint(token);
-  writer.varint(fenceMs);
-  const copy = (bytes: Uint8Array): Uint8Array => {
-    writer.blob(bytes);
-    return writer.bytes.subarray(writer.length - bytes.length, writer.length);
-  };
-  const replies = copy(entry.replies);
-  writer.varint(groupSizes.length);
-  for (const size of groupSizes) writer.varint(size);
-  const views = rows.map(({ key, delta }) => {
-    writer.binary(key);
-    return { key, delta: copy(delta), result: EMPTY_BYTES };
-  });
-  if (stamp > 0) {
-    writer.varint(stamp);
-    for (const [at, { result }] of rows.entries()) views[at]!.result = copy(result);
-  }
-  const stored = { token, groupSizes, rows: views, stamp, fenceMs, replies };
-  return { row: writer.view(), stored };
+  writer.raw(encoded);
+  return writer.view();
 }
 
-function decodeEntry(reader: ByteReader): Omit<LogTail, "previous"> {
-  const [ballot, sequence, token] = [readBallot(reader), reader.varint(), reader.varint()];
-  const [fenceMs, replies] = [reader.varint(), reader.blob()];
-  const groupSizes: number[] = [];
-  for (let left = reader.varint(); left > 0 && !reader.failed; left--) {
-    groupSizes.push(reader.varint());
-  }
-  const deltas: RowDelta[] = [];
-  for (
-    let left = groupSizes.reduce((sum, size) => sum + size, 0);
-    left > 0 && !reader.failed;
-    left--
-  ) {
-    deltas.push({ key: reader.binary() as Key, delta: reader.blob() });
-  }
-  const stamp = reader.remaining > 0 ? reader.varint() : 0;
-  const rows = deltas.map((row) => ({ ...row, result: stamp > 0 ? reader.blob() : EMPTY_BYTES }));
-  return { ballot, sequence, entry: { token, groupSizes, rows, stamp, fenceMs, replies } };
+function readEntryRow(reader: ByteReader): Omit<LogTail, "previous"> | undefined {
+  const [ballot, sequence] = [readBallot(reader), reader.varint()];
+  const entry = decodeEntry(reader.raw(reader.remaining));
+  if (entry === undefined) reader.fail();
+  return entry && { ballot, sequence, entry };
 }
 
 function onCompleted(now: Instant, result: DiskWriteResult, { done }: { done: Done }): void {

@@ -19,13 +19,18 @@ export interface StoredReply {
 /** A call is absent if no chosen entry has it, and unknown if no node can tell any more. */
 export type ReplyLookup = StoredReply | "absent" | "unknown";
 
-/** The commit of one request. It has no changes if the request has only read pending ones. */
+/** The commits of one request. It has no changes if the request has only read pending ones. */
 export interface LogProposal {
   readonly changes: readonly RowChange[];
   /** The encoded changes. */
   readonly rows: readonly LogRow[];
-  /** The reply of the request's call, and those of its followers. */
-  readonly replies: readonly CallReply[];
+  /**
+   * Set for a run of several commands. It divides the rows into groups with distinct keys, which no
+   * other proposal shares.
+   */
+  readonly groupSizes?: readonly number[] | undefined;
+  /** Undefined if the request has no call ID. */
+  readonly reply: CallReply | undefined;
   readonly onlyDeletes: boolean;
   /** Whether the plan has seen pending changes. It is then dropped if an earlier proposal is. */
   readonly isDependent: boolean;
@@ -68,11 +73,13 @@ export interface LogTerm {
    * or if another plan waits for that. `resume` is then called after the next entry, or earlier.
    */
   awaitRanges(prefixes: readonly Key[], resume: (now: Instant) => void): boolean;
+  /** Whether a plan waits in `awaitRanges`. */
+  readonly hasWaiters: boolean;
   /** Whether a proposal that is queued or in flight has a reply of the call. */
   isProposed(call: CallId): boolean;
   /** Returns undefined while other nodes are asked, and calls `resume` when there is news. */
   lookUp(now: Instant, call: CallId, resume: (now: Instant) => void): ReplyLookup | undefined;
-  /** The changes are pending (`pending-rows.ts`) until their fate is known. */
+  /** The changes must be pending (`pending-rows.ts`). They stay so until their fate is known. */
   propose(now: Instant, proposal: LogProposal): void;
   /** Whether a direct commit would be the next commit of the log now. */
   acceptsDirect(now: Instant): boolean;

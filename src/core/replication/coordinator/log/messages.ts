@@ -20,7 +20,7 @@
  *
  * Every request is repeated until it has enough responses.
  */
-import { copyTransient, EMPTY_BYTES } from "../../../base/bytes.ts";
+import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { CallId } from "../../../protocol/call-id.ts";
 import type { LogRow } from "../../journal/written-row.ts";
 import type { StoredReply } from "./log-term.ts";
@@ -40,6 +40,8 @@ export interface LogEntry {
   readonly fenceMs: number;
   /** The replies of its calls. See `stored-replies.ts`. */
   readonly replies: Uint8Array;
+  /** See `entry-codec.ts`. An entry never has views of a receive buffer, so it can be kept. */
+  readonly encoded?: Uint8Array;
 }
 
 /** The entry before the first one. */
@@ -215,8 +217,8 @@ export function rowBytes(rows: readonly LogRow[]): number {
   return bytes;
 }
 
-export function entryBytes({ rows, replies }: LogEntry): number {
-  return rowBytes(rows) + replies.length;
+export function entryBytes({ rows, replies, encoded }: LogEntry): number {
+  return encoded?.length ?? rowBytes(rows) + replies.length;
 }
 
 /** Low estimates of the rates at which a healthy acceptor receives, stores and merges an entry. */
@@ -226,15 +228,4 @@ const RATES_PER_MS = { bytes: 16 * 1024, rows: 8 };
 export function handlingMs({ entry, previous }: Pick<LogTail, "entry" | "previous">): number {
   const rows = entry.rows.length + previous.rows.length;
   return (entryBytes(entry) + entryBytes(previous)) / RATES_PER_MS.bytes + rows / RATES_PER_MS.rows;
-}
-
-/** Copies an entry whose deltas are views of a receive buffer. */
-export function copyEntry(entry: LogEntry): LogEntry {
-  return {
-    ...entry,
-    replies: copyTransient(entry.replies),
-    rows: entry.rows.map(({ key, delta, result }) => {
-      return { key, delta: copyTransient(delta), result: copyTransient(result) };
-    }),
-  };
 }

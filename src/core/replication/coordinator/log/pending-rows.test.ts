@@ -71,7 +71,7 @@ test("pending rows: reports a row once it shows an addition or a drop, but not a
   pending.add(changes);
   assert.deepEqual(
     reports.splice(0),
-    [[1], [1, 2], [1, 2, 3], [4]].map((shown, at) => [changes[at]!.key, changes[at]!.delta, shown]),
+    [[1], [1, 2], [1, 2, 3], [4]].map((shown, at) => [changes[at]!.key, changes[at], shown]),
   );
   pending.remove(changes.slice(0, 1));
   pending.drop(changes.slice(1));

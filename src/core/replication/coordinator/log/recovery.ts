@@ -27,7 +27,6 @@ import { type Ballot, higherBallot, NO_BALLOT } from "../../../protocol/ballot.t
 import type { RefillResult } from "../../../protocol/refill-result.ts";
 import type { LogRecoveryCommand, LogRecoveryReport, LogRecoveryWait } from "./admin.ts";
 import type { LogEnv } from "./env.ts";
-import { copyTail } from "./leader.ts";
 import {
   laterTail,
   type LogStateRequest,
@@ -238,7 +237,7 @@ export class LogRecovery implements DeadlineTarget {
     survey.states.set(from, state);
     // Rule L27: The lost disk may have promised any ballot that another holder has.
     survey.promised = higherBallot(survey.promised, state.promised);
-    if (laterTail(survey.tail, tail) !== survey.tail) survey.tail = copyTail(tail!);
+    survey.tail = laterTail(survey.tail, tail);
     if (survey === surveys[0]) this.#finishRecovery(now, survey);
     else this.#advanceMove(now, partition, false);
   }

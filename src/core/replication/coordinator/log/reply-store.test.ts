@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { ByteWriter } from "../../../base/bytes.ts";
 import { Random } from "../../../base/random.ts";
 import { type CallId, writeCallId } from "../../../protocol/call-id.ts";
-import { REPLY_HEAD_BYTES, ReplyStore, repliesBytes, RETENTION_MS } from "./reply-store.ts";
+import { REPLY_HEAD_BYTES, ReplyStore, replyBytes, RETENTION_MS } from "./reply-store.ts";
 
 function callAt(timeMs: number, nonce = 0, isResent = true): CallId {
   return { timeMs, nonce, caller: 0, keyHash: 0, isResent, ageMs: 0 };
@@ -80,14 +80,14 @@ test("reply store: keeps a reply for most of a minute, and then reports its time
 });
 
 test("reply store: stays within its budget, and reports each reply that it has evicted", () => {
-  const [bytesMax, replyBytes] = [256 * 1024, 500];
+  const [bytesMax, outcomeBytes] = [256 * 1024, 500];
   const store = new ReplyStore(bytesMax);
   const random = new Random(1);
   const added = Array.from({ length: 1_500 }, (_, token) => {
     // One partition is busy, and the times of the calls are not in order.
     const partition = token % 10 === 0 ? random.integer(3) : 3;
     const call = callAt(1 + token + random.integer(100), token);
-    store.add(token, partition, encode([[call, token]], replyBytes));
+    store.add(token, partition, encode([[call, token]], outcomeBytes));
     return { partition, call, token };
   });
   const kept = added.filter(({ partition, call, token }) => {
@@ -98,7 +98,7 @@ test("reply store: stays within its budget, and reports each reply that it has e
     );
     return tokens.length > 0;
   });
-  const share = (kept.length * replyBytes) / bytesMax;
+  const share = (kept.length * outcomeBytes) / bytesMax;
   assert.ok(share > 0.6 && share < 1, `the replies take ${share} of the budget`);
   assert.deepEqual(kept.slice(-200), added.slice(-200));
 });
@@ -122,7 +122,7 @@ test("reply store: the size of replies is never underestimated", () => {
     isResent: true,
     ageMs: 2 ** 27 - 1,
   };
-  const bytes = repliesBytes([{ call, outcome: new Uint8Array(200) }]);
+  const bytes = replyBytes({ call, outcome: new Uint8Array(200) });
   const { length } = encode([[call, 1]], 200);
   assert.ok(bytes >= length && bytes <= 200 + REPLY_HEAD_BYTES);
 });

@@ -145,8 +145,6 @@ function bytesOf({ writer }: Block): number {
   return BLOCK.overheadBytes + writer.bytes.length;
 }
 
-export function repliesBytes(replies: readonly CallReply[]): number {
-  let bytes = 0;
-  for (const { outcome } of replies) bytes += REPLY_HEAD_BYTES + outcome.length;
-  return bytes;
+export function replyBytes(reply: CallReply | undefined): number {
+  return reply === undefined ? 0 : REPLY_HEAD_BYTES + reply.outcome.length;
 }

@@ -56,7 +56,7 @@ class TestNode {
   }
 
   add(sequence: number, call = callOf(sequence, { isResent: false }), partition = 0): void {
-    const proposal = { replies: [{ call, outcome: Uint8Array.of(sequence) }] };
+    const proposal = { reply: { call, outcome: Uint8Array.of(sequence) } };
     const replies = encodeReplies([proposal as unknown as LogProposal], [sequence]);
     this.replies.add(this.now, partition, sequence, { ...NO_ENTRY, fenceMs: call.timeMs, replies });
   }
@@ -248,11 +248,11 @@ test("stored replies: any number of consecutive entries are one span", () => {
   assert.equal(leader.lookUp(300, callOf(2, { nonce: 1 })).result, "absent");
 });
 
-test("stored replies: each reply of a proposal has the token of that proposal", () => {
-  const proposals = [[1], [], [2, 3]].map((numbers) => {
-    return { replies: numbers.map((n) => ({ call: callOf(n), outcome: Uint8Array.of(n) })) };
+test("stored replies: each reply has the token of its proposal", () => {
+  const proposals = [1, 0, 2, 3].map((n) => {
+    return { reply: n === 0 ? undefined : { call: callOf(n), outcome: Uint8Array.of(n) } };
   });
-  const replies = encodeReplies(proposals as unknown as LogProposal[], [7, 8, 9]);
+  const replies = encodeReplies(proposals as unknown as LogProposal[], [7, 8, 9, 9]);
   const leader = new TestNode([]);
   leader.replies.add(0, 0, 1, { ...NO_ENTRY, fenceMs: 30, replies });
   assert.deepEqual(

@@ -16,7 +16,7 @@ import type { Layout } from "../../../model/ring/layout.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import { type CallId, writeCallId } from "../../../protocol/call-id.ts";
 import type { LogProposal, ReplyLookup, StoredReply } from "./log-term.ts";
-import { REPLY_HEAD_BYTES, type ReplyStore, repliesBytes } from "./reply-store.ts";
+import { REPLY_HEAD_BYTES, type ReplyStore, replyBytes } from "./reply-store.ts";
 import type { EntrySpan, LogEntry, ReplyRequest, ReplyResponse } from "./messages.ts";
 
 const SPANS_MAX = 256;
@@ -179,15 +179,15 @@ export function encodeReplies(
 ): Uint8Array {
   assert(tokens.length === proposals.length, "a proposal has no fencing token");
   let bytes = 0;
-  for (const { replies } of proposals) bytes += repliesBytes(replies);
+  for (const { reply } of proposals) bytes += replyBytes(reply);
   if (bytes === 0) return EMPTY_BYTES;
   const writer = new ByteWriter(allocTransient(bytes + REPLY_HEAD_BYTES));
   for (let at = 0; at < proposals.length; at++) {
-    for (const { call, outcome } of proposals[at]!.replies) {
-      writeCallId(writer, call);
-      writer.u64(tokens[at]!);
-      writer.blob(outcome);
-    }
+    const { reply } = proposals[at]!;
+    if (reply === undefined) continue;
+    writeCallId(writer, reply.call);
+    writer.u64(tokens[at]!);
+    writer.blob(reply.outcome);
   }
   return writer.view();
 }

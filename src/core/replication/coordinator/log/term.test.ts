@@ -225,9 +225,8 @@ test("term: it finds a call among its proposals, whichever of two requests comes
     return { timeMs, nonce: timeMs, caller: 0, keyHash: 0, isResent, ageMs: 0 };
   };
   const node = new ScriptedLeader().lead();
-  const outcome = new Uint8Array();
   node.propose("v");
-  node.propose("w", { replies: [9, 8].map((timeMs) => ({ call: callOf(timeMs), outcome })) });
+  node.propose("w", { call: callOf(8) });
   node.flush();
   node.propose("x", { call: callOf(5, true) });
   node.propose("y", { call: callOf(3, true) });
@@ -236,7 +235,7 @@ test("term: it finds a call among its proposals, whichever of two requests comes
   assert.deepEqual(found, [true, true, true, false, false]);
   node.accept("b");
   node.accept("b");
-  assert.deepEqual([node.term.isProposed(callOf(5)), node.term.fenceMs], [false, 9]);
+  assert.deepEqual([node.term.isProposed(callOf(5)), node.term.fenceMs], [false, 8]);
 });
 
 test("term: an entry is repeated for the voters that lack it, at longer and longer intervals", () => {

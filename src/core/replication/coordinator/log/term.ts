@@ -25,6 +25,7 @@ import type { RowChange } from "../../../protocol/row-change.ts";
 import type { MergeResult, PlannedRows } from "./acceptor.ts";
 import type { CurrentKeys } from "./current-keys.ts";
 import { DIRECT_TOKENS, type DirectResult, DirectWrite } from "./direct-commits.ts";
+import { withEncoding } from "./entry-codec.ts";
 import type { LogEnv } from "./env.ts";
 import {
   type AcceptorResponse,
@@ -35,7 +36,7 @@ import {
   type LogTail,
   rowBytes,
 } from "./messages.ts";
-import { repliesBytes } from "./reply-store.ts";
+import { replyBytes } from "./reply-store.ts";
 import { encodeReplies } from "./stored-replies.ts";
 import { TermAgreement } from "./term-agreement.ts";
 import type { Voters } from "./voters.ts";
@@ -170,16 +171,18 @@ export class Term implements LogTerm, DeadlineTarget {
     const isInRange = (key: Key): boolean => prefixes.some((prefix) => key.startsWith(prefix));
     // Rule L18: A range shows only the rows. Later plans wait too, or the first could starve.
     const mustWait =
-      this.#waiters.length > 0 ||
-      (prefixes.length > 0 && [...this.#env.pending.keys()].some(isInRange));
+      this.hasWaiters || (prefixes.length > 0 && [...this.#env.pending.keys()].some(isInRange));
     if (mustWait) this.#waiters.push(resume);
     return mustWait;
   }
 
+  get hasWaiters(): boolean {
+    return this.#waiters.length > 0;
+  }
+
   isProposed(call: CallId): boolean {
     if (!call.isResent && call.timeMs > this.#resentMs) return false;
-    const isOfCall = ({ replies }: LogProposal): boolean =>
-      replies.some((reply) => isSameCall(call, reply.call));
+    const isOfCall = ({ reply }: LogProposal): boolean => isSameCall(call, reply?.call);
     // Rule L22: Such a proposal has no stored reply yet, but may still be chosen.
     return this.#queue.some(isOfCall) || this.#round?.proposals.some(isOfCall) === true;
   }
@@ -191,10 +194,8 @@ export class Term implements LogTerm, DeadlineTarget {
   propose(now: Instant, proposal: LogProposal): void {
     assert(this.isLeading && !this.isOver, "a commit is proposed outside of a term");
     assert(proposal.changes.length === proposal.rows.length, "a commit lacks one of its deltas");
-    for (const { call } of proposal.replies) {
-      if (call.isResent) this.#resentMs = Math.max(this.#resentMs, call.timeMs);
-    }
-    this.#env.pending.add(proposal.changes);
+    const call = proposal.reply?.call;
+    if (call?.isResent === true) this.#resentMs = Math.max(this.#resentMs, call.timeMs);
     this.#queue.push(proposal);
     if (this.#round !== undefined) return;
     // The turn in which a large commit is made has no time left to encode its entry.
@@ -665,8 +666,8 @@ export function positionAt(wallMs: number): number {
   return Math.min(Math.max(1, Math.floor(wallMs) * 1_000), POSITION_MAX);
 }
 
-function bytesOf({ rows, replies }: LogProposal): number {
-  return rowBytes(rows) + repliesBytes(replies);
+function bytesOf({ rows, reply }: LogProposal): number {
+  return rowBytes(rows) + replyBytes(reply);
 }
 
 function changesOf(proposals: readonly LogProposal[]): readonly RowChange[] {
@@ -681,8 +682,8 @@ function mayDependOn({ isDependent }: LogProposal, dropped: readonly LogProposal
 }
 
 /**
- * A commit that builds on others starts a new group, and so does one that follows a read. Every
- * later write of a key thus has a higher fencing token.
+ * A commit that builds on others starts a new group, and so does one that follows a read or a run
+ * of several commands. Every later write of a key thus has a higher fencing token.
  */
 function entryOf(
   token: number,
@@ -696,15 +697,16 @@ function entryOf(
   let fenceMs = lastFenceMs;
   const tokens = proposals.map((proposal) => {
     const size = proposal.rows.length;
-    if (size > 0) {
+    if (proposal.groupSizes !== undefined) groupSizes.push(...proposal.groupSizes);
+    else if (size > 0) {
       groupSizes.push(isOpen && !proposal.isDependent ? groupSizes.pop()! + size : size);
     }
-    isOpen = size > 0;
+    isOpen = size > 0 && proposal.groupSizes === undefined;
     // Rule L23: A search for a call ends at an entry whose fence is before the call.
-    for (const { call } of proposal.replies) fenceMs = Math.max(fenceMs, call.timeMs);
+    fenceMs = Math.max(fenceMs, proposal.reply?.call.timeMs ?? 0);
     for (const row of proposal.rows) rows.push(row);
     return token + groupSizes.length - 1;
   });
   const replies = encodeReplies(proposals, tokens);
-  return { entry: { token, groupSizes, rows, stamp, fenceMs, replies }, tokens };
+  return { entry: withEncoding({ token, groupSizes, rows, stamp, fenceMs, replies }), tokens };
 }

@@ -64,16 +64,3 @@ test("waiting entries: the requests behind the first one have a limit", () => {
   for (const sequence of [1, 2, 3, 4, 5]) acceptor.receive(1, sequence, { entry });
   assert.deepEqual(acceptor.drain(), ["1/1,1/2,1/3,1/4"]);
 });
-
-test("waiting entries: a request outlives its receive buffer", () => {
-  const acceptor = new Acceptor();
-  for (const { entry, previous } of [acceptor.receive(1, 1), acceptor.receive(1, 2)]) {
-    for (const { delta } of [...entry.rows, ...previous!.rows]) delta.fill(0);
-  }
-  acceptor.drain();
-  const rows = acceptor.handled.flatMap(({ entry, previous }) => [entry.rows, previous!.rows]);
-  assert.deepEqual(
-    rows.map(([row]) => row!.delta[0]),
-    [1, 1, 1, 1],
-  );
-});

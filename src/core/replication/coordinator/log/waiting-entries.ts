@@ -9,7 +9,7 @@ import type { DeadlineWheel } from "../../../base/deadlines.ts";
 import type { Instant } from "../../../base/instant.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import { isSameBallot } from "../../../protocol/ballot.ts";
-import { copyEntry, entryBytes, type LogAccept } from "./messages.ts";
+import { entryBytes, type LogAccept } from "./messages.ts";
 
 /** Beyond this size, the requests behind the first one of a log are dropped like lost messages. */
 export const WAITING_BYTES_MAX: number = 16 * 1024 * 1024;
@@ -49,14 +49,14 @@ export class WaitingEntries {
     const queue = this.#queues.get(partition);
     if (queue === undefined) {
       if (this.#handle(now, entry)) return;
-      this.#queues.set(partition, { waiting: [detached(entry)], bytes: 0 });
+      this.#queues.set(partition, { waiting: [entry], bytes: 0 });
       return this.#awaitTurn(now, partition);
     }
     const last = queue.waiting.at(-1)!.request;
     if (isSameBallot(last.ballot, ballot) && last.sequence >= sequence) return;
     if (queue.bytes > WAITING_BYTES_MAX) return;
     queue.bytes += entryBytes(entry.request.entry);
-    queue.waiting.push(detached(entry));
+    queue.waiting.push(entry);
   }
 
   #awaitTurn(now: Instant, partition: number): void {
@@ -73,13 +73,4 @@ export class WaitingEntries {
     if (waiting.length > 0) this.#awaitTurn(now, partition);
     else this.#queues.delete(partition);
   }
-}
-
-/** The deltas of a message are views of a receive buffer, which the next message reuses. */
-function detached({ from, gcEpoch, request }: WaitingEntry): WaitingEntry {
-  const [entry, previous] = [
-    copyEntry(request.entry),
-    request.previous && copyEntry(request.previous),
-  ];
-  return { from, gcEpoch, request: { ...request, entry, previous } };
 }

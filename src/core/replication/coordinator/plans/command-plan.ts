@@ -1,7 +1,7 @@
 /**
  * The plan of a mutation, of a delete without a context, and of any put or delete that replaces a
  * large collection. It runs a command on the view of one key: `CLEAR` for a delete, and `REPLACE`
- * for a put. The followers of a mutation (`command-group.ts`) run on the same view.
+ * for a put.
  *
  * A large collection is stored as a header, which is the row of its own key and has its TTL, and
  * further rows called chunks. A removal of more chunks than fit in one write takes several commits,
@@ -18,7 +18,6 @@ import type { CommandRun } from "../../../commands/command-run.ts";
 import { callOf, type CommandCall } from "../../../commands/command.ts";
 import { CHECK_MARKER, CLEAR, REPLACE } from "../../../commands/keys.ts";
 import type { CausalRecord } from "../../../model/causality/record.ts";
-import { recordBytes } from "../../../model/causality/record-codec.ts";
 import type { Collection } from "../../../model/crdt/collection.ts";
 import {
   type RowSteps,
@@ -28,26 +27,12 @@ import {
 } from "../../../model/crdt/row-router.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import type { AtomicItem } from "../../../protocol/atomic-batch.ts";
-import {
-  type CoreReceipt,
-  type Outcome,
-  type Failed,
-  failed,
-  type ReplyOutcome,
-} from "../../../protocol/outcomes.ts";
+import { type CoreReceipt, type Outcome, type Failed, failed } from "../../../protocol/outcomes.ts";
 import { type ClientRequest } from "../../../protocol/requests.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
-import { mayShareWrite } from "./command-group.ts";
 import { type DraftKey, removalRowsOf, Draft, entryRowsOf, smallRemovalRowsOf } from "./draft.ts";
 import type { LocalCollection, CoordinatorEnv } from "../env.ts";
-import {
-  type AdmittedRequest,
-  emptyReceipt,
-  contextFor,
-  type Followers,
-  fullReceipt,
-  withReceipt,
-} from "../operation.ts";
+import { type AdmittedRequest, emptyReceipt, contextFor } from "../operation.ts";
 import {
   mustSeeEarlierWrites,
   type PlannedWrite,
@@ -57,16 +42,10 @@ import {
 } from "./plan.ts";
 import { type Reads, NO_READS } from "./prepare.ts";
 import { bitCount } from "../../../base/bit-count.ts";
-import { advance, complete, type Steps } from "../../../base/steps.ts";
-import { commandRunOf, replyOutcome, runInSteps, runOnView } from "../reads/read-outcomes.ts";
+import { complete, type Steps } from "../../../base/steps.ts";
+import { commandRunOf, replyOutcome, runInSteps } from "../reads/read-outcomes.ts";
 import { versionOfDots } from "../../../model/crdt/key-version.ts";
 import { commandOf } from "../../../commands/table.ts";
-
-/** The share of `request.recordBytesMax` that the rows and replies of a group may have. */
-const GROUP_BYTES_RATIO = 1 / 8;
-const GROUP_SLICES = 4;
-/** About the size of a stored reply, besides its data. */
-const REPLY_OVERHEAD_BYTES = 128;
 
 /** The changes of a commit after which the command goes on. */
 interface PartialWrite {
@@ -80,8 +59,6 @@ interface PartialWrite {
 export class CommandPlan implements Plan {
   readonly #reads: Reads;
   readonly #call: CommandCall;
-  /** Whether other commands have joined. It is set when the prepare begins. */
-  #hasFollowers: boolean | undefined = undefined;
   #run: CommandRun | undefined = undefined;
   /**
    * The view on which the command has cleared the key, while its chunks are being removed. It shows
@@ -103,8 +80,7 @@ export class CommandPlan implements Plan {
     this.#reads = { keys: [rowId.key], needsQuorum };
   }
 
-  reads(_now: Instant, { admitted }: PlannedWrite): Reads {
-    this.#hasFollowers ??= admitted.followers?.close() === true;
+  reads(): Reads {
     return this.#locked === undefined ? this.#reads : NO_READS;
   }
 
@@ -115,12 +91,6 @@ export class CommandPlan implements Plan {
   run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
     const { env, admitted, keys } = write;
     if (!admitted.replicas.includes(env.self)) return failed("NOT_OWNER", "the key has moved");
-    if (this.#hasFollowers) {
-      this.#hasFollowers = false;
-      const result = this.#runGroup(now, write, admitted.followers!);
-      if (result !== undefined) return result;
-      admitted.followers!.dissolve(false);
-    }
     // A step of a removal is small in a Dynamo bucket, and a concurrent write must not end it.
     const isSmall = this.#locked !== undefined && !admitted.rules.isLinearizable;
     const planned = isSmall
@@ -191,67 +161,6 @@ export class CommandPlan implements Plan {
     // A commit that was rejected before it was stored must not take effect later.
     const isRejected = outcome?.kind === "failed" && outcome.code !== "OUTCOME_UNKNOWN";
     if (isRejected && collection.unconfirmed === this.#removed) collection.unconfirmed = [];
-  }
-
-  /**
-   * Runs one command of a group. A view cannot undo a change, so this returns undefined if the
-   * command has failed after one, or needs a further commit.
-   */
-  runInGroup(
-    env: CoordinatorEnv,
-    admitted: AdmittedRequest,
-    { key, view }: DraftKey,
-  ): ReplyOutcome | Failed | undefined {
-    const { steps } = view;
-    const stepCount = steps.length;
-    const rowsMax = Math.min(this.#rowsMax(env, admitted), env.collections.sliceRows);
-    const run = commandRunOf(env, admitted, key, callOfWrite(admitted.request), rowsMax);
-    const failure = runOnView(env, run, view);
-    if (failure !== undefined) {
-      return view.steps === steps && steps.length === stepCount ? failure : undefined;
-    }
-    if (!run.isDone || (view.isCleared && view.stored.chunkCount > rowsMax)) return undefined;
-    return replyOutcome(run, fullReceipt(env, admitted));
-  }
-
-  /** Returns undefined, and discards the view, unless one commit can stand for all commands. */
-  #runGroup(now: Instant, write: PlannedWrite, followers: Followers): Commit | Outcome | undefined {
-    const { env, admitted, keys } = write;
-    const { key } = admitted.request;
-    if (!keys.hasQuorum(key) || !mayShareWrite(env, admitted)) return undefined;
-    const all = [admitted, ...followers.select(now, (each) => write.acceptsCall!(now, each))];
-    const draft = new Draft(write, Math.max(...all.map((each) => planTimeOf(env, each))));
-    const opened = draft.open(now, key)!;
-    if (all.length === 1 || "kind" in opened || opened.collection?.unconfirmed.length) {
-      return undefined;
-    }
-    const outcomes: Outcome[] = [];
-    let bytesLeft = env.config.recordBytesMax * GROUP_BYTES_RATIO;
-    for (const each of all) {
-      const outcome = this.runInGroup(env, each, opened);
-      if (outcome === undefined || (bytesLeft -= storedReplyBytes(outcome)) < 0) return undefined;
-      // The followers take a failure of the first command for one of the write.
-      if (outcome.kind === "failed" && each === admitted) return undefined;
-      outcomes.push(outcome);
-    }
-    const { isCleared, steps, writtenBytes } = opened.view;
-    // A clear leaves no trace of the writes before it, which `WATCH` must notice.
-    if (isCleared && steps.length === 1 && writtenBytes > 0) return undefined;
-    // A value that is too large must fail even if a later command has removed it.
-    if (writtenBytes > bytesLeft || draft.isExpiring(opened)) return undefined;
-    // A group cannot pause, so the commands of a large one run one by one.
-    const step = advance(draft.allChanges([opened]), GROUP_SLICES * env.collections.sliceRows);
-    if (step.done !== true || "kind" in step.value) return undefined;
-    const changes = step.value;
-    for (const change of changes) {
-      bytesLeft -= change.key.length + recordBytes(change.delta);
-      if (bytesLeft < 0) return undefined;
-    }
-    followers.onRun(outcomes.slice(1), changes.length > 0);
-    const onQuorum = (receipt: CoreReceipt): Outcome => withReceipt(outcomes[0]!, receipt);
-    return changes.length > 0
-      ? { kind: "commit", changes, onQuorum }
-      : onQuorum(emptyReceipt(env, admitted));
   }
 
   #checkStart({ admitted, keys }: PlannedWrite, { key, view }: DraftKey): Failed | undefined {
@@ -337,13 +246,8 @@ export function callOfWrite(write: ClientRequest | AtomicItem): CommandCall {
   return callOf(REPLACE, { value: write.value, ttlMs: write.ttlMs || Infinity });
 }
 
-function storedReplyBytes(outcome: ReplyOutcome | Failed): number {
-  const bytes =
-    outcome.kind === "failed" ? outcome.detail.length : outcome.command.replyBytes?.(outcome.reply);
-  return REPLY_OVERHEAD_BYTES + (bytes ?? 0);
-}
-
-function outcomeOf(
+/** `header` is the delta of the key's own row, or its record if the command has not changed it. */
+export function outcomeOf(
   env: CoordinatorEnv,
   request: ClientRequest,
   run: CommandRun,

@@ -10,8 +10,8 @@ import type { Turns } from "./turns.ts";
 /** The changes that wait in a commit log, as implemented by `PendingRows`. */
 export interface PendingChanges {
   has(key: Key): boolean;
+  hasChunks(key: Key): boolean;
   keys(): Iterable<Key>;
-  rowsOf(key: Key): Iterable<Key>;
   joinedWith(key: Key, stored: CausalRecord): CausalRecord;
   changesOf(key: Key): readonly RowChange[];
 }

@@ -4,7 +4,6 @@ import { nextTime } from "../../../model/causality/register.ts";
 import { hasMarker } from "../../../model/crdt/data-type.ts";
 import type { ClientRequest } from "../../../protocol/requests.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
-import { recordBytesOf } from "../../../storage/row.ts";
 import type { CoordinatorEnv, RowId, StoreWaiter } from "../env.ts";
 import { valueDelta } from "./value-plan.ts";
 
@@ -22,7 +21,7 @@ export function storePlainPut(
   const overwrite = localReplica.planOverwrite(rowId, request);
   if (overwrite !== undefined) {
     const isStored = localReplica.storeOverwrite(rowId, overwrite, waiter);
-    return isStored ? recordBytesOf(overwrite.bytes) : undefined;
+    return isStored ? overwrite.record : undefined;
   }
   const delta = planDecoded(env, request, rowId);
   if (delta === undefined) return undefined;

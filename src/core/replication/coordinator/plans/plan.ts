@@ -10,7 +10,6 @@
  *
  *     unique-plan.ts     any plan, with the check of a bucket's unique indexes
  *     read-plan.ts       gets, queries and ranges
- *     command-group.ts   several mutations of one key in one commit
  */
 import type { Instant } from "../../../base/instant.ts";
 import type { CausalContext } from "../../../model/causality/context.ts";
@@ -55,8 +54,6 @@ export interface PlannedWrite {
   proceed(now: Instant): void;
   /** Called for each change of a large commit, so that its encoding is a part of the same step. */
   encodeAhead?(change: RowChange): void;
-  /** Whether a commit may include the call of this follower now. */
-  acceptsCall?(now: Instant, follower: AdmittedRequest): boolean;
 }
 
 /** One atomic write of one or more rows with distinct keys. */

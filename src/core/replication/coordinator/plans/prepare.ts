@@ -213,6 +213,26 @@ export class PreparedKeys {
     }
   }
 
+  /** Like `prepare`, but it starts no read and does not wait, so `onReady` is not called. */
+  isPrepared(now: Instant, { keys, entries = [] }: Reads): boolean {
+    const isAgreed = this.#isAgreed();
+    const { partition } = this.#admitted.rowId;
+    const hasHolders = (entry: IndexLookup): boolean =>
+      isAgreed && this.#env.indexes.holdersOf(partition, entry) !== undefined;
+    const isReady = (key: Key): boolean => {
+      if (!this.#isRead(now, key, isAgreed) || this.isHeld(key)) return false;
+      const collection = this.collection(now, key);
+      return collection === undefined || collection.index(now) !== undefined;
+    };
+    return entries.every(hasHolders) && keys.every(isReady);
+  }
+
+  /** Whether the plan of another write makes the writes of the key wait. */
+  isHeld(key: Key): boolean {
+    const { hold } = this.#key(key).open;
+    return hold !== undefined && hold !== this.#hold;
+  }
+
   /**
    * Returns the result of the computation that `start` begins. If that takes more than one slice,
    * it returns undefined, and the plan must call it again in its next run. See `paused-plan.ts`.
@@ -417,7 +437,7 @@ export class PreparedKeys {
     prepared.isLarge ??=
       hasChunks ||
       hasMarker(known) ||
-      this.#hasPendingChunks(key) ||
+      this.#env.pending.hasChunks(key) ||
       isLarge(now, this.#env, { partition, key });
     return prepared.isLarge ? this.#env.collections.use(now, partition, key) : undefined;
   }
@@ -472,11 +492,6 @@ export class PreparedKeys {
     for (const [key, { open }] of this.#keys) this.#env.openKeys.release(key, open);
     this.#ranges?.forEach(({ open }) => this.#env.openKeys.releaseRange(open));
     this.#entries?.forEach((_, id) => this.#env.openKeys.releaseEntry(id));
-  }
-
-  #hasPendingChunks(key: Key): boolean {
-    for (const row of this.#env.pending.rowsOf(key)) if (row !== key) return true;
-    return false;
   }
 
   #entry(entry: IndexLookup): PreparedEntry {
@@ -588,8 +603,8 @@ export class PreparedKeys {
   }
 
   #isFree(key: Key): boolean {
-    const { hold } = this.#key(key).open;
-    if (hold === undefined || hold === this.#hold) return true;
+    if (!this.isHeld(key)) return true;
+    const hold = this.#key(key).open.hold!;
     const { operation } = this.#admitted.request;
     if (isReadOnly(operation) || (operation === "transaction" && hold.isOfRunningProgram)) {
       return true;

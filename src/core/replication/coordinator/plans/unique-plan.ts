@@ -25,6 +25,7 @@ import type { AtomicItem } from "../../../protocol/atomic-batch.ts";
 import type { IndexLookup } from "../../../protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../../protocol/outcomes.ts";
 import { type ClientRequest } from "../../../protocol/requests.ts";
+import type { RowChange } from "../../../protocol/row-change.ts";
 import { DAMAGED } from "../../../storage/engine.ts";
 import { damagedRow } from "./local-rows.ts";
 import { entryId } from "./open-keys.ts";
@@ -48,21 +49,58 @@ const TOO_MANY: Failed = failed(
 
 export class UniquePlan implements Plan {
   readonly plan: Plan;
+  readonly #unique: UniqueCheck;
+
+  /** Returns the plan itself if the request writes no bucket with a unique index. */
+  static around(plan: Plan, request: ClientRequest, catalogue: Catalogue): Plan {
+    const unique = UniqueCheck.of(request, catalogue);
+    return unique === undefined ? plan : new UniquePlan(plan, unique);
+  }
+
+  constructor(plan: Plan, unique: UniqueCheck) {
+    this.plan = plan;
+    this.#unique = unique;
+  }
+
+  reads(now: Instant, write: PlannedWrite): Reads {
+    return this.#unique.extend(write, this.plan.reads(now, write), this.plan.writes(write));
+  }
+
+  writes(write: PlannedWrite): readonly Key[] {
+    return this.plan.writes(write);
+  }
+
+  run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
+    if (this.#unique.hasTooManyEntries) return TOO_MANY;
+    const result = this.plan.run(now, write);
+    return (result?.kind === "commit" && this.#unique.check(write, result.changes)) || result;
+  }
+
+  onCommitted(now: Instant): void {
+    this.plan.onCommitted?.(now);
+  }
+
+  end(now: Instant, outcome: Outcome | undefined): void {
+    this.plan.end?.(now, outcome);
+  }
+}
+
+/** The check of one request, or of one later command of a run. */
+export class UniqueCheck {
   readonly #catalogue: Catalogue;
   /** The entries of the values in the request, by ID. Undefined if there are too many. */
   readonly #entries: ReadonlyMap<string, NamedEntry> | undefined;
 
-  /** Returns the plan itself if the request writes no bucket with a unique index. */
-  static around(plan: Plan, request: ClientRequest, catalogue: Catalogue): Plan {
-    if (!catalogue.hasIndexes) return plan;
+  /** Returns undefined if the request writes no bucket with a unique index. */
+  static of(request: ClientRequest, catalogue: Catalogue): UniqueCheck | undefined {
+    if (!catalogue.hasIndexes) return undefined;
     const items: readonly WrittenItem[] =
       request.operation === "batch" ? request.body.items : [request];
     const indexed = items.filter(({ key }) => catalogue.uniqueIndexesOf(key) !== undefined);
-    return indexed.length === 0 ? plan : new UniquePlan(plan, indexed, catalogue);
+    return indexed.length === 0 ? undefined : new UniqueCheck(indexed, catalogue);
   }
 
-  constructor(plan: Plan, items: readonly WrittenItem[], catalogue: Catalogue) {
-    this.plan = plan;
+  constructor(items: readonly WrittenItem[], catalogue: Catalogue) {
     this.#catalogue = catalogue;
     const entries = new Map<string, NamedEntry>();
     const fits = items.every((item) => {
@@ -75,28 +113,23 @@ export class UniquePlan implements Plan {
     this.#entries = fits ? entries : undefined;
   }
 
-  reads(now: Instant, write: PlannedWrite): Reads {
-    const reads = this.plan.reads(now, write);
+  get hasTooManyEntries(): boolean {
+    return this.#entries === undefined;
+  }
+
+  /** Adds the entries, and the keys that may hold them, to the reads of a write. */
+  extend(write: PlannedWrite, reads: Reads, written: readonly Key[]): Reads {
     const entries = [...(this.#entries?.values() ?? [])];
     if (entries.length === 0) return reads;
-    const keys = new Set([...reads.keys, ...this.plan.writes(write)]);
+    const keys = new Set([...reads.keys, ...written]);
     for (const entry of entries) for (const key of write.keys.holders(entry)) keys.add(key);
     const lookups = [...(reads.entries ?? []), ...entries];
     return { ...reads, keys: [...keys], entries: lookups, needsQuorum: true };
   }
 
-  writes(write: PlannedWrite): readonly Key[] {
-    return this.plan.writes(write);
-  }
-
-  run(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
-    if (this.#entries === undefined) return TOO_MANY;
-    const result = this.plan.run(now, write);
-    return result?.kind === "commit" ? (this.check(write, result) ?? result) : result;
-  }
-
   /** Returns a failure, or else records the keys of the commit as holders of their entries. */
-  check(write: PlannedWrite, { changes }: Commit): Failed | undefined {
+  check(write: PlannedWrite, changes: readonly RowChange[]): Failed | undefined {
+    if (this.#entries === undefined) return TOO_MANY;
     const deltas = new Map(changes.map(({ key, delta }) => [key, delta]));
     const claims = new Map<string, readonly [Key, NamedEntry]>();
     for (const [key, delta] of deltas) {
@@ -104,7 +137,7 @@ export class UniquePlan implements Plan {
       if (entries === undefined) return TOO_MANY;
       for (const entry of entries) {
         const id = entryId(entry);
-        if (this.#entries!.has(id)) {
+        if (this.#entries.has(id)) {
           if ((claims.get(id)?.[0] ?? key) !== key) return violation(entry);
           claims.set(id, [key, entry]);
         } else if (holds(write, key, undefined, entry) !== true) return unchecked(entry);
@@ -119,14 +152,6 @@ export class UniquePlan implements Plan {
     }
     for (const [key, entry] of claims.values()) write.keys.addHolder(entry, key);
     return undefined;
-  }
-
-  onCommitted(now: Instant): void {
-    this.plan.onCommitted?.(now);
-  }
-
-  end(now: Instant, outcome: Outcome | undefined): void {
-    this.plan.end?.(now, outcome);
   }
 
   #entriesOf(key: Key, objects: readonly JsonObject[]): readonly NamedEntry[] | undefined {

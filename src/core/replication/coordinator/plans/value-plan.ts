@@ -94,7 +94,7 @@ const WAITS_MAX = 3;
 export class ValuePlan implements Plan {
   readonly #item: ValueItem;
   /** Set if the request covers the marker of a large collection, and so must clear its chunks. */
-  #clearing: CommandPlan | undefined = undefined;
+  #clearing: Plan | undefined = undefined;
   #hasRead = false;
   #conflict: Conflict | undefined = undefined;
 
@@ -163,7 +163,7 @@ export class ValuePlan implements Plan {
   }
 
   end(now: Instant, outcome: Outcome | undefined): void {
-    this.#clearing?.end(now, outcome);
+    this.#clearing?.end?.(now, outcome);
   }
 
   /**

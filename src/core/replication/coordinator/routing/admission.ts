@@ -8,22 +8,24 @@ import type { Instant } from "../../../base/instant.ts";
 import type { CausalContext } from "../../../model/causality/context.ts";
 import { CONTEXT_ENTRIES_MAX, openContext } from "../../../model/causality/sealed-context.ts";
 import { type BucketRules, needsLinearizable, TTL_MS_MAX } from "../../../model/ring/catalogue.ts";
-import { bucketOf, isKeyspace, type Key, kindOf } from "../../../model/ring/key.ts";
+import { bucketOf, isKeyspace, type Key, keyspaceOf, kindOf } from "../../../model/ring/key.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
 import { NAMED_LEVELS_TEXT } from "../../../model/ring/level.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
-import { boundToKey } from "../../../protocol/call-id.ts";
+import { boundToKeys } from "../../../protocol/call-id.ts";
 import type { ForwarderDigest } from "../../../protocol/messages.ts";
 import { type Failed, failed } from "../../../protocol/outcomes.ts";
 import { checkRangePrefix } from "../../../protocol/range.ts";
 import { checkBody } from "../../../protocol/request-body.ts";
-import { excessValueBytes, payloadBytes } from "../../../protocol/request-size.ts";
+import { excessValueBytes } from "../../../protocol/request-size.ts";
 import {
   type ClientRequest,
   isReadOnly,
   type Level,
+  NO_COMMANDS,
   withCallId,
 } from "../../../protocol/requests.ts";
+import { commandBytes, isKeyCommand, laterBytes, mayFollow } from "../../../protocol/run.ts";
 import { rulesOf, withBucketDefaults } from "../bucket-rules.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { checkMoveFence, unknownCall } from "../log/calls.ts";
@@ -44,15 +46,15 @@ export function admit(
   forwarder: NodeId | undefined,
   forwarderDigest?: ForwarderDigest,
 ): AdmittedRequest | Failed {
-  const { key } = received;
+  const { key, call, later } = received;
   const isInternal = received.forwarded && forwarder === undefined;
   const settings = isInternal ? undefined : env.layout().catalogue.of(key);
   const rules = rulesOf(env.layout(), received);
   // Rule L41: A token's grants cover keys, so a call must not find a reply about another key.
-  const bound = received.call ? withCallId(received, boundToKey(received.call, key)) : received;
+  const bound = call ? withCallId(received, boundToKeys(call, key, later)) : received;
   const request = settings === undefined ? bound : withBucketDefaults(bound, settings);
   const partition = env.layout().partitioner.of(key);
-  const bytes = key.length + payloadBytes(request) + request.context.length;
+  const bytes = commandBytes(request) + request.context.length + laterBytes(request);
   const timeoutMs = timeoutMsOf(request, env.config);
   const problem = env.capacity.check(now, bytes, timeoutMs) ?? checkLimits(env, request);
   if (problem !== undefined) return problem;
@@ -71,6 +73,7 @@ export function admit(
     id: env.nextId(),
     request,
     received,
+    laterCount: later.length && Math.max(0, Math.min(later.length, env.capacity.free - 1)),
     rules,
     rowId: { partition, key },
     // Copied field by field for speed: after a spread, each further field makes the object grow.
@@ -87,7 +90,6 @@ export function admit(
     context,
     forwarder,
     forwarderDigest,
-    followers: undefined,
     startedAt: now,
     runsAt: now,
     deadlineAt: now + timeoutMs,
@@ -115,6 +117,26 @@ export function readmit(
   const goesOn = hasWritten && layout.catalogue.moveOf(rowId.key)?.stage !== "fenced";
   const refusal = goesOn ? undefined : checkClosed(layout, request, rules);
   return refusal ?? resolveReplicaSet(layout, rowId.partition, request, rules, env);
+}
+
+/** Returns the later commands that may share the run, with the defaults of their bucket. */
+export function admitLaterCommands(
+  env: CoordinatorEnv,
+  { request, rowId, runsAlone, laterCount = 0 }: AdmittedRequest,
+): readonly ClientRequest[] {
+  if (laterCount === 0 || runsAlone || !isKeyCommand(request)) return NO_COMMANDS;
+  const commands: ClientRequest[] = [];
+  const { catalogue, partitioner } = env.layout();
+  const [keyspace, settings] = [keyspaceOf(request.key), catalogue.of(request.key)];
+  for (const command of request.later.slice(0, laterCount)) {
+    const { key } = command;
+    // Rule L44: A log orders only its own partition, and `admit` has checked only one bucket.
+    if (!key.startsWith(keyspace) || partitioner.of(key) !== rowId.partition) break;
+    // Rule L44: Nothing would recognize a resent write in a run without a call ID.
+    if (!mayFollow(request, command) || checkLimits(env, command) !== undefined) break;
+    commands.push(settings === undefined ? command : withBucketDefaults(command, settings));
+  }
+  return commands;
 }
 
 export function checkLimits(env: CoordinatorEnv, request: ClientRequest): Failed | undefined {

@@ -70,13 +70,14 @@ export class Capacity {
     this.#limit.setMax(this.#config.inFlightMax);
   }
 
-  onAdmitted(bytes: number): void {
-    this.#limit.onAdmitted(++this.#inFlight);
+  /** Each command of a run counts as a request, because it takes as much work. */
+  onAdmitted({ laterCount = 0, bytes }: RequestSpan): void {
+    this.#limit.onAdmitted((this.#inFlight += 1 + laterCount));
     this.#inFlightBytes += bytes;
   }
 
-  onResponded(now: Instant, { runsAt, deadlineAt, bytes }: RequestSpan): void {
-    this.#inFlight--;
+  onResponded(now: Instant, { laterCount = 0, runsAt, deadlineAt, bytes }: RequestSpan): void {
+    this.#inFlight -= 1 + laterCount;
     this.#inFlightBytes -= bytes;
     // An immediate rejection is not a latency sample, and neither is the wait in a write stall.
     if (now > runsAt) this.#limit.onCompleted(now, now - runsAt, deadlineAt - runsAt);

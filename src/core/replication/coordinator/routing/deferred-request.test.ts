@@ -25,7 +25,7 @@ function started(): { deadlines: DeadlineWheel; outcomes: string[]; learn: () =>
     onResponded: () => {},
     close: () => {},
   } as unknown as CoordinatorEnv;
-  const request = { id: 1, operation: "get" };
+  const request = { id: 1, operation: "get", later: [] };
   const read = new DeferredRequest(env, {
     ...{ id: 7, request, replicas: [], readNeeded: 1, startedAt: 100, deadlineAt: 200 },
     timer: new RequestTimer(env, 100),

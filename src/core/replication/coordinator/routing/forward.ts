@@ -101,8 +101,10 @@ export class ForwardOperation extends CoordinatorOperation implements SilenceWai
 
   /** The wait in a queue of the coordinator, such as a write stall, is no sign of overload here. */
   protected override get span(): RequestSpan {
-    const { runsAt, deadlineAt, bytes } = this.admitted;
-    return { runsAt: runsAt + this.#queuedMs, deadlineAt: deadlineAt + this.#queuedMs, bytes };
+    const { admitted } = this;
+    const { request, bytes, laterCount = 0 } = admitted;
+    const runsAt = admitted.runsAt + this.#queuedMs;
+    return { request, runsAt, deadlineAt: admitted.deadlineAt + this.#queuedMs, bytes, laterCount };
   }
 
   protected override get isForwarded(): boolean {

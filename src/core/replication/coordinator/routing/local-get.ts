@@ -42,13 +42,15 @@ export function getLocally(
 
 /** A get must not overtake an open write of its key. */
 export function isFinal(env: RouterEnv, { partition, key }: RowId): boolean {
-  return env.logs.isFinal(partition, key) && !env.openKeys.has(key) && !env.groups.has(key);
+  return env.logs.isFinal(partition, key) && !env.openKeys.has(key);
 }
 
 /** Like `getLocally`, for a submitted get of a linearizable bucket. Returns whether it responds. */
 export function respondLocally(now: Instant, env: RouterEnv, request: ClientRequest): boolean {
-  const { operation, timeoutMs, traceparent, key } = request;
-  if (operation !== "get" || timeoutMs !== 0 || traceparent !== "") return false;
+  const { operation, timeoutMs, traceparent, key, later } = request;
+  if (operation !== "get" || later.length > 0 || timeoutMs !== 0 || traceparent !== "") {
+    return false;
+  }
   const layout = env.layout();
   if (layout.ownersEach > 1) return false;
   const rules = rulesOf(layout, request);

@@ -9,16 +9,16 @@ import type { BackgroundScheduler } from "../../../base/background-scheduler.ts"
 import type { Instant } from "../../../base/instant.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 import { type Failed, failed } from "../../../protocol/outcomes.ts";
-import { type ClientRequest, isReadOnly, needsCoordinator } from "../../../protocol/requests.ts";
+import { isReadOnly, needsCoordinator } from "../../../protocol/requests.ts";
 import type { DynamoEnv } from "../dynamo/env.ts";
 import { GetOperation } from "../dynamo/get.ts";
 import { PutOperation } from "../dynamo/put.ts";
 import { QueryOperation } from "../dynamo/query.ts";
 import { RangeOperation } from "../dynamo/range.ts";
-import { type LinearizableEnv, LinearizableOperation } from "../log/linearizable.ts";
+import { LinearizableOperation } from "../log/linearizable.ts";
+import type { LinearizableEnv } from "../log/staged-commits.ts";
 import type { AdmittedRequest, CoordinatorOperation } from "../operation.ts";
 import { BatchPlan } from "../plans/batch-plan.ts";
-import type { CommandGroups } from "../plans/command-group.ts";
 import { CommandPlan } from "../plans/command-plan.ts";
 import { isCollectionQuery, isLarge } from "../plans/local-rows.ts";
 import type { Plan } from "../plans/plan.ts";
@@ -28,16 +28,15 @@ import { ReadPlan } from "../plans/read-plan.ts";
 import { UniquePlan } from "../plans/unique-plan.ts";
 import { ValuePlan } from "../plans/value-plan.ts";
 import { CollectionRead } from "../reads/collection-read.ts";
-import type { AdmissionEnv } from "./admission.ts";
+import { type AdmissionEnv, admitLaterCommands } from "./admission.ts";
 import { DeferredRequest } from "./deferred-request.ts";
 import { firstResponsive, type ForwardEnv, ForwardOperation } from "./forward.ts";
 import { StalledWrite, type StallTotals } from "./stalled-write.ts";
 
 export interface RouterEnv extends AdmissionEnv, ForwardEnv, DynamoEnv, LinearizableEnv {
   readonly logs: LinearizableEnv["logs"];
-  readonly groups: CommandGroups;
+  readonly pending: LinearizableEnv["pending"];
   readonly scheduler: BackgroundScheduler;
-  readonly checkSpace: ((request: ClientRequest) => Failed | undefined) | undefined;
 }
 
 export class RequestRouter {
@@ -97,13 +96,13 @@ export class RequestRouter {
     const env = this.#env;
     const forward = this.#forwardToLeader(now, admitted);
     if (forward !== undefined) return forward;
+    const later = admitLaterCommands(env, admitted);
     if (isReadOnly(admitted.request.operation)) {
-      return new LinearizableOperation(env, admitted, new ReadPlan(admitted));
+      return new LinearizableOperation(env, admitted, new ReadPlan(admitted), later);
     }
     return (
       this.#stall(now, admitted, isNew) ??
-      (isNew ? env.groups.follow(admitted) : undefined) ??
-      new LinearizableOperation(env, admitted, checkedPlanOf(env, admitted))
+      new LinearizableOperation(env, admitted, checkedPlanOf(env, admitted), later)
     );
   }
 

@@ -1,7 +1,7 @@
 /**
- * Searches for an order of commands that respects real time and their fencing tokens, and in which
- * the model of `single-server.ts` gives the same replies. It is a depth-first search that remembers
- * the states that have failed. A search that reaches its step limit is a violation.
+ * Searches for an order of commands that respects real time, their runs and their fencing tokens,
+ * and in which the model of `single-server.ts` gives the same replies. It is a depth-first search
+ * that remembers the states that have failed. A search that reaches its step limit is a violation.
  *
  * A command with an unknown outcome may take effect at any time after it was sent, or never.
  */
@@ -68,8 +68,9 @@ export class SerialOrder {
     const state = `${left.map(({ endedAt }) => endedAt).join()} ${server.fingerprint}`;
     if (this.#failed.has(state) || ++this.#steps > STEPS_MAX) return false;
     const tokenMin = Math.min(...left.map(({ token = Infinity }) => token));
-    const ready = left.filter(({ sentAt, token = 0 }) => {
-      return sentAt <= first.endedAt && token <= tokenMin;
+    const ready = left.filter(({ sentAt, token = 0, earlier }) => {
+      const isNext = !earlier.some((each) => left.includes(each));
+      return isNext && sentAt <= first.endedAt && token <= tokenMin;
     });
     const required = left.filter(({ reply }) => reply !== undefined).length;
     if (required < (this.#furthest?.left ?? Infinity)) {

@@ -1,7 +1,8 @@
 /**
  * Checker `serializability`: the commands on a linearizable bucket are strictly serializable. There
  * is one order of all commands that respects real time, and in which a single server gives the same
- * replies. Their fencing tokens never decrease in that order, and differ for two puts of a key.
+ * replies. Their fencing tokens never decrease in that order, and differ for two puts of a key,
+ * unless those share a run.
  *
  * A key may vanish once some clock has reached its expiry, or once it is evicted. It must not
  * return afterwards. Applies always.
@@ -40,7 +41,7 @@ function repeatedToken(group: readonly CommandEntry[]): string | undefined {
       if (kind !== "put") continue;
       const name = `${key} ${entry.token}`;
       const other = writers.get(name) ?? entry;
-      if (other !== entry) {
+      if (other.call !== entry.call) {
         return `${describeEntry(other)} and ${describeEntry(entry)} have the same fencing token`;
       }
       writers.set(name, entry);

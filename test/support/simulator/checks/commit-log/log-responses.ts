@@ -9,7 +9,7 @@
  */
 import type { LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { boundToKey, type CallId } from "#src/core/protocol/call-id.ts";
+import { boundToKeys, type CallId } from "#src/core/protocol/call-id.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import { decodeReply, STORED_IN_PART } from "#src/core/replication/coordinator/log/calls.ts";
@@ -140,7 +140,7 @@ class LogResponsesChecker extends LogChecker implements LogListener {
     if (!this.counts(layout.partitioner.of(request.key) === partition)) return;
     this.logs.update();
     this.#tokens.set(partition, Math.max(token, this.#tokens.get(partition) ?? 0));
-    const call = request.call && nameOfCall(boundToKey(request.call, request.key));
+    const call = request.call && nameOfCall(boundToKeys(request.call, request.key, request.later));
     const reply = call === undefined ? undefined : this.#replies.get(call);
     if (reply?.token === token) return;
     const what = `${node} answered a ${request.operation} of ${request.key}`;

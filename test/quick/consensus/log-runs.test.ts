@@ -1,0 +1,348 @@
+/** The rules for runs of several commands. See docs/internals/runs.md. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
+import { callOf, type CommandCall } from "#src/core/commands/command.ts";
+import { READ_HISTORY } from "#src/core/commands/keys.ts";
+import { POP } from "#src/core/commands/parts.ts";
+import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
+import { type Key, keyOf } from "#src/core/model/ring/key.ts";
+import type { Outcome } from "#src/core/protocol/outcomes.ts";
+import { type ClientRequest, clientRequest, operationOf } from "#src/core/protocol/requests.ts";
+import { laterOutcomesOf } from "#src/core/protocol/run.ts";
+import { groupsOf } from "#src/core/replication/coordinator/log/messages.ts";
+import { PreparedKeys } from "#src/core/replication/coordinator/plans/prepare.ts";
+import { redisCall } from "#src/sim/cluster/command-calls.ts";
+import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
+import {
+  callCluster,
+  type OpenRequest,
+  type RequestFields,
+  resent,
+  resultIn,
+} from "../../support/scenarios/log-calls.ts";
+
+/** A Redis command such as `incr a`, or a request. `get`, `set` and `del` are plain requests. */
+type Line = string | ClientRequest;
+
+/** Each member of a collection has its own row, and a slice has two rows. */
+const SMALL_SLICES = { collections: { rowLimits: { parts: 1, bytes: 1_024 }, sliceRows: 2 } };
+
+function runCluster(options: Partial<SimulationOptions> = {}, settings: BucketSettings = {}) {
+  const buckets = { linearizable: { kind: "linearizable", ...settings } } as const;
+  const cluster = callCluster({ buckets, ...options });
+  const key = (name: string): Key => cluster.client.keyOf(`{0}${name}`);
+  const requestOf = (line: Line): ClientRequest => {
+    if (typeof line !== "string") return line;
+    const [name, target, ...operands] = line.split(" ") as [string, string, ...string[]];
+    const plain = { key: key(target), ignoresContext: true };
+    if (name === "get") return clientRequest({ ...plain, operation: "get" });
+    if (name === "del") return clientRequest({ ...plain, operation: "delete" });
+    if (name !== "set") return command(target, redisCall(name, ...operands));
+    const [value, ttlMs] = [utf8Encode(operands[0]!), Number(operands[1] ?? 0)];
+    return clientRequest({ ...plain, operation: "put", value, ttlMs });
+  };
+  const command = (target: string, body: CommandCall): ClientRequest =>
+    clientRequest({ operation: operationOf(body), key: key(target), body });
+  const start = (lines: readonly Line[], fields: RequestFields = {}, node = cluster.first) => {
+    const [first, ...later] = lines.map(requestOf);
+    const call =
+      first!.operation === "get" || first!.operation === "query" ? undefined : cluster.newCall();
+    return cluster.send(node, "", { ...first, later, call, ...fields }, 0);
+  };
+  /** Returns the result of each command that has run. */
+  const resultsOf = (open: OpenRequest): unknown[] => {
+    cluster.resultOf(open);
+    return [open.outcome!, ...laterOutcomesOf(open.outcome!)].map(textOf);
+  };
+  const results = (...lines: Line[]): unknown[] => resultsOf(start(lines));
+  /** The names of the keys in each group of the leader's last entry. */
+  const groups = (): string[] => {
+    const { entry } = cluster.logOf(cluster.first).tail!;
+    return groupsOf(entry, entry.rows).map((rows) => rows.map((row) => row.key.at(-1)).join(""));
+  };
+  results("set z 0");
+  cluster.sim.runFor(1_000);
+  return { ...cluster, key, command, requestOf, start, resultsOf, results, groups };
+}
+
+function textOf(outcome: Outcome): unknown {
+  return outcome.kind === "found" ? utf8Decode(outcome.siblings[0]!.value) : resultIn(outcome);
+}
+
+function times<Item>(count: number, itemOf: (at: number) => Item): Item[] {
+  return Array.from({ length: count }, (_, at) => itemOf(at));
+}
+
+for (const nodes of [1, 3, 5]) {
+  test(`runs: each command sees the earlier ones, with ${nodes} nodes`, () => {
+    const { sim, start, resultsOf, check } = runCluster({ nodes, replicas: Math.min(nodes, 3) });
+    const lines = ["set a 1", "set a 2", "incr a", "get a", "set a 7", "get a", "del a", "get a"];
+    const expected = ["stored", "stored", 3, "3", "stored", "7", "deleted", "not-found"];
+    for (const node of sim.nodes) assert.deepEqual(resultsOf(start(lines, {}, node)), expected);
+    check();
+  });
+}
+
+test("runs: a forwarded run is one request, one entry and one response", () => {
+  const { third, hold, start, resultsOf } = runCluster();
+  const kinds: string[] = [];
+  hold({ where: ({ kind }) => (kinds.push(kind), false) });
+  const lines = times(100, (at) => `set k${at} v`);
+  assert.equal(resultsOf(start(lines, {}, third)).length, 100);
+  const count = (name: string): number => kinds.filter((kind) => kind === name).length;
+  assert.deepEqual(["forward-request", "log-accept", "forward-response"].map(count), [1, 2, 1]);
+});
+
+test("runs: gets and puts of plain values need no prepare", (t) => {
+  const { results } = runCluster();
+  const { mock } = t.mock.method(PreparedKeys.prototype, "row");
+  results("set a 1", "set b 1 9000", "get z");
+  assert.deepEqual(results("set a 2", "set a 3", "set b 2", "get z", "get c").slice(3), [
+    "0",
+    "not-found",
+  ]);
+  assert.deepEqual([results("get a", "get b"), mock.callCount()], [["3", "2"], 0]);
+});
+
+test("runs: a put has the version and the context of its value", () => {
+  const { requestOf, start, resultOf } = runCluster();
+  const [put, get] = ["set z 1", "get z"].map((line) => ({
+    ...requestOf(line),
+    ignoresContext: false,
+  }));
+  const [stored, found] = [put!, get!].map((request) => {
+    const open = start([request]);
+    resultOf(open);
+    return "version" in open.outcome! ? [open.outcome.version, open.outcome.context] : undefined;
+  });
+  assert.deepEqual(stored, found ?? "no version");
+});
+
+test("runs: the consecutive commands of a key share a delta, and distinct keys share a group", () => {
+  const { results, groups } = runCluster();
+  const lines = ["set c 1", ...times(20, () => "incr a"), ...times(20, () => "incr b")];
+  assert.deepEqual(
+    results(...lines).slice(1),
+    times(40, (at) => 1 + (at % 20)),
+  );
+  assert.deepEqual(groups(), ["cab"]);
+});
+
+test("rule L45: each change of a key is in a group of its own, and a feed gets every one", () => {
+  const { results, groups } = runCluster({}, { journal: { retentionMs: 600_000 } });
+  results("set a 1", "incr b", "incr b", "set c 1", "set a 2");
+  assert.deepEqual(groups(), ["ab", "bc", "a"]);
+});
+
+test("rule L20: a later write has a higher token than a run that has read its key", () => {
+  const { start, resultOf } = runCluster();
+  const open = [start(["set a 1", "get b"]), start(["set b 1"])];
+  open.forEach(resultOf);
+  assert.ok(open[1]!.token! > open[0]!.token!);
+});
+
+test("rule L46: a command that fails has no effect, and the others go on", () => {
+  const { command, results } = runCluster({ config: { recordBytesMax: 64_000 } });
+  const lines = ["hset h a x", "lpush h a", "hincrby h a 1", "get h", "hset h a y b y"];
+  assert.deepEqual(results(...lines), [1, "WRONG_TYPE", "NOT_A_NUMBER", "WRONG_TYPE", 1]);
+  times(4, () => results(`rpush l ${"x".repeat(20_000)}`));
+  // The pop fails only after it has changed the view.
+  const pop = command("l", callOf(POP, { dataType: "list", from: "first", count: 4 }));
+  assert.deepEqual(results("set a 1", "rpush l a", pop, "rpush l b"), ["stored", 5]);
+  assert.deepEqual([results(pop, "rpush l b"), results("llen l")], [["VALUE_TOO_LARGE"], [5]]);
+});
+
+test("runs: a value that is too large fails even if the next command removes it", () => {
+  const { results } = runCluster({ config: { recordBytesMax: 8_000 } });
+  const lines = ["hset h a x", `hset h b ${"x".repeat(9_000)}`, "hdel h b"];
+  assert.deepEqual([results(...lines), results(...lines.slice(1))], [[1], ["VALUE_TOO_LARGE"]]);
+});
+
+test("runs: the history for WATCH shows changes that undo each other", () => {
+  const { command, start, resultOf, results } = runCluster();
+  const history = (): unknown => resultOf(start([command("a", callOf(READ_HISTORY, undefined))]));
+  for (const lines of [
+    ["incr a", "getdel a"],
+    ["sadd a x", "srem a x"],
+  ]) {
+    const before = history();
+    assert.equal(results("set b 1", ...lines).length, 3);
+    assert.notDeepEqual(history(), before);
+  }
+});
+
+test("rule L44: a run ends before another partition or bucket, and before a write after a read", () => {
+  const { client, requestOf, results, check } = runCluster({}, {});
+  const put = requestOf("set a 9");
+  for (const key of [client.keyOf("{1}a"), keyOf("other", "{0}a")]) {
+    assert.deepEqual(results("set a 1", { ...put, key }, "set a 2"), ["stored"]);
+  }
+  assert.deepEqual(results("get a", "get z", "set a 3", "get a"), ["1", "0"]);
+  assert.deepEqual(results("set a 4", { ...put, ttlMs: 2 ** 50 }), ["stored"]);
+  check();
+});
+
+test("runs: only the first command runs in a Dynamo bucket, or after an atomic batch", () => {
+  const { requestOf, start, resultsOf, results } = runCluster();
+  const put = requestOf("set a 1");
+  const inDynamo = { ...put, key: keyOf("default", "a") };
+  assert.deepEqual(resultsOf(start([inDynamo, inDynamo], { call: undefined })), ["stored"]);
+  const batch = clientRequest({
+    operation: "batch",
+    key: put.key,
+    body: { checks: [], items: [put as never] },
+  });
+  assert.deepEqual(results(batch, "get a"), ["result"]);
+});
+
+test("rule L22: a resent run returns all of its stored outcomes, also from the next leader", () => {
+  const { sim, first, second, newCall, start, resultsOf, results, check } = runCluster();
+  const [lines, call] = [["set a 1", "incr a", "get a", "lpush a x", "incr b"], newCall()];
+  const expected = ["stored", 2, "2", "WRONG_TYPE", 1];
+  assert.deepEqual(resultsOf(start(lines, { call })), expected);
+  results("set a 5");
+  assert.deepEqual(resultsOf(start(lines, { call: resent(call) })), expected);
+  sim.node(first).crash();
+  sim.runFor(500);
+  assert.deepEqual(resultsOf(start(lines, { call: resent(call) }, second)), expected);
+  assert.deepEqual(resultsOf(start(["get a", "get b"], {}, second)), ["5", "1"]);
+  check();
+});
+
+test("rule L41: the reply of a run is bound to the keys of its later commands too", () => {
+  const { newCall, start, resultsOf } = runCluster();
+  const call = newCall();
+  resultsOf(start(["set a 1", "get z"], { call }));
+  assert.deepEqual(resultsOf(start(["set a 1", "get y"], { call })), ["stored", "not-found"]);
+});
+
+test("rule L17: a run that reads a pending change waits for it", () => {
+  const { sim, first, hold, start, resultsOf, check } = runCluster();
+  const accepts = hold({ from: first, kind: "log-accept" });
+  start(["set z 1"]);
+  const reads = [["get a", "get z"], ["get z"]].map((lines) => start(lines));
+  sim.runFor(50);
+  assert.deepEqual(
+    reads.map(({ outcome }) => outcome),
+    [undefined, undefined],
+  );
+  accepts.release();
+  assert.deepEqual(reads.map(resultsOf), [["not-found", "1"], ["1"]]);
+  check();
+});
+
+test("rule L17: a run is dropped with the commit that one of its later commands has seen", () => {
+  const { sim, first, hold, start, resultsOf, check } = runCluster();
+  const accepts = hold({ from: first, kind: "log-accept" });
+  start(["set y 1"]);
+  sim.runFor(1);
+  start(["set z 5"], { timeoutMs: 40 });
+  const [run, put] = [start(["set a 1", "incr z"]), start(["set z 7"])];
+  sim.runFor(150);
+  accepts.release();
+  assert.deepEqual([resultsOf(run), resultsOf(put)], [["stored", 1], ["stored"]]);
+  check();
+});
+
+test("rule L14: a new leader reads all keys of a run that it may have missed", () => {
+  const { sim, first, second, third, isolate, lead, start, resultsOf, results } = runCluster();
+  results("set a 1", "set b 1", "set c 1");
+  const missed = isolate(second);
+  for (const value of [2, 3, 4]) results(`set a ${value}`, `set b ${value}`, `set c ${value}`);
+  times(2, () => results("set y 1"));
+  missed.stop();
+  sim.node(first).crash();
+  lead(second);
+  const lines = ["set a 5", "get b", "set c 5", "incr b"];
+  assert.deepEqual(resultsOf(start(lines, {}, second)), ["stored", "4", "stored", 5]);
+  assert.deepEqual(resultsOf(start(["get a", "get b", "get c"], {}, third)), ["5", "5", "5"]);
+});
+
+test("rule L19: a run sees a key as absent only once the log has removed it", () => {
+  const { sim, first, logOf, results } = runCluster();
+  for (const line of ["get a", "strlen a", "set a 2"]) {
+    results("set a 1 20", "set b 1 20");
+    sim.runFor(30);
+    assert.deepEqual(results("set z 0", line), ["stored"]);
+    assert.equal(results(line, line.replace(" a", " b"), "get z").length, 3);
+    const { entry, previous } = logOf(first).tail!;
+    assert.ok(
+      [entry, previous].some(({ rows }) => rows.length === 2),
+      "one commit removes both",
+    );
+  }
+});
+
+test("runs: a run ends at its limits of bytes and of rows", () => {
+  const large = runCluster();
+  large.results(`set v ${"x".repeat(100_000)}`);
+  assert.equal(large.results(...times(9, () => "get v")).length, 2);
+  assert.equal(large.results("set a 1", ...times(9, () => "getrange v 0 -1")).length, 3);
+  large.results(`set v ${"x".repeat(1_500_000)}`);
+  assert.equal(
+    large.results("get a", ...times(9, (at) => (at % 2 ? "get a" : "strlen v"))).length,
+    5,
+  );
+  const { results } = runCluster(SMALL_SLICES);
+  assert.equal(results(...times(20, (at) => `set k${at} 1`)).length, 8);
+  assert.deepEqual(results("set a 1", `sadd s ${times(20, String).join(" ")}`), ["stored"]);
+});
+
+test("runs: a large or costly command runs only as the first one", () => {
+  const { results } = runCluster(SMALL_SLICES);
+  assert.deepEqual(results(`sadd s ${times(20, String).join(" ")}`, "scard s"), [20]);
+  assert.deepEqual(results("scard s"), [20]);
+  assert.deepEqual(results("incr a", "scard s", "set s 1", "get s"), [1, 20]);
+  assert.deepEqual(results("set a 1", "setbit b 1 1"), ["stored"]);
+});
+
+test("runs: the first command does not wait for the collection of a later one to load", () => {
+  const { sim, results } = runCluster(SMALL_SLICES);
+  results(`sadd s ${times(20, String).join(" ")}`);
+  // An idle collection is dropped from memory.
+  sim.runFor(10 * 60_000);
+  assert.deepEqual(results("incr a", "scard s"), [1]);
+  assert.deepEqual([results("scard s"), results("incr a", "scard s")], [[20], [2, 20]]);
+});
+
+test("runs: a run ends at the node's limit on requests in flight", () => {
+  const { results } = runCluster({ config: { inFlightMax: 2 } });
+  assert.deepEqual(results("incr a", "incr a", "incr a"), [1, 2]);
+});
+
+test("runs: the size limit and the default TTL of a bucket apply to each command", () => {
+  const { sim, results } = runCluster({}, { maxKeys: 3, ttlMs: 60_000, group: "g" });
+  assert.deepEqual(results("set a 1", "incr b", "incr c", "set d 1"), ["stored", 1]);
+  assert.deepEqual(results("set b 1", "set a 2", "set d 1"), ["stored", "stored"]);
+  sim.runFor(1_000);
+  assert.deepEqual(results("ttl a", "ttl b"), [59, 59]);
+});
+
+test("runs: a unique index checks each command against the earlier ones", () => {
+  const indexes = { email: { paths: ["email"], unique: true } };
+  const { results } = runCluster({}, { group: "g", indexes });
+  const set = (name: string, email: string): string => `set ${name} {"email":"${email}"}`;
+  const lines = [set("a", "x"), set("b", "y"), "del a", set("c", "x"), set("d", "y")];
+  assert.deepEqual(results(...lines), ["stored", "stored", "deleted", "stored"]);
+  assert.deepEqual(results(set("d", "y")), ["UNIQUE_VIOLATION"]);
+});
+
+test("runs: a key that cannot be prepared does not fail the commands before it", () => {
+  const { sim, key, results } = runCluster();
+  results("set b 1");
+  sim.runFor(1_000);
+  for (const node of sim.nodes) sim.node(node).damage(key("b"));
+  assert.deepEqual(results("incr a", "incr b"), [1]);
+});
+
+test("rule L38: a run of the only member waits for the direct commits of all its keys", () => {
+  const { sim, first, newCall, start, resultsOf } = runCluster({ nodes: 1, replicas: 1 });
+  sim.node(first).slowDisk(200);
+  start(["set b 1"], { call: { ...newCall(), isLocal: true } });
+  sim.runFor(5);
+  const read = start(["get a", "get b"]);
+  sim.runFor(50);
+  assert.equal(read.outcome, undefined);
+  assert.deepEqual(resultsOf(read), ["not-found", "1"]);
+});
