@@ -129,6 +129,23 @@ test("leader: the backoff follows the round trips, and not an election that a fa
   assert.equal(backoffMsAfter(900, ["near"]), 8);
 });
 
+test("leader: across regions, the backoff also follows the round trips of lost elections", () => {
+  const backoffMsIn = (regions: string[]): number => {
+    const node = new ScriptedLeader();
+    node.layout.regions = regions;
+    node.awaitTerm();
+    for (const [at, counter] of [
+      [200, 5],
+      [201, 9],
+    ] as const) {
+      node.env.deadlines.advance((node.now = at));
+      node.reject("b", "preempted", { counter, proposer: 2 });
+    }
+    return node.env.deadlines.earliest! - node.now;
+  };
+  assert.deepEqual([backoffMsIn(["near", "far"]), backoffMsIn(["near"])], [400, 8]);
+});
+
 test("leader: without a request, it gives up once another node has a higher ballot", () => {
   const node = new ScriptedLeader();
   node.leader.awaitTerm(node.now, Infinity);
