@@ -10,8 +10,8 @@
  *
  * The commands that a run has not reached are the first ones of the next run.
  *
- * A connection normally has its own queue. If its command has a key of the first command of a run in
- * flight, it joins that queue instead, so that the clients of a hot key share their runs.
+ * A connection normally has its own queue. If its command has a key of the first command of a run
+ * in flight, it joins that queue instead, so that the clients of a hot key share their runs.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Call, type CallScope, type SuccessOutcome } from "../../../client/request/call.ts";

@@ -242,6 +242,10 @@ export class Deaths {
     const sim = this.#sim;
     const running = sim.members.filter((id) => sim.isUp(id) && !this.#dead.has(id));
     const conditions = running.map((id) => ({ ...HEALTHY, ...sim.node(id).condition! }));
+    // Like a real host, a node that reports a stall probes its disk, which may be idle.
+    for (const [at, id] of running.entries()) {
+      if (conditions[at]!.stalledWriteMs > 0) sim.node(id).probeDisk();
+    }
     // The clocks stay as wrong as the fault phase has left them.
     return assessCluster(sim.layout, conditions)
       .problems.filter(({ level, code }) => level !== "notice" && code !== "clock-wrong")
