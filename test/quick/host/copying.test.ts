@@ -192,7 +192,7 @@ test("bulk: a listing or backup of one bucket reads no other rows", async () => 
   await cluster.stop();
 });
 
-test("bulk: a client that sends many requests at once does not block others", async () => {
+test("bulk: a client that sends many requests at once does not block others", async (t) => {
   const { cluster, client } = await started({ count: 1, settings: { partitions: 16 } });
   const { host } = cluster.nodes[0]!;
   await put(host, "a", new Uint8Array(1_000));
@@ -200,11 +200,15 @@ test("bulk: a client that sends many requests at once does not block others", as
   const greedy = new RawConnection(cluster.addresses[0]!);
   greedy.sendHandshake();
   const request = { kind: "rows-request", epoch: 1, partition } as const;
+  // On a busy machine, the node would read the burst in several slices, and serve some in between.
+  const [frozenAt, realAt] = [performance.now(), Date.now()];
+  t.mock.method(performance, "now", () => frozenAt + (Date.now() < realAt + 10_000 ? 0 : 10_000));
   greedy.send((writer) => {
     for (let id = 1; id <= 300; id++) encodeBulk(writer, { ...request, id, message: streamOpen() });
   });
   const responses = (): number => greedy.frames.filter(({ kind }) => kind !== 0).length;
   await until("most requests are rejected as busy", () => responses() > 280);
+  t.mock.restoreAll();
   const rejected = greedy.frames.filter(({ kind }) => kind === FRAME_KIND.bulkRejected);
   assert.ok(rejected.length > 280, `${rejected.length} rejections`);
   assert.equal((await rows(client, N1, { partition })).kind, "blocks-response");
