@@ -346,3 +346,100 @@ test("rule L38: a run of the only member waits for the direct commits of all its
   assert.equal(read.outcome, undefined);
   assert.deepEqual(resultsOf(read), ["not-found", "1"]);
 });
+
+test("rule L17: a put replaces a pending change of a stored value on every replica", () => {
+  const { sim, first, second, lead, start, resultsOf, results, check } = runCluster();
+  for (const line of ["incr z", "del z"]) {
+    assert.equal(results(line, "set z 7", "set z 8", "get z").at(-1), "8");
+    assert.deepEqual(results("get z"), ["8"]);
+  }
+  sim.node(first).crash();
+  lead(second);
+  assert.deepEqual(resultsOf(start(["get z"], {}, second)), ["8"]);
+  check();
+});
+
+test("rule L20: a write that follows a run in the same entry has a higher token", () => {
+  const { first, hold, sim, start, resultOf } = runCluster();
+  const accepts = hold({ from: first, kind: "log-accept" });
+  start(["set y 1"]);
+  sim.runFor(1);
+  const open = [start(["set a 1", "get b"]), start(["set b 1"])];
+  sim.runFor(1);
+  accepts.release();
+  open.forEach(resultOf);
+  assert.ok(open[1]!.token! > open[0]!.token!);
+});
+
+test("runs: a key whose row is damaged on the leader ends the run, and is then read from peers", () => {
+  const { sim, first, key, results } = runCluster();
+  for (const firstLine of ["get z", "strlen z"]) {
+    results("set b 1");
+    sim.runFor(1_000);
+    sim.node(first).damage(key("b"));
+    assert.equal(results(firstLine, "get b").length, 1);
+    assert.deepEqual(results("get b"), ["1"]);
+  }
+});
+
+test("runs: the first command runs alone if the quorum read of a later key fails", () => {
+  const { sim, first, second, third, key, isolate, lead, start, resultsOf, results } = runCluster();
+  results("set b 1");
+  const missed = isolate(second);
+  times(3, () => results("set y 1"));
+  missed.stop();
+  sim.node(first).crash();
+  sim.node(third).damage(key("b"));
+  lead(second);
+  assert.deepEqual(resultsOf(start(["set a 1", "get b"], {}, second)), ["stored"]);
+});
+
+test("runs: a get or a put of a collection sees its stored and its pending chunks", () => {
+  const { sim, first, hold, start, resultsOf, results } = runCluster(SMALL_SLICES);
+  results("sadd s 1 2");
+  sim.runFor(10 * 60_000);
+  assert.deepEqual([results("get s"), results("set s v")], [["WRONG_TYPE"], ["stored"]]);
+  const accepts = hold({ from: first, kind: "log-accept" });
+  start(["sadd t 1 2"]);
+  sim.runFor(5);
+  const put = start(["set t v"]);
+  sim.runFor(5);
+  accepts.release();
+  assert.deepEqual(resultsOf(put), ["stored"]);
+  for (const name of ["s", "t"]) {
+    assert.deepEqual([results(`get ${name}`), results(`del ${name}`)], [["v"], ["deleted"]]);
+    assert.deepEqual([results(`sadd ${name} 9`), results(`scard ${name}`)], [[1], [1]]);
+  }
+});
+
+test("runs: a large removal is the only command of its run", () => {
+  const { results } = runCluster({
+    collections: { rowLimits: { parts: 1, bytes: 1_024 } },
+    config: { recordBytesMax: 4_096 },
+  });
+  times(8, (at) => results(`zadd s 1 a${at} 1 b${at}`));
+  assert.deepEqual(results("incr a", "zremrangebyrank s 1 -1"), [1]);
+  assert.deepEqual(results("zremrangebyrank s 1 -1", "incr a"), [15]);
+  assert.deepEqual([results("get a"), results("zcard s")], [["1"], [1]]);
+});
+
+test("runs: a run ends before a write for which too many replicas have no space", () => {
+  const { sim, second, third, results } = runCluster();
+  for (const node of [second, third]) sim.node(node).fillDisk();
+  results("set y 1");
+  sim.runFor(1_000);
+  assert.deepEqual(results("del z", "strlen z", "set b 1"), ["deleted", 0]);
+  assert.deepEqual(results("del z", "strlen b", "incr b"), ["deleted", 0]);
+});
+
+test("runs: the rows of the earlier commands count toward the limit of bytes", () => {
+  const { results } = runCluster();
+  const lines = times(5, (at) => `set k${at} ${"x".repeat(100_000)}`);
+  assert.equal(results(...lines).length, 2);
+});
+
+test("runs: the only member runs the later commands behind a direct put", () => {
+  const { newCall, start, resultsOf } = runCluster({ nodes: 1, replicas: 1 });
+  const call = { ...newCall(), isLocal: true } as const;
+  assert.deepEqual(resultsOf(start(["set a 1", "get a"], { call })), ["stored", "1"]);
+});
