@@ -60,9 +60,11 @@ export async function writeAll(store: Store, round: string, keys: number = KEYS)
 
 /** Kills a node and waits until the others notice. */
 export async function kill(dev: Dev, id: string): Promise<void> {
+  // The same line can appear while the cluster starts.
+  const { length: before } = dev.running.stderr;
   await dev.killNode(id);
   await until(`the loss of ${id} is logged`, () => {
-    const { stderr } = dev.running;
+    const stderr = dev.running.stderr.slice(before);
     return ["n0", "n1"].every((node) => stderr.includes(`${node} lost its connection to ${id}`));
   });
 }
