@@ -28,6 +28,7 @@ export interface EmbeddedMemberDeps {
 const JOINING = unavailable("the cluster has replaced this node, and it is joining again");
 
 export class EmbeddedMember implements Backend, StoreRows {
+  readonly takesRuns: boolean = true;
   readonly #deps: EmbeddedMemberDeps;
   readonly #closed = new AbortController();
   /** The requests that are about to fail because the node is joining. Their IDs are negative. */

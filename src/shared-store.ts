@@ -108,6 +108,7 @@ class SharedStore implements DirectoryDelegate {
 
 /** The backend of one `Store`. The IDs of its requests on the socket are negative. */
 class Handle implements Backend, StoreRows {
+  readonly takesRuns: boolean = true;
   readonly #shared: SharedStore;
   readonly #delegate: DirectoryDelegate;
   readonly #pending = new Set<number>();

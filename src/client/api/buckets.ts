@@ -10,6 +10,7 @@ import { closed } from "../request/call.ts";
 import { invalidOption, type TransactionOptions } from "../request/call-options.ts";
 import type { RequestBackend } from "../request/backend.ts";
 import { CallQueue } from "../request/call-queue.ts";
+import { CallRuns } from "../request/call-runs.ts";
 import { JSON_OR_TEXT } from "../request/json-codec.ts";
 import { BucketAccess } from "./buckets/bucket-access.ts";
 import { type BucketGroup, BucketOpener, type OpenBucket } from "./buckets/bucket-group.ts";
@@ -147,6 +148,7 @@ export class OpenStoreScope implements StoreScope {
   readonly ownersOf: (key: Key) => readonly string[];
   readonly retryBudget: RatioBudget = retryBudget();
   readonly queue: CallQueue;
+  readonly runs: CallRuns | undefined;
   readonly updates: KeyQueue;
   readonly pages: ScanPages | undefined;
   readonly journals: { readonly rows: RowBackend; readonly feeds: OpenFeeds } | undefined;
@@ -162,6 +164,7 @@ export class OpenStoreScope implements StoreScope {
     this.backend = backend;
     this.ownersOf = ownersOf;
     this.queue = new CallQueue(backend.callLimits, backend.clock);
+    this.runs = backend.takesRuns === true ? new CallRuns(this, this.queue) : undefined;
     this.updates = new KeyQueue(backend.clock);
     this.pages = rows && keyPagesOf(rows);
     this.journals = rows && { rows, feeds: new OpenFeeds() };

@@ -69,6 +69,7 @@ export interface NodeDialEnv extends Pick<SocketEnv, "security" | "auth"> {
 const PROVISIONAL_WAIT_MS = 1_000;
 
 export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
+  readonly takesRuns: boolean = true;
   readonly socketEnv: SocketEnv;
   readonly limits: RemoteOptions;
   readonly lookup: LookupFunction | undefined;

@@ -159,7 +159,8 @@ export class RequestTable<Route = undefined> implements TickTask {
   rejection(request: ClientRequest): CallOutcome | undefined {
     if (this.#isClosing) return { ...unavailable(CLIENT_CLOSED), isFinal: true };
     const needed = this.#limits.valueBytesMax;
-    const got = excessValueBytes(request, needed);
+    let got = excessValueBytes(request, needed);
+    for (const command of request.later) got ??= excessValueBytes(command, needed);
     if (got === undefined) return undefined;
     const detail = `the value has ${got} bytes, but the client option valueBytesMax is ${needed}`;
     return failed("VALUE_TOO_LARGE", detail, { needed, got });

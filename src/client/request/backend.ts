@@ -23,6 +23,8 @@ export interface RequestBackend {
   readonly clock?: ClientClock;
   /** Set by a backend whose options limit the calls of its store. */
   readonly callLimits?: CallLimits;
+  /** Set by a backend that accepts runs (`core/protocol/run.ts`). */
+  readonly takesRuns?: boolean;
   /** Returns the cluster's wall time, as far as it is known. The default is `Date.now`. */
   wallMs?(): number | undefined;
   /** Returns the latest known layout. A Kademlia client has none. */

@@ -63,6 +63,10 @@ export class CallQueue {
     this.#clock = clock;
   }
 
+  get running(): number {
+    return this.#running;
+  }
+
   /** Admits or refuses the call now, or returns its place in the queue. */
   add(call: QueuedCall, request: ClientRequest): QueuePlace | undefined {
     const { inFlightBytesMax } = this.#limits;

@@ -8,7 +8,7 @@
  *
  * This is the hot path. A call allocates one promise (in its caller), this object and one callback.
  * It uses timers and listeners only if an option requires them or an attempt fails. The retry
- * policy is in `core/retry/retries.ts`.
+ * policy is in `core/retry/retries.ts`. Concurrent calls may share a request (`call-runs.ts`).
  */
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
@@ -42,6 +42,8 @@ export interface CallScope {
   readonly retryBudget: RatioBudget;
   /** A gateway has no queue, because it limits the open requests of each connection. */
   readonly queue?: CallQueue;
+  /** Set if the calls in the queue may share runs. */
+  readonly runs?: { add(call: RunMember, isSpecial: boolean): void } | undefined;
   readonly isClosed: boolean;
   /** The client for which a gateway makes the calls. */
   readonly client?: RequestClient | undefined;
@@ -58,6 +60,16 @@ export interface ResultHandler<T> {
   readonly readConflict?: ((context: Uint8Array) => T) | undefined;
   readonly resolve: (value: T) => void;
   readonly reject: (reason: unknown) => void;
+  /** If set, a request is only resent and never retried, and this receives its failure. */
+  readonly onRunFailed?: ((failure: CallFailure) => void) | undefined;
+}
+
+/** A call that has not been sent. Exactly one of its methods must be called. */
+export interface RunMember {
+  readonly request: ClientRequest;
+  sendAlone(): void;
+  complete(done: SuccessOutcome): void;
+  fail(failure: CallFailure): void;
 }
 
 /** Checks the first response to a linearizable handle, whose client may have an outdated layout. */
@@ -68,7 +80,7 @@ export interface KindCheck {
   verify(provenKind?: BucketKind): void;
 }
 
-export class Call<T> implements QueuedCall {
+export class Call<T> implements QueuedCall, RunMember {
   kindCheck: KindCheck | undefined = undefined;
   readonly #scope: CallScope;
   #request: ClientRequest;
@@ -117,7 +129,7 @@ export class Call<T> implements QueuedCall {
       this.#signal.addEventListener("abort", this.#onAbort!, { once: true });
     }
     const { queue } = this.#scope;
-    if (queue === undefined) this.#submitFirst();
+    if (queue === undefined) this.sendAlone();
     else this.#waiter = queue.add(this, this.#request);
   }
 
@@ -126,16 +138,28 @@ export class Call<T> implements QueuedCall {
     this.#isAdmitted = true;
     this.#hasWaited ||= hasWaited;
     // Calls may share a signal, whose listener for this call is about to run.
-    if (this.#signal?.aborted !== true) this.#submitFirst();
+    if (this.#signal?.aborted === true) return;
+    const { runs } = this.#scope;
+    if (runs === undefined) return this.sendAlone();
+    const hasLimit = this.#signal !== undefined || this.#retriesMax !== undefined;
+    runs.add(this, hasLimit || this.kindCheck?.isVerified === false);
+  }
+
+  get request(): ClientRequest {
+    return this.#request;
+  }
+
+  complete(done: SuccessOutcome): void {
+    this.#onOutcome(done);
   }
 
   onRefused(failure: CallFailure): void {
     this.#waiter = undefined;
-    this.#fail(failure);
+    this.fail(failure);
   }
 
   /** The call ID is made only now, because a node refuses an old one. */
-  #submitFirst(): void {
+  sendAlone(): void {
     const callMs = isReadOnly(this.#request.operation) ? undefined : this.#callMs;
     if (callMs !== undefined) {
       const clock = clockOf(this.#scope);
@@ -199,7 +223,9 @@ export class Call<T> implements QueuedCall {
     ));
     const clock = clockOf(this.#scope);
     const waitMs = retries.waitMsAfter(failure, clock.now(), clock.random());
-    if (waitMs === undefined || !this.#canRetry) return this.#fail(retries.failure);
+    const isResend = this.#request.call !== undefined && retries.failure.code === "OUTCOME_UNKNOWN";
+    const mayRetry = this.#canRetry && (isResend || this.#caller.onRunFailed === undefined);
+    if (waitMs === undefined || !mayRetry) return this.fail(retries.failure);
     this.#cancelRetry = clock.after(waitMs, () => this.#retry(retries));
   }
 
@@ -213,13 +239,14 @@ export class Call<T> implements QueuedCall {
     const clock = clockOf(this.#scope);
     const callMs = this.#callMs ?? wallMsOf(this.#scope.backend);
     const request = retries.next(clock.now(), callMs, clock.random());
-    if (request === undefined || !this.#canRetry) return this.#fail(retries.failure);
+    if (request === undefined || !this.#canRetry) return this.fail(retries.failure);
     this.#submit(request);
   }
 
-  #fail(failure: CallFailure): void {
+  fail(failure: CallFailure): void {
     this.#cleanUp(failure.code === "CONFLICT");
-    this.#caller.reject(toGrammeError(failure, this.#request));
+    if (this.#caller.onRunFailed !== undefined) this.#caller.onRunFailed(failure);
+    else this.#caller.reject(toGrammeError(failure, this.#request));
   }
 
   #abort(): void {

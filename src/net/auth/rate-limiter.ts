@@ -10,10 +10,10 @@ const AHEAD_MS_MAX = 1_000;
 export class RateLimiter {
   readonly #usedUntil: Map<string, number> = new Map();
 
-  /** Counts one request and returns undefined, or returns OVERLOADED if the rate is exceeded. */
-  tryAcquire({ name, rate }: Token, now: number): Failed | undefined {
+  /** Counts the requests and returns undefined, or returns OVERLOADED if the rate is exceeded. */
+  tryAcquire({ name, rate }: Token, now: number, count = 1): Failed | undefined {
     if (rate === undefined) return undefined;
-    const aheadMs = Math.max(0, (this.#usedUntil.get(name) ?? now) - now) + 1_000 / rate;
+    const aheadMs = Math.max(0, (this.#usedUntil.get(name) ?? now) - now) + (count * 1_000) / rate;
     if (aheadMs > AHEAD_MS_MAX) {
       const retryAfterMs = Math.ceil(aheadMs - AHEAD_MS_MAX);
       const detail =

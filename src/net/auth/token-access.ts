@@ -57,11 +57,16 @@ export class TokenAccess {
     return this.#file.revalidate(this.#presented) === undefined ? this.#invalid() : undefined;
   }
 
-  /** Checks all keys of a request, which counts once toward the rate limit. */
+  /**
+   * Checks all keys of a request. Each command of a run counts toward the rate limit. A run is
+   * refused as a whole, because a resend of it must have the same commands.
+   */
   checkRequest(request: ClientRequest): Failed | undefined {
     const token = this.#file.revalidate(this.#presented);
     if (token === undefined) return this.#invalid(request.operation);
-    for (const { operation, key } of accessesOf(request)) {
+    const { later } = request;
+    const all = later.length === 0 ? accessesOf(request) : [request, ...later].flatMap(accessesOf);
+    for (const { operation, key } of all) {
       const permission = requiredPermissions(operation).find((each) => {
         return !allows(token.grants, each, key);
       });
@@ -70,7 +75,7 @@ export class TokenAccess {
       const advice = "use a token whose --allow grants cover it";
       return this.#refuse(problem, advice, operation, key);
     }
-    return this.#acquire(token);
+    return this.#acquire(token, 1 + later.length);
   }
 
   /** A turn delays the writes of others, so the batch of a token that only reads takes none. */
@@ -123,12 +128,12 @@ export class TokenAccess {
   /** Counts one request toward the rate limit. */
   checkRate(): Failed | undefined {
     const token = this.#file.revalidate(this.#presented);
-    return token === undefined ? this.#invalid() : this.#acquire(token);
+    return token === undefined ? this.#invalid() : this.#acquire(token, 1);
   }
 
-  #acquire(token: Token): Failed | undefined {
+  #acquire(token: Token, count: number): Failed | undefined {
     if (token.rate === undefined) return undefined;
-    return this.#file.rateLimiter.tryAcquire(token, performance.now());
+    return this.#file.rateLimiter.tryAcquire(token, performance.now(), count);
   }
 
   #invalid(action?: string): Failed {

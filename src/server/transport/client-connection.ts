@@ -25,6 +25,7 @@ import {
   type OperationKind,
   withEnvelope,
 } from "../../core/protocol/requests.ts";
+import { laterOutcomesOf } from "../../core/protocol/run.ts";
 import { FROM_NOW } from "../../core/replication/journal/reads.ts";
 import {
   type AdminFrame,
@@ -76,10 +77,7 @@ const REQUESTS_PER_CHECK = 16;
  * A program names its own grants, and the gateway checks each command of a run. Only a gateway in a
  * node's process may therefore send them.
  */
-const NO_TRANSACTIONS = failed(
-  "FORBIDDEN",
-  "programs and runs are available only on the Redis port",
-);
+const NO_TRANSACTIONS = failed("FORBIDDEN", "programs are available only on the Redis port");
 
 /** The services that a client connection needs from its node. */
 export interface ClientConnectionDelegate {
@@ -288,11 +286,11 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
       this.#overflowBytes = 0;
       return outcome;
     }
-    const { kind } = outcome;
-    if (kind !== "found" && kind !== "reply" && kind !== "result") return outcome;
-    if (kind === "found" || isReadOnly(operation)) return slowReaderOutcome();
-    const bytes =
-      kind === "reply" ? (outcome.command.replyBytes?.(outcome.reply) ?? 0) : outcome.result.length;
+    const bytes = laterOutcomesOf(outcome).reduce(
+      (sum, each) => sum + dataBytes(each),
+      dataBytes(outcome),
+    );
+    if (isReadOnly(operation)) return bytes > 0 ? slowReaderOutcome() : outcome;
     if (bytes <= SMALL_RESULT_BYTES) return outcome;
     if (this.#overflowBytes >= clientOutboundBytesMax) return droppedResultOutcome();
     this.#overflowBytes += bytes;
@@ -420,9 +418,10 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   #serve(request: ClientRequest): void {
     this.#inFlightCount++;
-    if (request.operation !== "get" && request.operation !== "put") this.#uncheckedRequests = 0;
+    const isPlain = request.operation === "get" || request.operation === "put";
+    if (!isPlain || request.later.length > 0) this.#uncheckedRequests = 0;
     const denial =
-      request.operation === "transaction" || request.later.length > 0
+      request.operation === "transaction"
         ? NO_TRANSACTIONS
         : this.frames.access?.checkRequest(request);
     if (denial !== undefined) return this.onOutcome(request.id, denial, request.operation);
@@ -530,6 +529,14 @@ function continuesRead(request: BulkRequest): boolean {
 
 function isLongPoll(request: BulkRequest): boolean {
   return request.kind === "journal-request" ? request.waits : request.kind === "pubsub-request";
+}
+
+/** Returns a positive size for every outcome that has data. */
+function dataBytes(outcome: Outcome): number {
+  if (outcome.kind === "reply") return 1 + (outcome.command.replyBytes?.(outcome.reply) ?? 0);
+  if (outcome.kind === "result") return 1 + outcome.result.length;
+  if (outcome.kind !== "found") return 0;
+  return outcome.siblings.reduce((sum, { value }) => sum + value.length, 1);
 }
 
 function slowReaderOutcome(): Outcome {

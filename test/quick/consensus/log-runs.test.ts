@@ -132,7 +132,13 @@ test("runs: the consecutive commands of a key share a delta, and distinct keys s
 test("rule L45: each change of a key is in a group of its own, and a feed gets every one", () => {
   const { results, groups } = runCluster({}, { journal: { retentionMs: 600_000 } });
   results("set a 1", "incr b", "incr b", "set c 1", "set a 2");
-  assert.deepEqual(groups(), ["ab", "bc", "a"]);
+  assert.deepEqual(groups(), ["ab", "bca"]);
+});
+
+test("rule L20: a run of distinct keys is one group, even if they have pending changes", () => {
+  const { start, resultOf, groups } = runCluster();
+  [start(["set b 1"]), start(["set a 1", "set b 2", "set c 1"])].forEach(resultOf);
+  assert.deepEqual(groups(), ["abc"]);
 });
 
 test("rule L20: a later write has a higher token than a run that has read its key", () => {

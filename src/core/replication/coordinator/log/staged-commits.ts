@@ -7,6 +7,7 @@ import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { encodeRecord } from "../../../model/causality/record-codec.ts";
 import { ENDED_MS, keyExpiryOf } from "../../../model/causality/register.ts";
+import { headerKeyOf, type Key } from "../../../model/ring/key.ts";
 import { type Failed, failed } from "../../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../../protocol/requests.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
@@ -70,13 +71,22 @@ export class StagedCommits {
     if (this.rows.length === 0) [this.changes, this.rows] = [changes.slice(), rows.slice()];
     else {
       // Rule L45: A journal takes a group for one write, so it would miss a key's first change.
-      if (env.pending.has(command!.key)) groupSizes.push(0);
+      if (this.#isInLastGroup(command!.key)) groupSizes.push(0);
       for (const change of changes) this.changes.push(change);
       for (const row of rows) this.rows.push(row);
     }
     groupSizes[groupSizes.length - 1]! += rows.length;
     env.pending.add(changes);
     return undefined;
+  }
+
+  #isInLastGroup(key: Key): boolean {
+    if (!this.#env.pending.has(key)) return false;
+    const { rows } = this;
+    for (let at = rows.length - this.groupSizes.at(-1)!; at < rows.length; at++) {
+      if (headerKeyOf(rows[at]!.key) === key) return true;
+    }
+    return false;
   }
 
   /** Call this once the commits are in the rows, or never will be. */
