@@ -10,6 +10,7 @@
  *
  * Time is counted in checks, so a pause of this process counts as one interval.
  */
+import { TURN_WAIT_MS_MAX } from "../../core/protocol/atomic-batch.ts";
 import { canResend } from "../../core/protocol/requests.ts";
 import { payloadBytes } from "../../core/protocol/request-size.ts";
 import { lostResponse } from "../../core/retry/call-outcome.ts";
@@ -102,8 +103,10 @@ export class SilenceDetector<Route = undefined> {
         const { request, sendCount, sentAt, respondBy } = pending;
         if (pending.connection !== connection) continue;
         const transferMs = payloadBytes(request) / BYTES_PER_MS;
+        // A resend needs a log entry, which would delay the transaction whose turn it is.
+        const turnMs = request.operation === "batch" && request.body.turn ? TURN_WAIT_MS_MAX : 0;
         // The limit doubles each time that a request is sent.
-        const waitMs = (limitMs + transferMs) * 2 ** (sendCount - 1);
+        const waitMs = turnMs + (limitMs + transferMs) * 2 ** (sendCount - 1);
         if (Math.min(lateMs, now - sentAt) < waitMs) continue;
         if (canResend(request) && now + waitMs >= respondBy) continue;
         this.#leave(pending, connection, now, silentMs >= transferMs);

@@ -28,6 +28,8 @@ export const ATOMIC_ITEMS_MAX = 1_000;
 
 /** The longest time for which one run of a transaction can delay the others. */
 export const TURN_MS_MAX = 1_000;
+/** How long a batch waits for its turn. More would leave many batches of a dead client queued. */
+export const TURN_WAIT_MS_MAX = 100;
 
 export interface AtomicBatch {
   readonly checks: readonly AtomicCheck[];

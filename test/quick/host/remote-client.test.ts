@@ -12,6 +12,8 @@ import { layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
 import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
+import { TURN_WAIT_MS_MAX } from "#src/core/protocol/atomic-batch.ts";
 import { forwardResponse } from "#src/core/protocol/messages.ts";
 import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
 import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
@@ -455,6 +457,20 @@ test("remote client: a write with a call ID leaves a silent node, and later ones
     [1, { ...CALL, isResent: true, ageMs: 1 }],
     [1, CALL],
   ]);
+  await stop();
+});
+
+test("remote client: a batch that may be waiting for its turn is not resent meanwhile", async () => {
+  const times: number[] = [];
+  const { client, stop } = await connectToTwo((index, epoch) => {
+    times.push(performance.now());
+    return index === 0 ? undefined : notFound(epoch);
+  });
+  const turn = { id: 1, isRerun: false, waitedMs: 0, turnMs: 50 };
+  const body = { checks: [{ key: WRITE.key, version: ABSENT_VERSION }], items: [], turn };
+  const sentAt = performance.now();
+  await done(client, { operation: "batch", key: WRITE.key, call: CALL, body });
+  assert.ok(times[1]! - sentAt > TURN_WAIT_MS_MAX);
   await stop();
 });
 

@@ -11,7 +11,12 @@
 import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../../../base/deadlines.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { bucketOf, type Key, keyspace, kindOf } from "../../../model/ring/key.ts";
-import { type AtomicCheck, TURN_MS_MAX, type TurnRequest } from "../../../protocol/atomic-batch.ts";
+import {
+  type AtomicCheck,
+  TURN_MS_MAX,
+  TURN_WAIT_MS_MAX,
+  type TurnRequest,
+} from "../../../protocol/atomic-batch.ts";
 import { type Failed, failed } from "../../../protocol/outcomes.ts";
 import { PlanQueues, QueuedPlan } from "./plan-queues.ts";
 
@@ -26,10 +31,7 @@ interface WaitingWrite {
   proceed(now: Instant): void;
 }
 
-/** A longer wait would leave many batches of a dead client in the queues. */
-const WAIT_MS_MAX = 100;
-
-const STILL_WAITING = failed(
+export const STILL_WAITING: Failed = failed(
   "CONFLICT",
   "it is the turn of another transaction; nothing was written, so send the batch again",
 );
@@ -102,7 +104,7 @@ export class TurnWait implements DeadlineTarget {
       for (const prefix of prefixes ?? []) turns.prefixes.add(prefix);
     }
     if (place.blockers > 0) {
-      const waitMs = Math.min(WAIT_MS_MAX, Math.max(0, write.keys.deadlineAt - now) / 2);
+      const waitMs = Math.min(TURN_WAIT_MS_MAX, Math.max(0, write.keys.deadlineAt - now) / 2);
       this.#waitsUntil = Math.min(this.#waitsUntil, now + waitMs);
       deadlines.set(this.#deadline, this.#waitsUntil);
       place.isWaiting = true;
