@@ -23,7 +23,7 @@ import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toUserKey, type UserKey } from "../../client/request/user-key.ts";
 import { parseDecimal } from "../../core/base/decimal.ts";
 import { siblingsOf } from "../../core/model/causality/register.ts";
-import { isEmptySealedContext } from "../../core/model/causality/sealed-context.ts";
+import { isEmptySealedContext } from "../../core/model/causality/context-token.ts";
 import { keyTypeOf } from "../../core/model/crdt/data-type.ts";
 import { effectiveExpiryOf, NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
 import type { BucketRules } from "../../core/model/ring/catalogue.ts";

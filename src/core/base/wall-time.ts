@@ -5,19 +5,11 @@
  *
  * `cluster/clocks/clock-agreement.ts` sets the agreed time. See docs/internals/clocks.md.
  */
+import type { ClockReading } from "./clock-reading.ts";
 import type { Instant } from "./instant.ts";
 
 /** A clock is wrong if it differs from the agreed time by more than this. */
 export const CLOCK_TOLERANCE_MS = 1_000;
-
-/** What a node tells its peers. A time is 0 if the node does not know it. */
-export interface ClockReading {
-  /** The node's own wall clock, even if it is wrong. */
-  readonly clockMs: number;
-  readonly agreedMs: number;
-}
-
-export const NO_READING: ClockReading = { clockMs: 0, agreedMs: 0 };
 
 /** A clock is stored as its origin: its time minus the node's monotonic time. */
 export class WallTime {

@@ -27,7 +27,7 @@ import {
   writeText,
 } from "./field-codec.ts";
 import { readKey, writeKey } from "./key-codec.ts";
-import type { ClockReading } from "../base/wall-time.ts";
+import type { ClockReading } from "../base/clock-reading.ts";
 
 /**
  * The encoding of one value. `parent` is the object that holds the value. During a read it has only

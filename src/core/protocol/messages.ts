@@ -45,7 +45,7 @@ import type { Outcome } from "./outcomes.ts";
 import type { RangeQuery } from "./range.ts";
 import type { RequestTiming } from "./request-timing.ts";
 import type { ClientRequest } from "./requests.ts";
-import { type ClockReading, NO_READING } from "../base/wall-time.ts";
+import { type ClockReading, NO_READING } from "../base/clock-reading.ts";
 
 export interface Hello {
   readonly kind: "hello";

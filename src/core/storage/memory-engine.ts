@@ -41,6 +41,7 @@ import { PartitionTable } from "./partition-table.ts";
 import { PlainKeyOrder, type SortableKeyspace } from "./plain-key-order.ts";
 import type { MerkleTree } from "./merkle-tree.ts";
 import {
+  DEAD_ENTRIES_MIN,
   isIndexed,
   NO_SUMMARY,
   RowIndex,
@@ -57,6 +58,7 @@ const KEYSPACE_BYTES = 480;
 /** More rows would leave the CPU's cache before they are used. */
 const PREFETCH_MAX = 128;
 const LOCATIONS = new Int32Array(PREFETCH_MAX);
+const [BEFORE, AFTER] = [{ ...NO_SUMMARY }, { ...NO_SUMMARY }];
 
 /** The cells of an ordered keyspace stay empty. */
 class Keyspace extends HashTable implements KeyspaceTotal, HashSecret, SortableKeyspace {
@@ -104,6 +106,7 @@ export class MemoryEngine implements Engine {
   #lastKeyspace: Keyspace | undefined = undefined;
   #lastCell = NO_CELL;
   #lastLocation = NO_LOCATION;
+  #lastRow: Uint8Array | undefined = undefined;
   /** The rows of the last `prefetch`, their plain keyspaces and hashes, and the next one in use. */
   #expected: readonly RowAddress[] = [];
   readonly #expectedKeyspaces: (Keyspace | undefined)[] = [];
@@ -122,7 +125,7 @@ export class MemoryEngine implements Engine {
 
   get(partition: number, key: Key): RowRead {
     const location = this.#locate(partition, key);
-    return location === NO_LOCATION ? undefined : this.#slabs.rowAt(location);
+    return location === NO_LOCATION ? undefined : (this.#lastRow = this.#slabs.rowAt(location));
   }
 
   /**
@@ -157,7 +160,7 @@ export class MemoryEngine implements Engine {
   }
 
   write(writes: readonly RowWrite[], token: number): boolean {
-    const hasSpace = !this.#slabs.isFull || !writes.some((write) => this.#needsSpace(write));
+    const hasSpace = !this.#slabs.isFull || !this.#needsSpace(writes);
     if (hasSpace) for (const write of writes) this.#put(write);
     this.#events.completed(token, hasSpace ? "durable" : "full");
     return hasSpace;
@@ -298,6 +301,7 @@ export class MemoryEngine implements Engine {
       location = this.#probe(keyspace, key, halfSipHash(keyspace, key, keyspace.name.length));
     }
     this.#lastKey = key;
+    this.#lastRow = undefined;
     this.#lastPartition = partition;
     this.#lastKeyspace = keyspace;
     return (this.#lastLocation = location);
@@ -331,8 +335,10 @@ export class MemoryEngine implements Engine {
     return NO_LOCATION;
   }
 
-  #needsSpace({ partition, key, row, canUseReserve }: RowWrite): boolean {
-    return canUseReserve !== true && (row?.length ?? 0) > this.#exactLength(partition, key);
+  #needsSpace(writes: readonly RowWrite[]): boolean {
+    return writes.some(({ partition, key, row, canUseReserve }) => {
+      return canUseReserve !== true && (row?.length ?? 0) > this.#exactLength(partition, key);
+    });
   }
 
   #put({ partition, key, row }: RowWrite): void {
@@ -366,8 +372,10 @@ export class MemoryEngine implements Engine {
     keyspace.bytes += growth;
     this.#bytes += growth;
     const { partition } = keyspace;
-    const before = this.#summaryAt(partition, location);
-    const after = summaryOf(partition, row);
+    const stored = this.#lastRow ?? slabs.rowAt(location);
+    const before = summaryOf(partition, stored, DEAD_ENTRIES_MIN, BEFORE);
+    const after = summaryOf(partition, row, DEAD_ENTRIES_MIN, AFTER);
+    this.#lastRow = undefined;
     if (slabs.overwrite(location, row)) {
       return this.#reindex(partition, key, before, after, location);
     }
@@ -395,6 +403,7 @@ export class MemoryEngine implements Engine {
     this.#keys--;
     this.#bytes -= bytes;
     this.#lastLocation = NO_LOCATION;
+    this.#lastRow = undefined;
     this.#slabs.remove(location);
     this.#slabs.compact();
   }

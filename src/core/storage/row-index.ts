@@ -38,21 +38,28 @@ export const DUE_SECOND_MAX = 0xffff_fffd;
 export const NO_SUMMARY: RowSummary = { ...ABSENT_DIGEST, dueSecond: DUE_SECOND_MAX + 2 };
 export const DAMAGED_SUMMARY: RowSummary = { ...ABSENT_DIGEST, dueSecond: DUE_SECOND_MAX + 1 };
 
+const DIGEST = { high: 0, low: 0 };
+
 /** Hints and the node's own state are in higher partitions, and their rows have other formats. */
 export function isIndexed(partition: number): boolean {
   return partition < PARTITION_COUNT_MAX;
 }
 
+/** A new summary has three boxed numbers, so a caller on the path of each write reuses one. */
 export function summaryOf(
   partition: number,
   row: RowRead,
   deadEntriesMin: number = DEAD_ENTRIES_MIN,
+  result: { high: number; low: number; dueSecond: number } = { ...NO_SUMMARY },
 ): RowSummary {
   if (row === undefined || !isIndexed(partition)) return NO_SUMMARY;
   if (row === DAMAGED) return DAMAGED_SUMMARY;
-  const { high, low } = rowDigest(row);
+  const { high, low } = rowDigest(row, DIGEST);
   const fromMs = collectableFromMs(row, deadEntriesMin);
-  return { high, low, dueSecond: fromMs === Infinity ? NO_SUMMARY.dueSecond : dueSecondOf(fromMs) };
+  result.high = high;
+  result.low = low;
+  result.dueSecond = fromMs === Infinity ? NO_SUMMARY.dueSecond : dueSecondOf(fromMs);
+  return result;
 }
 
 export function dueSecondOf(wallMs: number): number {

@@ -63,8 +63,8 @@ export function recordBytesOf(row: Uint8Array): Uint8Array {
   return row.subarray(recordStart(row));
 }
 
-export function rowDigest(row: Uint8Array): RecordDigest {
-  return digestOf(row, recordStart(row));
+export function rowDigest(row: Uint8Array, reused?: { high: number; low: number }): RecordDigest {
+  return digestOf(row, recordStart(row), row.length, reused);
 }
 
 /** Compares what `rowDigest` hashes. A write changes the context, so this normally ends early. */

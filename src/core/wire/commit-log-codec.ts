@@ -4,13 +4,18 @@ import { decodeEntry, withEncoding } from "../replication/coordinator/log/entry-
 import {
   type EntrySpan,
   LOG_REJECTIONS,
+  type LogAccept,
+  type LogAccepted,
+  type LogConfirm,
+  type LogConfirmed,
   type LogEntry,
   type LogEnvelope,
   type LogMessage,
   type LogTail,
   NO_ENTRY,
 } from "../replication/coordinator/log/messages.ts";
-import type { RecordDigest } from "../model/causality/record-codec.ts";
+import { readOptionalVersion, writeOptionalVersion } from "../model/crdt/key-version.ts";
+import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
 import { type Ballot, readBallot, writeBallot } from "../protocol/ballot.ts";
 import { type CallId, readCallId, writeCallId } from "../protocol/call-id.ts";
 import type { StoredReply } from "../replication/coordinator/log/log-term.ts";
@@ -26,7 +31,6 @@ import {
   optional,
   partitionIndex as partition,
   struct,
-  u32,
   u64,
   varint,
   where,
@@ -40,25 +44,16 @@ const sequence = inRange(varint, 1, Number.MAX_SAFE_INTEGER);
 const entry: WireField<LogEntry> = { write: writeEntry, read: readEntry };
 const tail = optional(struct<LogTail>({ ballot, sequence, entry, previous: entry }));
 const call: WireField<CallId> = { write: writeCallId, read: readCallId };
-const root = optional(struct<RecordDigest>({ high: u32, low: u32 }));
+const previous = optional(entry);
 const request = { partition, ballot, epoch: varint };
 
-const MESSAGES = new MessageTable<LogMessage>({
+/** Every request needs these, so their codec is written by hand. */
+type FrequentMessage = LogAccept | LogAccepted | LogConfirm | LogConfirmed;
+const [ACCEPT, ACCEPTED, CONFIRM, CONFIRMED] = [3, 4, 5, 6];
+
+const MESSAGES = new MessageTable<Exclude<LogMessage, FrequentMessage>>({
   "log-prepare": { code: 1, fields: { ...request, isOptional: bool } },
   "log-promised": { code: 2, fields: { partition, ballot, tail } },
-  "log-accept": {
-    code: 3,
-    fields: {
-      ...request,
-      sequence,
-      canUseReserve: bool,
-      entry,
-      previous: optional(entry),
-    },
-  },
-  "log-accepted": { code: 4, fields: { partition, ballot, sequence, root } },
-  "log-confirm": { code: 5, fields: { ...request, round: varint } },
-  "log-confirmed": { code: 6, fields: { partition, ballot, round: varint, root } },
   "log-rejected": {
     code: 7,
     fields: { ...request, reason: oneOf(LOG_REJECTIONS), promised: anyBallot },
@@ -90,11 +85,78 @@ const MESSAGES = new MessageTable<LogMessage>({
 
 export const LOG_ENVELOPE: WireFields<LogEnvelope> = {
   gcEpoch: varint,
-  messages: list(varint, {
-    write: (writer, message) => MESSAGES.write(writer, message),
-    read: (reader) => MESSAGES.readNext(reader)!,
-  }),
+  messages: list(varint, { write: writeMessage, read: readMessage }),
 };
+
+/**
+ *     code u8 · partition · ballot, and then
+ *       accept      epoch · sequence · canUseReserve · entry · optional previous entry
+ *       accepted    sequence · optional root
+ *       confirm     epoch · round
+ *       confirmed   round · optional root
+ */
+function writeMessage(writer: ByteWriter, message: LogMessage): void {
+  switch (message.kind) {
+    case "log-accept":
+      writeHead(writer, ACCEPT, message.partition, message.ballot);
+      writer.varint(message.epoch);
+      writer.varint(message.sequence);
+      writer.u8(message.canUseReserve ? 1 : 0);
+      writeEntry(writer, message.entry);
+      return previous.write(writer, message.previous);
+    case "log-accepted":
+      writeHead(writer, ACCEPTED, message.partition, message.ballot);
+      writer.varint(message.sequence);
+      return writeOptionalVersion(writer, message.root);
+    case "log-confirm":
+      writeHead(writer, CONFIRM, message.partition, message.ballot);
+      writer.varint(message.epoch);
+      return writer.varint(message.round);
+    case "log-confirmed":
+      writeHead(writer, CONFIRMED, message.partition, message.ballot);
+      writer.varint(message.round);
+      return writeOptionalVersion(writer, message.root);
+    default:
+      return MESSAGES.write(writer, message);
+  }
+}
+
+function writeHead(writer: ByteWriter, code: number, log: number, value: Ballot): void {
+  writer.u8(code);
+  writer.u16(log);
+  writeBallot(writer, value);
+}
+
+function readMessage(reader: ByteReader): LogMessage {
+  const code = reader.remaining > 0 ? reader.bytes[reader.offset]! : 0;
+  if (code < ACCEPT || code > CONFIRMED) return MESSAGES.readNext(reader)!;
+  reader.skip(1);
+  const log = reader.u16();
+  const term = readBallot(reader);
+  if (log >= PARTITION_COUNT_MAX || term.counter === 0) reader.fail();
+  const epoch = code === ACCEPT || code === CONFIRM ? reader.varint() : 0;
+  const number = reader.varint();
+  if (number === 0 && code < CONFIRM) reader.fail();
+  if (code === CONFIRM) {
+    return { kind: "log-confirm", partition: log, ballot: term, epoch, round: number };
+  }
+  if (code !== ACCEPT) {
+    const root = readOptionalVersion(reader);
+    return code === ACCEPTED
+      ? { kind: "log-accepted", partition: log, ballot: term, sequence: number, root }
+      : { kind: "log-confirmed", partition: log, ballot: term, round: number, root };
+  }
+  return {
+    kind: "log-accept",
+    partition: log,
+    ballot: term,
+    epoch,
+    sequence: number,
+    canUseReserve: bool.read(reader),
+    entry: readEntry(reader),
+    previous: previous.read(reader),
+  };
+}
 
 function writeEntry(writer: ByteWriter, value: LogEntry): void {
   writer.blob(withEncoding(value).encoded);

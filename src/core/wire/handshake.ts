@@ -36,7 +36,7 @@ import {
   u16,
   varint,
 } from "../codec/schema.ts";
-import { type ClockReading, NO_READING } from "../base/wall-time.ts";
+import { type ClockReading, NO_READING } from "../base/clock-reading.ts";
 
 /** The range of protocol versions that this code supports. */
 export const PROTOCOL_MIN = 1;

@@ -34,7 +34,7 @@ import { nodeHandshake } from "../transport/tcp-transport.ts";
 import type { StartupContext } from "./startup-context.ts";
 import type { BufferBudget } from "../runtime/buffer-budget.ts";
 import type { AdminHandlers } from "../../net/admin-methods.ts";
-import { NO_READING } from "../../core/base/wall-time.ts";
+import { NO_READING } from "../../core/base/clock-reading.ts";
 
 /** The rejection code that peers receive during either check. */
 const UNSETTLED = "UNSETTLED";

@@ -63,6 +63,7 @@ import {
   type EngineEvents,
   type EngineReader,
   type EngineStats,
+  LOG_PARTITION,
   type RowRead,
   type RowWrite,
   SMALL_ROW_BYTES,
@@ -100,7 +101,7 @@ import { addsData } from "../../core/protocol/adds-data.ts";
 import { heldBytes, pageBytes } from "../../core/protocol/request-memory.ts";
 import { payloadBytes } from "../../core/protocol/request-size.ts";
 import { writtenItemsOf } from "../../core/protocol/atomic-batch.ts";
-import type { ClockReading } from "../../core/base/wall-time.ts";
+import type { ClockReading } from "../../core/base/clock-reading.ts";
 import { ProgramRuns } from "./program-runs.ts";
 
 /** Receives the outcome of a request that was submitted from this process. */
@@ -256,7 +257,10 @@ export interface Transport {
  * Matches the client's `Backend` interface, so code in this process can `submit` requests. There is
  * no `implements` clause because the server may not import the client.
  */
+const NO_WRITES: readonly RowWrite[] = [];
+
 export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask {
+  readonly takesRuns: boolean = true;
   readonly id: NodeId;
   readonly startedAt: number = performance.now();
   readonly log: NodeLog;
@@ -825,7 +829,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   persist(writes: readonly RowWrite[], token: number): boolean {
     if (this.memory.allows(writes, this.#isCopy(writes[0]))) {
-      return this.#engine.write(writes, token);
+      // A node reads the rows of its logs only after a restart, which loses all rows in memory.
+      const isUnread = writes[0]?.partition === LOG_PARTITION && this.#identityStore === undefined;
+      return this.#engine.write(isUnread ? NO_WRITES : writes, token);
     }
     this.completed(token, "full");
     return false;

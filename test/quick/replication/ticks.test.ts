@@ -25,9 +25,9 @@ const LEASE = {
   consumerTime: 0,
 };
 
-for (const [operation, request, response] of [
-  ["put", "log-accept", "log-accepted"],
-  ["get", "log-confirm", "log-confirmed"],
+for (const [operation, request, response, peers] of [
+  ["put", "log-accept", "log-accepted", ["b", "c"]],
+  ["get", "log-confirm", "log-confirmed", ["b"]],
 ] as const) {
   test(`ticks: the linearizable ${operation}s of all partitions share one frame per peer`, () => {
     const cluster = new SmallCluster();
@@ -47,7 +47,7 @@ for (const [operation, request, response] of [
     const ids = all.map((each) => cluster.submit("a", { operation, ...each }));
     assert.deepEqual(
       framesOf("a"),
-      ["b", "c"].map((to) => [to, perPartition(request)]),
+      peers.map((to) => [to, perPartition(request)]),
     );
     cluster.deliver();
     assert.deepEqual(framesOf("b"), [["a", perPartition(response)]]);

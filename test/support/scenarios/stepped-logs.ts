@@ -328,6 +328,7 @@ export class SteppedNode {
       replyStore: new ReplyStore(),
       rows: { get: (_, key) => visible.get(key) },
       replica: {
+        isJournaled: () => true,
         *journalChosen() {
           yield 0;
           return true;

@@ -1,7 +1,7 @@
 /** The state of one bucket handle, and the reads that the classes of both kinds are built on. */
 import { isLocalLevel } from "../../../core/model/ring/level.ts";
 import { AssertionFailure } from "../../../core/base/assert.ts";
-import { isEmptySealedContext } from "../../../core/model/causality/sealed-context.ts";
+import { isEmptySealedContext } from "../../../core/model/causality/context-token.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type BucketKind } from "../../../core/model/ring/catalogue.ts";

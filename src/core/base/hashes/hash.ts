@@ -39,12 +39,13 @@ export function hash32(bytes: Uint8Array, start: number, end: number, seed: numb
   return finish(hash, tailOf(bytes, wholeEnd, end), length);
 }
 
-/** Returns `hash32` for two seeds, in one pass over the bytes. */
+/** Returns `hash32` for two seeds, in one pass over the bytes. It can reuse a `result`. */
 export function hash64(
   bytes: Uint8Array,
   start: number,
   end: number,
   seeds: { readonly high: number; readonly low: number },
+  result: { high: number; low: number } = { high: 0, low: 0 },
 ): { readonly high: number; readonly low: number } {
   const length = end - start;
   const wholeEnd = start + (length & ~3);
@@ -56,7 +57,9 @@ export function hash64(
     low = absorb(low, word);
   }
   const tail = tailOf(bytes, wholeEnd, end);
-  return { high: finish(high, tail, length), low: finish(low, tail, length) };
+  result.high = finish(high, tail, length);
+  result.low = finish(low, tail, length);
+  return result;
 }
 
 /** Returns `hash32` of 32-bit words, as if they were stored in little-endian order. */

@@ -9,7 +9,8 @@
  * All times here are origins, as in `WallTime`, so a measurement stays valid while time passes.
  */
 import type { Instant } from "../../base/instant.ts";
-import { CLOCK_TOLERANCE_MS, type ClockReading, type WallTime } from "../../base/wall-time.ts";
+import type { ClockReading } from "../../base/clock-reading.ts";
+import { CLOCK_TOLERANCE_MS, type WallTime } from "../../base/wall-time.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";

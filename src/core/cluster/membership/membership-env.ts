@@ -8,7 +8,7 @@ import type { Awareness } from "./awareness.ts";
 import type { Members } from "./members.ts";
 import type { MembershipConfig } from "./membership-config.ts";
 import type { LocalMember } from "./local-member.ts";
-import type { ClockReading } from "../../base/wall-time.ts";
+import type { ClockReading } from "../../base/clock-reading.ts";
 import type { Instant } from "../../base/instant.ts";
 
 /** The detector's outputs. They only record the call, return nothing and never call back in. */

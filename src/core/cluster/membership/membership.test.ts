@@ -10,7 +10,7 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import { nodeId } from "../../model/ring/node-id.ts";
 import { LAN_MEMBERSHIP } from "./membership-config.ts";
 import { Membership } from "./membership.ts";
-import { NO_READING } from "../../base/wall-time.ts";
+import { NO_READING } from "../../base/clock-reading.ts";
 
 const SELF = nodeId("me");
 const PEERS = ["a", "b", "c", "d"].map(nodeId);

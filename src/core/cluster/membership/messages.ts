@@ -19,7 +19,7 @@
  */
 import { varintBytes } from "../../base/bytes.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
-import type { ClockReading } from "../../base/wall-time.ts";
+import type { ClockReading } from "../../base/clock-reading.ts";
 
 /** The index is both the wire encoding and the precedence within an incarnation: later wins. */
 export const MEMBER_STATES = ["alive", "suspect", "dead", "left"] as const;

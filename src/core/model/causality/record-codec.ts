@@ -369,7 +369,12 @@ export function joinEncoded(
  * Returns the digest of an encoded record by hashing its identity section. Malformed input yields
  * an arbitrary digest and never throws.
  */
-export function digestOf(bytes: Uint8Array, start = 0, end: number = bytes.length): RecordDigest {
+export function digestOf(
+  bytes: Uint8Array,
+  start = 0,
+  end: number = bytes.length,
+  reused?: { high: number; low: number },
+): RecordDigest {
   let identityBytes = bytes[start + 1] ?? 0;
   let identityStart = Math.min(start + 2, end);
   if (identityBytes >= 0x80) {
@@ -379,7 +384,7 @@ export function digestOf(bytes: Uint8Array, start = 0, end: number = bytes.lengt
   }
   if (identityBytes === EMPTY_IDENTITY_BYTES) return ABSENT_DIGEST;
   const identityEnd = Math.min(identityStart + identityBytes, end);
-  return hash64(bytes, identityStart, identityEnd, DIGEST_SEEDS);
+  return hash64(bytes, identityStart, identityEnd, DIGEST_SEEDS, reused);
 }
 
 /**
@@ -416,6 +421,8 @@ export function isTombstoneRecord(bytes: Uint8Array): boolean {
 }
 
 export function identityEndOf(bytes: Uint8Array, start: number): number {
+  const shortBytes = bytes[start + 1];
+  if (shortBytes !== undefined && shortBytes < 0x80) return start + 2 + shortBytes;
   const reader = new ByteReader(bytes, start + 1);
   const identityBytes = reader.varint();
   return reader.offset + identityBytes;

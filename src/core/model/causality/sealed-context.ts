@@ -13,10 +13,10 @@ import { ByteReader, ByteWriter, allocTransient } from "../../base/bytes.ts";
 import type { SipKey } from "../../base/hashes/siphash.ts";
 import { sipHash } from "../../base/hashes/siphash.ts";
 import type { CausalContext } from "./context.ts";
+import { MAC_BYTES } from "./context-token.ts";
 import { entriesBytes, readContext, writeEntries } from "./record-codec.ts";
 
 const VERSION = 1;
-const MAC_BYTES = 8;
 
 export function sealContext(secret: SipKey, key: string, context: CausalContext): Uint8Array {
   const end = MAC_BYTES + 1 + entriesBytes(context);
@@ -58,9 +58,4 @@ export function openContext(
   if (reader.u8() !== VERSION) return undefined;
   const context = readContext(reader, entriesMax);
   return reader.finished ? context : undefined;
-}
-
-/** Returns true if the token holds the empty context. It does not verify the MAC. */
-export function isEmptySealedContext(token: Uint8Array): boolean {
-  return token.length === MAC_BYTES + 2 && token[MAC_BYTES + 1] === 0;
 }

@@ -76,7 +76,17 @@ export function applySteps(
   author: MutationAuthor,
 ): CausalRecord | IncrementError {
   const builder = new DeltaBuilder(record, author);
-  for (const step of steps) {
+  for (let at = 0; at < steps.length; at++) {
+    let step = steps[at]!;
+    // Each addition would replace the dot of the one before it.
+    for (
+      let next = steps[at + 1];
+      step.kind === "add" && next?.kind === "add";
+      next = steps[++at + 1]
+    ) {
+      if (next.path !== step.path) break;
+      step = { ...step, amount: addDecimals(step.amount, next.amount) };
+    }
     const problem = builder.apply(step);
     if (problem !== undefined) return problem;
   }

@@ -81,10 +81,16 @@ export function checkKey(bucket: string, userKey: string): string | undefined {
   return undefined;
 }
 
+/** A request asks several times for its bucket, and a new string must be hashed for each lookup. */
+const lastBucket = { keyspace: "/", name: "" };
+
 /** Accepts a key of any kind, or a keyspace. */
 export function bucketOf(key: string): string {
+  if (key.startsWith(lastBucket.keyspace)) return lastBucket.name;
   const slash = key.indexOf("/");
-  return key.slice(0, isOrderedMark(key.charCodeAt(slash - 1)) ? slash - 1 : slash);
+  const name = key.slice(0, isOrderedMark(key.charCodeAt(slash - 1)) ? slash - 1 : slash);
+  if (slash > 0) [lastBucket.keyspace, lastBucket.name] = [key.slice(0, slash + 1), name];
+  return name;
 }
 
 /** Returns the text after the keyspace. For ordered keys, see `partitionKeyOf`. */

@@ -482,9 +482,7 @@ export class Replica {
     stamp: number,
     canUseReserve: boolean,
   ): Steps<boolean> {
-    const entry = this.#isJournaled(group)
-      ? yield* this.#entryOfCommit(commit, group, stamp)
-      : undefined;
+    const entry = yield* this.#entryOfCommit(commit, group, stamp);
     return entry === undefined || this.#journals.append(entry, canUseReserve);
   }
 
@@ -501,7 +499,7 @@ export class Replica {
     // The replacement of an unreadable row ends the term, which must know the commit's fate by
     // then.
     if (merged.some(({ before }) => before === DAMAGED)) return "refused";
-    const entry = this.#isJournaled(rows)
+    const entry = this.isJournaled(rows)
       ? complete(this.#entryOfCommit(commit, rows, stamp))
       : undefined;
     this.#persistRows(commit.partition, merged, waiter, entry);
@@ -510,8 +508,9 @@ export class Replica {
     return "stored";
   }
 
-  #isJournaled(rows: readonly { readonly key: Key }[]): boolean {
-    return rows.some(({ key }) => this.#journals.covers(key));
+  isJournaled(rows: readonly { readonly key: Key }[]): boolean {
+    for (const { key } of rows) if (this.#journals.covers(key)) return true;
+    return false;
   }
 
   /** The entry has the rows of all buckets, because a journal may start between two steps. */
@@ -586,30 +585,25 @@ export class Replica {
   mergeChosen(partition: number, rows: readonly RowDelta[], canUseReserve: boolean): boolean {
     const rowIds = rows.map(({ key }) => ({ partition, key }));
     this.prefetch(rowIds);
-    return rows.every(({ key, delta: bytes }, at) => {
-      const rowId = rowIds[at]!;
-      if (this.#replacesRow(rowId, bytes)) {
-        return this.#persist(
-          rowId,
-          wrapRecord(0, bytes),
-          undefined,
-          undefined,
-          undefined,
-          canUseReserve,
-        );
-      }
-      const delta = decodeRecord(bytes);
-      if (delta === undefined) return true;
-      const { skippedChanges } = this;
-      const isStored = this.storeChosen(
-        partition,
-        [{ key, delta, isMinted: false }],
-        canUseReserve,
-        false,
-      );
-      if (this.skippedChanges > skippedChanges) this.#rowsWithoutEntry.add(key);
-      return isStored;
-    });
+    for (let at = 0; at < rows.length; at++) {
+      if (!this.#mergeChosenRow(rowIds[at]!, rows[at]!.delta, canUseReserve)) return false;
+    }
+    return true;
+  }
+
+  #mergeChosenRow(rowId: RowId, bytes: Uint8Array, canUseReserve: boolean): boolean {
+    if (this.#replacesRow(rowId, bytes)) {
+      const row = wrapRecord(0, bytes);
+      return this.#persist(rowId, row, undefined, undefined, undefined, canUseReserve);
+    }
+    const delta = decodeRecord(bytes);
+    if (delta === undefined) return true;
+    const { partition, key } = rowId;
+    const { skippedChanges } = this;
+    const changes = [{ key, delta, isMinted: false }];
+    const isStored = this.storeChosen(partition, changes, canUseReserve, false);
+    if (this.skippedChanges > skippedChanges) this.#rowsWithoutEntry.add(key);
+    return isStored;
   }
 
   /**
@@ -855,7 +849,7 @@ export class Replica {
     deltas: readonly RowDelta[],
     stamp: number,
   ): JournaledWrite | undefined {
-    if (!this.#isJournaled(merged)) return undefined;
+    if (!this.isJournaled(merged)) return undefined;
     const rows = merged.flatMap(({ key, before, row }, at) => {
       return writtenRows(key, before, recordBytesOf(row), deltas[at]!.delta);
     });

@@ -23,7 +23,6 @@ import type { LogStore } from "./log-store.ts";
 import {
   type AcceptorRequest,
   type AcceptorResponse,
-  groupsOf,
   type LogAccept,
   type LogEntry,
   type LogRejection,
@@ -32,6 +31,7 @@ import type { StoredReplies } from "./stored-replies.ts";
 
 /** This node's rows. The methods that write return false if the disk has no space. */
 export interface ChosenRows {
+  isJournaled(rows: readonly LogRow[]): boolean;
   /** Adds a group of a chosen entry to the journals. Its rows must be merged next. */
   journalChosen(
     commit: { readonly partition: number; readonly sequence: number },
@@ -93,7 +93,13 @@ export class LogAcceptor {
     // A confirmation would let a former leader answer from rows that lack the new leader's writes.
     if (this.isPreempted(request)) return "preempted";
     if (request.kind === "log-confirm") {
-      respond(now, { kind: "log-confirmed", partition, ballot, round: request.round });
+      respond(now, {
+        kind: "log-confirmed",
+        partition,
+        ballot,
+        round: request.round,
+        root: undefined,
+      });
       return undefined;
     }
     log.writtenAt = now;
@@ -179,25 +185,30 @@ export class LogAcceptor {
     planned: PlannedRows | undefined,
     canUseReserve: boolean,
   ): Steps<boolean> {
-    const { token, stamp } = entry;
-    const changes = planned && groupsOf(entry, planned.changes);
+    const { token, stamp, groupSizes } = entry;
     const size = this.#sliceRows;
-    for (const [at, rows] of groupsOf(entry, entry.rows).entries()) {
-      // A token is a wall-clock time, so it stands in for the stamp of a leader without journals.
-      const commit = { partition, sequence: token + at };
-      if (!(yield* this.#rows.journalChosen(commit, rows, stamp || token, canUseReserve))) {
-        return false;
+    let from = 0;
+    for (let group = 0; group < groupSizes.length; group++) {
+      const end = from + groupSizes[group]!;
+      const rows = partOf(entry.rows, from, end);
+      if (this.#rows.isJournaled(rows)) {
+        // A token is a wall-clock time, so it stands in for the stamp of a leader without journals.
+        const commit = { partition, sequence: token + group };
+        if (!(yield* this.#rows.journalChosen(commit, rows, stamp || token, canUseReserve))) {
+          return false;
+        }
       }
-      for (let from = 0; from < rows.length; from += size) {
-        if (from > 0) yield size;
+      while (from < end) {
+        const to = Math.min(from + size, end);
         const isStored = planned
           ? this.#rows.storeChosen(
               partition,
-              changes![at]!.slice(from, from + size),
+              partOf(planned.changes, from, to),
               planned.canUseReserve,
             )
-          : this.#rows.mergeChosen(partition, rows.slice(from, from + size), canUseReserve);
+          : this.#rows.mergeChosen(partition, partOf(entry.rows, from, to), canUseReserve);
         if (!isStored) return false;
+        if ((from = to) < end) yield size;
       }
     }
     return true;
@@ -207,7 +218,7 @@ export class LogAcceptor {
     const { partition, ballot, sequence, entry, canUseReserve } = request;
     const { tail, isMerged } = this.#store.log(partition);
     const done = (at: Instant): void => {
-      respond(at, { kind: "log-accepted", partition, ballot, sequence });
+      respond(at, { kind: "log-accepted", partition, ballot, sequence, root: undefined });
     };
     const last = tail !== undefined && isSameBallot(tail.ballot, ballot) ? tail : undefined;
     // Rule L3: A late request must not replace a later entry of its ballot, which may be chosen.
@@ -236,4 +247,9 @@ export class LogAcceptor {
     this.#onStored(now, partition, isNext ? entry.rows : [...previous.rows, ...entry.rows]);
     return undefined;
   }
+}
+
+/** Like `slice`, without a copy of a whole list. */
+function partOf<Item>(items: readonly Item[], from: number, to: number): readonly Item[] {
+  return to - from === items.length ? items : items.slice(from, to);
 }

@@ -66,7 +66,7 @@ import {
 } from "./messages.ts";
 import { LogRecovery, type RowRefill } from "./recovery.ts";
 import { StoredReplies } from "./stored-replies.ts";
-import { Voters } from "./voters.ts";
+import { PromptPeers, Voters } from "./voters.ts";
 import { WaitingEntries } from "./waiting-entries.ts";
 
 /** An envelope is sent when it reaches this size, so that it cannot delay other traffic. */
@@ -110,6 +110,7 @@ export interface CommitLogsDeps {
 }
 
 interface OpenEnvelope {
+  readonly to: NodeId;
   /** The GC epoch in which the messages were produced. */
   readonly gcEpoch: number;
   readonly messages: LogMessage[];
@@ -127,7 +128,8 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
   readonly #unsettled: Set<number> = new Set();
   readonly #deadline: Deadline = new Deadline(this);
   readonly #deferred: ((now: Instant) => void)[] = [];
-  readonly #outbox: Map<NodeId, OpenEnvelope> = new Map();
+  /** At most one for each peer. A `Map` would keep old envelopes from being collected. */
+  readonly #outbox: OpenEnvelope[] = [];
   readonly #waiting: WaitingEntries;
   #fullUntil: Instant = Number.NEGATIVE_INFINITY;
 
@@ -161,6 +163,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
         },
       ),
       pending: deps.pending,
+      promptPeers: new PromptPeers(),
       deadlines: deps.deadlines,
       random,
       layout,
@@ -348,7 +351,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
   }
 
   get needsFlush(): boolean {
-    return this.#deferred.length > 0 || this.#outbox.size > 0;
+    return this.#deferred.length > 0 || this.#outbox.length > 0;
   }
 
   /** Call this at the end of every tick. It starts the due rounds, and sends the messages. */
@@ -357,7 +360,8 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       for (const task of this.#deferred) task(now);
       this.#deferred.length = 0;
     }
-    if (this.#outbox.size > 0) for (const peer of this.#outbox.keys()) this.#sendEnvelope(peer);
+    if (this.#outbox.length === 0) return;
+    for (const open of this.#outbox.splice(0)) this.#sendEnvelope(open);
   }
 
   onLayout(now: Instant, _layout: Layout, before: Layout): void {
@@ -507,22 +511,21 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
       : 32 +
         ("spans" in message ? 24 * message.spans.length + (message.reply?.outcome.length ?? 0) : 0);
     const gcEpoch = this.#env.gcEpoch();
-    const open = this.#outbox.get(to);
+    const outbox = this.#outbox;
+    let at = 0;
+    while (at < outbox.length && outbox[at]!.to !== to) at++;
+    const open = at < outbox.length ? outbox[at] : undefined;
     // Rule L36: The receiver judges the age of all messages by the GC epoch of their envelope.
     if (open?.gcEpoch === gcEpoch && open.bytes + bytes <= ENVELOPE_BYTES_MAX) {
       open.messages.push(message);
       open.bytes += bytes;
       return;
     }
-    this.#sendEnvelope(to);
-    this.#outbox.set(to, { gcEpoch, messages: [message], bytes });
+    outbox[at] = { to, gcEpoch, messages: [message], bytes };
+    if (open !== undefined) this.#sendEnvelope(open);
   }
 
-  #sendEnvelope(to: NodeId): void {
-    const open = this.#outbox.get(to);
-    if (open === undefined) return;
-    const { gcEpoch, messages } = open;
-    this.#outbox.delete(to);
+  #sendEnvelope({ to, gcEpoch, messages }: OpenEnvelope): void {
     this.#deps.effects.send(to, { kind: "commit-log", gcEpoch, messages });
   }
 }

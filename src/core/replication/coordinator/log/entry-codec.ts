@@ -38,17 +38,18 @@ export function withEncoding(entry: LogEntry): LogEntry & { readonly encoded: Ui
 export function decodeEntry(encoded: Uint8Array): LogEntry | undefined {
   const reader = new ByteReader(encoded);
   const token = reader.varint();
-  const groupSizes: number[] = [];
+  const groups = reader.varint();
+  if (groups > reader.remaining) return undefined;
+  // An array that grows from empty takes room for 17 elements.
+  const groupSizes = new Array<number>(groups);
   let count = 0;
-  for (let left = reader.varint(); left > 0; left--) {
-    const size = reader.varint();
-    if (size === 0) return undefined;
-    groupSizes.push(size);
-    count += size;
+  for (let at = 0; at < groups; at++) {
+    const size = (groupSizes[at] = reader.varint());
+    if (size === 0 || (count += size) > reader.remaining) return undefined;
   }
-  const rows: LogRow[] = [];
-  while (rows.length < count && !reader.failed) {
-    rows.push({ key: key.read(reader), delta: readBytes(reader), result: readBytes(reader) });
+  const rows = new Array<LogRow>(count);
+  for (let at = 0; at < count && !reader.failed; at++) {
+    rows[at] = { key: key.read(reader), delta: readBytes(reader), result: readBytes(reader) };
   }
   const stamp = reader.varint();
   const fenceMs = reader.varint();

@@ -7,6 +7,7 @@ import type { NodeId } from "../../../model/ring/node-id.ts";
 import type { RowDelta } from "../../../protocol/messages.ts";
 import type { PartitionRoot } from "./partition-root.ts";
 import type { PendingRows } from "./pending-rows.ts";
+import type { PromptPeers } from "./voters.ts";
 import type { LogAcceptor, Refusal } from "./acceptor.ts";
 import type { DirectCommits } from "./direct-commits.ts";
 import type { LogStore } from "./log-store.ts";
@@ -26,6 +27,7 @@ export interface LogEnv {
   readonly replies: StoredReplies;
   readonly direct: DirectCommits;
   readonly pending: PendingRows;
+  readonly promptPeers: PromptPeers;
   readonly deadlines: DeadlineWheel;
   readonly random: Random;
   readonly layout: () => Layout;

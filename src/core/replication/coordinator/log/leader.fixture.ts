@@ -12,6 +12,7 @@ import { Completions, NO_TOKEN } from "../../../protocol/completions.ts";
 import type { LogProposal } from "./log-term.ts";
 import type { PartitionRoot } from "./partition-root.ts";
 import { PendingRows } from "./pending-rows.ts";
+import { PromptPeers } from "./voters.ts";
 import { ReplyStore } from "./reply-store.ts";
 import type { RowWrite } from "../../../storage/engine.ts";
 import { type ChosenRows, LogAcceptor } from "./acceptor.ts";
@@ -124,6 +125,7 @@ export class ScriptedLeader {
         },
       }),
       proposer: 1,
+      promptPeers: new PromptPeers(),
       isVolatile: false,
       pending: new PendingRows((key, added) => void (added ?? this.events.push(`undone ${key}`))),
       random: { integer: () => 0 } as unknown as LogEnv["random"],
@@ -259,6 +261,7 @@ export class ScriptedLeader {
     };
     const rows = {
       skippedChanges: 0,
+      isJournaled: () => true,
       journalChosen: (_commit, list, _stamp, canUseReserve) => {
         this.journaled.push(keysOf(list));
         return withoutWork(hasSpace(this.journalSpace, canUseReserve));

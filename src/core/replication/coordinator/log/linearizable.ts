@@ -45,6 +45,7 @@ import { type AdmittedRequest, CoordinatorOperation, withReceipt } from "../oper
 import { checkExpiryConfirmed, type Commit, type Plan, type PlannedWrite } from "../plans/plan.ts";
 import { NO_READS, PreparedKeys, type Reads } from "../plans/prepare.ts";
 import { storePlainPut } from "../plans/plain-put.ts";
+import { STILL_WAITING } from "../plans/turns.ts";
 import { storedOutcome } from "../plans/value-plan.ts";
 import { DirectWrite } from "./direct-commits.ts";
 import { bitCount } from "../../../base/bit-count.ts";
@@ -292,6 +293,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   #onPlanned(now: Instant, result: Commit | Outcome, reads: Reads): void {
     const { env, admitted } = this;
     const { request, rowId } = admitted;
+    // This outcome says nothing about the data, so it needs no confirmation.
+    if (result === STILL_WAITING) return this.#refuse(now, STILL_WAITING);
     const isPartial = result.kind === "commit" && result.isPartial === true;
     const isAlone = isPartial || this.#hasCommitted || result.kind === "failed";
     const commands = isAlone ? NO_COMMANDS : this.#later;

@@ -196,19 +196,15 @@ export class LogStore {
     partition: number,
     tail: LogTail,
     canUseReserve: boolean,
-    writes: RowWrite[],
+    others: readonly RowWrite[],
     done?: Done,
   ): boolean {
     const { ballot, sequence, entry, previous } = tail;
     assert(ballot.counter > 0 && sequence > 0, "log {} gets a tail of no leader", partition);
     const log = this.log(partition);
-    const add = (at: number, source: LogEntry): void => {
-      const [key, row] = [log.entryKeys[at % 2]!, entryRow(ballot, at, source)];
-      writes.push({ partition: LOG_PARTITION, key, row, canUseReserve });
-    };
-    add(sequence, entry);
+    const writes = [...others, entryWrite(log, ballot, sequence, entry, canUseReserve)];
     if (previous !== log.tail?.entry || sequence !== log.tail.sequence + 1) {
-      add(sequence - 1, previous);
+      writes.push(entryWrite(log, ballot, sequence - 1, previous, canUseReserve));
     }
     if (!this.#writeLog(writes, done)) return false;
     log.tail = tail;
@@ -276,13 +272,20 @@ function removals(keys: readonly Key[]): RowWrite[] {
   return keys.map((key) => ({ partition: LOG_PARTITION, key, row: undefined }));
 }
 
-function entryRow(ballot: Ballot, sequence: number, entry: LogEntry): Uint8Array {
+function entryWrite(
+  { entryKeys }: PartitionLog,
+  ballot: Ballot,
+  sequence: number,
+  entry: LogEntry,
+  canUseReserve: boolean,
+): RowWrite {
   const { encoded } = withEncoding(entry);
   const writer = new ByteWriter(allocTransient(ENTRY_HEAD_BYTES_MAX + encoded.length));
   writeBallot(writer, ballot);
   writer.varint(sequence);
   writer.raw(encoded);
-  return writer.view();
+  const key = entryKeys[sequence % 2]!;
+  return { partition: LOG_PARTITION, key, row: writer.view(), canUseReserve };
 }
 
 function readEntryRow(reader: ByteReader): Omit<LogTail, "previous"> | undefined {

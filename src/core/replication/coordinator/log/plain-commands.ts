@@ -4,11 +4,13 @@
  */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
+import { UNUSABLE_CONTEXT } from "../../../model/causality/context-token.ts";
 import { decodeRecord } from "../../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../../model/causality/record.ts";
 import { isDead, nextTime } from "../../../model/causality/register.ts";
-import { onlyValueOf } from "../../../model/causality/simple-overwrite.ts";
+import { onlyDotOf, onlyValueOf } from "../../../model/causality/simple-overwrite.ts";
 import { hasMarker } from "../../../model/crdt/data-type.ts";
+import { versionOfDot } from "../../../model/crdt/key-version.ts";
 import type { CoreReceipt, Outcome } from "../../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../../protocol/requests.ts";
 import { OverwriteChange, type RowChange } from "../../../protocol/row-change.ts";
@@ -42,8 +44,13 @@ export function plainGet(
   if (env.pending.has(key) || env.openKeys.has(key)) return undefined;
   const bytes = env.localReplica.recordBytes(partition, key);
   if (bytes === DAMAGED) return undefined;
-  const only = bytes && get.ignoresContext ? onlyValueOf(bytes) : undefined;
-  if (only !== undefined) return { kind: "found", siblings: [only], context: EMPTY_BYTES, receipt };
+  const only = bytes && onlyValueOf(bytes);
+  if (only !== undefined) {
+    const siblings = [only];
+    if (get.ignoresContext) return { kind: "found", siblings, context: EMPTY_BYTES, receipt };
+    const version = versionOfDot(onlyDotOf(bytes!, 0)!);
+    return { kind: "found", siblings, context: UNUSABLE_CONTEXT, receipt, version };
+  }
   const record = bytes === undefined ? EMPTY_RECORD : decodeRecord(bytes);
   if (record === undefined || !isPlainRecord(now, env, { partition, key }, record)) {
     return undefined;
@@ -89,7 +96,11 @@ export function plainPutOutcome(
   receipt: CoreReceipt,
 ): Outcome {
   if (put.ignoresContext) return { kind: "stored", context: EMPTY_BYTES, receipt };
-  return storedOutcome(env, put, change.delta, receipt);
+  if (change.overwrite === undefined) return storedOutcome(env, put, change.delta, receipt);
+  const { high, low } = env.identity;
+  const { epoch, n } = change.overwrite;
+  const version = versionOfDot({ high, low, epoch, n });
+  return { kind: "stored", context: UNUSABLE_CONTEXT, receipt, version };
 }
 
 export function isExpired(record: CausalRecord, wallMs: number): boolean {

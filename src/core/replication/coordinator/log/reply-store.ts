@@ -1,10 +1,11 @@
 /**
  * The replies of recent calls, in memory. See docs/internals/exactly-once.md.
  *
+ *     entry     │ partition u16 │ the latest time of a call u48 │ replies blob │
  *     reply     │ call ID │ token u64 │ payload blob │
  *
- * The replies stay encoded, in blocks, and have no index, because a healthy cluster never reads
- * them.
+ * The replies stay encoded, and have no index, because a healthy cluster never reads them. All logs
+ * append to the same block, which therefore stays in the CPU's cache.
  */
 import { assert } from "../../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../../base/bytes.ts";
@@ -21,35 +22,26 @@ export const RETENTION_MS = 60_000;
 /** The most bytes that a reply needs beside its payload. */
 export const REPLY_HEAD_BYTES: number = CALL_ID_BYTES_MAX + 13;
 const BYTES_MAX = 32 * 1024 * 1024;
-/** A block is forgotten as a whole, so it takes replies only for this part of the retention. */
-const BLOCK = { ratio: 1 / 16, bytes: 8 * 1024, overheadBytes: 400 };
+/** The most bytes that an entry needs beside its replies. */
+const ENTRY_HEAD_BYTES = 13;
+/** A block is forgotten as a whole, so it takes only this part of the retention and the budget. */
+const BLOCK = { ratio: 1 / 16, bytes: 16 * 1024, overheadBytes: 400 };
 
 interface Block {
-  readonly owner: LogReplies;
   readonly writer: ByteWriter;
   readonly createdAt: Instant;
-  /** The value of `#addedBytes` at that time. */
-  readonly addedBefore: number;
   earliestMs: number;
   latestMs: number;
 }
 
-/** The replies of one commit log. */
-class LogReplies {
-  /** Oldest first. */
-  readonly blocks: Block[] = [];
-  /** The times of the latest call that has been forgotten, and of the latest resent one. */
-  forgottenMs = 0;
-  resentMs = 0;
-}
-
 export class ReplyStore {
   readonly #bytesMax: number;
-  readonly #logs: (LogReplies | undefined)[] = [];
   /** Oldest first. */
   readonly #blocks: Block[] = [];
-  #addedBytes = 0;
-  #forgottenBytes = 0;
+  /** By partition, the times of the latest call that has been forgotten, and of a resent one. */
+  readonly #forgottenMs: number[] = [];
+  readonly #resentMs: number[] = [];
+  #bytes = 0;
 
   constructor(bytesMax: number = BYTES_MAX) {
     this.#bytesMax = Math.min(bytesMax, BYTES_MAX);
@@ -57,12 +49,19 @@ export class ReplyStore {
 
   /** Adds the encoded replies of a chosen entry. */
   add(now: Instant, partition: number, replies: Uint8Array): void {
-    const block = this.#blockFor(now, partition, replies.length);
-    block.writer.raw(replies);
-    for (const reader = new ByteReader(replies); reader.remaining > 0;) {
-      noteCall(block, readCallId(reader));
-      skipReply(reader);
+    this.#forget(now);
+    const block = this.#blockFor(now, ENTRY_HEAD_BYTES + replies.length);
+    let latestMs = 0;
+    for (const reader = new ByteReader(replies); reader.remaining > 0; skipReply(reader)) {
+      const { timeMs, isResent } = readCallId(reader);
+      block.earliestMs = Math.min(block.earliestMs, timeMs);
+      latestMs = Math.max(latestMs, timeMs);
+      if (isResent) raise(this.#resentMs, partition, timeMs);
     }
+    block.latestMs = Math.max(block.latestMs, latestMs);
+    block.writer.u16(partition);
+    block.writer.u48(latestMs);
+    block.writer.blob(replies);
   }
 
   /** Returns the replies, oldest first. A first request can only find those of a resent one. */
@@ -70,70 +69,64 @@ export class ReplyStore {
     partition: number,
     call: CallId,
   ): { readonly token: number; readonly payload: Uint8Array }[] {
-    const { blocks, resentMs } = this.#of(partition);
-    const found = [];
-    for (const block of call.isResent || call.timeMs <= resentMs ? blocks : []) {
+    const found: { readonly token: number; readonly payload: Uint8Array }[] = [];
+    if (!call.isResent && call.timeMs > (this.#resentMs[partition] ?? 0)) return found;
+    for (const block of this.#blocks) {
       if (call.timeMs < block.earliestMs || call.timeMs > block.latestMs) continue;
-      const reader = new ByteReader(block.writer.bytes, 0, block.writer.length);
-      while (reader.remaining > 0) {
-        if (!isSameCall(call, readCallId(reader))) skipReply(reader);
-        else found.push({ token: reader.u64(), payload: reader.blob() });
-      }
+      forEachEntry(block, (owner, _, reader) => {
+        while (owner === partition && reader.remaining > 0) {
+          if (!isSameCall(call, readCallId(reader))) skipReply(reader);
+          else found.push({ token: reader.u64(), payload: reader.blob() });
+        }
+      });
     }
     return found;
   }
 
   mayHaveForgotten(partition: number, { timeMs }: CallId): boolean {
-    return timeMs <= this.#of(partition).forgottenMs;
-  }
-
-  #of(partition: number): LogReplies {
-    return (this.#logs[partition] ??= new LogReplies());
+    return timeMs <= (this.#forgottenMs[partition] ?? 0);
   }
 
   /** Returns a block with room for these bytes. */
-  #blockFor(now: Instant, partition: number, bytes: number): Block {
-    this.#forget(now);
-    const owner = this.#of(partition);
-    let block = owner.blocks.at(-1);
-    if (block === undefined || !this.#isOpen(now, block, bytes)) {
-      const isBusy = block !== undefined && block.writer.length > BLOCK.bytes / 2;
-      const writer = new ByteWriter(isBusy ? BLOCK.bytes : bytes);
-      const addedBefore = this.#addedBytes;
-      block = { owner, writer, createdAt: now, addedBefore, earliestMs: Infinity, latestMs: 0 };
-      owner.blocks.push(block);
-      this.#blocks.push(block);
-    } else this.#addedBytes -= bytesOf(block);
-    block.writer.reserve(bytes);
-    this.#addedBytes += bytesOf(block);
+  #blockFor(now: Instant, bytes: number): Block {
+    const last = this.#blocks.at(-1);
+    const isOpen = last !== undefined && now - last.createdAt < RETENTION_MS * BLOCK.ratio;
+    if (isOpen && last.writer.length + bytes <= last.writer.bytes.length) return last;
+    // The blocks grow with the rate of the replies.
+    const doubled = isOpen ? 2 * last.writer.bytes.length : 0;
+    const usual = Math.min(doubled, BLOCK.bytes, Math.floor(this.#bytesMax * BLOCK.ratio));
+    const writer = new ByteWriter(Math.max(bytes, usual));
+    const block = { writer, createdAt: now, earliestMs: Infinity, latestMs: 0 };
+    this.#blocks.push(block);
+    this.#bytes += bytesOf(block);
     return block;
-  }
-
-  #isOpen(now: Instant, { writer, createdAt, addedBefore }: Block, bytes: number): boolean {
-    return (
-      writer.length + bytes <= BLOCK.bytes &&
-      now - createdAt < RETENTION_MS * BLOCK.ratio &&
-      this.#addedBytes - addedBefore < this.#bytesMax * BLOCK.ratio
-    );
   }
 
   #forget(now: Instant): void {
     for (let block = this.#blocks[0]; block !== undefined; block = this.#blocks[0]) {
-      const fits = this.#addedBytes - this.#forgottenBytes <= this.#bytesMax;
-      if (fits && now - block.createdAt < RETENTION_MS) return;
+      if (this.#bytes <= this.#bytesMax && now - block.createdAt < RETENTION_MS) return;
       this.#blocks.shift();
-      const oldest = block.owner.blocks.shift();
-      assert(oldest === block, "a log would forget replies without noting their time");
-      block.owner.forgottenMs = Math.max(block.owner.forgottenMs, block.latestMs);
-      this.#forgottenBytes += bytesOf(block);
+      // Rule L24: A search must know that it cannot rule out these calls any more.
+      forEachEntry(block, (partition, latestMs) => raise(this.#forgottenMs, partition, latestMs));
+      this.#bytes -= bytesOf(block);
     }
   }
 }
 
-function noteCall(block: Block, { timeMs, isResent }: CallId): void {
-  block.earliestMs = Math.min(block.earliestMs, timeMs);
-  block.latestMs = Math.max(block.latestMs, timeMs);
-  if (isResent) block.owner.resentMs = Math.max(block.owner.resentMs, timeMs);
+function forEachEntry(
+  { writer }: Block,
+  visit: (partition: number, latestMs: number, replies: ByteReader) => void,
+): void {
+  for (const reader = new ByteReader(writer.bytes, 0, writer.length); reader.remaining > 0;) {
+    const [partition, latestMs, length] = [reader.u16(), reader.u48(), reader.varint()];
+    assert(length <= reader.remaining, "a block of replies ends within an entry");
+    visit(partition, latestMs, new ByteReader(writer.bytes, reader.offset, reader.offset + length));
+    reader.skip(length);
+  }
+}
+
+function raise(times: number[], partition: number, timeMs: number): void {
+  times[partition] = Math.max(times[partition] ?? 0, timeMs);
 }
 
 function skipReply(reader: ByteReader): void {

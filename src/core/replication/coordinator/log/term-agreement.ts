@@ -44,7 +44,7 @@ export class TermAgreement {
       this.#matched = 0;
       this.#lastRoot = undefined;
     }
-    if (this.#matched === ~(-2 << (this.#voters.nodes.length - 1))) return;
+    if (this.#matched === this.#voters.all) return;
     const own = rootOf(this.#partition);
     if (own === undefined) return;
     this.#matched |= this.#voters.bitOf(self);

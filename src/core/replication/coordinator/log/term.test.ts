@@ -357,6 +357,79 @@ test("term: the reads of a tick share a round, and later ones share the next", (
   assert.deepEqual([node.takeEvents(), node.takeSent()], [["read three", "read four"], []]);
 });
 
+/** Returns a leader whose peers have all voted, and whose rows agree with theirs. */
+function settledLeader(peers: readonly string[] = ["b", "c"]): ScriptedLeader {
+  const node = new ScriptedLeader(1 + peers.length).lead(peers);
+  node.root = { high: 1, low: 1 };
+  for (const peer of peers) node.confirm(peer, 0, node.root);
+  return node;
+}
+
+test("term: a read asks only a quorum, and the others once that is late", () => {
+  const node = settledLeader();
+  node.read("x");
+  assert.deepEqual(node.takeSent(), ["b confirm 1"]);
+  node.advance(9);
+  node.confirm("b", 1);
+  node.advance(50);
+  assert.deepEqual([node.takeEvents(), node.takeSent()], [["read x"], []]);
+  node.read("y");
+  node.flush();
+  node.advance(10);
+  assert.deepEqual(node.takeSent(), ["b confirm 2", "c confirm 2"]);
+  node.confirm("c", 2);
+  node.confirm("b", 2);
+  node.read("z");
+  assert.deepEqual([node.takeEvents(), node.takeSent()], [["read y"], ["c confirm 3"]]);
+  node.term.end(node.now);
+  node.advance(50);
+  assert.deepEqual(node.takeSent(), []);
+});
+
+test("term: of five voters, a read avoids only the one that was late", () => {
+  const node = settledLeader(["b", "c", "d", "e"]);
+  node.read("x");
+  assert.deepEqual(node.takeSent(), ["b confirm 1", "c confirm 1"]);
+  node.confirm("b", 1);
+  node.advance(10);
+  assert.deepEqual([node.takeEvents(), node.takeSent()], [[], ["d confirm 1", "e confirm 1"]]);
+  node.confirm("e", 1);
+  node.read("y");
+  assert.deepEqual(node.takeSent(), ["b confirm 2", "d confirm 2"]);
+});
+
+test("term: a read asks all voters across regions, without an agreement, or if one has not voted", () => {
+  for (const unsettle of [
+    (node: ScriptedLeader) => (node.layout.regions = ["east", "west"]),
+    (node: ScriptedLeader) => node.layout.epoch++,
+    (node: ScriptedLeader) => node.term.onPeerLost(nodeId("c")),
+  ]) {
+    const node = settledLeader();
+    unsettle(node);
+    node.read("x");
+    node.flush();
+    node.advance(50);
+    assert.deepEqual(node.takeSent(), ["b confirm 1", "c confirm 1"]);
+  }
+});
+
+test("rule L13: an outcome that only waits for an entry gets a confirmation, and no entry", () => {
+  for (const fate of ["chosen [] 1", "dropped []"]) {
+    const node = new ScriptedLeader().lead();
+    node.propose("x");
+    node.takeSent();
+    node.propose("");
+    node.accept("b");
+    assert.deepEqual(node.takeEvents().slice(-1), ["chosen [x] 1"]);
+    assert.deepEqual(node.takeSent(), ["b confirm 1", "c confirm 1"]);
+    if (fate === "dropped []") node.term.end(node.now);
+    else node.confirm("b", 1);
+    assert.deepEqual(node.takeEvents().slice(-1), [fate]);
+    node.advance(100);
+    assert.equal(node.takeSent().length, fate === "dropped []" ? 0 : 2, "the idle entry follows");
+  }
+});
+
 test("term: across regions rounds overlap, and a later one confirms the earlier ones", () => {
   const node = new ScriptedLeader(2).lead();
   node.layout.regions = ["near", "far"];

@@ -45,6 +45,9 @@ import type { Voters } from "./voters.ts";
 const ENTRY_BYTES = 512 * 1024;
 const ENTRY_SLICES = 8;
 export const RESEND_MS = { min: 100, max: 400 } as const;
+/** How long a round of confirmation waits for a bare quorum before it asks the other voters. */
+const HEDGE_MS = 10;
+const ALL_VOTERS = -1;
 /** How long a leader is idle before its first and its second empty entry. */
 const IDLE_MS = { merge: 100, forget: 500 };
 /** Leaves half of the safe integers to a log whose leader has an absurd clock. */
@@ -106,6 +109,9 @@ export class Term implements LogTerm, DeadlineTarget {
   readonly #self: number;
   readonly #deadline: Deadline = new Deadline(this);
   readonly #idle: Deadline = new Deadline({ onDeadline: (now) => this.#startQueued(now) });
+  readonly #hedge: Deadline = new Deadline({ onDeadline: (now) => this.#onHedge(now) });
+  /** The voters to which the last round of confirmation was first sent. */
+  #asked: number = ALL_VOTERS;
   #resendMs: number = RESEND_MS.min;
   /** The time that the last entry, or else the election, has taken. */
   #roundMs: number;
@@ -265,7 +271,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#dropExpired(now);
     if (this.isOver || (this.#round === undefined && this.#reads.length === 0)) return;
     if (this.#round !== undefined) this.#sendRound(~this.#round.accepted, 0);
-    if (this.#reads.length > 0) this.#sendConfirm();
+    if (this.#reads.length > 0) this.#sendConfirm(ALL_VOTERS);
     this.#resendMs = Math.min(2 * this.#resendMs, RESEND_MS.max);
     this.#setResend(now);
   }
@@ -276,6 +282,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.isOver = true;
     this.#env.deadlines.cancel(this.#deadline);
     this.#env.deadlines.cancel(this.#idle);
+    this.#env.deadlines.cancel(this.#hedge);
     this.#owner.currentKeys.clear(this.#current);
     const sent = this.#round;
     this.#round = undefined;
@@ -311,16 +318,36 @@ export class Term implements LogTerm, DeadlineTarget {
       this.#isDeferred = false;
       if (this.isOver) return;
       this.#storeQueued(now);
+      if (this.#round === undefined && !this.isSoleVoter) this.#confirmQueued(now);
       // Rule L10: The next entry tells the acceptors to merge the one before it into their rows.
       if (this.#round === undefined && this.#queue.length > 0) this.#startQueued(now);
       if (this.isOver || (this.#reads.at(-1)?.round ?? 0) <= this.#sentRound) return;
       // Like commits, reads share the next round. Across regions, that wait would be too long.
       if (this.#reads.length > 1 && this.#env.layout().regions.length < 2) return;
       this.#sentRound++;
-      this.#sendConfirm();
+      this.#asked = this.#confirmers;
+      this.#sendConfirm(this.#asked);
+      if (this.#asked !== ALL_VOTERS) this.#env.deadlines.set(this.#hedge, now + HEDGE_MS);
       if (this.#round === undefined && this.#reads.length === 1) this.#setResend(now);
       this.#finishReads(now);
     });
+  }
+
+  /**
+   * A queue without changes and replies only has outcomes that waited for the last entry. They need
+   * a confirmation like any read, and an entry would delay the next commit by a write to the disks.
+   */
+  #confirmQueued(now: Instant): void {
+    const needsEntry = ({ rows, reply }: LogProposal): boolean => rows.length > 0 || !!reply;
+    if (this.#queue.length === 0 || this.#queue.some(needsEntry)) return;
+    const { token, responders } = this;
+    for (const proposal of this.#queue.splice(0)) {
+      // Rule L13: The acceptances of the last entry may be older than the request.
+      this.confirm(proposal.deadlineAt, (at) => {
+        proposal.done(at, this.isOver ? "dropped" : "chosen", token, responders);
+      });
+    }
+    this.#setIdle(now);
   }
 
   #mayStoreDirectly(now: Instant): boolean {
@@ -445,7 +472,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#sentTo = 0;
     this.#sentAt = now;
     this.#roundBeforeEntry = this.#sentRound;
-    this.#sendRound(-1, sentBefore);
+    this.#sendRound(ALL_VOTERS, sentBefore);
     this.#resendMs = this.#firstResendMs;
     this.#setResend(now);
   }
@@ -493,7 +520,27 @@ export class Term implements LogTerm, DeadlineTarget {
     };
   }
 
-  #sendConfirm(): void {
+  /**
+   * The voters that a round of confirmation asks first. A bare quorum is enough, unless the votes
+   * must also show who responds and whose rows agree, or the voters are in several regions.
+   */
+  get #confirmers(): number {
+    const { voters } = this;
+    const isSettled = this.responders === voters.all && this.agreement.isReached();
+    if (!isSettled || this.#env.layout().regions.length > 1) return ALL_VOTERS;
+    const asked = this.#env.promptPeers.quorumOf(voters, this.#self);
+    return asked === voters.all ? ALL_VOTERS : asked;
+  }
+
+  #onHedge(now: Instant): void {
+    for (const [at, node] of this.voters.nodes.entries()) {
+      const isLate = this.#confirmedRounds[at]! < this.#sentRound;
+      if (isLate && (this.#asked & (1 << at)) !== 0) this.#env.promptPeers.onLate(now, node);
+    }
+    this.#sendConfirm(~this.#asked);
+  }
+
+  #sendConfirm(targets: number): void {
     const { ballot, voters } = this;
     const request = {
       kind: "log-confirm",
@@ -502,8 +549,10 @@ export class Term implements LogTerm, DeadlineTarget {
       epoch: voters.epoch,
       round: this.#sentRound,
     } as const;
-    for (const node of voters.nodes) {
-      if (node !== this.#env.self && this.#env.isUp(node)) this.#env.send(node, request);
+    for (let at = 0; at < voters.nodes.length; at++) {
+      const node = voters.nodes[at]!;
+      const isTarget = ((1 << at) & targets & ~this.#self) !== 0;
+      if (isTarget && this.#env.isUp(node)) this.#env.send(node, request);
     }
   }
 
@@ -513,6 +562,7 @@ export class Term implements LogTerm, DeadlineTarget {
       if (this.isOver || first.round > this.#sentRound || !this.isConfirmed(first.round)) return;
       this.#assertCurrent();
       this.#reads.shift();
+      this.#env.deadlines.cancel(this.#hedge);
       if (this.#reads.length > 0) this.#defer();
       this.#resendMs = this.#firstResendMs;
       for (const done of first.callbacks) done(now);
@@ -617,7 +667,7 @@ export class Term implements LogTerm, DeadlineTarget {
     if (this.isOver) return;
     if (this.#reads.length === 0) env.deadlines.cancel(this.#deadline);
     // Each entry postpones the timer, so a confirmation that one has overtaken is repeated here.
-    else if (this.#reads[0]!.round <= this.#roundBeforeEntry) this.#sendConfirm();
+    else if (this.#reads[0]!.round <= this.#roundBeforeEntry) this.#sendConfirm(ALL_VOTERS);
     if (this.#queue.length > 0) this.#defer();
     else this.#setIdle(now);
     if (this.isLeading) return this.#resumeWaiters(now);

@@ -3,6 +3,7 @@
  * is a majority of both the old and the new owners. In a bitmask, bit i stands for holder i.
  */
 import { assert } from "../../../base/assert.ts";
+import type { Instant } from "../../../base/instant.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
 
@@ -10,6 +11,8 @@ export class Voters {
   readonly epoch: number;
   /** The owners, followed by the other holders. */
   readonly nodes: readonly NodeId[];
+  /** The bitmask of all holders. */
+  readonly all: number;
   /** The number of owners in a quorum. After most were declared lost, it is all survivors. */
   readonly ownersNeeded: number;
   readonly #owners: number;
@@ -20,6 +23,7 @@ export class Voters {
     assert(all.length <= 32, "the holders of partition {} do not fit into a bitmask", partition);
     this.epoch = layout.epochOf(partition);
     this.nodes = all;
+    this.all = this.maskOf(() => true);
     // Rule L32: A majority of the survivors could miss the one that has a chosen entry.
     this.ownersNeeded = layout.hasShrunk(partition) ? owners.length : (owners.length >> 1) + 1;
     this.#owners = this.maskOf((node) => owners.includes(node));
@@ -46,6 +50,37 @@ export class Voters {
     if (!this.hasOwnerQuorum(mask)) return false;
     // Rule L32: In the epoch before or after this one, the co-owners alone form the quorums.
     return this.#coOwners === 0 || 2 * countOf(mask & this.#coOwners) > countOf(this.#coOwners);
+  }
+}
+
+/**
+ * Chooses the voters that confirm a read. Asking only a bare quorum halves the messages of a read.
+ * All logs of a node prefer the same peers, so that their requests share envelopes.
+ *
+ * The choice only affects speed, because a term asks the other voters if a response is late.
+ */
+export class PromptPeers {
+  /** The last time at which each peer was late. */
+  readonly #lateAt: Map<NodeId, Instant> = new Map();
+  /** The results of `quorumOf` since then. */
+  #quorums: WeakMap<Voters, number> = new WeakMap();
+
+  /** Returns a quorum that has the voter `self`, and those peers that were late the longest ago. */
+  quorumOf(voters: Voters, self: number): number {
+    let mask = this.#quorums.get(voters);
+    if (mask !== undefined) return mask;
+    const lateAt = (node: NodeId): number => this.#lateAt.get(node) ?? -1;
+    mask = self;
+    for (const node of voters.nodes.toSorted().sort((one, other) => lateAt(one) - lateAt(other))) {
+      if (!voters.isQuorum(mask)) mask |= voters.bitOf(node);
+    }
+    this.#quorums.set(voters, mask);
+    return mask;
+  }
+
+  onLate(now: Instant, peer: NodeId): void {
+    this.#lateAt.set(peer, now);
+    this.#quorums = new WeakMap();
   }
 }
 

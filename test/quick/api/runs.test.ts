@@ -1,0 +1,104 @@
+/** The concurrent calls of a store are sent in runs, to real nodes. */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { connect, type GrammeError, open, type Store, text } from "#src/index.ts";
+import { LOG_PARTITION } from "#src/core/storage/engine.ts";
+import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
+import { type Grant, parseGrant } from "#src/net/auth/grant.ts";
+import { writeTokens } from "#src/net/auth/token-file.ts";
+import { generateToken, hashToken } from "#src/net/auth/token.ts";
+import { temporaryDirectory } from "#src/server/disk/temporary-directory.fixture.ts";
+import { startNode } from "#src/server/lifecycle/start-node.ts";
+import { LocalCluster } from "../../support/clusters/local-cluster.ts";
+import { at, freePorts } from "../../support/ports.ts";
+
+const NAMES = Array.from({ length: 40 }, (_, index) => `k${index}`);
+
+async function checkConcurrentCalls(db: Store): Promise<void> {
+  const bucket = db.group("g").bucket("b", text);
+  await bucket.memberSet("members").add("x");
+  for (const round of ["first", "second"]) {
+    const stored = await Promise.all(NAMES.map((name) => bucket.put(name, `${round} ${name}`)));
+    const found = await Promise.all(NAMES.map((name) => bucket.getVersioned(name)));
+    assert.deepEqual(
+      found.map(({ value, version }) => [value, version]),
+      NAMES.map((name, index) => [`${round} ${name}`, stored[index]!.version]),
+    );
+    assert.ok(stored.every(({ fencingToken }, i) => fencingToken <= found[i]!.fencingToken!));
+  }
+  const puts = await Promise.all(NAMES.map((name) => bucket.put("hot", name)));
+  assert.equal(new Set(puts.map(({ fencingToken }) => fencingToken)).size, NAMES.length);
+  const additions = NAMES.map((_, index) => bucket.counter(index === 5 ? "members" : "n").add(1));
+  const sums = await Promise.allSettled(additions);
+  assert.equal((sums.splice(5, 1)[0] as { reason: GrammeError }).reason.code, "WRONG_TYPE");
+  assert.deepEqual(
+    new Set(sums.map((sum) => sum.status === "fulfilled" && sum.value)),
+    new Set(sums.map((_, index) => index + 1)),
+  );
+}
+
+test("runs: concurrent calls get their own results from an embedded store", async () => {
+  await using db = await open({ memory: true });
+  await checkConcurrentCalls(db);
+});
+
+test("runs: concurrent calls get their own results from a cluster, in few requests", async (t) => {
+  const writes = t.mock.method(MemoryEngine.prototype, "write").mock;
+  const cluster = await LocalCluster.start({ settings: { partitions: 16 } });
+  t.after(() => cluster.stop());
+  await using db = await connect(cluster.addresses);
+  await checkConcurrentCalls(db);
+  const requests = cluster.nodes.map(({ host }) => t.mock.method(host, "handleRequest").mock);
+  const bucket = db.group("g").bucket("b", text);
+  await bucket.get("k0");
+  await Promise.all(NAMES.map((name) => bucket.put(name, "last")));
+  const count = requests.reduce((sum, mock) => sum + mock.callCount(), 0);
+  assert.ok(count < NAMES.length / 4, `${count} requests`);
+  const partitions = writes.calls.flatMap(({ arguments: [rows] }) =>
+    rows.map((row) => row.partition),
+  );
+  assert.ok(!partitions.includes(LOG_PARTITION), "a node in memory stores no rows for its logs");
+});
+
+async function storeWith(t: TestContext, lines: readonly string[], rate?: number): Promise<Store> {
+  const [tokens, token] = [join(temporaryDirectory(t), "tokens"), generateToken("ada")];
+  const grants = lines.map((line) => parseGrant(line) as Grant);
+  const limit = rate === undefined ? {} : { rate };
+  writeTokens(tokens, [
+    { name: "ada", hash: hashToken(token), grants, expiresMs: undefined, ...limit },
+  ]);
+  const listen = at((await freePorts(1))[0]!);
+  const node = await startNode({ id: "n0", listen, partitions: 16, tokens });
+  t.after(() => node.stop());
+  return connect([node.address], { token });
+}
+
+test("runs: each command needs its own grant, and a refusal does not affect the others", async (t) => {
+  await using db = await storeWith(t, ["read b/*", "write b/{t}own*"]);
+  const bucket = db.bucket("b", text);
+  await bucket.put("{t}own", "v");
+  const names = ["own1", "own2", "other", "own3"].map((name) => `{t}${name}`);
+  const results = await Promise.allSettled(names.map((name) => bucket.put(name, "v")));
+  assert.deepEqual(
+    results.map((each) => each.status === "fulfilled" || (each.reason as GrammeError).code),
+    [true, true, "FORBIDDEN", true],
+  );
+  assert.deepEqual(await Promise.all(names.map((name) => bucket.get(name))), [
+    "v",
+    "v",
+    undefined,
+    "v",
+  ]);
+});
+
+test("runs: each command counts toward the rate limit of its token", async (t) => {
+  const rate = 30;
+  await using db = await storeWith(t, ["read *", "write *"], rate);
+  const bucket = db.bucket("b", text);
+  await bucket.put("{t}", "v");
+  const startedAt = performance.now();
+  await Promise.all(NAMES.map((name) => bucket.get(`{t}${name}`)));
+  // The first second is a burst.
+  assert.ok(performance.now() - startedAt >= (1_000 * (NAMES.length - rate - 1)) / rate);
+});
