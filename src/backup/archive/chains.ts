@@ -11,7 +11,7 @@
 import * as v from "valibot";
 import { parseCursor } from "../../client/journal/journal-reader.ts";
 import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
-import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
+import { ALL_BUCKETS } from "../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type Archive, DamagedObjectError } from "./archive.ts";
 import {

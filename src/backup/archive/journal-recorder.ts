@@ -14,8 +14,11 @@ import { bytesEqual } from "../../core/base/bytes.ts";
 import { digestOf } from "../../core/model/causality/record-codec.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Copyset } from "../../core/model/ring/copysets.ts";
-import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
-import { BACKUP_CONSUMER, isConsumerProgress } from "../../core/replication/journal/reads.ts";
+import {
+  ALL_BUCKETS,
+  BACKUP_CONSUMER,
+  isConsumerProgress,
+} from "../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import type { Archive } from "./archive.ts";
 import { bucketsIn } from "./base-scan.ts";

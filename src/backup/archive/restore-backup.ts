@@ -27,7 +27,7 @@ import { slotOf } from "../../core/model/ring/slot.ts";
 import { isSelected } from "../../core/model/ring/tuple.ts";
 import { LISTED_ROWS_MAX, listingPosition } from "../../core/storage/key-listing.ts";
 import { type BlockRow, sizeOfRows } from "../../core/stream/block.ts";
-import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
+import { ALL_BUCKETS } from "../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type BackupBackend, KeyClient } from "./key-client.ts";
 import { DAMAGED_LISTED_MAX, isIncomplete, lostRows, printableKey } from "./manifest.ts";

@@ -5,8 +5,7 @@ import { removeLag } from "../../client/api/named-consumer.ts";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
-import { BACKUP_CONSUMER } from "../../core/replication/journal/reads.ts";
+import { ALL_BUCKETS, BACKUP_CONSUMER } from "../../core/replication/journal/reads.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import {

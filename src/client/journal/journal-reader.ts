@@ -23,8 +23,7 @@ import {
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { US_PER_MS } from "../../core/replication/journal/cluster-clock.ts";
 import type { Copyset } from "../../core/model/ring/copysets.ts";
-import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
-import { FROM_NOW } from "../../core/replication/journal/reads.ts";
+import { ALL_BUCKETS, FROM_NOW } from "../../core/replication/journal/reads.ts";
 import type { JournalResponse } from "../../core/wire/journal-codec.ts";
 import { aborted, closed } from "../request/call.ts";
 import { CallRetries } from "../request/call-retries.ts";

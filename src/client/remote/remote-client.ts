@@ -24,6 +24,7 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
+import { RUN_BYTES_MAX } from "../../core/protocol/run.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { DEADLINE_MS_DEFAULT } from "../../core/retry/retries.ts";
 import { isOverload, Throttle } from "../../core/retry/throttle.ts";
@@ -69,7 +70,6 @@ export interface NodeDialEnv extends Pick<SocketEnv, "security" | "auth"> {
 const PROVISIONAL_WAIT_MS = 1_000;
 
 export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
-  readonly takesRuns: boolean = true;
   readonly socketEnv: SocketEnv;
   readonly limits: RemoteOptions;
   readonly lookup: LookupFunction | undefined;
@@ -170,6 +170,11 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
 
   get isConnected(): boolean {
     return this.#pool.anyReady() !== undefined;
+  }
+
+  /** The response to a run can be twice as large as its request may be. */
+  get takesRuns(): boolean {
+    return this.limits.frameBytesMax >= 4 * RUN_BYTES_MAX;
   }
 
   get callLimits(): RemoteOptions {

@@ -154,6 +154,21 @@ test("rule L20: calls that return a fencing token share no run in which a key ch
   }
 });
 
+test("call runs: a call does not overtake an earlier one of its key that its run has not reached", async () => {
+  for (const firstOutcome of [STORED, NO_QUORUM]) {
+    const { results, backend } = busyStore((request, at) =>
+      at === 1 ? firstOutcome : completed(request),
+    );
+    await results("put a", "put k", "delete k", "get k", "put b");
+    const commands = backend.requests.slice(2).flatMap((each) => [each, ...each.later]);
+    const ofKey = commands.filter(({ key }) => key.endsWith("k"));
+    assert.deepEqual(
+      ofKey.map(({ operation }) => operation),
+      ["put", "delete", "get"],
+    );
+  }
+});
+
 test("call runs: a run stays within its limits", async () => {
   const { results, backend } = busyStore();
   await results(...Array.from({ length: RUN_COMMANDS_MAX + 2 }, (_, at) => `put k${at}`));
@@ -199,4 +214,10 @@ test("call runs: if the outcome stays unknown, the writes fail and the reads are
   const kinds = await results("put a", "get b", "put c");
   assert.deepEqual(kinds, ["OUTCOME_UNKNOWN a", "not-found", "OUTCOME_UNKNOWN c"]);
   assert.deepEqual(sent(), ["abc", "b"]);
+});
+
+test("call runs: a read fails with a run whose resends have ended", async () => {
+  const { results, sent } = busyStore(() => ({ ...UNKNOWN, isFinal: true }));
+  assert.deepEqual(await results("put a", "get b"), ["OUTCOME_UNKNOWN a", "UNAVAILABLE b"]);
+  assert.deepEqual(sent(), ["ab"]);
 });

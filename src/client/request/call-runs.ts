@@ -3,9 +3,9 @@
  *
  *     put a, get b, put c ──▶ one request for each partition ──▶ an outcome for each call
  *
- * The calls of a partition leave in their order. A run is only ever resent, and never retried.
- * After any failure that rules out an effect, each call goes alone and has its own retries. So does
- * a call that its run has not reached.
+ * A run is only ever resent, and never retried. After any failure that rules out an effect, each
+ * call goes alone and has its own retries. So does a call that its run has not reached. A later
+ * call of the same key would overtake such a call, so it waits until the run has ended.
  */
 import { type Key, keyspaceOf } from "../../core/model/ring/key.ts";
 import { type ClientRequest, isReadOnly } from "../../core/protocol/requests.ts";
@@ -18,21 +18,31 @@ import {
   RUN_COMMANDS_MAX,
   runOf,
 } from "../../core/protocol/run.ts";
-import type { CallFailure } from "../../core/retry/call-outcome.ts";
+import { type CallFailure, lostResponse } from "../../core/retry/call-outcome.ts";
 import { throwLater } from "../../net/tcp/throw-later.ts";
 import { Call, type CallScope, type RunMember, type SuccessOutcome } from "./call.ts";
 import type { CallQueue } from "./call-queue.ts";
 
 /** `queueMicrotask` takes several times as long as a reaction to this. */
 const SETTLED = Promise.resolve();
+/** A run must not join the trace of the call that happens to send it. */
+const UNTRACED = { traceparent: "" };
+
+interface PartitionRuns {
+  /** The run that still takes calls. */
+  open: Run | undefined;
+  /** The runs of several calls that are in flight, oldest first. */
+  readonly sent: Run[];
+}
 
 export class CallRuns {
   readonly #queue: CallQueue;
   /** The members of a run have their places in the queue, so the run itself needs none. */
   readonly #scope: CallScope;
-  /** The runs that have not been sent, by partition. A `Map` would cost more than a call does. */
-  readonly #open: (OpenRun | undefined)[] = [];
-  readonly #partitions: number[] = [];
+  /** By partition. A `Map` would cost more than a call does. */
+  readonly #partitions: (PartitionRuns | undefined)[] = [];
+  /** Those that may have an open run. */
+  readonly #due: PartitionRuns[] = [];
 
   constructor({ backend, retryBudget }: CallScope, queue: CallQueue) {
     this.#queue = queue;
@@ -53,46 +63,50 @@ export class CallRuns {
     if (layout?.catalogue.rulesOf(request.key).isLinearizable !== true) return call.sendAlone();
     const partition = layout.partitioner.of(request.key);
     const mayShare = !isSpecial && isPlain(request);
-    while (this.#open.length <= partition) this.#open.push(undefined);
-    if (mayShare && this.#open[partition]?.tryAdd(call) === true) return;
-    this.#sendOpen(partition);
+    while (this.#partitions.length <= partition) this.#partitions.push(undefined);
+    const runs = (this.#partitions[partition] ??= { open: undefined, sent: [] });
+    if (mayShare && (tryHold(runs, call) || runs.open?.tryAdd(call) === true)) return;
+    this.#sendOpen(runs);
     if (!mayShare) return call.sendAlone();
-    if (this.#partitions.push(partition) === 1) void SETTLED.then(this.#flush);
-    this.#open[partition] = new OpenRun(call);
+    if (tryHold(runs, call)) return;
+    if (this.#due.push(runs) === 1) void SETTLED.then(this.#flush);
+    runs.open = new Run(call);
   }
 
   readonly #flush = (): void => {
-    for (const partition of this.#partitions.splice(0)) this.#sendOpen(partition);
+    for (const runs of this.#due.splice(0)) this.#sendOpen(runs);
   };
 
-  #sendOpen(partition: number): void {
-    const open = this.#open[partition];
-    this.#open[partition] = undefined;
-    if (open !== undefined) this.#send(open.calls);
+  #sendOpen(runs: PartitionRuns): void {
+    const { open } = runs;
+    runs.open = undefined;
+    if (open?.calls.length === 1) open.calls[0]!.sendAlone();
+    else if (open !== undefined) this.#send(open, runs.sent);
   }
 
-  #send(calls: readonly RunMember[]): void {
-    const [first] = calls;
-    if (calls.length === 1) return first!.sendAlone();
-    const later = calls.slice(1).map(({ request }) => request);
+  #send(run: Run, sent: Run[]): void {
+    const { calls } = run;
+    const end = (settle: () => void): void => {
+      sent.splice(sent.indexOf(run), 1);
+      settle();
+      for (const call of run.held) this.add(call, false);
+    };
     const handler = {
       read: (done: SuccessOutcome) => done,
-      resolve: (done: SuccessOutcome) => deliver(calls, done),
+      resolve: (done: SuccessOutcome) => end(() => deliver(calls, done)),
       reject: throwLater,
-      onRunFailed: (failure: CallFailure) => {
-        for (const call of calls) {
-          const isWrite = !isReadOnly(call.request.operation);
-          if (isWrite && failure.code === "OUTCOME_UNKNOWN") call.fail(failure);
-          else call.sendAlone();
-        }
-      },
+      onRunFailed: (failure: CallFailure) => end(() => giveUp(calls, failure)),
     };
-    new Call(this.#scope, runOf(first!.request, later), {}, handler).start(true);
+    const [first, ...later] = calls.map(({ request }) => request);
+    sent.push(run);
+    new Call(this.#scope, runOf(first!, later), UNTRACED, handler).start(true);
   }
 }
 
-class OpenRun {
+class Run {
   readonly calls: RunMember[];
+  /** The later calls that wait for the end of this run. */
+  readonly held: RunMember[] = [];
   #keys: Set<Key> | undefined = undefined;
   #bytes: number;
   #repeatsKey = false;
@@ -102,6 +116,15 @@ class OpenRun {
     this.calls = [first];
     this.#bytes = commandBytes(first.request);
     this.#hasToken = returnsToken(first.request);
+  }
+
+  tryHold(call: RunMember): boolean {
+    const { key, operation } = call.request;
+    if (this.#keys?.has(key) !== true) return false;
+    const areReads = isReadOnly(operation) && isReadOnly(this.calls[0]!.request.operation);
+    if (areReads && this.held.length === 0) return false;
+    this.held.push(call);
+    return true;
   }
 
   tryAdd(call: RunMember): boolean {
@@ -123,6 +146,11 @@ class OpenRun {
   }
 }
 
+function tryHold({ sent }: PartitionRuns, call: RunMember): boolean {
+  for (const run of sent) if (run.tryHold(call)) return true;
+  return false;
+}
+
 function deliver(calls: readonly RunMember[], done: SuccessOutcome): void {
   const later = laterOutcomesOf(done);
   // A receipt counts the values of its own key.
@@ -139,6 +167,16 @@ function deliver(calls: readonly RunMember[], done: SuccessOutcome): void {
   }
 }
 
+function giveUp(calls: readonly RunMember[], failure: CallFailure): void {
+  for (const call of calls) {
+    if (failure.code !== "OUTCOME_UNKNOWN") call.sendAlone();
+    else if (!isReadOnly(call.request.operation)) call.fail(failure);
+    // Unless the failure is settled, the resends have used up the time of the calls.
+    else if (failure.isSettled === true) call.sendAlone();
+    else call.fail(lostResponse(true, failure.detail));
+  }
+}
+
 /** The commands of a run share these fields. */
 function isPlain(request: ClientRequest): boolean {
   const { r, w, pr, pw, session, timeoutMs, traceparent, operation, ttlMs } = request;
@@ -148,5 +186,5 @@ function isPlain(request: ClientRequest): boolean {
 }
 
 function returnsToken({ operation }: ClientRequest): boolean {
-  return operation !== "query" && operation !== "mutate";
+  return operation !== "mutate";
 }

@@ -223,7 +223,7 @@ export class Call<T> implements QueuedCall, RunMember {
     ));
     const clock = clockOf(this.#scope);
     const waitMs = retries.waitMsAfter(failure, clock.now(), clock.random());
-    const isResend = this.#request.call !== undefined && retries.failure.code === "OUTCOME_UNKNOWN";
+    const isResend = retries.failure.code === "OUTCOME_UNKNOWN";
     const mayRetry = this.#canRetry && (isResend || this.#caller.onRunFailed === undefined);
     if (waitMs === undefined || !mayRetry) return this.fail(retries.failure);
     this.#cancelRetry = clock.after(waitMs, () => this.#retry(retries));

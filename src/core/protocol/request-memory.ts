@@ -7,6 +7,8 @@ import { bodyBytes } from "./request-size.ts";
 
 /** The approximate memory of one part besides its name and value. */
 const DECODED_PART_BYTES = 64;
+/** The limits on requests count a run as one, so its other commands count as memory. */
+const LATER_COMMAND_BYTES = 256;
 
 /** A command that would pad further probably fails, which must not evict its connection. */
 const PADDING_BYTES_MAX = 8 * 1024 * 1024;
@@ -14,7 +16,9 @@ const PADDING_BYTES_MAX = 8 * 1024 * 1024;
 /** Like `payloadBytes`, for memory budgets. A decoded body has an object for each part. */
 export function heldBytes(request: ClientRequest): number {
   let bytes = request.value.length;
-  for (const command of request.later) bytes += heldBytes(command);
+  for (const command of request.later) {
+    bytes += LATER_COMMAND_BYTES + command.key.length + heldBytes(command);
+  }
   if (request.body === undefined) return bytes;
   const padding = Math.min(paddedBytes(request), PADDING_BYTES_MAX);
   return bytes + bodyBytes(request, DECODED_PART_BYTES) + padding;

@@ -4,13 +4,13 @@
  */
 import { JOURNAL_RETENTION_MS_MAX } from "../model/ring/catalogue.ts";
 import { BUCKET_LENGTH_MAX, checkKey, KEY_BYTES_MAX } from "../model/ring/key.ts";
-import { ALL_BUCKETS } from "../replication/journal/entry.ts";
 import type { JournalMessage } from "../replication/journal/messages.ts";
-import type {
-  InheritedJournal,
-  JournalQuery,
-  JournalResult,
-  LogProgress,
+import {
+  ALL_BUCKETS,
+  type InheritedJournal,
+  type JournalQuery,
+  type JournalResult,
+  type LogProgress,
 } from "../replication/journal/reads.ts";
 import { FRAME_KIND, type FrameKind } from "./frame.ts";
 import {

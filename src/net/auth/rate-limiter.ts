@@ -10,10 +10,18 @@ const AHEAD_MS_MAX = 1_000;
 export class RateLimiter {
   readonly #usedUntil: Map<string, number> = new Map();
 
-  /** Counts the requests and returns undefined, or returns OVERLOADED if the rate is exceeded. */
-  tryAcquire({ name, rate }: Token, now: number, count = 1): Failed | undefined {
+  /**
+   * Counts the requests and returns undefined, or returns OVERLOADED if the rate is exceeded. Only
+   * `needed` of them must fit, and the others delay the token's later requests.
+   */
+  tryAcquire(
+    { name, rate }: Token,
+    now: number,
+    count = 1,
+    needed: number = count,
+  ): Failed | undefined {
     if (rate === undefined) return undefined;
-    const aheadMs = Math.max(0, (this.#usedUntil.get(name) ?? now) - now) + (count * 1_000) / rate;
+    const aheadMs = Math.max(0, (this.#usedUntil.get(name) ?? now) - now) + (needed * 1_000) / rate;
     if (aheadMs > AHEAD_MS_MAX) {
       const retryAfterMs = Math.ceil(aheadMs - AHEAD_MS_MAX);
       const detail =
@@ -21,7 +29,7 @@ export class RateLimiter {
         "node; send requests more slowly";
       return failed("OVERLOADED", detail, { retryAfterMs });
     }
-    this.#usedUntil.set(name, now + aheadMs);
+    this.#usedUntil.set(name, now + aheadMs + ((count - needed) * 1_000) / rate);
     return undefined;
   }
 }

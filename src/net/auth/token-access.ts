@@ -75,7 +75,9 @@ export class TokenAccess {
       const advice = "use a token whose --allow grants cover it";
       return this.#refuse(problem, advice, operation, key);
     }
-    return this.#acquire(token, 1 + later.length);
+    // A resent run cannot be split, so it must pass even if it is longer than a burst.
+    const count = 1 + later.length;
+    return this.#acquire(token, count, request.call?.isResent === true ? 1 : count);
   }
 
   /** A turn delays the writes of others, so the batch of a token that only reads takes none. */
@@ -128,12 +130,12 @@ export class TokenAccess {
   /** Counts one request toward the rate limit. */
   checkRate(): Failed | undefined {
     const token = this.#file.revalidate(this.#presented);
-    return token === undefined ? this.#invalid() : this.#acquire(token, 1);
+    return token === undefined ? this.#invalid() : this.#acquire(token, 1, 1);
   }
 
-  #acquire(token: Token, count: number): Failed | undefined {
+  #acquire(token: Token, count: number, needed: number): Failed | undefined {
     if (token.rate === undefined) return undefined;
-    return this.#file.rateLimiter.tryAcquire(token, performance.now(), count);
+    return this.#file.rateLimiter.tryAcquire(token, performance.now(), count, needed);
   }
 
   #invalid(action?: string): Failed {

@@ -1,6 +1,6 @@
 /** The grants that each bulk request needs. */
-import { ALL_BUCKETS } from "../../core/replication/journal/entry.ts";
 import {
+  ALL_BUCKETS,
   BACKUP_CONSUMER,
   FROM_NOW,
   type JournalQuery,

@@ -233,7 +233,10 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     const length = writer.length - start;
     if (length > frameBytesMax) {
       writer.length = start;
-      encodeMessage(writer, forwardResponse(requestId, oversizedOutcome(length, frameBytesMax)));
+      encodeMessage(
+        writer,
+        forwardResponse(requestId, oversizedOutcome(operation, length, frameBytesMax)),
+      );
     }
     this.#pauseWhenFull();
   }
@@ -559,14 +562,11 @@ function queueTimeoutOutcome(timeoutMs: number): Outcome {
   return failed("OVERLOADED", detail, { retryAfterMs: SLOW_RETRY_MS });
 }
 
-function oversizedOutcome(length: number, limit: number): Outcome {
-  return failed(
-    "TOO_MANY_SIBLINGS",
-    `the response has ${length} bytes, which exceeds the frame limit of ${limit}; ` +
-      "raise limits.frameBytesMax on all nodes",
-    {
-      needed: limit,
-      got: length,
-    },
-  );
+function oversizedOutcome(operation: OperationKind, got: number, needed: number): Outcome {
+  const detail =
+    `the response has ${got} bytes, which exceeds the frame limit of ${needed}; ` +
+    "raise limits.frameBytesMax on all nodes";
+  if (isReadOnly(operation)) return failed("TOO_MANY_SIBLINGS", detail, { needed, got });
+  // Every other failure code would claim that the write had no effect.
+  return { ...failed("OUTCOME_UNKNOWN", detail, { needed, got }), isSettled: true };
 }

@@ -3,11 +3,16 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect, type GrammeError, open, type Store, text } from "#src/index.ts";
+import { keyOf } from "#src/core/model/ring/key.ts";
+import { heldBytes } from "#src/core/protocol/request-memory.ts";
+import { clientRequest } from "#src/core/protocol/requests.ts";
+import { runOf } from "#src/core/protocol/run.ts";
 import { LOG_PARTITION } from "#src/core/storage/engine.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
 import { type Grant, parseGrant } from "#src/net/auth/grant.ts";
+import { RateLimiter } from "#src/net/auth/rate-limiter.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
-import { generateToken, hashToken } from "#src/net/auth/token.ts";
+import { generateToken, hashToken, type Token } from "#src/net/auth/token.ts";
 import { temporaryDirectory } from "#src/server/disk/temporary-directory.fixture.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
@@ -101,4 +106,33 @@ test("runs: each command counts toward the rate limit of its token", async (t) =
   await Promise.all(NAMES.map((name) => bucket.get(`{t}${name}`)));
   // The first second is a burst.
   assert.ok(performance.now() - startedAt >= (1_000 * (NAMES.length - rate - 1)) / rate);
+});
+
+test("runs: a resent run passes the rate limit even if it is longer than a burst", () => {
+  const limiter = new RateLimiter();
+  const token = { name: "ada", rate: 10 } as Token;
+  assert.equal(limiter.tryAcquire(token, 0, 40)?.code, "OVERLOADED");
+  assert.equal(limiter.tryAcquire(token, 0, 40, 1), undefined);
+  assert.equal(limiter.tryAcquire(token, 0)?.retryAfterMs, 3_100);
+});
+
+test("runs: the keys of the later commands count as the memory of their request", () => {
+  const get = clientRequest({ operation: "get", key: keyOf("b", "k".repeat(1_000)) });
+  assert.ok(heldBytes(runOf(get, [get, get])) > 2_000);
+});
+
+test("runs: a client with a small frame limit sends none", async (t) => {
+  const cluster = await LocalCluster.start({ count: 1, settings: { partitions: 16 } });
+  t.after(() => cluster.stop());
+  await using db = await connect(cluster.addresses, { frameBytesMax: 128 * 1024 });
+  const bucket = db.bucket("b", text);
+  await bucket.put("{t}", "x".repeat(10_000));
+  const values = await Promise.all(NAMES.map(() => bucket.get("{t}")));
+  assert.ok(values.every((value) => value?.length === 10_000));
+  const names = NAMES.map((name) => `{t}${name}`);
+  await Promise.all(names.map((name) => bucket.put(name, values[0]!)));
+  await Promise.all([
+    ...["{t}a", "{t}b"].map((name) => bucket.put(name, "v")),
+    ...names.map((name) => bucket.get(name)),
+  ]);
 });

@@ -7,10 +7,17 @@ import { READ_HISTORY } from "#src/core/commands/keys.ts";
 import { POP } from "#src/core/commands/parts.ts";
 import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
 import { type Key, keyOf } from "#src/core/model/ring/key.ts";
-import type { Outcome } from "#src/core/protocol/outcomes.ts";
+import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
 import { type ClientRequest, clientRequest, operationOf } from "#src/core/protocol/requests.ts";
 import { laterOutcomesOf } from "#src/core/protocol/run.ts";
 import { groupsOf } from "#src/core/replication/coordinator/log/messages.ts";
+import type { LogTerm } from "#src/core/replication/coordinator/log/log-term.ts";
+import { hasCurrentRows } from "#src/core/replication/coordinator/log/plain-commands.ts";
+import type { PlanEnv } from "#src/core/replication/coordinator/plans/env.ts";
+import { Draft } from "#src/core/replication/coordinator/plans/draft.ts";
+import { rowOfResult } from "#src/core/replication/journal/written-row.ts";
+import { Replica } from "#src/core/replication/replica/replica.ts";
+import { LimitedBucket } from "#src/core/replication/size-limit/limited-bucket.ts";
 import { PreparedKeys } from "#src/core/replication/coordinator/plans/prepare.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
@@ -448,4 +455,99 @@ test("runs: the only member runs the later commands behind a direct put", () => 
   const { newCall, start, resultsOf } = runCluster({ nodes: 1, replicas: 1 });
   const call = { ...newCall(), isLocal: true } as const;
   assert.deepEqual(resultsOf(start(["set a 1", "get a"], { call })), ["stored", "1"]);
+});
+
+test("rule L14: a run of a new leader ends before a key that its prepare has left out", () => {
+  for (const line of ["get b", "set b 9", "strlen b"]) {
+    const { sim, first, second, isolate, lead, start, resultsOf, results } = runCluster();
+    for (const name of ["u", "v", "w"]) results(`set ${name} ${"x".repeat(1_500_000)}`);
+    results("set b 1");
+    sim.runFor(1_000);
+    const missed = isolate(second);
+    results("set u 1", "set v 1", "set w 1", "set b 22");
+    times(2, () => results("set y 1"));
+    missed.stop();
+    sim.node(first).crash();
+    lead(second);
+    // The outdated rows are so large that they fill the prepare.
+    const run = start(["set a 1", "get u", "get v", "get w", line], {}, second);
+    assert.deepEqual(resultsOf(run), ["stored", "1", "1", "1"]);
+  }
+});
+
+test("rule L17: a put follows the pending change of a request that has timed out", () => {
+  const { sim, first, second, hold, lead, start, resultsOf, check } = runCluster();
+  const accepts = hold({ from: first, kind: "log-accept" });
+  start(["incr z"], { timeoutMs: 40 });
+  sim.runFor(80);
+  const put = start(["set z 7"]);
+  sim.runFor(1);
+  accepts.release();
+  assert.deepEqual([resultsOf(put), resultsOf(start(["get z"]))], [["stored"], ["7"]]);
+  sim.node(first).crash();
+  lead(second);
+  assert.deepEqual(resultsOf(start(["get z"], {}, second)), ["7"]);
+  check();
+});
+
+test("runs: a later command that needs more than the slices of a run is left to the next", () => {
+  const { results } = runCluster(SMALL_SLICES);
+  assert.deepEqual(results("set a 1", `sadd s ${times(200, String).join(" ")}`), ["stored"]);
+  assert.deepEqual(results("scard s"), [0]);
+});
+
+test("runs: a size limit or a unique index checks each command of one key", () => {
+  const indexes = { email: { paths: ["email"], unique: true } };
+  for (const settings of [{ maxKeys: 9 }, { indexes }]) {
+    const { results, groups } = runCluster({}, { group: "g", ...settings });
+    assert.deepEqual(results("set c 1", "incr a", "incr a"), ["stored", 1, 2]);
+    assert.deepEqual(groups(), ["ca", "a"]);
+  }
+});
+
+test("rule L14: the rows of a node that is refilling them are not current", () => {
+  const term = { agreement: { isReached: () => true } } as LogTerm;
+  const env = { isRefilling: (partition: number) => partition === 1 } as unknown as PlanEnv;
+  assert.deepEqual([hasCurrentRows(env, term, 0), hasCurrentRows(env, term, 1)], [true, false]);
+});
+
+test("runs: a feed does not show a later delete as an expiry", () => {
+  const { first, logOf, results } = runCluster({}, { journal: { retentionMs: 600_000 } });
+  results("set a 1", "del z");
+  assert.deepEqual(
+    logOf(first).tail!.entry.rows.map((row) => rowOfResult(row)!.isExpiry),
+    [false, false],
+  );
+});
+
+test("runs: a run ends before a write that must wait for eviction, but not before a read", (t) => {
+  const { key, results } = runCluster({}, { maxKeys: 9, group: "g" });
+  t.mock.method(
+    LimitedBucket.prototype,
+    "mustWait",
+    (each: ClientRequest) => each.key === key("z"),
+  );
+  assert.deepEqual(results("set a 1", "get z", "set z 1"), ["stored", "0"]);
+});
+
+test("runs: a run ends before a command whose commit cannot be made", (t) => {
+  const { results } = runCluster();
+  const failure = failed("OVERLOADED", "injected");
+  const faults = [
+    () => t.mock.method(Draft.prototype, "open", () => failure),
+    () => t.mock.method(Draft.prototype, "isExpiring", () => true),
+    () =>
+      t.mock.method(Draft.prototype, "allChanges", function* () {
+        yield 0;
+        return failure;
+      }),
+    () => t.mock.method(Replica.prototype, "nextDot", () => undefined),
+  ];
+  for (const inject of faults) {
+    const { mock } = inject();
+    const line = inject === faults.at(-1) ? "set b 1" : "incr b";
+    assert.deepEqual(results("set z 1", line), ["stored"]);
+    mock.restore();
+    assert.deepEqual(results("get b"), ["not-found"]);
+  }
 });

@@ -3,8 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HEALTHY } from "#src/core/node/condition.ts";
 import { assessCluster } from "#src/core/node/reports/cluster-health.ts";
-import { ALL_BUCKETS } from "#src/core/replication/journal/entry.ts";
-import { BACKUP_CONSUMER, FROM_NOW } from "#src/core/replication/journal/reads.ts";
+import { ALL_BUCKETS, BACKUP_CONSUMER, FROM_NOW } from "#src/core/replication/journal/reads.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { Scenario } from "../../support/scenarios/scenario.ts";
 

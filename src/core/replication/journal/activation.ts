@@ -8,7 +8,7 @@ import { copysetsOf, copysetsOfAll } from "../../model/ring/copysets.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import { US_PER_MS } from "./cluster-clock.ts";
 import { NO_HISTORY, withCopysets } from "./copyset-history.ts";
-import { ALL_BUCKETS } from "./entry.ts";
+import { ALL_BUCKETS } from "./reads.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalsDeps, JournalSet } from "./journal-set.ts";
 

@@ -9,13 +9,13 @@ import type { Effects } from "../../protocol/effects.ts";
 import type { RowWrite } from "../../storage/engine.ts";
 import { US_PER_MS } from "./cluster-clock.ts";
 import {
-  ALL_BUCKETS,
   entryBytesMax,
   type JournalEntry,
   type JournalRow,
   NO_STAMP,
   OLDEST_STAMP,
 } from "./entry.ts";
+import { ALL_BUCKETS } from "./reads.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalsDeps, JournalSet } from "./journal-set.ts";
 import type { JournalActivation } from "./activation.ts";

@@ -13,9 +13,6 @@ import { ByteReader, type ByteWriter } from "../../base/bytes.ts";
 import type { RecordDigest } from "../../model/causality/record-codec.ts";
 import type { Key } from "../../model/ring/key.ts";
 
-/** The name of the journal that covers every bucket. Any other is named after its bucket. */
-export const ALL_BUCKETS = "*";
-
 /** The stamp of a record that was copied from elsewhere, and may have been replaced long ago. */
 export const NO_STAMP = 0;
 

@@ -11,9 +11,15 @@ import { type Key, headerKeyOf } from "../../model/ring/key.ts";
 import { JOURNAL_PARTITION } from "../../storage/engine.ts";
 import { US_PER_MS } from "./cluster-clock.ts";
 import { encodeHistory, NO_HISTORY } from "./copyset-history.ts";
-import { ALL_BUCKETS, decodeEntries, writeEntry } from "./entry.ts";
+import { decodeEntries, writeEntry } from "./entry.ts";
 import { journalId } from "./journal.ts";
-import { FROM_NOW, type JournalQuery, type JournalReport, type JournalResult } from "./reads.ts";
+import {
+  ALL_BUCKETS,
+  FROM_NOW,
+  type JournalQuery,
+  type JournalReport,
+  type JournalResult,
+} from "./reads.ts";
 import type { JournalAppender } from "./appender.ts";
 import { isComplete, type JournalsDeps, type JournalSet } from "./journal-set.ts";
 import type { JournalActivation } from "./activation.ts";

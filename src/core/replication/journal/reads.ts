@@ -4,6 +4,9 @@ import type { NodeId } from "../../model/ring/node-id.ts";
 import type { JournalSlice } from "./journal.ts";
 import { CONSUMERS_BUCKET } from "../../model/ring/catalogue.ts";
 
+/** The name of the journal that covers every bucket. Any other is named after its bucket. */
+export const ALL_BUCKETS = "*";
+
 /** As `after`, this asks only for the member's time and the progress of its commit logs. */
 export const FROM_NOW = 0;
 

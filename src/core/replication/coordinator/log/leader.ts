@@ -131,8 +131,8 @@ export class Leader implements TermOwner, DeadlineTarget {
     this.#highestSeen = higherBallot(this.#highestSeen, promised);
     this.contestedUntil = now + CONTENTION_MS;
     // Across regions, contenders that have never won would back off for less than one election.
-    if (this.#election !== undefined && this.#env.layout().regions.length > 1) {
-      this.#roundMs = Math.max(this.#roundMs, now - this.#election.startedAt);
+    if (this.#env.layout().regions.length > 1) {
+      this.#roundMs = Math.max(this.#roundMs, now - (this.#election?.startedAt ?? now));
     }
     // The other node completes the log. A further attempt without a request would only disturb it.
     this.#waiters = this.#waiters.filter(({ resume }) => resume !== undefined);

@@ -61,6 +61,7 @@ import {
   plainPutOutcome,
 } from "./plain-commands.ts";
 import { type LinearizableEnv, logRowOf, StagedCommits } from "./staged-commits.ts";
+import type { RequestChanges } from "../env.ts";
 import type { PlanEnv } from "../plans/env.ts";
 import { reachableNodes } from "../fallback-selector.ts";
 
@@ -71,6 +72,7 @@ const VOTERS_MS = 50;
 /** The part of its timeout for which a new write waits to be sent. */
 const REFUSAL_RATIO = 3 / 4;
 const NO_KEYS: readonly Key[] = [];
+const TAKEN_OVER = failed("QUORUM_NOT_MET", "another node took over the key's log");
 
 export class LinearizableOperation extends CoordinatorOperation implements PlannedWrite {
   declare readonly env: LinearizableEnv;
@@ -457,9 +459,8 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
 
   /** The first command must not fail because of the key of a later one. */
   #onPrepareFailed(now: Instant, failure: Failed): void {
-    const isOwn = this.#hasCommitted || (this.#laterKeys?.length ?? 0) === 0;
-    if (isOwn) this.#finish(now, failure);
-    else this.env.restart(now, this.admitted.id, { runsAlone: true });
+    if ((this.#laterKeys?.length ?? 0) === 0) this.#finish(now, failure);
+    else this.#startOver(now, { runsAlone: true }, failure);
   }
 
   #withLaterKeys(now: Instant, reads: Reads): Reads {
@@ -700,9 +701,9 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   /** Routes the request again, which may lead to another node. */
-  #startOver(now: Instant): void {
-    if (!this.#hasCommitted) return this.env.restart(now, this.admitted.id);
-    this.#finish(now, failed("QUORUM_NOT_MET", "another node took over the key's log"));
+  #startOver(now: Instant, changes?: RequestChanges, cause: Failed = TAKEN_OVER): void {
+    if (!this.#hasCommitted) return this.env.restart(now, this.admitted.id, changes);
+    this.#finish(now, cause);
   }
 
   #finish(now: Instant, outcome: Outcome): void {

@@ -5,6 +5,7 @@ import { type Key, keyOf } from "../../../model/ring/key.ts";
 import { type Ballot, NO_BALLOT } from "../../../protocol/ballot.ts";
 import { Completions } from "../../../protocol/completions.ts";
 import { DAMAGED, type RowRead, type RowWrite } from "../../../storage/engine.ts";
+import { decodeEntry } from "./entry-codec.ts";
 import { LogStore, type PartitionLog } from "./log-store.ts";
 import type { LogEntry, LogTail } from "./messages.ts";
 
@@ -174,6 +175,15 @@ test("rule L26: a log with an unreadable row is damaged until it is restored or 
   assertLog(disk.open().log(PARTITION), NO_BALLOT, undefined);
 });
 
+test("rule L26: a log does not use the readable part of a malformed row", () => {
+  const disk = new Disk();
+  disk.open().promise(PARTITION, { counter: 1, proposer: 1 }, () => {});
+  const key = "log/12" as Key;
+  disk.rows.set(key, Uint8Array.of(...(disk.rows.get(key) as Uint8Array), 0));
+  const { isDamaged, promised } = disk.open().log(PARTITION);
+  assert.deepEqual([isDamaged, promised], [true, NO_BALLOT]);
+});
+
 test("log store: the logs are read although the row that marks their use is damaged", () => {
   const disk = new Disk();
   disk.open().promise(PARTITION, ballot(1), ignore);
@@ -219,4 +229,12 @@ test("rule L26: the marks of intact logs count only for the actor that has store
   for (const each of [...others, disk.open(ACTOR, 32)]) assert.deepEqual(intactIn(each), []);
   disk.rows.set("log/intact" as Key, DAMAGED);
   assert.deepEqual(intactIn(disk.open()), []);
+});
+
+test("log entry: an empty group or a count beyond the bytes is malformed", () => {
+  assert.deepEqual(decodeEntry(Uint8Array.of(1, 0, 0, 0, 0))?.rows, []);
+  const huge = [0xff, 0xff, 0xff, 0xff, 0x7f];
+  for (const groups of [[1, 0], huge, [1, ...huge]]) {
+    assert.equal(decodeEntry(Uint8Array.of(1, ...groups, 0, 0, 0)), undefined);
+  }
 });

@@ -407,9 +407,9 @@ test("term: a read asks all voters across regions, without an agreement, or if o
     const node = settledLeader();
     unsettle(node);
     node.read("x");
-    node.flush();
-    node.advance(50);
     assert.deepEqual(node.takeSent(), ["b confirm 1", "c confirm 1"]);
+    node.advance(50);
+    assert.deepEqual(node.takeSent(), []);
   }
 });
 
@@ -428,6 +428,22 @@ test("rule L13: an outcome that only waits for an entry gets a confirmation, and
     node.advance(100);
     assert.equal(node.takeSent().length, fate === "dropped []" ? 0 : 2, "the idle entry follows");
   }
+});
+
+test("rule L17: a confirmation does not release an outcome that waits for the entry in flight", () => {
+  const node = busyLeader();
+  node.propose("");
+  node.read("x");
+  node.confirm("b", 1);
+  assert.deepEqual(node.takeEvents(), ["read x"]);
+});
+
+test("rule L38: an outcome of a sole voter that cannot be direct waits for a write to the disk", () => {
+  const node = new ScriptedLeader(1).lead([]);
+  const { sequence } = node.tail;
+  node.propose("");
+  node.flush();
+  assert.equal(node.tail.sequence, sequence + 1);
 });
 
 test("term: across regions rounds overlap, and a later one confirms the earlier ones", () => {
