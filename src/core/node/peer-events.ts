@@ -29,6 +29,7 @@ const ALLOWED_FROM_REMOVED: ReadonlySet<Message["kind"]> = new Set([
   "layout-response",
   "forward-request",
   "ping",
+  "pong",
 ] as const);
 
 /** The ID of the pings sent on shutdown. No request uses it. */
@@ -106,8 +107,10 @@ export class PeerEventDispatcher {
   leave(now: Instant): void {
     const { membership, peers, effects } = this.#deps;
     this.#isShuttingDown = true;
-    membership.leave(now);
-    for (const peer of membership.members()) {
+    // A removed node is no member, but it still forwards the requests of its clients.
+    const all = new Set([...membership.members(), ...peers.connectedIds()]);
+    membership.leave(now, all);
+    for (const peer of all) {
       if (!peers.isConnected(peer) || !peers.isResponsive(peer)) continue;
       this.#leaveUnacked.add(peer);
       effects.send(peer, ping(LEAVE_PING_ID));

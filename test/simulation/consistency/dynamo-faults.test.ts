@@ -122,6 +122,33 @@ test("planned operations: adding and removing nodes fails no call", () => {
   }
 });
 
+test("planned operations: a node that stops waits for the requests of a removed node", () => {
+  const network = { ...RELIABLE_NETWORK, delayMs: 5, delayMsMean: 0, inOrder: true };
+  const sim = new Simulation({ seed: 1, nodes: 5, members: 3, replicas: 3, network });
+  sim.runFor(2_000);
+  growAndShrink(sim);
+  const client = new CommandClient(sim);
+  const statuses = new Set<string>();
+  const put = (): void => {
+    client.send({ kind: "put", key: "a", value: "1" }, "n1", {}, ({ status }) => {
+      statuses.add(status);
+      put();
+    });
+  };
+  put();
+  for (const id of sim.members) {
+    sim.runFor(200);
+    sim.node(id).leave();
+    assert.ok(sim.runUntil(() => sim.openRequests(id) === 0, { within: 2_000 }));
+    sim.runFor(50);
+    sim.node(id).stop();
+    sim.runFor(50);
+    sim.node(id).restart();
+    sim.runFor(1_000);
+  }
+  assert.deepEqual([...statuses], ["ok"]);
+});
+
 test("forwarding: a write that has waited for a pong returns to a coordinator that has recovered", () => {
   const sim = new Simulation({
     seed: 7,

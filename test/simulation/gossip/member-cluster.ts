@@ -172,7 +172,7 @@ export class MemberCluster extends EventLoop {
   leave(index: number): void {
     const process = this.processes[index]!;
     process.hasLeft = true;
-    process.run(this.now, (now) => process.membership.leave(now));
+    process.run(this.now, (now) => process.membership.leave(now, process.membership.members()));
   }
 
   /** Removes a member from the layout of all members at once. */

@@ -465,7 +465,7 @@ test("a stall is also detected by a message that arrives before the late timer",
 test("a node that has left neither probes nor refutes", () => {
   const harness = new Harness();
   harness.run(2_000);
-  harness.membership.leave(harness.now);
+  harness.membership.leave(harness.now, harness.membership.members());
   harness.gossip(B, [{ ...stateUpdate(SELF, "dead"), generation: 5, boot: harness.self.boot }]);
   const from = harness.sent.length;
   harness.run(120_000, PEERS);
@@ -481,7 +481,7 @@ test("a leave is also announced to a member that is marked as down, or connects 
   const receiversSince = (from: number): readonly NodeId[] =>
     harness.sent.slice(from).flatMap(({ to, message }) => (message.kind === "gossip" ? [to] : []));
   const beforeLeave = harness.sent.length;
-  harness.membership.leave(harness.now);
+  harness.membership.leave(harness.now, harness.membership.members());
   assert.ok(receiversSince(beforeLeave).includes(A));
   const beforeConnection = harness.sent.length;
   harness.membership.onConnected(harness.now, A, { generation: 2 });

@@ -169,18 +169,18 @@ export class Membership implements Subsystem {
   }
 
   /**
-   * Announces directly to every member that this node is leaving, so that they stop sending it
+   * Announces directly to the peers that this node is leaving, so that they stop sending it
    * requests. A member that is marked as down may have just reconnected. The node keeps gossiping,
    * but no longer probes.
    */
-  leave(now: Instant): void {
-    const { self, members, effects } = this.#env;
+  leave(now: Instant, peers: Iterable<NodeId>): void {
+    const { self, effects } = this.#env;
     self.leave();
     this.#prober.stop();
     this.#pushPull.stop();
     this.#rejoin.stop();
     this.#gossiper.broadcast(now, self.update);
-    for (const { id } of members.values()) effects.send(id, gossip(self.sender, [self.update]));
+    for (const id of peers) effects.send(id, gossip(self.sender, [self.update]));
   }
 
   onConnected(now: Instant, id: NodeId, { generation }: Pick<Hello, "generation">): void {

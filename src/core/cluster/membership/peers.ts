@@ -95,6 +95,10 @@ export class Peers {
     return this.#peers.get(id)?.connected ?? false;
   }
 
+  connectedIds(): NodeId[] {
+    return [...this.#peers.keys()].filter((id) => this.hasConnection(id));
+  }
+
   /** The generation of the last connection, or 0 if there has been none. */
   generationOf(id: NodeId): number {
     return this.#peers.get(id)?.generation ?? 0;
