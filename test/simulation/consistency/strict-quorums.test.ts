@@ -6,6 +6,7 @@ import { keyIn } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { answered } from "../../support/scenarios/answered.ts";
+import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 
 function cluster(): Simulation {
   const sim = new Simulation({ seed: 1, nodes: 5, replicas: 3 });
@@ -72,4 +73,20 @@ test("quorums: an increment fails while one replica refills and another is down"
   sim.node(emptied!).restart("lost");
   sim.runFor(1_000);
   assert.equal(client.run(increment, stale!)?.status, "fail");
+});
+
+test("quorums: an increment whose R exceeds W does not go on without its read", () => {
+  const sim = cluster();
+  const client = new CommandClient(sim, "strict");
+  const [stale, current] = sim.replicas(client.keyOf("k"));
+  const steps = [{ kind: "add", name: "", amount: 1, arithmetic: "integer" }] as const;
+  const increment = { kind: "mutate", key: "k", type: "text", steps } as const;
+  sim.runFor(2_000);
+  sim.node(stale!).crash();
+  sim.runFor(500);
+  assert.equal(client.run(increment, current!)?.status, "ok");
+  sim.node(stale!).restart();
+  sim.runFor(500);
+  dropMessages(sim, ({ kind }) => kind === "read");
+  assert.equal(client.run(increment, stale!, { r: "all" })?.status, "fail");
 });

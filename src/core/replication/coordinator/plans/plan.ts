@@ -89,7 +89,7 @@ export interface Acknowledgments {
  */
 export function mustSeeEarlierWrites(admitted: AdmittedRequest): boolean {
   const { rules, readNeeded, writePrimaries } = admitted;
-  return !rules.keepsSiblings && readNeeded > 1 && writePrimaries >= readNeeded;
+  return !rules.keepsSiblings && readNeeded > 1 && writePrimaries > 1;
 }
 
 /**
