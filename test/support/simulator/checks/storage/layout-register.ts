@@ -13,7 +13,7 @@
  *
  * Applies always.
  */
-import { bytesEqual } from "#src/core/base/bytes.ts";
+import { ByteReader, bytesEqual } from "#src/core/base/bytes.ts";
 import { COPY_ID_MIN, FORCED, neededToForce } from "#src/core/cluster/rebalance/layout-register.ts";
 import {
   decodeLayoutEpoch,
@@ -26,6 +26,7 @@ import {
 } from "#src/core/consensus/paxos/acceptor-state.ts";
 import { decodeEnvelope } from "#src/core/consensus/paxos/envelope.ts";
 import type { Accept, Accepted, Promised } from "#src/core/consensus/paxos/messages.ts";
+import { type ActorId, sameIdentity } from "#src/core/model/causality/actor.ts";
 import type { Key } from "#src/core/model/ring/key.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
 import type { NodeId } from "#src/core/model/ring/node-id.ts";
@@ -92,6 +93,7 @@ class LayoutRegisterChecker extends BaseChecker {
         const { id, ballot } = message.payload;
         if (id < COPY_ID_MIN) this.#round(ballot).promised.add(from);
       },
+      onBoot: (node, { actor }) => this.#onBoot(node, actor),
       onCrash: (node) => this.#countDurable(node),
       onRestart: (node, kind) => this.#onRestart(node, kind),
     });
@@ -239,6 +241,15 @@ class LayoutRegisterChecker extends BaseChecker {
     const chosen = this.#chosen.get(epoch);
     if (chosen !== undefined && bytesEqual(chosen.row!, row)) return;
     this.violations.push(`${node} stored a layout of epoch ${epoch} that was not chosen`);
+  }
+
+  /** A node also takes a new actor after an ordinary restart, if it finds that a file is lost. */
+  #onBoot(node: NodeId, actor: ActorId): void {
+    const row = this.run.durableStoredRow(node, LAYOUT_PARTITION, "vote" as Key);
+    if (!(row instanceof Uint8Array)) return;
+    const stamp = new ByteReader(row);
+    if (sameIdentity({ high: stamp.i32(), low: stamp.i32() }, actor)) return;
+    this.#disk(node).foreignStamp = row.slice(0, STAMP_BYTES);
   }
 
   #onRestart(node: NodeId, kind: RestartKind): void {
