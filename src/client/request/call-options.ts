@@ -8,7 +8,7 @@ import { type ClientRequest, type Level, TTL_MS_MAX } from "../../core/protocol/
 import type { Context } from "./context.ts";
 import { kindOf } from "./codec.ts";
 import { GrammeError } from "./gramme-error.ts";
-import { isTraceparent } from "../../core/base/trace-context.ts";
+import { isTraceparent } from "../../core/protocol/trace-context.ts";
 import { isNamedLevel, NAMED_LEVELS_TEXT, type NamedLevel } from "../../core/model/ring/level.ts";
 
 /**

@@ -18,7 +18,7 @@ import { RUN_COMMANDS_MAX } from "../protocol/run.ts";
 import { readCallId } from "../protocol/call-id.ts";
 import { readBytes, readRest } from "../codec/field-codec.ts";
 import { readKey, readKeyOrPrefix } from "../codec/key-codec.ts";
-import { isTraceparent } from "../base/trace-context.ts";
+import { isTraceparent } from "../protocol/trace-context.ts";
 import { commandNamed } from "../commands/table.ts";
 import { COMMAND_NAME } from "../protocol/outcome-codec.ts";
 import {

@@ -17,7 +17,7 @@ import {
   type ScopeGuard,
   withClient,
 } from "../auth/authenticator.ts";
-import { isTraceparent } from "../../core/base/trace-context.ts";
+import { isTraceparent } from "../../core/protocol/trace-context.ts";
 import type { AdminCaller } from "../backend/admin-operations.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { Admin } from "./generated/gramme/v1/admin_pb.ts";

@@ -10,7 +10,7 @@ import { Context } from "../../client/request/context.ts";
 import { parsePrefix, parseTuple } from "../../client/request/tuple-json.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
 import { bytesToBinary, utf8Decode } from "../../core/base/utf8.ts";
-import { isTraceparent } from "../../core/base/trace-context.ts";
+import { isTraceparent } from "../../core/protocol/trace-context.ts";
 import { HttpError } from "./http-error.ts";
 import type { RouteRequest, RouteParameter } from "./route.ts";
 import { NAMED_LEVELS } from "../../core/model/ring/level.ts";

@@ -4,6 +4,7 @@
  * explains how their guarantees differ from those of Redis.
  */
 import { randomInt } from "node:crypto";
+import { TransientMap } from "../../core/base/transient-map.ts";
 import { createServer, type Server, type Socket } from "node:net";
 import type { TokenFile } from "../../net/auth/token-file.ts";
 import { MemberRows } from "../../client/remote/member-rows.ts";
@@ -51,7 +52,7 @@ export class RespServer implements RespServerState {
   readonly keyLocks: KeyQueue = new KeyQueue();
   readonly channels: PubSub;
   readonly scripts: ScriptCache = new ScriptCache();
-  readonly runsInFlight: RunsInFlight = new Map();
+  readonly runsInFlight: RunsInFlight = new TransientMap();
   readonly blocked: BlockedClients;
   readonly pages: KeyPages;
   readonly cursors: ScanCursors;

@@ -498,7 +498,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#recorder.request(this.id, request);
     if (!this.#isLeaving) return this.#input(REQUEST, -1, 0, undefined, request);
     const refusal = failed("UNAVAILABLE", "the node is shutting down");
-    this.#scheduler.schedule(0, () => this.#delegate.reply(request.id, refusal));
+    const bootId = this.#bootId;
+    this.#scheduler.schedule(0, () => {
+      if (this.#bootId === bootId) this.#delegate.reply(request.id, refusal);
+    });
   }
 
   // The next five methods implement `Effects`.

@@ -18,13 +18,20 @@ import { entriesBytes, readContext, writeEntries } from "./record-codec.ts";
 
 const VERSION = 1;
 
-export function sealContext(secret: SipKey, key: string, context: CausalContext): Uint8Array {
-  const end = MAC_BYTES + 1 + entriesBytes(context);
+/** The context may also be given as its encoded entries. */
+export function sealContext(
+  secret: SipKey,
+  key: string,
+  context: CausalContext | Uint8Array,
+): Uint8Array {
+  const isEncoded = context instanceof Uint8Array;
+  const end = MAC_BYTES + 1 + (isEncoded ? context.length : entriesBytes(context));
   const writer = new ByteWriter(allocTransient(end + 2 + key.length));
   writer.u32(0);
   writer.u32(0);
   writer.u8(VERSION);
-  writeEntries(writer, context);
+  if (isEncoded) writer.raw(context);
+  else writeEntries(writer, context);
   // The key is authenticated but is not part of the token. It is appended only to compute the MAC.
   writer.binary(key);
   const mac = sipHash(secret, writer.bytes, MAC_BYTES, writer.length);

@@ -12,6 +12,7 @@
  *
  * The coordinator creates such a delta from the stored bytes, and a get finds its value in them.
  */
+import { assert } from "../../base/assert.ts";
 import {
   allocTransient,
   ByteReader,
@@ -81,6 +82,17 @@ export function onlyDotOf(
   const { high, low, epoch } = CONTEXT.entries[DOT.entry]!;
   const value = plainValueAt(bytes, DOT.payloadAt)?.value;
   return value && { high, low, epoch, n: DOT.n, value };
+}
+
+/** Returns the dot and the encoded context of a record that has one dot and no gaps. */
+export function identityOf(record: Uint8Array): {
+  readonly dot: Actor & { readonly n: number };
+  readonly context: Uint8Array;
+} {
+  assert(findOnlyDot(record, 0), "the record has gaps, or not exactly one dot");
+  const { high, low, epoch } = CONTEXT.entries[DOT.entry]!;
+  const context = record.subarray(CONTEXT.entriesStart, CONTEXT.entriesEnd);
+  return { dot: { high, low, epoch, n: DOT.n }, context };
 }
 
 /** Returns true if the record has one dot, and that is at the path of a plain value. */

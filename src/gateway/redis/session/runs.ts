@@ -17,6 +17,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { Call, type CallScope, type SuccessOutcome } from "../../../client/request/call.ts";
 import type { AnyOptions } from "../../../client/request/call-options.ts";
 import { GrammeError, toGrammeError } from "../../../client/request/gramme-error.ts";
+import { TransientMap } from "../../../core/base/transient-map.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { type Key, keyspaceOf } from "../../../core/model/ring/key.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
@@ -63,7 +64,7 @@ interface RunsSession {
 }
 
 /** The queues whose runs are in flight, by the keys of the first command of each run. */
-export type RunsInFlight = Map<Key, RunQueue>;
+export type RunsInFlight = TransientMap<Key, RunQueue>;
 
 interface Waiter {
   readonly member: Member;
@@ -99,7 +100,7 @@ export class Runs {
   isCorked = false;
   readonly #session: RunsSession;
   /** By partition. */
-  readonly #members: Map<number, Member> = new Map();
+  readonly #members: TransientMap<number, Member> = new TransientMap();
   /** The new queues, which have not sent their first run. */
   #due: RunQueue[] = [];
   /** While commands are open, a key keeps its queue even if its bucket moves. */
@@ -111,7 +112,8 @@ export class Runs {
 
   /** The number of programs that have not been sent. */
   get waitingPrograms(): number {
-    return [...this.#members.values()].flatMap((member) => member.queue.programsOf(member)).length;
+    return [...this.#members.entries.values()].flatMap((member) => member.queue.programsOf(member))
+      .length;
   }
 
   add(request: ClientRequest, receiver: Receiver<SuccessOutcome>): void {
@@ -149,7 +151,7 @@ export class Runs {
    */
   cancelPrograms(): void {
     this.flush();
-    const waiters = [...this.#members.values()].flatMap((member) =>
+    const waiters = [...this.#members.entries.values()].flatMap((member) =>
       member.queue.removePrograms(member),
     );
     for (const waiter of waiters) fail(waiter, new CommandFailure("ERR the connection is closed"));

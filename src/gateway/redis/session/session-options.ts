@@ -3,7 +3,7 @@
  * of the client library.
  */
 import type { ClientRequest, Level } from "../../../core/protocol/requests.ts";
-import { isTraceparent } from "../../../core/base/trace-context.ts";
+import { isTraceparent } from "../../../core/protocol/trace-context.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { parseChoice, parseCount, parseOption } from "../../../core/commands/arguments.ts";
 import type { Catalogue } from "../../../core/model/ring/catalogue.ts";

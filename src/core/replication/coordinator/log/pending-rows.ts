@@ -3,6 +3,7 @@
  * each row joined with them, so it need not wait for them.
  */
 import { assert } from "../../../base/assert.ts";
+import { TransientMap } from "../../../base/transient-map.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../../model/causality/record.ts";
 import { headerKeyOf, type Key } from "../../../model/ring/key.ts";
 import type { RowChange } from "../../../protocol/row-change.ts";
@@ -19,7 +20,7 @@ const NO_CHANGES: readonly RowChange[] = [];
 export class PendingRows {
   /** Set while chosen changes move from here into the rows, which changes nothing for a plan. */
   isMerging = false;
-  readonly #rows: Map<Key, PendingRow> = new Map();
+  readonly #rows: TransientMap<Key, PendingRow> = new TransientMap();
   /** The keys of the chunks among them, by the key of their header. */
   readonly #chunks: Map<Key, Set<Key>> = new Map();
   readonly #onChanged: (key: Key, added: RowChange | undefined) => void;
@@ -40,7 +41,7 @@ export class PendingRows {
 
   /** Returns the keys for which `has` is true. */
   keys(): Iterable<Key> {
-    return new Set([...this.#rows.keys()].map(headerKeyOf));
+    return new Set([...this.#rows.entries.keys()].map(headerKeyOf));
   }
 
   /** Returns the keys of the changed rows of a key. */

@@ -4,11 +4,11 @@
  */
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
-import { UNUSABLE_CONTEXT } from "../../../model/causality/context-token.ts";
 import { decodeRecord } from "../../../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../../model/causality/record.ts";
 import { isDead, nextTime } from "../../../model/causality/register.ts";
-import { onlyDotOf, onlyValueOf } from "../../../model/causality/simple-overwrite.ts";
+import { sealContext } from "../../../model/causality/sealed-context.ts";
+import { identityOf, onlyValueOf } from "../../../model/causality/simple-overwrite.ts";
 import { hasMarker } from "../../../model/crdt/data-type.ts";
 import { versionOfDot } from "../../../model/crdt/key-version.ts";
 import type { CoreReceipt, Outcome } from "../../../protocol/outcomes.ts";
@@ -48,8 +48,9 @@ export function plainGet(
   if (only !== undefined) {
     const siblings = [only];
     if (get.ignoresContext) return { kind: "found", siblings, context: EMPTY_BYTES, receipt };
-    const version = versionOfDot(onlyDotOf(bytes!, 0)!);
-    return { kind: "found", siblings, context: UNUSABLE_CONTEXT, receipt, version };
+    const { dot, context: entries } = identityOf(bytes!);
+    const context = sealContext(env.secret, key, entries);
+    return { kind: "found", siblings, context, receipt, version: versionOfDot(dot) };
   }
   const record = bytes === undefined ? EMPTY_RECORD : decodeRecord(bytes);
   if (record === undefined || !isPlainRecord(now, env, { partition, key }, record)) {
@@ -97,10 +98,9 @@ export function plainPutOutcome(
 ): Outcome {
   if (put.ignoresContext) return { kind: "stored", context: EMPTY_BYTES, receipt };
   if (change.overwrite === undefined) return storedOutcome(env, put, change.delta, receipt);
-  const { high, low } = env.identity;
-  const { epoch, n } = change.overwrite;
-  const version = versionOfDot({ high, low, epoch, n });
-  return { kind: "stored", context: UNUSABLE_CONTEXT, receipt, version };
+  const { dot, context: entries } = identityOf(change.overwrite.record);
+  const context = sealContext(env.secret, put.key, entries);
+  return { kind: "stored", context, receipt, version: versionOfDot(dot) };
 }
 
 export function isExpired(record: CausalRecord, wallMs: number): boolean {

@@ -5,6 +5,7 @@
  * The next plan must see both, or two writes of one coordinator would not be isolated. They are
  * therefore also kept here until no write uses the key. A later prepare finds them on the replicas.
  */
+import { TransientMap } from "../../../base/transient-map.ts";
 import { EMPTY_RECORD, type CausalRecord } from "../../../model/causality/record.ts";
 import { bucketOf, headerKeyOf, type Key, type KeyBounds } from "../../../model/ring/key.ts";
 import type { IndexLookup } from "../../../protocol/messages.ts";
@@ -63,7 +64,7 @@ export function entryId({ key, paths, entry }: IndexLookup): string {
 
 export class OpenKeys {
   readonly #entries: Map<string, OpenEntry> = new Map();
-  readonly #keys: Map<Key, OpenKey> = new Map();
+  readonly #keys: TransientMap<Key, OpenKey> = new TransientMap();
   readonly #ranges: Set<OpenRange> = new Set();
 
   acquire(key: Key): OpenKey {
@@ -90,7 +91,7 @@ export class OpenKeys {
 
   acquireRange(range: OpenRange): void {
     this.#ranges.add(range);
-    for (const [key, { known }] of this.#keys) range.merge(key, known);
+    for (const [key, { known }] of this.#keys.entries) range.merge(key, known);
   }
 
   releaseRange(range: OpenRange): void {
