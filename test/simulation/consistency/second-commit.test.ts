@@ -103,6 +103,16 @@ class StaleCoordinator {
     };
   }
 
+  /** Like `startPut`, but the disk of n1 rejects the first commit, and n3 does not receive it. */
+  startPutOnlyOnN2(value: string): () => ClientOperation {
+    this.sim.node("n1").fillDisk();
+    let isFirstCommit = true;
+    dropMessages(this.sim, ({ kind }, to) => isFirstCommit && kind === "write" && to === "n3");
+    const finish = this.startPut(value, { w: 1 });
+    isFirstCommit = false;
+    return finish;
+  }
+
   ended(operation: ClientOperation): ClientOperation {
     assert.ok(this.sim.runUntil(() => operation.isDone, { within: 10_000 }));
     return operation;
@@ -243,6 +253,31 @@ test("second commit: a put writes again if a later put of the node leaves the mi
   run.succeed(finish());
   // The two puts overlap, so the first may be the later one.
   run.expect("first");
+});
+
+test("second commit: it stores the value although the read quorum lacks the first commit", () => {
+  const run = new StaleCoordinator(OLD, 0);
+  const { sim, client } = run;
+  const { context } = run.succeed(client.get(key, { node: "n3", r: 1 }));
+  const finish = run.startPutOnlyOnN2("new");
+  run.succeed(client.delete(key, { node: "n3", context, w: 1 }));
+  sim.node("n2").crash();
+  run.succeed(finish());
+  assert.deepEqual(run.succeed(client.get(key, { node: "n3", r: 1 })).entry.returned, ["new"]);
+});
+
+test("second commit: it replaces the first commit although the read quorum lacks that", () => {
+  const run = new StaleCoordinator(OLD, 0);
+  const { sim, client } = run;
+  const finish = run.startPutOnlyOnN2("new");
+  sim.node("n2").crash();
+  const { context } = run.succeed(finish());
+  assert.equal(run.timesWritten("new"), 2);
+  sim.node("n1").freeDisk();
+  sim.node("n2").restart();
+  sim.runFor(200);
+  run.succeed(client.delete(key, { node: "n3", context }));
+  run.expect();
 });
 
 test("second commit: the outcome is unknown if the put cannot read a quorum", () => {

@@ -127,6 +127,10 @@ export class ValuePlan implements Plan {
     const { env, admitted, keys } = write;
     if (this.#clearing !== undefined) return this.#clearing.run(now, write);
     const item = this.#item;
+    // The read quorum can lack the first commit if the local disk has rejected it.
+    if (this.#conflict !== undefined) {
+      keys.onCommitted([{ key: item.key, delta: this.#conflict.delta, isMinted: true }]);
+    }
     const row = keys.row(item.key);
     if (item.operation === "put" && row === DAMAGED) return damagedRow(env);
     // A former replica still stores every write during the move, so it can complete its own put.
@@ -168,7 +172,7 @@ export class ValuePlan implements Plan {
 
   /**
    * Plans the second commit if it need not or must not write the value again. `record` has the data
-   * of a read quorum.
+   * of a read quorum, joined with the first commit.
    *
    * If another write has followed the first commit, writing again would undo it, so the put only
    * removes the missed values that are older than one which stays. That rule always keeps the
