@@ -640,12 +640,13 @@ export abstract class Subsystems {
           this.layouts.onRowReplaced(this.now, partition);
         }
         onCollectionRow(this.collections, this.now, rowId, before, row, delta);
-        this.tombstoneGc.onRow(this.now, partition, key, before, row);
         this.sizeLimits.of(key)?.onRow(this.now, partition, key, row);
       },
       onWritten: ({ partition, key }, before, after) => {
         const { layout } = this;
-        if (after === undefined && layout.partitioner.isMisplaced(partition, key)) return;
+        const isMisplaced = layout.partitioner.isMisplaced(partition, key);
+        if (after === undefined && isMisplaced) return;
+        if (!isMisplaced) this.tombstoneGc.onRow(this.now, partition, key, before, after);
         if (layout.ownersEach > 1 && hasOtherRecord(before, after)) {
           this.antiEntropy.onChanged(this.now, partition, key);
         }

@@ -76,6 +76,29 @@ test("tombstones: a member with a full disk does not stop collection", () => {
   assert.ok(collectsAll(sim));
 });
 
+test("tombstones: a tombstone is still collected after a full disk rejects its overwrite", () => {
+  const sim = cluster({ storage: "model" });
+  sim.runFor(2_000);
+  const leader = sim.replicas(ID)[0]!;
+  const absent = sim.nodes.find((node) => !sim.replicas(ID).includes(node))!;
+  sim.node(absent).crash();
+  sim.runFor(10_000);
+  const client = sim.client("c", { node: leader });
+  done(sim, client.put(KEY, "v", { w: "all" }));
+  done(sim, client.delete(KEY, { w: "all" }));
+  // The leader defers the tombstone until the member is back.
+  sim.runFor(5_000);
+  const running = sim.nodes.filter((node) => node !== absent);
+  for (const node of running) sim.node(node).fillDisk();
+  client.put(KEY, "rejected");
+  sim.runFor(1_000);
+  assert.ok(sim.faultCount("write-rejected") > 0);
+  assert.equal(sim.tombstones.length, 3);
+  for (const node of running) sim.node(node).freeDisk();
+  sim.node(absent).restart();
+  assert.ok(collectsAll(sim));
+});
+
 test("tombstones: a node too full to store the GC epoch can write again once it has space", (t) => {
   // The disk's reserve is used up too.
   t.after(

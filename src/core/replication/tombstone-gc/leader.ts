@@ -204,16 +204,10 @@ export class GcLeader {
     if (awaited !== undefined) this.#abortAll(now, "unresponsive", awaited);
   }
 
-  onRow(
-    now: Instant,
-    partition: number,
-    key: Key,
-    before: RowRead,
-    row: Uint8Array | undefined,
-  ): void {
+  onRow(now: Instant, partition: number, key: Key, before: RowRead, row: RowRead): void {
     if (!this.#index.isTracking(partition)) return;
     this.#backlog.onRow(before, row);
-    if (row !== undefined) this.#index.onRow(now, partition, key, row);
+    if (typeof row === "object") this.#index.onRow(now, partition, key, row);
   }
 
   onResponse(now: Instant, from: NodeId, response: GcResponse): void {

@@ -134,14 +134,11 @@ export class TombstoneGc implements Subsystem {
     this.#timer.update(now);
   }
 
-  /** Handles a row that is written or removed. */
-  onRow(
-    now: Instant,
-    partition: number,
-    key: Key,
-    before: RowRead,
-    row: Uint8Array | undefined,
-  ): void {
+  /**
+   * Handles a row that was written or removed. `row` must be what the engine stores now, which is
+   * `before` if it rejected the write. The leader would otherwise forget a tombstone that remains.
+   */
+  onRow(now: Instant, partition: number, key: Key, before: RowRead, row: RowRead): void {
     this.#participant.onChange(partition, key);
     this.#leader.onRow(now, partition, key, before, row);
     this.#timer.fireBy(now, this.#leader.sliceAt);
