@@ -494,6 +494,9 @@ test("runs: a later command that needs more than the slices of a run is left to 
   const { results } = runCluster(SMALL_SLICES);
   assert.deepEqual(results("set a 1", `sadd s ${times(200, String).join(" ")}`), ["stored"]);
   assert.deepEqual(results("scard s"), [0]);
+  const members = times(200, (at) => `1 m${at}`).join(" ");
+  // This command pauses before it has changed anything.
+  assert.deepEqual(results("srem t x", `zadd t xx ${members}`), [0]);
 });
 
 test("runs: a size limit or a unique index checks each command of one key", () => {
