@@ -3,9 +3,10 @@
  *
  *     put a, get b, put c ──▶ one request for each partition ──▶ an outcome for each call
  *
- * A run is only ever resent, and never retried. After any failure that rules out an effect, each
- * call goes alone and has its own retries. So does a call that its run has not reached. A later
- * call of the same key would overtake such a call, so it waits until the run has ended.
+ * While the outcome of a run is unknown, the run is sent again with the same call ID. After a
+ * failure that rules out any effect, each call is sent as a request of its own, with its own
+ * retries. So is a call that the leader has not reached. A later call of the same key could
+ * overtake such a call, so it waits until the run has ended.
  */
 import { type Key, keyspaceOf } from "../../core/model/ring/key.ts";
 import { type ClientRequest, isReadOnly } from "../../core/protocol/requests.ts";
@@ -23,7 +24,7 @@ import { throwLater } from "../../net/tcp/throw-later.ts";
 import { Call, type CallScope, type RunMember, type SuccessOutcome } from "./call.ts";
 import type { CallQueue } from "./call-queue.ts";
 
-/** `queueMicrotask` takes several times as long as a reaction to this. */
+/** A `then` on this promise starts a microtask without the overhead of `queueMicrotask`. */
 const SETTLED = Promise.resolve();
 /** A run must not join the trace of the call that happens to send it. */
 const UNTRACED = { traceparent: "" };
@@ -39,9 +40,9 @@ export class CallRuns {
   readonly #queue: CallQueue;
   /** The members of a run have their places in the queue, so the run itself needs none. */
   readonly #scope: CallScope;
-  /** By partition. A `Map` would cost more than a call does. */
+  /** The index is the partition. */
   readonly #partitions: (PartitionRuns | undefined)[] = [];
-  /** Those that may have an open run. */
+  /** The partitions whose open runs are sent in the next microtask. */
   readonly #due: PartitionRuns[] = [];
 
   constructor({ backend, retryBudget }: CallScope, queue: CallQueue) {
@@ -55,7 +56,7 @@ export class CallRuns {
     };
   }
 
-  /** `isSpecial` is true for a call that must see its own attempts, such as one with a signal. */
+  /** `isSpecial` is true for a call that needs a request of its own, such as one with a signal. */
   add(call: RunMember, isSpecial: boolean): void {
     const { request } = call;
     // A program that awaits each call must not wait for others.
