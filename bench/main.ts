@@ -2,6 +2,8 @@
 import { parseArgs } from "node:util";
 import { benchSize, formatSizes, publishSizes, type SizeResult } from "./cluster-sizes.ts";
 import { benchCommands, COMMAND_NAMES, formatCommands, publishCommands } from "./commands.ts";
+import { benchEmbedded, formatEmbedded, publishEmbedded } from "./embedded/embedded.ts";
+import { OPERATIONS } from "./embedded/operations.ts";
 import { benchHealing, formatHealing, publishHealing } from "./healing.ts";
 import { benchJobs, formatJobs } from "./jobs.ts";
 import { benchJoins, formatJoins } from "./joins.ts";
@@ -66,6 +68,16 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     console.log(formatCommands(results));
     const isStandard = chosen.length === 0 && !omitsRedis && baseline === undefined;
     if (isRecorded && isStandard) publishCommands(results, own);
+  },
+  async embedded() {
+    const { baseline, "cpu-prof": profileDir } = values;
+    const operations = select(chosen, Object.keys(OPERATIONS));
+    const size = { keys: Math.ceil(flag("keys", 50_000)), rounds: flag("rounds", 5) };
+    const own = { ...size, seconds: flag("seconds", 1), operations, baseline, profileDir };
+    const results = await withDataDirectory((dir) => benchEmbedded(own, dir));
+    console.log(formatEmbedded(results));
+    const isStandard = chosen.length === 0 && baseline === undefined;
+    if (isRecorded && isStandard) await publishEmbedded(results, own);
   },
   async jobs() {
     console.log(formatJobs(await benchJobs(plan.rounds, values["cpu-prof"], values.baseline)));
