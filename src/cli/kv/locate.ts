@@ -114,6 +114,7 @@ async function fetchHints(
     partitions: [partitioner.of(key)],
     isHinted: true,
     withTuples: false,
+    withValues: false,
     prefix: key,
   };
   const found = await Promise.all(

@@ -8,7 +8,8 @@ import {
 } from "../../core/protocol/requests.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import type { CommandCall } from "../../core/commands/command.ts";
-import { replyOf } from "../../core/protocol/outcomes.ts";
+import { type LocalValue, replyOf } from "../../core/protocol/outcomes.ts";
+import { activeTraceparent } from "../../net/telemetry.ts";
 import {
   type AnyOptions,
   readLevel,
@@ -63,6 +64,18 @@ export function startCall<T>(
   const ready = scope.isClosed ? undefined : declaration?.ready(options);
   if (ready === undefined) call.start();
   else declaration!.store.hold(ready.then(() => call.start(true)).catch(caller.reject));
+}
+
+/** Runs a get at once, if a node in this process can. Returns undefined if it needs a request. */
+export function readLocally({ scope, declaration, key }: KeyRef, options: AnyOptions): LocalValue {
+  const { r, consistency, pr, traceparent = activeTraceparent(), signal } = options;
+  if ((r ?? consistency ?? pr ?? traceparent) !== undefined) return undefined;
+  if (scope.isClosed || signal?.aborted === true || declaration?.holds === false) return undefined;
+  // The get must not overtake a write that the store has not sent yet.
+  if (scope.queue?.hasWaiting === true || scope.runs?.hasUnsent === true) return undefined;
+  const found = scope.backend.readLocal?.(key);
+  if (found !== undefined) declaration?.verify();
+  return found;
 }
 
 export function sendRequest<T>(

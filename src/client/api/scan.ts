@@ -6,7 +6,7 @@ import type { Level } from "../../core/protocol/requests.ts";
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { formatKeyCursor, parseKeyCursor } from "./key-cursor.ts";
-import type { KeyPage, KeyPages, LastKeys } from "../scan/key-pages.ts";
+import type { KeyPage, KeyPageQuery, KeyPages, LastKeys } from "../scan/key-pages.ts";
 import { ScanFailure } from "../scan/scan-failure.ts";
 import { aborted } from "../request/call.ts";
 import { checkNames, checkOptions, type ConsistencyLevel } from "../request/call-options.ts";
@@ -39,10 +39,14 @@ export interface ScanDeps<Item> {
   readonly bucket: string;
   /** Returns what a page must wait for, such as the declaration of the bucket. */
   readonly ready?: () => Promise<void> | undefined;
-  /** Whether `read` needs the types of the keys. */
-  readonly withTypes?: boolean;
+  /** What `read` needs from the listing, apart from the keys. */
+  readonly listed?: Pick<KeyPageQuery, "withTypes" | "withValues">;
   /** Returns the item for a listed key, or `GONE` if the key no longer exists. */
-  readonly read: (key: Key, type: KeyType | undefined) => Promise<Item | typeof GONE>;
+  readonly read: (
+    key: Key,
+    value: Uint8Array | undefined,
+    type: KeyType | undefined,
+  ) => Item | typeof GONE | Promise<Item | typeof GONE>;
   /** Throws `CLOSED` if the store is closed. */
   readonly assertOpen: () => void;
 }
@@ -104,13 +108,20 @@ export class Scan<Item> implements AsyncIterable<Item> {
     const { read } = this.#deps;
     while (this.#cursor !== undefined && this.#remaining > 0) {
       const page = await this.#fetchPage(this.#cursor);
-      const { keys, order, types } = page;
+      const { keys, order, types, values } = page;
       for (let at = 0; at < keys.length; at += READ_CONCURRENCY) {
         const chunk = keys.slice(at, at + READ_CONCURRENCY);
-        const items = await Promise.all(chunk.map((key, index) => read(key, types?.[at + index])));
-        for (const [index, item] of items.entries()) {
+        const reads = chunk.map((key, index) =>
+          read(key, values?.[at + index], types?.[at + index]),
+        );
+        const isPending = reads.some((each) => each instanceof Promise);
+        const items = isPending
+          ? await Promise.all(reads.map((each) => Promise.resolve(each)))
+          : reads;
+        for (let index = 0; index < items.length; index++) {
           if (this.#remaining === 0) return;
-          this.#cursor = { ...this.#cursor, [order]: chunk[index] };
+          const item = items[index] as Item | typeof GONE;
+          this.#cursor = cursorAfter(this.#cursor, order, chunk[index]!);
           if (item === GONE) continue;
           this.#remaining--;
           yield item;
@@ -128,7 +139,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
   }
 
   async #fetchPage(after: LastKeys): Promise<KeyPage> {
-    const { pages, bucket, withTypes = false, assertOpen, ready } = this.#deps;
+    const { pages, bucket, listed, assertOpen, ready } = this.#deps;
     assertOpen();
     await ready?.();
     if (this.#signal?.aborted === true) throw aborted(this.#signal);
@@ -142,10 +153,14 @@ export class Scan<Item> implements AsyncIterable<Item> {
       count,
       signal: this.#signal,
     };
-    return pages.page(withTypes ? { ...request, withTypes } : request).catch((error: unknown) => {
+    return pages.page({ ...request, ...listed }).catch((error: unknown) => {
       throw error instanceof ScanFailure ? scanError(error) : error;
     });
   }
+}
+
+function cursorAfter({ sharded, grouped }: LastKeys, order: KeyPage["order"], key: Key): LastKeys {
+  return order === "sharded" ? { sharded: key, grouped } : { sharded, grouped: key };
 }
 
 function scanError({ failure }: ScanFailure): GrammeError {

@@ -35,7 +35,7 @@ import { outsideCallback, runCallback } from "../request/running-callback.ts";
 import type { TimeBudget } from "../request/time-budget.ts";
 import { sendAtomicBatch } from "./atomic-batch.ts";
 import type { IndexPageRequest, MatchPage } from "./indexes/index-contract.ts";
-import { type BucketRef, sendRequest } from "./key-request.ts";
+import { type BucketRef, readLocally, sendRequest } from "./key-request.ts";
 import { readRangePage } from "./range.ts";
 import {
   REPLACE_SIGNATURE,
@@ -282,8 +282,10 @@ export class TransactionAttempt {
   }
 
   async #get(key: Key, options: ReadWriteOptions): Promise<KeyRead> {
-    const get = { operation: "get" } as const;
-    const done = await sendRequest({ ...this.refOf(key), key }, get, options, (outcome) => outcome);
+    const ref = { ...this.refOf(key), key };
+    const found = readLocally(ref, options);
+    if (found) return { values: [found.value], version: found.version };
+    const done = await sendRequest(ref, { operation: "get" }, options, (outcome) => outcome);
     if (done.kind !== "found") {
       return { values: [], version: ABSENT_VERSION };
     }

@@ -67,6 +67,10 @@ export class CallQueue {
     return this.#running;
   }
 
+  get hasWaiting(): boolean {
+    return this.#first !== undefined;
+  }
+
   /** Admits or refuses the call now, or returns its place in the queue. */
   add(call: QueuedCall, request: ClientRequest): QueuePlace | undefined {
     const { inFlightBytesMax } = this.#limits;

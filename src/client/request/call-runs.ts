@@ -56,6 +56,10 @@ export class CallRuns {
     };
   }
 
+  get hasUnsent(): boolean {
+    return this.#due.length > 0;
+  }
+
   /** `isSpecial` is true for a call that needs a request of its own, such as one with a signal. */
   add(call: RunMember, isSpecial: boolean): void {
     const { request } = call;

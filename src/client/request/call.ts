@@ -43,7 +43,9 @@ export interface CallScope {
   /** A gateway has no queue, because it limits the open requests of each connection. */
   readonly queue?: CallQueue;
   /** Set if the calls in the queue may share runs. */
-  readonly runs?: { add(call: RunMember, isSpecial: boolean): void } | undefined;
+  readonly runs?:
+    | { readonly hasUnsent: boolean; add(call: RunMember, isSpecial: boolean): void }
+    | undefined;
   readonly isClosed: boolean;
   /** The client for which a gateway makes the calls. */
   readonly client?: RequestClient | undefined;

@@ -91,6 +91,7 @@ async function listChunks(
     partitions: [partition],
     isHinted: false,
     withTuples: false,
+    withValues: false,
     prefix: chunkPrefix(key),
     limit: LISTED_ROWS_MAX,
   };

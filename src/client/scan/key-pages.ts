@@ -40,6 +40,8 @@ export interface KeyQuery {
   readonly includes?: PartitionFilter;
   /** Without this, only plain keys are listed. */
   readonly withTuples?: boolean;
+  /** Asks for the values that need no get. See `ListedRecord.value`. */
+  readonly withValues?: boolean;
   /** Stops further requests. The listing then fails with `ABORTED`. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -60,6 +62,8 @@ export interface KeyPage {
   readonly order: ListingOrder;
   /** If requested, the type of each key. It is unknown for damaged keys. */
   readonly types?: readonly (KeyType | undefined)[];
+  /** If requested, the value of each key, or undefined if the key needs a get. */
+  readonly values?: readonly (Uint8Array | undefined)[];
   /** The first key of the next page, or undefined after the last page. */
   readonly next: Key | undefined;
 }
@@ -97,7 +101,7 @@ export class KeyPages {
   }
 
   async #page(query: KeyPageQuery): Promise<KeyPage> {
-    const { bucket, start, after = {}, count, withTypes = false } = query;
+    const { bucket, start, after = {}, count, withTypes = false, withValues = false } = query;
     const layout = this.#backend.layout();
     const { partitioner } = layout;
     const order: ListingOrder = layout.catalogue.isSharded(bucket) ? "sharded" : "grouped";
@@ -107,13 +111,15 @@ export class KeyPages {
       first === undefined ? "" : listingPosition(partitioner.of(first), start ?? boundAfter(first));
     const keys: Key[] = [];
     const types: (KeyType | undefined)[] = [];
-    const page = withTypes ? { keys, order, types } : { keys, order };
+    const values: (Uint8Array | undefined)[] = [];
+    const page = { keys, order, ...(withTypes && { types }), ...(withValues && { values }) };
     for await (const union of this.#unions(query, from, () => count + 1 - keys.length)) {
       for (const key of union.present()) {
         if (isPassed(key)) continue;
         if (keys.length === count) return { ...page, next: key };
         keys.push(key);
         if (withTypes) types.push(union.typeOf(key));
+        if (withValues) values.push(union.listedValueOf(key));
       }
     }
     return { ...page, next: undefined };
@@ -151,10 +157,10 @@ export class KeyPages {
     start: string,
     wanted: () => number,
   ): AsyncGenerator<KeyUnion, void> {
-    const { withTuples = false, bucket, signal } = query;
+    const { withTuples = false, withValues = false, bucket, signal } = query;
     const { isSloppy } = this.#backend.layout().catalogue.rules(bucket);
     const [prefix, r] = [keyPrefixOf(query), this.#levelOf(query)];
-    const listing = { prefix, withTuples, r, isSloppy, signal };
+    const listing = { prefix, withTuples, withValues, r, isSloppy, signal };
     const all = this.#partitionsOf(query);
     for (let from = start, growth = 1; ; growth = Math.min(2 * growth, LISTED_ROWS_MAX)) {
       const { partition } = parseListingPosition(from);

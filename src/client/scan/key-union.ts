@@ -16,7 +16,7 @@ import { type KeyType, keyTypeOf } from "../../core/model/crdt/data-type.ts";
 import { NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import type { Partitioner } from "../../core/model/ring/slot.ts";
-import { listingPosition } from "../../core/storage/key-listing.ts";
+import { parseListingPosition } from "../../core/storage/key-listing.ts";
 import type { BulkRowsResponse } from "../../core/wire/bulk-codec.ts";
 
 /** Marks a key that is damaged on one node and that no other node has listed yet. */
@@ -27,6 +27,7 @@ export class KeyUnion {
   isStrict = true;
   readonly #partitioner: Partitioner;
   readonly #metadataByKey: Map<Key, Uint8Array> = new Map();
+  readonly #values: Map<Key, Uint8Array> = new Map();
   #end: string;
 
   constructor(partitioner: Partitioner, end: string) {
@@ -50,7 +51,10 @@ export class KeyUnion {
     damaged,
   }: Pick<BulkRowsResponse, "isStrict" | "records" | "damaged">): void {
     this.isStrict &&= isStrict;
-    for (const { key, record } of records) this.#join(key, record);
+    for (const { key, record, value } of records) {
+      this.#join(key, record);
+      if (value !== undefined) this.#values.set(key, value);
+    }
     for (const key of damaged) {
       if (!this.#metadataByKey.has(key)) this.#metadataByKey.set(key, UNREADABLE);
     }
@@ -58,14 +62,21 @@ export class KeyUnion {
 
   /** Returns the existing keys, sorted by partition and then by key. */
   present(): readonly Key[] {
-    const present: { readonly key: Key; readonly position: string }[] = [];
+    const end = parseListingPosition(this.#end);
+    const present: { readonly key: Key; readonly partition: number }[] = [];
     for (const [key, metadata] of this.#metadataByKey) {
-      const position = listingPosition(this.#partitioner.of(key), key);
-      if (position < this.#end && hasValue(metadata)) present.push({ key, position });
+      const partition = this.#partitioner.of(key);
+      const isListed = partition === end.partition ? key < end.bound : partition < end.partition;
+      if (isListed && hasValue(metadata)) present.push({ key, partition });
     }
     return present
-      .sort((left, right) => (left.position < right.position ? -1 : 1))
+      .sort((left, right) => left.partition - right.partition || (left.key < right.key ? -1 : 1))
       .map(({ key }) => key);
+  }
+
+  /** See `ListedRecord.value`. */
+  listedValueOf(key: Key): Uint8Array | undefined {
+    return this.#values.get(key);
   }
 
   /** Returns the type of a key that `present` returned, or undefined if it is unreadable. */

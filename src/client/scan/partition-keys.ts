@@ -26,6 +26,7 @@ export interface KeyListing extends KeySelection, RetryOptions {
   readonly r: Level;
   /** Whether the bucket is known to have sloppy quorums, even if no node says so. */
   readonly isSloppy?: boolean;
+  readonly withValues?: boolean;
 }
 
 export class PartitionKeys {
@@ -65,8 +66,9 @@ export class PartitionKeys {
     union: KeyUnion,
     { node, partitions, isHinted, isLeft }: NodeSource,
   ): Promise<NodeFailure | undefined> {
-    const { prefix, withTuples, signal } = listing;
-    const query = { kind: "keys-request", partitions, isHinted, prefix, withTuples } as const;
+    const { prefix, withTuples, withValues = false, signal } = listing;
+    const kind = "keys-request";
+    const query = { kind, partitions, isHinted, prefix, withTuples, withValues } as const;
     let { from, limit } = listing;
     const failure = await readReplica(this.#rows, node, {
       nextRequest: (epoch) => ({ ...query, epoch, position: binaryToBytes(from), limit }),

@@ -180,10 +180,15 @@ export class Node extends Subsystems {
     this.#endInput(now);
   }
 
+  /** See `Coordinator.isReadLocally`. A get must not overtake a request that the node holds. */
+  isReadLocally(row: RowAddress): boolean {
+    return !this.loader.isActive && this.gate.isOpen && this.coordinator.isReadLocally(row);
+  }
+
   /** See `Coordinator.readLocal`. */
-  readLocal(now: Instant, row: RowAddress): LocalValue {
-    this.now = now;
-    if (this.loader.isActive || !this.gate.isOpen) return undefined;
+  readLocal(now: Instant, clockMs: number, row: RowAddress): LocalValue {
+    this.readClock(now, clockMs);
+    if (!this.isReadLocally(row)) return undefined;
     const value = this.coordinator.readLocal(now, row);
     if (value !== undefined) this.background.onClientOperation(now);
     return value;

@@ -136,8 +136,11 @@ export function isFailureCode(text: string): text is FailureCode {
   return FAILURES.has(text);
 }
 
-/** The result of a local read: the value, null if there is none, or undefined if unknown. */
-export type LocalValue = Uint8Array | null | undefined;
+/** The result of a local read. It is null without a row, and undefined if it needs a request. */
+export type LocalValue =
+  | { readonly value: Uint8Array; readonly version: KeyVersion }
+  | null
+  | undefined;
 
 export interface Failed {
   readonly kind: "failed";

@@ -7,6 +7,7 @@
  *     read      synchronous: returns bytes of one file
  *     readLater asynchronous: the same, for the log engine on a slow disk
  *     append    asynchronous: adds bytes at the end of a file, completely or not at all
+ *     appendNow synchronous: the same, if it needs no wait
  *     sync      asynchronous: makes earlier appends and the file's directory entry durable
  *     remove    asynchronous: truncates or deletes a file
  *
@@ -60,6 +61,8 @@ export interface Disk {
   ): void;
   /** Creates the file if needed. The caller must not modify `pieces` until `onDone` is called. */
   append(file: string, pieces: readonly Uint8Array[], onDone: (result: AppendResult) => void): void;
+  /** Returns false unless it has appended the pieces. The caller must then `append` them. */
+  appendNow?(file: string, pieces: readonly Uint8Array[]): boolean;
   sync(file: string, onDone: (result: "done" | DiskError) => void): void;
   /** Truncates the file at `from`, or deletes it if `from` is 0. The file need not exist. */
   remove(file: string, from: number, onDone: (result: "done" | DiskError) => void): void;

@@ -33,13 +33,21 @@ test("bulk codec: limits the position size in requests and responses", () => {
       partitions: [3],
       isHinted: false,
       withTuples: false,
+      withValues: false,
       position,
       prefix: "b",
       limit: 1,
     };
   };
   const response = (next: Uint8Array): BulkResponse => {
-    return { kind: "rows-response", id: 1, isStrict: false, next, damaged: [], records: [ROW] };
+    return {
+      kind: "rows-response",
+      id: 1,
+      isStrict: false,
+      next,
+      damaged: [],
+      records: [{ ...ROW, value: undefined }],
+    };
   };
   for (const frame of [request, response]) {
     const longest = frame(new Uint8Array(CURSOR_BYTES_MAX));

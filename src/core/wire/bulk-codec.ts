@@ -55,6 +55,7 @@ import {
   optional,
   partitionIndex,
   restList,
+  struct,
   u64,
   varint,
   type WireField,
@@ -65,6 +66,11 @@ import { nestedStreamMessage } from "./stream-codec.ts";
 export interface KeyRecord {
   readonly key: Key;
   readonly record: Uint8Array;
+}
+
+export interface ListedRecord extends KeyRecord {
+  /** A small value that a get without options would have returned without asking another node. */
+  readonly value?: Uint8Array | undefined;
 }
 
 /** Carries one message of the stream with which a client reads a partition. */
@@ -94,6 +100,8 @@ export interface BulkKeysRequest extends KeySelection {
   readonly epoch: number;
   /** Lists the hints that the node stores for other replicas, instead of its own rows. */
   readonly isHinted: boolean;
+  /** Asks for `ListedRecord.value`. */
+  readonly withValues: boolean;
   readonly position: Uint8Array;
 }
 
@@ -114,7 +122,7 @@ export interface BulkRowsResponse {
   readonly isStrict?: boolean | undefined;
   /** Keys whose rows cannot be read. */
   readonly damaged: readonly Key[];
-  readonly records: readonly KeyRecord[];
+  readonly records: readonly ListedRecord[];
 }
 
 export interface BulkMergeRequest {
@@ -213,8 +221,9 @@ const REQUESTS = new MessageTable<BulkRequest, FrameKind>({
       id: u64,
       epoch: varint,
       partitions: list(inRange(varint, 1, LISTED_PARTITIONS_MAX), partitionIndex),
-      isHinted: firstFlag(2),
+      isHinted: firstFlag(3),
       withTuples: nextFlag(1),
+      withValues: nextFlag(2),
       position,
       prefix: binary(KEY_BYTES_MAX),
       limit: inRange(varint, 1, LISTED_ROWS_MAX),
@@ -245,7 +254,10 @@ const RESPONSES = new MessageTable<BulkResponse, FrameKind>({
       isStrict: optional(bool),
       next: position,
       damaged: list(inRange(varint, 0, DAMAGED_KEYS_MAX), key),
-      records: restList(keyRecord, Infinity),
+      records: restList(
+        struct<ListedRecord>({ key, record: blob, value: optional(blob) }),
+        Infinity,
+      ),
     },
   },
   "merge-response": {

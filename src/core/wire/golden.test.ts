@@ -615,6 +615,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
     {
       kind: "keys-request",
       withTuples: false,
+      withValues: true,
       id: ID,
       epoch: 300,
       partitions: [0x3fff],
@@ -633,8 +634,8 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       next: Uint8Array.of(9),
       damaged: [KEY],
       records: [
-        { key: KEY, record: BYTES },
-        { key: keyOf("b", "k"), record: EMPTY_BYTES },
+        { key: KEY, record: BYTES, value: Uint8Array.of(5) },
+        { key: keyOf("b", "k"), record: EMPTY_BYTES, value: undefined },
       ],
     },
   ],

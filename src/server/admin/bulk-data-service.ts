@@ -28,6 +28,7 @@ import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { IdTable } from "../../core/base/id-table.ts";
 import { MERGE_WAIT_MS_MAX } from "../../core/replication/coordinator/log/commit-logs.ts";
 import { recordMetadataAt } from "../../core/model/causality/record-metadata.ts";
+import { onlyValueOf } from "../../core/model/causality/simple-overwrite.ts";
 import { OLDEST_STAMP } from "../../core/replication/journal/entry.ts";
 import { isImportable } from "../../core/protocol/imported-record.ts";
 import type { Catalogue } from "../../core/model/ring/catalogue.ts";
@@ -40,7 +41,7 @@ import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
 import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
 import { recordBytesOf } from "../../core/storage/row.ts";
-import { DAMAGED } from "../../core/storage/engine.ts";
+import { DAMAGED, SMALL_ROW_BYTES } from "../../core/storage/engine.ts";
 import { listRows, parseListingPosition } from "../../core/storage/key-listing.ts";
 import { isSenderMessage, type SenderMessage } from "../../core/stream/messages.ts";
 import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
@@ -53,7 +54,7 @@ import {
   type BulkRejectionReason,
   type BulkMergeRequest,
   type BulkMergeResult,
-  type KeyRecord,
+  type ListedRecord,
 } from "../../core/wire/bulk-codec.ts";
 import { clientFields } from "../../net/auth/access-events.ts";
 import { FairLimit } from "../../net/auth/fair-limit.ts";
@@ -319,7 +320,7 @@ export class BulkDataService {
     const source = { rows, open, isMisplaced, isTimeUp: timeLimit(KEYS_MS_MAX) };
     const listed = listRows(source, request, bytesToBinary(position));
     if (rows.hasRangeFailed === true) return this.#reject(request, requester, "damaged");
-    const records: KeyRecord[] = [];
+    const records: ListedRecord[] = [];
     const damaged: Key[] = [];
     for (const { key, row } of listed.rows) {
       if (row === DAMAGED) {
@@ -327,7 +328,11 @@ export class BulkDataService {
         continue;
       }
       const record = isHinted ? decodeHintRow(row)?.record : recordBytesOf(row);
-      if (record !== undefined) records.push({ key, record: recordMetadataAt(record, wallMs) });
+      if (record === undefined) continue;
+      const isWanted = request.withValues && !isHinted && row.length < SMALL_ROW_BYTES;
+      const only = isWanted && this.#host.isReadLocally(key) && onlyValueOf(record, wallMs);
+      const metadata = recordMetadataAt(record, wallMs);
+      records.push(only ? { key, record: metadata, value: only.value } : { key, record: metadata });
     }
     const next = binaryToBytes(listed.next);
     const bucket = bucketOf(request.prefix);
@@ -475,7 +480,10 @@ export class BulkDataService {
 function bytesOf(response: ReadResponse): number {
   switch (response.kind) {
     case "rows-response":
-      return response.records.reduce((sum, { key, record }) => sum + key.length + record.length, 0);
+      return response.records.reduce(
+        (sum, { key, record, value }) => sum + key.length + record.length + (value?.length ?? 0),
+        0,
+      );
     case "blocks-response":
       return response.messages.reduce(
         (sum, each) => sum + (each.kind === "stream-block" ? each.block.length : 0),

@@ -263,17 +263,43 @@ test("file disk: inline appends report a full disk and I/O errors", async (t) =>
       if (code !== "") throw failure(code);
       return real.writevSync(...provided);
     },
+    writev: (_descriptor, _buffers, _at, callback) => void setImmediate(callback, failure(code), 0),
   });
   const disk = open(t, { calls: failing, inlineWriteBytesMax: 10 });
   assert.equal(await append(disk, "log", bytes(1)), "done");
   code = "ENOSPC";
+  assert.equal(disk.appendNow("log", [bytes(2)]), false);
   assert.equal(await append(disk, "log", bytes(2)), "full");
   code = "";
   assert.equal(await append(disk, "log", bytes(3)), "done");
   assert.deepEqual(disk.read("log", 0, 9), bytes(1, 3));
   code = "EIO";
+  assert.equal(disk.appendNow("log", [bytes(4)]), false);
+  code = "";
+  assert.equal(disk.appendNow("log", [bytes(4)]), false);
   assert.match(((await append(disk, "log", bytes(4))) as DiskError).problem, /could not write/);
-  assert.match(((await append(disk, "log", bytes(4))) as DiskError).problem, /could not write/);
+});
+
+test("file disk: an immediate append overtakes no operation, and a short one is repeated", async (t) => {
+  let isShort = false;
+  const real = calls({});
+  const short = calls({
+    writevSync: (descriptor, buffers, at) =>
+      real.writevSync(descriptor, isShort ? [bytes(9)] : buffers, at),
+  });
+  const disk = open(t, { calls: short, inlineWriteBytesMax: 2 });
+  assert.equal(disk.appendNow("log", [bytes(9)]), false);
+  await append(disk, "log", bytes(1));
+  const queued = append(disk, "log", bytes(2));
+  assert.equal(disk.appendNow("log", [bytes(9)]), false);
+  await queued;
+  assert.equal(disk.appendNow("log", [bytes(9, 9, 9)]), false);
+  assert.equal(disk.appendNow("log", [bytes(3)]), true);
+  isShort = true;
+  assert.equal(disk.appendNow("log", [bytes(4, 5)]), false);
+  assert.deepEqual(disk.read("log", 0, 9), bytes(1, 2, 3));
+  assert.equal(await append(disk, "log", bytes(4, 5)), "done");
+  assert.deepEqual(disk.read("log", 0, 9), bytes(1, 2, 3, 4, 5));
 });
 
 test("file disk: reports a full disk on file creation, before a write and during a write", async (t) => {

@@ -198,6 +198,14 @@ export class FileDisk implements Disk {
     this.#enqueue(name, { kind: "append", buffers, callback });
   }
 
+  appendNow(name: string, buffers: readonly Uint8Array[]): boolean {
+    const file = this.#files.get(name);
+    if (file === undefined || file.isBusy || file.descriptor === NO_DESCRIPTOR) return false;
+    if (this.#problem !== undefined || this.#onClosed !== undefined) return false;
+    this.#descriptors.use(file);
+    return this.#appendInline(file, buffers);
+  }
+
   sync(name: string, callback: (result: "done" | DiskError) => void): void {
     this.#enqueue(name, { kind: "sync", callback });
   }
@@ -297,33 +305,35 @@ export class FileDisk implements Disk {
   }
 
   #append(file: FileState, operation: Append): void {
-    let total = 0;
-    for (const piece of operation.buffers) total += piece.length;
+    const total = lengthOf(operation.buffers);
     if (total === 0) return this.#completeLater(file, "done");
     const end = file.bytes + total;
     if (HAS_DURABLE_WRITES && file.operations[1]?.kind === "sync" && !file.isUnsynced) {
       return this.#appendDurably(file, operation.buffers, end);
     }
-    file.isUnsynced = true;
-    if (total > this.#inlineWriteBytesMax) {
-      return this.#write(file, file.descriptor, operation.buffers, file.bytes, end);
+    if (this.#appendInline(file, operation.buffers) || this.#problem !== undefined) {
+      return this.#completeLater(file, this.#problem ?? "done");
     }
-    this.#appendInline(file, operation.buffers, end);
+    this.#write(file, file.descriptor, operation.buffers, file.bytes, end);
   }
 
-  /** Copying a few bytes into the page cache is faster than waking a thread. */
-  #appendInline(file: FileState, buffers: readonly Uint8Array[], end: number): void {
+  /**
+   * Copying a few bytes into the page cache is faster than waking a thread. After a short write or
+   * on a full disk, this returns false, and the caller must write the same bytes with `#write`.
+   */
+  #appendInline(file: FileState, buffers: readonly Uint8Array[]): boolean {
+    const total = lengthOf(buffers);
+    file.isUnsynced = true;
+    if (total > this.#inlineWriteBytesMax) return false;
     try {
-      const written = this.#calls.writevSync(file.descriptor, buffers, file.bytes);
-      const at = file.bytes + written;
-      if (at < end) return this.#write(file, file.descriptor, skipBytes(buffers, written), at, end);
-      file.bytes = end;
-      file.allocatedBytes = Math.max(file.allocatedBytes, end);
-      this.#completeLater(file, "done");
+      if (this.#calls.writevSync(file.descriptor, buffers, file.bytes) < total) return false;
+      file.bytes += total;
+      file.allocatedBytes = Math.max(file.allocatedBytes, file.bytes);
+      return true;
     } catch (error) {
       if (systemErrorCode(error) === undefined) throw error;
-      if (isDiskFull(error)) return this.#rollBackAppend(file);
-      this.#completeLater(file, this.#fail("write", file.path, error as Error));
+      if (!isDiskFull(error)) this.#fail("write", file.path, error as Error);
+      return false;
     }
   }
 
@@ -540,4 +550,10 @@ function listFiles(directory: string): Map<string, FileState> {
 
 function isManagedName(name: string): boolean {
   return name !== "" && !name.startsWith(".");
+}
+
+function lengthOf(buffers: readonly Uint8Array[]): number {
+  let total = 0;
+  for (const piece of buffers) total += piece.length;
+  return total;
 }

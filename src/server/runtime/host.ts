@@ -757,15 +757,14 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   /** See `RequestBackend.readLocal`. */
   readLocal(key: Key): LocalValue {
-    // A get must not overtake an earlier write.
-    if (this.state !== "running" || this.#batch.length > 0 || !this.#gate.isEmpty) return undefined;
+    if (!this.#mayReadLocally) return undefined;
     const now = performance.now();
     if (now > (this.#localReadsEndAt ??= now + LOCAL_READS_MS_MAX)) return undefined;
     this.#tick.schedule();
     const partition = this.#node.layout.partitioner.of(key);
     if ((this.#engine.rowLength?.(partition, key) ?? 0) >= SMALL_ROW_BYTES) return undefined;
     try {
-      const value = this.#node.readLocal(now, { partition, key });
+      const value = this.#node.readLocal(now, Date.now(), { partition, key });
       if (value === undefined) return undefined;
       this.hotKeys.count(now, key, false);
       this.#recentReads.onSucceeded();
@@ -774,6 +773,17 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       this.#crash(error);
       return undefined;
     }
+  }
+
+  /** Whether a get without options would return the local row of this key, without any wait. */
+  isReadLocally(key: Key): boolean {
+    const partition = this.#node.layout.partitioner.of(key);
+    return this.#mayReadLocally && this.#node.isReadLocally({ partition, key });
+  }
+
+  /** A get must not overtake an earlier write. */
+  get #mayReadLocally(): boolean {
+    return this.state === "running" && this.#batch.length === 0 && this.#gate.isEmpty;
   }
 
   cancel(id: number): void {
@@ -887,10 +897,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#drainLoads();
     if (this.#gate.onTickEnd()) this.#tick.schedule();
     this.#startBatch();
-    this.#drainCompletions();
-    while (this.#endNodeTick()) this.#drainCompletions();
-    this.#checkJournals();
-    this.#engine.flush();
+    this.#flushWrites();
+    // A write that needs no sync is complete by now, so its caller need not wait another turn.
+    if (this.#completedTokens.length > 0) this.#flushWrites();
     this.#identityStore?.renewLease();
     const { shortage } = this;
     if (shortage !== this.#lastShortage) this.health.checkSoon();
@@ -907,6 +916,13 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     if (!this.#callbacks.isEmpty) this.#tick.schedule();
     this.#keepAlive.set(this.#open.size > 0);
     if (this.#closing !== undefined && this.isIdle) this.#drain.finish();
+  }
+
+  #flushWrites(): void {
+    this.#drainCompletions();
+    while (this.#endNodeTick()) this.#drainCompletions();
+    this.#checkJournals();
+    this.#engine.flush();
   }
 
   /** Returns false if the node had nothing left to do. Unlike `input`, this schedules no tick. */

@@ -407,6 +407,7 @@ const BULK_REQUESTS = Object.values({
     isHinted: values.flag(),
     partitions: [0, 1].map(() => partitionFields(values, target).partition),
     withTuples: values.flag(),
+    withValues: values.flag(),
     position: bytesOf(values.text("")),
     prefix: values.text(values.pick(["", "d", "default/", "default#/", keyFor(values)])),
     limit: values.pick([1, 10, 4_096]),

@@ -2,6 +2,7 @@
 import { isLocalLevel } from "../../../core/model/ring/level.ts";
 import { AssertionFailure } from "../../../core/base/assert.ts";
 import { isEmptySealedContext } from "../../../core/model/causality/context-token.ts";
+import type { LocalValue } from "../../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { type BucketKind } from "../../../core/model/ring/catalogue.ts";
@@ -27,12 +28,19 @@ import {
   type ScanPages,
 } from "../scan.ts";
 import type { Siblings } from "../single-key.ts";
-import { type BucketRef, type KeyRef, keyRequest, sendRequest, startCall } from "../key-request.ts";
+import {
+  type BucketRef,
+  type KeyRef,
+  keyRequest,
+  readLocally,
+  sendRequest,
+  startCall,
+} from "../key-request.ts";
 import type { UserKey } from "../../request/user-key.ts";
 import { toFullKey } from "../../request/user-key.ts";
 import type { IndexSource } from "../indexes/index-contract.ts";
 import type { ConsumerRecords } from "../consumer-records.ts";
-import { activeTraceparent } from "../../../net/telemetry.ts";
+import { formatVersion } from "../../../core/model/crdt/key-version.ts";
 import { versionIn } from "../../request/key-version.ts";
 import { isInCallback, refuseInCallback } from "../../request/running-callback.ts";
 
@@ -117,6 +125,13 @@ export class BucketAccess<V> {
       rows: () => this.journals().rows,
       read: (key, options) => {
         const ref = { ...this.bucket, key };
+        const found = readLocally(ref, options);
+        if (found) {
+          return Promise.resolve({
+            siblings: [found.value],
+            version: formatVersion(found.version),
+          });
+        }
         return sendRequest(ref, { operation: "get" }, options, (done) => {
           if (done.kind !== "found") return undefined;
           return { siblings: done.siblings.map(({ value }) => value), version: versionIn(done)! };
@@ -153,7 +168,11 @@ export class BucketAccess<V> {
     return journals;
   }
 
-  scan<Item>(options: ScanOptions, read: ScanDeps<Item>["read"], withTypes = false): Scan<Item> {
+  scan<Item>(
+    options: ScanOptions,
+    read: ScanDeps<Item>["read"],
+    listed: ScanDeps<Item>["listed"] = {},
+  ): Scan<Item> {
     const { pages } = this.scope;
     checkScanOptions(options);
     if (pages === undefined) throw scanUnsupported();
@@ -164,32 +183,29 @@ export class BucketAccess<V> {
     };
     const ready = (): Promise<void> | undefined => this.ready({ signal: options.signal });
     const page: ScanPages["page"] = async (request) => {
-      const listed = await pages.page(request);
+      const found = await pages.page(request);
       this.verify();
-      return listed;
+      return found;
     };
     return new Scan(
-      { pages: { page }, bucket: this.name, withTypes, read, assertOpen, ready },
+      { pages: { page }, bucket: this.name, listed, read, assertOpen, ready },
       options,
     );
   }
 
   getLocal(key: UserKey): Promise<V | undefined> | undefined {
-    const { backend, isClosed } = this.scope;
-    if (backend.readLocal === undefined || isClosed || isInCallback()) return undefined;
-    if (activeTraceparent() !== undefined || this.#declaration?.holds === false) return undefined;
-    let at: Key;
+    if (this.scope.backend.readLocal === undefined || isInCallback()) return undefined;
+    let ref: KeyRef;
+    let found: LocalValue;
     try {
-      at = toFullKey(this.name, key);
+      found = readLocally((ref = this.ref(key)), {});
     } catch {
-      // The request reports the invalid key.
+      // The request reports the invalid key, or the other kind of the bucket.
       return undefined;
     }
-    const value = backend.readLocal(at);
-    if (value === undefined) return undefined;
+    if (found === undefined) return undefined;
     return new Promise((resolve) => {
-      this.verify();
-      resolve(value === null ? undefined : decodeWith(this.codec, value, at));
+      resolve(found ? decodeWith(this.codec, found.value, ref.key) : undefined);
     });
   }
 

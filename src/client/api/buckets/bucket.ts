@@ -41,7 +41,7 @@ import type {
   PutOptions,
 } from "../../request/call-options.ts";
 import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";
-import { counterTotalOf, encodeWith } from "../../request/codec.ts";
+import { counterTotalOf, decodeWith, encodeWith } from "../../request/codec.ts";
 import { Counter } from "../collections/counter.ts";
 import { FieldMap } from "../collections/field-map.ts";
 import { MemberSet } from "../collections/member-set.ts";
@@ -611,20 +611,25 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     const { prefix, limit, cursor, ...readOptions }: ScanOptions & GetOptions = options ?? {};
     const getOptions = checkOptions("get", readOptions);
     const { signal, r = readOptions.consistency } = getOptions;
-    return this.#access.scan({ prefix, limit, cursor, signal, r }, async (key) => {
+    type Entry = ScanEntry<V, SelectedKey<K, Prefix>> | typeof GONE;
+    const skipCounter = (entry: Entry): Entry =>
+      entry === GONE || counterTotalOf(entry) !== undefined ? GONE : entry;
+    const read = (key: Key, value: Uint8Array | undefined): Entry | Promise<Entry> => {
       const fields = { key: toUserKey(key) as SelectedKey<K, Prefix> };
-      const entry = await this.#entryOf(key, getOptions, fields);
-      return entry === GONE || counterTotalOf(entry) !== undefined ? GONE : entry;
-    });
+      if (value === undefined) return this.#entryOf(key, getOptions, fields).then(skipCounter);
+      const { codec } = this.#access;
+      return skipCounter(withValue(fields, () => ({ value: decodeWith(codec, value, key) })));
+    };
+    // A listing has only the values that a get without a level would return.
+    const withValues = (r ?? getOptions.pr) === undefined;
+    return this.#access.scan({ prefix, limit, cursor, signal, r }, read, { withValues });
   }
 
   /** Iterates over the keys of the bucket, including collections, with the guarantees of `scan`. */
   keys<const Prefix extends UserKey | undefined = undefined>(
     options?: ScanOptions<K> & WithPrefix<Prefix> & Limits,
   ): Scan<SelectedKey<K, Prefix>> {
-    return this.#access.scan(options ?? {}, (key) =>
-      Promise.resolve(toUserKey(key) as SelectedKey<K, Prefix>),
-    );
+    return this.#access.scan(options ?? {}, (key) => toUserKey(key) as SelectedKey<K, Prefix>);
   }
 
   /**
@@ -642,7 +647,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     const { prefix, limit, cursor, values = false, ...readOptions }: EntriesOptions = options ?? {};
     const getOptions = checkOptions("get", readOptions);
     const { signal, r = readOptions.consistency } = getOptions;
-    const read = async (listed: Key, type: KeyType = "value") => {
+    const read = async (listed: Key, _value: unknown, type: KeyType = "value") => {
       const entry = { key: toUserKey(listed) as SelectedKey<K, Prefix>, type };
       const hasValue = type === "value" || type === "counter";
       if (!hasValue || !values) return entry;
@@ -653,7 +658,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     return this.#access.scan<TypedEntry<V, SelectedKey<K, Prefix>>>(
       { prefix, limit, cursor, signal, r },
       read,
-      true,
+      { withTypes: true },
     );
   }
 

@@ -15,7 +15,9 @@ import type {
 } from "./index-contract.ts";
 import type * as IndexReader from "./index-reader.ts";
 
-const reader = (): Promise<typeof IndexReader> => import("./index-reader.ts");
+/** Even the import of a loaded module takes several microseconds. */
+let loaded: Promise<typeof IndexReader> | undefined;
+const reader = (): Promise<typeof IndexReader> => (loaded ??= import("./index-reader.ts"));
 
 /**
  * A secondary index of a bucket. `Values` has the types of its fields. Get one from

@@ -110,8 +110,8 @@ export function distinctPayload(
   return payload;
 }
 
-function isDistinct(payload: Uint8Array): boolean {
-  return ((payload[TICK_AT] ?? 0) & DISTINCT) !== 0;
+function isDistinct(bytes: Uint8Array, payloadAt = 0): boolean {
+  return ((bytes[payloadAt + TICK_AT] ?? 0) & DISTINCT) !== 0;
 }
 
 /** Returns the last bytes of a distinct payload. A member or a marker has a key version there. */
@@ -124,10 +124,21 @@ export function registerValue({ kind, payload }: Dot): Uint8Array {
   return partOf(payload, kind === EXPIRING ? EXPIRING_HEAD_BYTES : TIME_BYTES, end);
 }
 
-/** Reads a `REGISTER` payload that ends with `bytes`. Returns undefined for a distinct value. */
-export function plainValueAt(bytes: Uint8Array, at: number): Sibling | undefined {
-  if (at + TIME_BYTES > bytes.length || (bytes[at + TICK_AT]! & DISTINCT) !== 0) return undefined;
-  return { value: bytes.subarray(at + TIME_BYTES), writtenMs: millisecondsAt(bytes, at) };
+/**
+ * Reads the payload of a dot of this kind, which ends with `bytes`. Returns undefined unless it is
+ * a value that is live at `wallMs`.
+ */
+export function liveValueAt(
+  bytes: Uint8Array,
+  at: number,
+  kind: number,
+  wallMs: number,
+): Sibling | undefined {
+  if (kind !== REGISTER && (kind !== EXPIRING || expiryAt(bytes, at) <= wallMs)) return undefined;
+  const start = at + (kind === EXPIRING ? EXPIRING_HEAD_BYTES : TIME_BYTES);
+  const end = bytes.length - (isDistinct(bytes, at) ? ORIGIN_BYTES : 0);
+  if (start > end) return undefined;
+  return { value: bytes.subarray(start, end), writtenMs: millisecondsAt(bytes, at) };
 }
 
 /** Returns the `REGISTER` payload for the same write as an `EXPIRING` payload. */

@@ -27,8 +27,8 @@ import { timeAfter } from "./hybrid-time.ts";
 import { EXPIRING, KEY_TTL, MARKER, REGISTER } from "./record.ts";
 import {
   expiryAt,
+  liveValueAt,
   payloadBytes,
-  plainValueAt,
   registerTime,
   type Sibling,
   writePayload,
@@ -65,12 +65,11 @@ export function isSimpleOverwrite(
 }
 
 /**
- * Returns the value of a record that has one plain value without an expiry and nothing else, which
- * is what `siblingsOf` would return. Returns undefined for any other input.
+ * Returns the value of a record that has one live value and nothing else, which is what `siblingsOf`
+ * would return. Returns undefined for any other input, and without `wallMs` for a value with a TTL.
  */
-export function onlyValueOf(record: Uint8Array): Sibling | undefined {
-  if (!findOnlyDot(record, 0) || DOT.kind !== REGISTER || DOT.pathBytes !== 0) return undefined;
-  return plainValueAt(record, DOT.payloadAt);
+export function onlyValueOf(record: Uint8Array, wallMs: number = Infinity): Sibling | undefined {
+  return hasOnlyValue(record) ? liveValueAt(record, DOT.payloadAt, DOT.kind, wallMs) : undefined;
 }
 
 /** Like `onlyValueOf`, for the record at offset `start`, and with the dot of the value. */
@@ -78,9 +77,9 @@ export function onlyDotOf(
   bytes: Uint8Array,
   start: number,
 ): (Actor & { readonly n: number; readonly value: Uint8Array }) | undefined {
-  if (!hasOnlyValue(bytes, start) || DOT.kind !== REGISTER) return undefined;
+  if (!hasOnlyValue(bytes, start)) return undefined;
   const { high, low, epoch } = CONTEXT.entries[DOT.entry]!;
-  const value = plainValueAt(bytes, DOT.payloadAt)?.value;
+  const value = liveValueAt(bytes, DOT.payloadAt, DOT.kind, Infinity)?.value;
   return value && { high, low, epoch, n: DOT.n, value };
 }
 

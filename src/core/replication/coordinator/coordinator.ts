@@ -33,6 +33,8 @@ import {
   type Forwarded,
   type ForwardResponse,
 } from "../../protocol/messages.ts";
+import { identityOf } from "../../model/causality/simple-overwrite.ts";
+import { versionOfDot } from "../../model/crdt/key-version.ts";
 import { type Failed, type LocalValue } from "../../protocol/outcomes.ts";
 import { NO_WAITS } from "../../protocol/request-timing.ts";
 import {
@@ -78,7 +80,7 @@ import { Capacity } from "./routing/capacity.ts";
 import { admit, readmit, checkLimits } from "./routing/admission.ts";
 import type { PendingRows } from "./log/pending-rows.ts";
 import type { LocalHints } from "./dynamo/env.ts";
-import { getLocally, isFinal, respondLocally } from "./routing/local-get.ts";
+import { getLocally, isCurrent, isFinal, respondLocally } from "./routing/local-get.ts";
 
 /** The members of the environment that the coordinator does not implement itself. */
 export interface CoordinatorDeps extends Omit<
@@ -229,18 +231,19 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     this.#fastPath.start(now, requests, start, forwarders);
   }
 
-  /**
-   * Runs a get without options that needs only the local row. Returns its value, null if there is
-   * no row, or undefined if the get must be submitted as a request.
-   */
-  readLocal(now: Instant, rowId: RowId): LocalValue {
+  /** Whether the local row alone decides a get without options. */
+  isReadLocally(rowId: RowId): boolean {
     const { catalogue } = this.layout();
-    if (catalogue.isClosed(rowId.key)) return undefined;
-    const isLocal = catalogue.rulesOf(rowId.key).isLinearizable
-      ? isFinal(this, rowId)
-      : this.#fastPath.isReadQuorum(rowId);
-    const found = isLocal ? getLocally(now, this, rowId) : undefined;
-    return found && found.value;
+    if (catalogue.isClosed(rowId.key)) return false;
+    if (catalogue.rulesOf(rowId.key).isLinearizable) return isFinal(this, rowId);
+    return this.#fastPath.isReadQuorum(rowId) && isCurrent(this, rowId.partition);
+  }
+
+  /** Runs a get for which `isReadLocally` holds. */
+  readLocal(now: Instant, rowId: RowId): LocalValue {
+    const found = getLocally(now, this, rowId);
+    if (!found) return found;
+    return { value: found.only.value, version: versionOfDot(identityOf(found.record).dot) };
   }
 
   request(

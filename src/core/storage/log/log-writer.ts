@@ -187,7 +187,8 @@ export class LogWriter {
       const write = needsSync
         ? appendAndSync(disk, segment.file, views)
         : append(disk, segment.file, views);
-      const written = yield* reserve.withRetry(write);
+      const isWritten = !needsSync && disk.appendNow?.(segment.file, views) === true;
+      const written = isWritten ? "done" : yield* reserve.withRetry(write);
       if (written !== "done") return written;
       if (wasAllocated && !reserve.isAllocated) {
         // Writes accepted before the disk turned out to be full are charged to the reserve.

@@ -21,7 +21,7 @@ import type { PlanEnv } from "../plans/env.ts";
 import { loadRow, nextDotOf } from "../plans/local-rows.ts";
 import { planTimeOf, writeTimeOf } from "../plans/plan.ts";
 import { storedOutcome, valueDelta } from "../plans/value-plan.ts";
-import { valueOutcome } from "../reads/read-outcomes.ts";
+import { onlyValueOutcome, valueOutcome } from "../reads/read-outcomes.ts";
 import type { LogTerm } from "./log-term.ts";
 
 /** Whether the leader's rows of the partition need no prepare, as long as they are readable. */
@@ -44,14 +44,8 @@ export function plainGet(
   if (env.pending.has(key) || env.openKeys.has(key)) return undefined;
   const bytes = env.localReplica.recordBytes(partition, key);
   if (bytes === DAMAGED) return undefined;
-  const only = bytes && onlyValueOf(bytes);
-  if (only !== undefined) {
-    const siblings = [only];
-    if (get.ignoresContext) return { kind: "found", siblings, context: EMPTY_BYTES, receipt };
-    const { dot, context: entries } = identityOf(bytes!);
-    const context = sealContext(env.secret, key, entries);
-    return { kind: "found", siblings, context, receipt, version: versionOfDot(dot) };
-  }
+  const only = bytes && onlyValueOf(bytes, env.wall.ms);
+  if (only !== undefined) return onlyValueOutcome(env, get, bytes!, only, receipt);
   const record = bytes === undefined ? EMPTY_RECORD : decodeRecord(bytes);
   if (record === undefined || !isPlainRecord(now, env, { partition, key }, record)) {
     return undefined;

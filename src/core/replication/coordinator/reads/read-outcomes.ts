@@ -4,6 +4,8 @@ import { complete, type Steps } from "../../../base/steps.ts";
 import type { CausalContext } from "../../../model/causality/context.ts";
 import type { CausalRecord } from "../../../model/causality/record.ts";
 import { type Sibling, siblingsOf } from "../../../model/causality/register.ts";
+import { sealContext } from "../../../model/causality/sealed-context.ts";
+import { identityOf } from "../../../model/causality/simple-overwrite.ts";
 import { CommandRun, type CommandSettings } from "../../../commands/command-run.ts";
 import type { CommandCall } from "../../../commands/command.ts";
 import { clientContextOf } from "../../../model/crdt/client-context.ts";
@@ -21,7 +23,7 @@ import {
 import { type ClientRequest } from "../../../protocol/requests.ts";
 import type { CoordinatorEnv } from "../env.ts";
 import { type AdmittedRequest, contextFor } from "../operation.ts";
-import { type KeyVersion, valueVersionOf } from "../../../model/crdt/key-version.ts";
+import { type KeyVersion, valueVersionOf, versionOfDot } from "../../../model/crdt/key-version.ts";
 import { commandOf } from "../../../commands/table.ts";
 
 /** Returns the result of a get. */
@@ -40,6 +42,21 @@ export function valueOutcome(
   // A bucket can have siblings from the time before it became linearizable.
   const shown = siblings.length > 1 && rules.isLinearizable ? siblings.slice(0, 1) : siblings;
   return siblingsOutcome(env, request, shown, context, counts, version);
+}
+
+/** Like `valueOutcome`, for an encoded record and its `onlyValueOf`. `receipt` must count that. */
+export function onlyValueOutcome(
+  env: CoordinatorEnv,
+  { key, ignoresContext }: ClientRequest,
+  record: Uint8Array,
+  only: Sibling,
+  receipt: CoreReceipt,
+): Outcome {
+  const siblings = [only];
+  if (ignoresContext) return { kind: "found", siblings, context: EMPTY_BYTES, receipt };
+  const { dot, context: entries } = identityOf(record);
+  const context = sealContext(env.secret, key, entries);
+  return { kind: "found", siblings, context, receipt, version: versionOfDot(dot) };
 }
 
 /** Like `valueOutcome`, for the live values of a text. It sets their number in the receipt. */

@@ -1,48 +1,54 @@
 /** Answers a get without options from the local row, with no admission and no operation. */
 import type { Instant } from "../../../base/instant.ts";
-import { decodeRecord } from "../../../model/causality/record-codec.ts";
 import { EMPTY_RECORD } from "../../../model/causality/record.ts";
 import type { Sibling } from "../../../model/causality/register.ts";
 import { onlyValueOf } from "../../../model/causality/simple-overwrite.ts";
+import { DAMAGED } from "../../../storage/engine.ts";
 import type { CoordinatorEnv, RowId } from "../env.ts";
 import type { RouterEnv } from "./router.ts";
 import type { ClientRequest } from "../../../protocol/requests.ts";
 import { rulesOf } from "../bucket-rules.ts";
 import { checkKind } from "./admission.ts";
 import { NO_WAITS } from "../../../protocol/request-timing.ts";
-import { valueOutcome } from "../reads/read-outcomes.ts";
+import { onlyValueOutcome, valueOutcome } from "../reads/read-outcomes.ts";
 
 /**
- * Returns the value, null if there is no row, or undefined if the get needs an operation. The
- * caller must know that no other node has to be asked.
+ * Returns the value and its record, null if there is no row, or undefined if the get needs an
+ * operation. The caller must know that the local row decides the get.
  */
 export function getLocally(
   now: Instant,
   env: CoordinatorEnv,
   { partition, key }: RowId,
-): Sibling | null | undefined {
-  if (env.mayBeBehind() || env.isRefilling(partition)) return undefined;
-  const bytes = env.localReplica.recordBytes(partition, key);
-  const value = typeof bytes === "object" ? onlyValueOf(bytes) : undefined;
-  if (bytes !== undefined && value === undefined) return undefined;
+): { readonly only: Sibling; readonly record: Uint8Array } | null | undefined {
+  const record = env.localReplica.recordBytes(partition, key);
+  if (record === DAMAGED) return undefined;
+  // Rule L19: An expired value needs an operation, which may have to delete it first.
+  const only = record && onlyValueOf(record, env.wall.ms);
+  if (record !== undefined && only === undefined) return undefined;
   env.sizeLimits.onUse(now, key);
   env.effects.emit({
     kind: "request-finished",
     operation: "get",
     key,
-    outcome: value === undefined ? "not-found" : "found",
+    outcome: only === undefined ? "not-found" : "found",
     elapsedMs: 0,
     needed: 1,
     replicaCount: env.layout().owners(partition).length,
     isForwarded: false,
     traceparent: "",
   });
-  return value ?? null;
+  return only === undefined ? null : { only, record: record! };
 }
 
-/** A get must not overtake an open write of its key. */
+/** Whether the local row decides a get of a linearizable bucket. */
 export function isFinal(env: RouterEnv, { partition, key }: RowId): boolean {
-  return env.logs.isFinal(partition, key) && !env.openKeys.has(key);
+  // A get must not overtake an open write of its key.
+  return env.logs.isFinal(partition, key) && !env.openKeys.has(key) && isCurrent(env, partition);
+}
+
+export function isCurrent(env: CoordinatorEnv, partition: number): boolean {
+  return !env.mayBeBehind() && !env.isRefilling(partition);
 }
 
 /** Like `getLocally`, for a submitted get of a linearizable bucket. Returns whether it responds. */
@@ -56,8 +62,8 @@ export function respondLocally(now: Instant, env: RouterEnv, request: ClientRequ
   const rules = rulesOf(layout, request);
   if (!rules.isLinearizable || checkKind(request, rules) !== undefined) return false;
   const rowId = { partition: layout.partitioner.of(key), key };
-  const value = isFinal(env, rowId) ? getLocally(now, env, rowId) : undefined;
-  if (value === undefined) return false;
+  const found = isFinal(env, rowId) ? getLocally(now, env, rowId) : undefined;
+  if (found === undefined) return false;
   const receipt = {
     coordinator: env.self,
     epoch: layout.epochOf(rowId.partition),
@@ -65,12 +71,13 @@ export function respondLocally(now: Instant, env: RouterEnv, request: ClientRequ
     answered: 1,
     stored: 1,
     hinted: 0,
-    siblings: value === null ? 0 : 1,
+    siblings: found === null ? 0 : 1,
     sequence: env.logs.termOf(rowId.partition)!.token,
   };
-  const bytes = env.localReplica.recordBytes(rowId.partition, key);
-  const record = typeof bytes === "object" ? decodeRecord(bytes)! : EMPTY_RECORD;
-  const outcome = valueOutcome(env, { request, rules }, record, receipt);
+  const outcome =
+    found === null
+      ? valueOutcome(env, { request, rules }, EMPTY_RECORD, receipt)
+      : onlyValueOutcome(env, request, found.record, found.only, receipt);
   env.effects.reply(request.id, outcome, NO_WAITS);
   return true;
 }
