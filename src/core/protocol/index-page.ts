@@ -73,11 +73,12 @@ export class IndexPage {
   readonly members: readonly NodeId[];
   readonly #layout: Layout;
   readonly #selection: IndexSelection;
-  readonly #partitions: readonly number[];
+  /** The page covers the partitions before this one, from the first value of `#covered` on. */
+  readonly #partitionEnd: number;
   readonly #results: Map<NodeId, IndexResult> = new Map();
   readonly #lacking: Map<NodeId, ReadonlySet<number>> = new Map();
-  /** The partitions before this one in `#partitions` have their quorum. */
-  #covered = 0;
+  /** The first partition that is not known to have its quorum. */
+  #covered: number;
 
   /** Whether a page of the selection can end at this position. */
   static selects(selection: IndexSelection, position: string): boolean {
@@ -97,7 +98,8 @@ export class IndexPage {
     this.query = { epoch, bucket, paths, from, to, reverse, isLinearizable, limit };
     this.#layout = layout;
     this.#selection = selection;
-    this.#partitions = only === undefined ? [...Array(partitionCount).keys()] : [only];
+    this.#covered = only ?? 0;
+    this.#partitionEnd = only === undefined ? partitionCount : only + 1;
     const members = only === undefined ? layout.nodes.map(({ id }) => id) : layout.owners(only);
     const isLocal = layout.regions.length > 1 && isLocalLevel(r);
     this.members = isLocal ? members.filter((id) => layout.regionOf(id) === region) : members;
@@ -110,11 +112,20 @@ export class IndexPage {
 
   /** Whether a read quorum of every partition has responded. */
   get isCovered(): boolean {
-    const partitions = this.#partitions;
-    while (this.#covered < partitions.length && this.hasQuorum(partitions[this.#covered]!)) {
-      this.#covered++;
+    const isUniform = this.#isUniform;
+    while (this.#covered < this.#partitionEnd && this.hasQuorum(this.#covered)) {
+      this.#covered = isUniform ? this.#partitionEnd : this.#covered + 1;
     }
-    return this.#covered === partitions.length;
+    return this.#covered === this.#partitionEnd;
+  }
+
+  /** Whether all partitions have the same owners and results, so one quorum implies all others. */
+  get #isUniform(): boolean {
+    const { nodes, ownersEach, epoch } = this.#layout;
+    if (nodes.length !== ownersEach) return false;
+    return [...this.#results.values()].every(
+      (each) => each.lacking.length === 0 && each.epoch >= epoch,
+    );
   }
 
   get responseCount(): number {

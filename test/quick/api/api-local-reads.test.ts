@@ -141,3 +141,20 @@ test("a put that needs no sync takes one turn of the event loop", async (t) => {
   for (let count = 0; count < 20; count++) turns.push(await turnsOf(() => users.put("k", "v")));
   assert.ok(turns.filter((count) => count <= 1).length > 10, `turns: ${turns.join()}`);
 });
+
+test("the cursor of an index range follows each match, and ends with the last one", async () => {
+  await using db = await open({ memory: true });
+  const numbers = db.bucket("numbers", json<{ n: number }>());
+  const { byN } = await numbers.configureIndexes({ byN: { paths: ["n"] } });
+  for (const n of [1, 2, 3]) await numbers.put(`k${n}`, { n });
+  const keysAfter = async (cursor: string | undefined): Promise<string> =>
+    cursor === undefined
+      ? "end"
+      : (await byN.range({ cursor }).toArray()).map(({ key }) => key).join();
+  for (const limit of [undefined, 2, 3, 4]) {
+    const range = byN.range({ limit });
+    const rests = [await keysAfter(range.cursor)];
+    for await (const _ of range) rests.push(await keysAfter(range.cursor));
+    assert.deepEqual(rests, ["k1,k2,k3", "k2,k3", "k3", "end"].slice(0, (limit ?? 3) + 1));
+  }
+});

@@ -11,7 +11,7 @@ import {
   PARTITION_KEY_PATH,
 } from "../../../core/model/ring/index-definition.ts";
 import { AFTER_ALL, encodeEntry, typeBoundsOf } from "../../../core/model/ring/index-entry.ts";
-import type { Key, KeyBounds } from "../../../core/model/ring/key.ts";
+import type { KeyBounds } from "../../../core/model/ring/key.ts";
 import {
   INDEX_PAGE_MAX,
   IndexPage,
@@ -39,13 +39,11 @@ import type {
   IndexStatus,
   IndexValue,
   MatchPage,
-  StoredValues,
 } from "./index-contract.ts";
+import { formatIndexCursor } from "./index-cursor.ts";
 
-/** A match, or only the advance of the cursor. */
-type Step =
-  | { readonly cursor: string | undefined; readonly key: Key; readonly stored: StoredValues }
-  | { readonly cursor: string | undefined; readonly key?: undefined; readonly stored?: undefined };
+/** The matches of one page, and the position at which the next page starts. */
+type Step = Pick<MatchPage, "matches" | "next">;
 
 const READ_OPTIONS = ["r", "consistency", "timeoutMs", "retries", "signal", "traceparent"];
 const COUNT_OPTIONS = new Set(["prefix", "start", "end", ...READ_OPTIONS]);
@@ -91,12 +89,13 @@ export async function* readMatches<V>(
     if (source.attempt === undefined) refuseInCallback(source.bucket);
     const request = { name, selection, needed: left, options: getOptions, read };
     const { page, matches, next } = await (source.attempt?.indexPage(request) ?? read(getOptions));
-    for (const [at, { position, key, stored }] of matches.entries()) {
-      const isLast = next === undefined && at === matches.length - 1;
-      yield { cursor: isLast ? undefined : formatCursor(position), key, stored };
-      if (--left === 0) return;
+    if (matches.length >= left) {
+      const isLast = matches.length === left && next === undefined;
+      yield { matches: matches.slice(0, left), next: isLast ? next : matches[left - 1]!.position };
+      return;
     }
-    yield { cursor: next === undefined ? undefined : formatCursor(next) };
+    yield { matches, next };
+    left -= matches.length;
     if ((after = next) === undefined) return;
     if (matches.length >= page.candidates().keys.length) atLeast /= 4;
   }
@@ -124,7 +123,7 @@ export async function countMatches<V>(
 ): Promise<number> {
   checkNames("an index count", options, COUNT_OPTIONS);
   let count = 0;
-  for await (const { key } of readMatches(source, name, options)) if (key !== undefined) count++;
+  for await (const { matches } of readMatches(source, name, options)) count += matches.length;
   return count;
 }
 
@@ -304,13 +303,10 @@ function ask(
   });
 }
 
-function formatCursor(position: string): string {
-  return Buffer.from(position, "latin1").toString("base64url");
-}
-
 function parseCursor(cursor: unknown, selection: IndexSelection): string {
   const position = Buffer.from(String(cursor), "base64url").toString("latin1");
-  if (formatCursor(position) === cursor && IndexPage.selects(selection, position)) return position;
+  const isUnmodified = formatIndexCursor(position) === cursor;
+  if (isUnmodified && IndexPage.selects(selection, position)) return position;
   const hint = "Pass the unmodified cursor of a range with the same selection, or omit it";
   throw invalid("cursor is not a cursor of this range", hint);
 }

@@ -13,6 +13,7 @@ import type {
   IndexStatus,
   IndexValue,
 } from "./index-contract.ts";
+import { formatIndexCursor } from "./index-cursor.ts";
 import type * as IndexReader from "./index-reader.ts";
 
 /** Even the import of a loaded module takes several microseconds. */
@@ -116,7 +117,9 @@ export class IndexRange<V, K extends UserKey = UserKey> implements AsyncIterable
   readonly #source: IndexSource<V>;
   readonly #name: string;
   readonly #options: IndexRangeOptions;
-  #cursor: string | undefined;
+  /** The position after which the range continues. It is undefined until a page has been read. */
+  #position: string | undefined = undefined;
+  #hasEnded = false;
   #count = 0;
 
   /** Used by {@link SecondaryIndex.range}. Call that method instead. */
@@ -124,7 +127,6 @@ export class IndexRange<V, K extends UserKey = UserKey> implements AsyncIterable
     this.#source = source;
     this.#name = name;
     this.#options = options;
-    this.#cursor = options.cursor ?? "start";
   }
 
   /**
@@ -133,21 +135,28 @@ export class IndexRange<V, K extends UserKey = UserKey> implements AsyncIterable
    * encrypted.
    */
   get cursor(): string | undefined {
-    return this.#cursor;
+    if (this.#hasEnded) return undefined;
+    if (this.#position === undefined) return this.#options.cursor ?? "start";
+    return formatIndexCursor(this.#position);
   }
 
   /** Yields the remaining matches. Iterating again continues from the current position. */
   async *[Symbol.asyncIterator](): AsyncGenerator<IndexMatch<V, K>, void> {
-    if (this.#cursor === undefined) return;
-    const source = this.#source;
-    const options = { ...this.#options, cursor: this.#cursor };
-    const steps = (await reader()).readMatches(source, this.#name, options, this.#count);
-    for await (const { cursor, key, stored } of steps) {
-      this.#cursor = cursor;
-      if (key === undefined) continue;
-      this.#count++;
-      const fields = { key: toUserKey(key) as K, version: stored.version };
-      yield withValue(fields, () => ({ value: source.decode(stored.siblings, key) }));
+    const [source, { cursor }] = [this.#source, this];
+    if (cursor === undefined) return;
+    const options = { ...this.#options, cursor };
+    const pages = (await reader()).readMatches(source, this.#name, options, this.#count);
+    for await (const { matches, next } of pages) {
+      for (const match of matches) {
+        const { position, key, stored } = match;
+        this.#position = position;
+        this.#hasEnded = next === undefined && match === matches.at(-1);
+        this.#count++;
+        const fields = { key: toUserKey(key) as K, version: stored.version };
+        yield withValue(fields, () => ({ value: source.decode(stored.siblings, key) }));
+      }
+      this.#position = next;
+      this.#hasEnded = next === undefined;
     }
   }
 
