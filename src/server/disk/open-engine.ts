@@ -186,6 +186,7 @@ function logOptions({
     chunkBytes: DEFAULT_LOG_SIZES.chunkBytes,
     hashSecret: { high: random.readInt32BE(0), low: random.readInt32BE(4) },
     newStoreId: new Uint8Array(random.subarray(8)),
+    pause: (resume) => void setImmediate(resume),
   };
 }
 

@@ -22,7 +22,7 @@ import type { Key } from "../../model/ring/key.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
 import { NO_KEY_ID } from "../key-table.ts";
 import { skipCorruptRegion, rereadRow } from "./corrupt-region.ts";
-import type { LogJob } from "./disk-task.ts";
+import { type LogJob, SLICE_BYTES } from "./disk-task.ts";
 import { type LogIndex, DAMAGED_LENGTH } from "./log-index.ts";
 import { KIND_DAMAGED, KIND_REMOVED, KIND_ROW, recordLength } from "./log-record.ts";
 import type { LogWriter } from "./log-writer.ts";
@@ -33,7 +33,6 @@ import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 import { DAMAGED_SUMMARY } from "../row-index.ts";
 
-const SLICE_BYTES = 32 * 1024;
 /**
  * Compaction runs when more than this share of the bytes in sealed (no longer appended to) segments
  * is dead, that is, not part of a current record. The threshold is lower on a full disk.

@@ -78,7 +78,7 @@ export function* skipCorruptRegion(
   index: LogIndex,
 ): Generator<number, CorruptRegion, unknown> {
   const from = reader.offset;
-  const next = (yield* reader.resyncInSlices()) ? "record" : "end";
+  const next = (yield* reader.resync()) ? "record" : "end";
   const to = next === "end" ? segment.end : reader.offset;
   return { next, lost: yield* keysInRange(index, segment.number, from, to) };
 }

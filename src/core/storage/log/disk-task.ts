@@ -23,6 +23,33 @@ export function runTask<Result>(task: DiskTask<Result>, onDone: (result: Result)
   advance("done");
 }
 
+/** Calls `resume` in a later turn of the event loop. */
+export type Pause = (resume: () => void) => void;
+
+/** A task that also yields the cost of the work that it has done, in bytes. */
+export type SlicedTask<Result> = Generator<number | DiskStep, Result, AppendResult>;
+
+/** Indexing this many bytes of hint entries or small records takes a few milliseconds. */
+export const SLICE_BYTES: number = 32 * 1024;
+
+/** Runs a task, and pauses it after each `SLICE_BYTES` of work. */
+export function runInSlices<Result>(
+  task: SlicedTask<Result>,
+  pause: Pause | undefined,
+  onDone: (result: Result) => void,
+): void {
+  const advance = (result: AppendResult): void => {
+    let cost = 0;
+    for (let step = task.next(result); ; step = task.next("done")) {
+      if (step.done === true) return onDone(step.value);
+      if (typeof step.value !== "number") return step.value(advance);
+      cost += step.value;
+      if (cost >= SLICE_BYTES && pause !== undefined) return pause(() => advance("done"));
+    }
+  };
+  advance("done");
+}
+
 /**
  * Background work. Jobs run one at a time and in slices, so that they never delay a request for
  * long.
@@ -31,7 +58,7 @@ export function runTask<Result>(task: DiskTask<Result>, onDone: (result: Result)
  * disk operation, and is resumed with its result.
  */
 
-export type LogJob = Generator<number | DiskStep, AppendResult, AppendResult>;
+export type LogJob = SlicedTask<AppendResult>;
 
 export class JobRunner {
   readonly #next: () => LogJob | undefined;

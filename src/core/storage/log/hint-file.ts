@@ -7,14 +7,17 @@
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/hashes/crc32c.ts";
 import type { Key } from "../../model/ring/key.ts";
+import { type Disk, UNREADABLE } from "../disk.ts";
 import type { RowSummary } from "../row-index.ts";
-import { LOG_VERSION } from "./segment.ts";
+import { SLICE_BYTES } from "./disk-task.ts";
+import { LOG_VERSION, type Segment } from "./segment.ts";
 
 const MAGIC = 0x47524d49;
 const HEADER_BYTES = 14;
 const TAIL_BYTES = 10;
 const FIRST_BYTES = 64 * 1024;
 const CHECKSUM_STEP_BYTES = 16 * 1024;
+const READ_BYTES = 256 * 1024;
 
 /** Builds a hint file while its segment is being read. */
 export class HintWriter {
@@ -69,25 +72,43 @@ export type HintVisitor = (
 
 /**
  * Visits every entry and returns the last sequence number of the segment. Returns undefined and
- * visits nothing unless the bytes are a valid hint file for this segment number and length. Without
- * `visit`, it only checks that.
+ * visits nothing unless the file is a valid hint file for this segment number and length. Without
+ * `visit`, it only checks that. It yields the cost of each slice.
  */
-export function readHints(
-  bytes: Uint8Array,
-  segment: number,
-  segmentBytes: number,
+export function* readHints(
+  disk: Disk,
+  { number, end, hintFile }: Segment,
+  fileBytes: number,
   visit?: HintVisitor,
-): number | undefined {
-  const entriesEnd = bytes.length - TAIL_BYTES;
+): Generator<number, number | undefined, unknown> {
+  const entriesEnd = fileBytes - TAIL_BYTES;
   if (entriesEnd < HEADER_BYTES) return undefined;
+  const bytes = new Uint8Array(fileBytes);
+  let checksum = 0;
+  for (let at = 0; at < fileBytes; at += READ_BYTES) {
+    const piece = disk.read(hintFile, at, Math.min(READ_BYTES, fileBytes - at));
+    if (piece === UNREADABLE) return undefined;
+    bytes.set(piece, at);
+    checksum = crc32c(bytes, at, Math.max(at, Math.min(at + READ_BYTES, fileBytes - 4)), checksum);
+    yield piece.length;
+  }
   const tail = new ByteReader(bytes, entriesEnd);
   const lastSequence = tail.u48();
-  if (tail.u32() !== crc32c(bytes, 0, bytes.length - 4, 0)) return undefined;
+  if (tail.u32() !== checksum) return undefined;
   const reader = new ByteReader(bytes, 0, entriesEnd);
   if (reader.u32() !== MAGIC || reader.u16() !== LOG_VERSION) return undefined;
-  if (reader.u32() !== segment || reader.u32() !== segmentBytes) return undefined;
+  if (reader.u32() !== number || reader.u32() !== end) return undefined;
   if (visit === undefined) return lastSequence;
-  while (!reader.finished && !reader.failed) {
+  while (reader.remaining > 0) {
+    const from = reader.offset;
+    visitEntries(reader, Math.min(from + SLICE_BYTES, entriesEnd), visit);
+    yield reader.offset - from;
+  }
+  return lastSequence;
+}
+
+function visitEntries(reader: ByteReader, end: number, visit: HintVisitor): void {
+  while (reader.offset < end) {
     const partition = reader.u16();
     const offset = reader.u32();
     const length = reader.u32();
@@ -95,5 +116,4 @@ export function readHints(
     const key = reader.binary() as Key;
     if (!reader.failed) visit(partition, key, offset, length, summary);
   }
-  return lastSequence;
 }

@@ -12,7 +12,7 @@ import type { Key } from "../../model/ring/key.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
 import { NO_KEY_ID } from "../key-table.ts";
 import { skipCorruptRegion, rereadRow } from "./corrupt-region.ts";
-import type { LogJob, DiskTask } from "./disk-task.ts";
+import { type LogJob, type DiskTask, SLICE_BYTES } from "./disk-task.ts";
 import { HintWriter } from "./hint-file.ts";
 import { type LogIndex, DAMAGED_LENGTH, REMOVED_LENGTH } from "./log-index.ts";
 import { KIND_REMOVED, KIND_ROW, recordLength } from "./log-record.ts";
@@ -21,8 +21,6 @@ import { SegmentReader } from "./segment-reader.ts";
 import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 import { DAMAGED_SUMMARY, NO_SUMMARY } from "../row-index.ts";
-
-const SLICE_BYTES = 32 * 1024;
 
 export interface HintDeps {
   readonly disk: Disk;

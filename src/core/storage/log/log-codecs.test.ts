@@ -9,10 +9,10 @@ import { utf8Encode } from "../../base/utf8.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { DAMAGED_SUMMARY } from "../row-index.ts";
-import { HintWriter, readHints } from "./hint-file.ts";
+import { type HintVisitor, HintWriter, readHints } from "./hint-file.ts";
 import { isRowIntact, readHeader, RecordHeader, recordLength, writeRecord } from "./log-record.ts";
 import { decodeManifest, encodeManifest } from "./manifest.ts";
-import { STORE } from "./plain-disk.fixture.ts";
+import { finish, PlainDisk, STORE } from "./plain-disk.fixture.ts";
 import { decodeSegmentHeader, encodeSegmentHeader, Segment, segmentNumberOf } from "./segment.ts";
 
 function bytesOf(hex: string): Uint8Array {
@@ -209,6 +209,18 @@ const HINTS = bytesOf(
    ${"6b".repeat(198)} 00000000000c 1e457656`.replaceAll("\n", ""),
 );
 
+function readHintBytes(
+  bytes: Uint8Array,
+  number: number,
+  end: number,
+  visit: HintVisitor,
+): number | undefined {
+  const segment = Object.assign(new Segment(number, 1), { end });
+  const disk = new PlainDisk();
+  disk.files.set(segment.hintFile, bytes);
+  return finish(readHints(disk, segment, bytes.length, visit));
+}
+
 test("hint file: matches the documented bytes and detects bit flips and truncation", () => {
   const writer = new HintWriter(3, 4096);
   const summary = { high: 0x89ab_cdef, low: 0x0123_4567, dueSecond: 1_700_000_000 };
@@ -217,7 +229,7 @@ test("hint file: matches the documented bytes and detects bit flips and truncati
   assert.equal(hexOf(writer.finish(12)), hexOf(HINTS));
   const met: unknown[] = [];
   const read = (bytes: Uint8Array, segment = 3, segmentBytes = 4096): number | undefined =>
-    readHints(bytes, segment, segmentBytes, (...entry) => met.push(entry));
+    readHintBytes(bytes, segment, segmentBytes, (...entry) => met.push(entry));
   assert.equal(read(HINTS), 12);
   assert.deepEqual(met.splice(0), [
     [5, KEY, 30, 0, DAMAGED_SUMMARY],
@@ -244,7 +256,7 @@ test("codecs: never throw on arbitrary bytes", () => {
       for (const each of [bytes, sealed]) {
         decodeSegmentHeader(each);
         decodeManifest(each);
-        readHints(each, 1, 1, () => {});
+        readHintBytes(each, 1, 1, () => {});
         const isRead = readHeader(header, each, 0, each.length, 1, offset);
         assert.equal(isRead && isRowIntact(header, each, 0, each.length), false);
       }

@@ -12,6 +12,7 @@
 import { PagedUint32Array } from "../../base/paged-array.ts";
 import type { HashSecret } from "../../base/hashes/half-siphash.ts";
 import type { Key } from "../../model/ring/key.ts";
+import { NO_POSITION } from "../hash-table.ts";
 import { FIRST_POSITION, KeyTable, NO_KEY_ID } from "../key-table.ts";
 import { PartitionTable } from "../partition-table.ts";
 import { RECORD_HEADER_BYTES, recordLength } from "./log-record.ts";
@@ -31,6 +32,7 @@ const DIGEST_HIGH = 3;
 const DIGEST_LOW = 4;
 const DUE_SECOND = 5;
 const FIELDS = 6;
+const WALK_KEYS = 1024;
 
 export class LogIndex {
   readonly keys: KeyTable;
@@ -150,16 +152,22 @@ export class LogIndex {
     this.#onDamaged(partition, key);
   }
 
-  /** Call this at the end of recovery. A lost record may have replaced any row before it. */
-  summarizeLoss(): void {
+  /**
+   * Run this at the end of recovery. A lost record may have replaced any row before it. It yields
+   * the cost of each key.
+   */
+  *summarizeLoss(): Generator<number, void, unknown> {
     if (this.#segments.loss === undefined) return;
     for (let partition = 0; partition < this.keys.partitions; partition++) {
-      const keyIds: number[] = [];
-      this.keys.walk(partition, FIRST_POSITION, Infinity, keyIds);
-      for (const keyId of keyIds) {
-        if (!this.#segments.isBeforeLoss(this.segmentOf(keyId), this.offsetOf(keyId))) continue;
-        const key = this.keys.keyOf(keyId);
-        this.#setSummary(partition, key, keyId, this.summaryAt(keyId), DAMAGED_SUMMARY);
+      for (let position = FIRST_POSITION; position !== NO_POSITION;) {
+        const keyIds: number[] = [];
+        position = this.keys.walk(partition, position, WALK_KEYS, keyIds);
+        for (const keyId of keyIds) {
+          yield RECORD_HEADER_BYTES;
+          if (!this.#segments.isBeforeLoss(this.segmentOf(keyId), this.offsetOf(keyId))) continue;
+          const key = this.keys.keyOf(keyId);
+          this.#setSummary(partition, key, keyId, this.summaryAt(keyId), DAMAGED_SUMMARY);
+        }
       }
     }
   }

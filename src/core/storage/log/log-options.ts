@@ -1,5 +1,6 @@
 /** The options of the log engine and their defaults. */
 import type { HashSecret } from "../../base/hashes/half-siphash.ts";
+import type { Pause } from "./disk-task.ts";
 
 /**
  * When a write completes: after a sync (`always`), or once the operating system has it (`later`).
@@ -17,6 +18,8 @@ export interface LogOptions extends LogSizes {
   readonly rowCacheBytes?: number;
   /** See `summaryOf`. */
   readonly deadEntriesMin?: number;
+  /** Lets other work run between the slices of a recovery or a close. */
+  readonly pause?: Pause;
 }
 
 export interface LogSizes {

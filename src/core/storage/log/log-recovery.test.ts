@@ -5,6 +5,8 @@ import type { Key } from "../../model/ring/key.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { DAMAGED } from "../engine.ts";
 import { acceptLosses } from "./accept-losses.ts";
+import { SLICE_BYTES } from "./disk-task.ts";
+import { LogIndex } from "./log-index.ts";
 import { crc32c } from "../../base/hashes/crc32c.ts";
 import { RECORD_HEADER_BYTES, writeRecord } from "./log-record.ts";
 import { MANIFEST_FILES } from "./manifest-file.ts";
@@ -354,4 +356,30 @@ test("a combined write keeps the space for its last rows from other writes", () 
   assert.deepEqual([engine.write(write(0), 0), engine.write(write(1), 0)], [true, false]);
   engine.endCombined(write(2), 0);
   assert.ok(engine.write(write(1), 0));
+});
+
+test("recovery pauses after a bounded amount of work, in hint files, segments and losses", (t) => {
+  const keys = 12_000;
+  const disk = new PlainDisk();
+  const opened = new OpenedEngine(disk, { segmentBytes: 100_000, reserveBytes: 1 << 20 });
+  for (let segment = 0; segment < 3; segment++) {
+    for (let i = 0; i < keys; i++) opened.put(0, keyOf("b", `${segment} ${i}`), Uint8Array.of(1));
+    opened.settle();
+  }
+  opened.drain();
+  opened.close();
+  assert.ok(disk.files.has("segment-0000000001.hint"));
+  disk.corrupt("segment-0000000003.log", SEGMENT_HEADER_BYTES);
+  const [set, offsetOf] = (["set", "offsetOf"] as const).map(
+    (method) => t.mock.method(LogIndex.prototype, method).mock,
+  );
+  const slices: number[] = [];
+  const endSlice = (): void => {
+    slices.push(set!.callCount() + offsetOf!.callCount());
+    for (const mock of [set!, offsetOf!]) mock.resetCalls();
+  };
+  const log = recovered(disk, { pause: (resume) => (endSlice(), disk.pause(resume)) });
+  endSlice();
+  assert.deepEqual([log.index.keys.count, log.findings.lostRegions], [3 * keys - 1, 1]);
+  assert.ok(Math.max(...slices) < SLICE_BYTES / 10, `${Math.max(...slices)} keys in one slice`);
 });

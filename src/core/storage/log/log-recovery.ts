@@ -5,15 +5,16 @@
  * Segments are read in order, from their hint files where possible. An invalid record is either a
  * torn write, which is truncated before anything is appended, or corruption, which is left in place
  * and never treated as an absent row. `docs/internals/formats/log.md` explains how the two are
- * distinguished.
+ * distinguished. Recovery runs in slices, because an embedded store shares its event loop with the
+ * application.
  */
 import { bytesEqual } from "../../base/bytes.ts";
 import type { Key } from "../../model/ring/key.ts";
 import type { AppendResult, Disk } from "../disk.ts";
 import { UNREADABLE } from "../disk.ts";
-import type { DiskTask } from "./disk-task.ts";
-import { runTask } from "./disk-task.ts";
-import { readHints } from "./hint-file.ts";
+import type { DiskTask, SlicedTask } from "./disk-task.ts";
+import { runInSlices } from "./disk-task.ts";
+import { type HintVisitor, readHints } from "./hint-file.ts";
 import { DAMAGED_LENGTH, LogIndex, REMOVED_LENGTH } from "./log-index.ts";
 import type { LogOptions } from "./log-options.ts";
 import type { RecordHeader } from "./log-record.ts";
@@ -73,7 +74,7 @@ export function recoverLog(
   options: LogOptions,
   recovered: (log: RecoveredLog | { readonly problem: string }) => void,
 ): void {
-  runTask(new LogRecovery(disk, options).run(), recovered);
+  runInSlices(new LogRecovery(disk, options).run(), options.pause, recovered);
 }
 
 type Problem = string | undefined;
@@ -116,7 +117,7 @@ class LogRecovery {
     if (this.#manifest?.loss !== undefined) this.#segments.recordLoss(this.#manifest.loss);
   }
 
-  *run(): DiskTask<RecoveredLog | { readonly problem: string }> {
+  *run(): SlicedTask<RecoveredLog | { readonly problem: string }> {
     if (this.#newerVersion !== undefined) {
       return { problem: newerFormatProblem("the manifest", this.#newerVersion) };
     }
@@ -127,7 +128,7 @@ class LogRecovery {
       if (problem !== undefined) return { problem };
     }
     this.#sealAfterLoss(numbers.at(-1) ?? 0);
-    this.#index.summarizeLoss();
+    yield* this.#index.summarizeLoss();
     const store = this.#store ?? this.#newStoreId;
     const manifest = new ManifestFile(
       this.#disk,
@@ -182,7 +183,7 @@ class LogRecovery {
     this.#sequence += Math.ceil(bytes / (RECORD_HEADER_BYTES + 1));
   }
 
-  *#load(number: number, isLast: boolean): DiskTask<Problem> {
+  *#load(number: number, isLast: boolean): SlicedTask<Problem> {
     const listed = this.#listed.get(number);
     const file = segmentFile(number);
     const fileBytes = this.#files.get(file) ?? 0;
@@ -209,7 +210,7 @@ class LogRecovery {
     segment.end =
       listed?.isSealed === true ? listed.bytes : Math.max(fileBytes, SEGMENT_HEADER_BYTES);
     this.#segments.add(segment);
-    if (segment.isSealed && this.#loadHints(segment, isReadable)) return undefined;
+    if (segment.isSealed && (yield* this.#loadHints(segment, isReadable))) return undefined;
     if (isReadable) return yield* this.#scan(segment, listed?.bytes ?? 0);
     segment.isSealed = true;
     this.#recordLoss(number, OFFSET_MAX);
@@ -227,17 +228,16 @@ class LogRecovery {
     return bytesEqual(store, this.#store);
   }
 
-  #loadHints(segment: Segment, isReadable: boolean): boolean {
-    const bytes = this.#disk.read(segment.hintFile, 0, this.#files.get(segment.hintFile) ?? 0);
-    if (bytes === UNREADABLE) return false;
-    const { number, end } = segment;
-    const lastSequence = readHints(bytes, number, end, (partition, key, offset, hinted, stored) => {
+  *#loadHints(segment: Segment, isReadable: boolean): SlicedTask<boolean> {
+    const visit: HintVisitor = (partition, key, offset, hinted, stored) => {
       // A removal has no row to read, so it is valid even if the segment is unreadable.
       const length = isReadable || hinted === REMOVED_LENGTH ? hinted : DAMAGED_LENGTH;
       const summary = isReadable ? stored : DAMAGED_SUMMARY;
       this.#applyEntry(segment, { partition, key, offset, length, summary });
       if (length === DAMAGED_LENGTH) this.#findings.damagedRows++;
-    });
+    };
+    const fileBytes = this.#files.get(segment.hintFile) ?? 0;
+    const lastSequence = yield* readHints(this.#disk, segment, fileBytes, visit);
     if (lastSequence === undefined) return false;
     segment.hasHint = true;
     this.#sequence = Math.max(this.#sequence, lastSequence);
@@ -248,7 +248,7 @@ class LogRecovery {
    * Reads every record of a segment. For the active segment, the first `durable` bytes are known to
    * have been durable.
    */
-  *#scan(segment: Segment, durable: number): DiskTask<Problem> {
+  *#scan(segment: Segment, durable: number): SlicedTask<Problem> {
     const reader = new SegmentReader(this.#disk, segment, segment.end);
     const { header } = reader;
     /** The records of a write whose last record has not been read yet. */
@@ -262,14 +262,15 @@ class LogRecovery {
         // One look-ahead from the first invalid record is enough: it covers all later records, and
         // a record's durable offset never exceeds its own offset.
         const start = open[0]?.offset ?? reader.offset;
-        if (certain < 0) certain = Math.max(durable, this.#durableOffsetAfter(segment, start));
+        if (certain < 0)
+          certain = Math.max(durable, yield* this.#durableOffsetAfter(segment, start));
         if (reader.offset >= certain) return yield* this.#truncate(segment, start);
       }
       if (isBad) {
         // These records were durable, so a later torn write must not truncate them.
         this.#applyEntries(segment, open);
         open = [];
-        found = reader.resync() ? "record" : "end";
+        found = (yield* reader.resync()) ? "record" : "end";
         this.#recordLoss(segment.number, found === "record" ? reader.offset : OFFSET_MAX);
         continue;
       }
@@ -284,6 +285,7 @@ class LogRecovery {
         this.#applyEntries(segment, open);
         open = [];
       }
+      yield header.length;
       found = reader.next();
     }
     if (open.length > 0 && !segment.isSealed) {
@@ -311,32 +313,35 @@ class LogRecovery {
    * the whole segment counts as durable, because a read error does not indicate a torn write and
    * may hide such records.
    */
-  #durableOffsetAfter(segment: Segment, offset: number): number {
+  *#durableOffsetAfter(segment: Segment, offset: number): SlicedTask<number> {
     const reader = new SegmentReader(this.#disk, segment, segment.end, offset);
     let durable = 0;
     let found = reader.next();
     while (found !== "end") {
-      if (found === "record") durable = Math.max(durable, reader.header.durable);
-      found = found === "record" ? reader.next() : reader.resync() ? "record" : "end";
+      if (found === "bad" && !(yield* reader.resync())) break;
+      durable = Math.max(durable, reader.header.durable);
+      yield reader.header.length;
+      found = reader.next();
     }
     return reader.unreadableEnd > offset ? OFFSET_MAX : durable;
   }
 
-  *#truncate(segment: Segment, from: number): DiskTask<Problem> {
-    this.#findings.tornBytes += this.#writtenEnd(segment, from) - from;
+  *#truncate(segment: Segment, from: number): SlicedTask<Problem> {
+    this.#findings.tornBytes += (yield* this.#writtenEnd(segment, from)) - from;
     segment.end = from;
     const cut = yield (done) => this.#disk.remove(segment.file, from, done);
     return problemOf(cut);
   }
 
   /** Returns the end of the written bytes, ignoring trailing zeros left by preallocation. */
-  #writtenEnd({ file, end }: Segment, from: number): number {
+  *#writtenEnd({ file, end }: Segment, from: number): SlicedTask<number> {
     for (let stop = end; stop > from; stop -= WINDOW_BYTES) {
       const start = Math.max(from, stop - WINDOW_BYTES);
       const bytes = this.#disk.read(file, start, stop - start);
       if (bytes === UNREADABLE) return stop;
       const last = bytes.findLastIndex((byte) => byte !== 0);
       if (last >= 0) return start + last + 1;
+      yield bytes.length;
     }
     return from;
   }

@@ -82,6 +82,9 @@ export class PlainDisk implements Disk {
     return copy;
   }
 
+  /** Implements `LogOptions.pause`. */
+  readonly pause = (resume: () => void): void => void this.#callbacks.push(resume);
+
   settle(): void {
     for (
       let result = this.#callbacks.shift();
@@ -93,16 +96,26 @@ export class PlainDisk implements Disk {
   }
 }
 
-export function recover(disk: PlainDisk): RecoveredLog | { readonly problem: string } {
+/** Runs work that yields the cost of its slices to its end. */
+export function finish<Result>(work: Generator<number, Result, unknown>): Result {
+  let step = work.next();
+  while (step.done !== true) step = work.next();
+  return step.value;
+}
+
+export function recover(
+  disk: PlainDisk,
+  options: Partial<LogOptions> = {},
+): RecoveredLog | { readonly problem: string } {
   let log: RecoveredLog | { readonly problem: string } | undefined = undefined;
-  recoverLog(disk, OPTIONS, (found) => (log = found));
+  recoverLog(disk, { ...OPTIONS, ...options }, (found) => (log = found));
   disk.settle();
   assert.ok(log !== undefined, "recovery never completed");
   return log;
 }
 
-export function recovered(disk: PlainDisk): RecoveredLog {
-  const log = recover(disk);
+export function recovered(disk: PlainDisk, options: Partial<LogOptions> = {}): RecoveredLog {
+  const log = recover(disk, options);
   assert.ok(!("problem" in log), "problem" in log ? log.problem : "");
   return log;
 }
@@ -116,7 +129,7 @@ export class OpenedEngine {
 
   constructor(disk: PlainDisk, options: Partial<LogOptions> = {}) {
     this.disk = disk;
-    this.log = recovered(disk);
+    this.log = recovered(disk, options);
     this.engine = new LogEngine(disk, { ...OPTIONS, ...options }, this.log, {
       completed: (_token, result) => {
         assert.equal(result, "durable");

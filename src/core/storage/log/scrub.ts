@@ -36,7 +36,7 @@ export class Scrub {
   #bytes = 0;
   #damagedRows = 0;
   #firstDamaged: number | undefined = undefined;
-  #check: Generator<number, SegmentCheck, unknown> | undefined = undefined;
+  #check: Generator<number, void, unknown> | undefined = undefined;
 
   /** Skips the segments before number `from`. */
   constructor(deps: ScrubDeps, from: number) {
@@ -58,10 +58,11 @@ export class Scrub {
   step(): boolean {
     const segment = this.#segment();
     if (segment === undefined) return false;
-    const { disk, index } = this.#deps;
-    this.#check ??= checkSegment(disk, segment, index);
-    const step = this.#check.next();
-    if (step.done === true) this.#finishSegment(segment, step.value);
+    this.#check ??= this.#checkFiles(segment);
+    if (this.#check.next().done === true) {
+      this.#check = undefined;
+      this.#next++;
+    }
     return true;
   }
 
@@ -84,24 +85,19 @@ export class Scrub {
     return undefined;
   }
 
-  #finishSegment(segment: Segment, check: SegmentCheck): void {
-    this.#check = undefined;
-    this.#next++;
+  *#checkFiles(segment: Segment): Generator<number, void, unknown> {
+    const { disk, index } = this.#deps;
+    const check = yield* checkSegment(disk, segment, index);
     this.#segments++;
     this.#bytes += check.bytes;
     this.#damagedRows += check.damagedRows;
     if (check.damagedRows > 0) this.#firstDamaged ??= segment.number;
     segment.isUnreadable = false;
+    if (!segment.hasHint) return;
     // An invalid hint file (the segment's index on disk) is rewritten while the in-memory index
     // still has every key.
-    if (segment.hasHint) segment.hasHint = this.#isHintValid(segment);
-  }
-
-  #isHintValid({ number, end, hintFile }: Segment): boolean {
-    const { disk } = this.#deps;
-    const length = disk.list().find(({ name }) => name === hintFile)?.bytes ?? 0;
-    const bytes = disk.read(hintFile, 0, length);
-    return bytes !== UNREADABLE && readHints(bytes, number, end) !== undefined;
+    const length = disk.list().find(({ name }) => name === segment.hintFile)?.bytes ?? 0;
+    segment.hasHint = (yield* readHints(disk, segment, length)) !== undefined;
   }
 }
 

@@ -4,7 +4,7 @@ import { Random } from "../../base/random.ts";
 import type { Key } from "../../model/ring/key.ts";
 import { keyOf } from "../../model/ring/key.ts";
 import { KIND_ROW, RECORD_HEADER_BYTES, recordLength, writeRecord } from "./log-record.ts";
-import { PlainDisk } from "./plain-disk.fixture.ts";
+import { finish, PlainDisk } from "./plain-disk.fixture.ts";
 import { encodeSegmentHeader, Segment, SEGMENT_HEADER_BYTES } from "./segment.ts";
 import { SegmentReader } from "./segment-reader.ts";
 import { scaled } from "../../base/sweep-size.fixture.ts";
@@ -55,7 +55,7 @@ class Written {
     let found = reader.next();
     while (found !== "end") {
       if (found === "bad") {
-        found = reader.resync() ? "record" : "end";
+        found = finish(reader.resync()) ? "record" : "end";
         continue;
       }
       const index = reader.header.sequence - 1;
@@ -149,7 +149,7 @@ test("segment reader: sliced resynchronization finds the record in small slices"
   written.corrupt(SEGMENT_HEADER_BYTES);
   const reader = written.reader();
   assert.equal(reader.next(), "bad");
-  const search = reader.resyncInSlices();
+  const search = reader.resync();
   let slices = 0;
   let step = search.next();
   for (; step.done !== true; step = search.next()) {

@@ -55,15 +55,11 @@ export class SegmentReader {
     return this.#readAt(this.offset) ? "record" : "bad";
   }
 
-  /** Advances from invalid bytes to the next valid record. Returns false if there is none. */
-  resync(): boolean {
-    while (this.#hasRemaining()) if (this.#tryUpTo(RESYNC_BYTES)) return true;
-    this.#next = this.#end;
-    return false;
-  }
-
-  /** Like `resync`, for background jobs: yields the cost of each slice. */
-  *resyncInSlices(): Generator<number, boolean, unknown> {
+  /**
+   * Advances from invalid bytes to the next valid record, and yields the cost of each slice. Returns
+   * false if there is no such record.
+   */
+  *resync(): Generator<number, boolean, unknown> {
     while (this.#hasRemaining()) {
       if (this.#tryUpTo(RESYNC_BYTES)) return true;
       yield RESYNC_BYTES;
