@@ -20,4 +20,12 @@ export class PagedUint32Array {
     while (this.#pages.length <= page) this.#pages.push(new Uint32Array(PAGE_LENGTH));
     this.#pages[page]![index & (PAGE_LENGTH - 1)] = value;
   }
+
+  /** Yields writable views that together cover the first `length` entries. */
+  *views(length: number): Generator<Uint32Array, void> {
+    for (let page = 0; page * PAGE_LENGTH < length; page++) {
+      this.#pages[page] ??= new Uint32Array(PAGE_LENGTH);
+      yield this.#pages[page]!.subarray(0, length - page * PAGE_LENGTH);
+    }
+  }
 }

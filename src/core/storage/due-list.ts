@@ -2,6 +2,13 @@
  * A sorted set of pairs of a number and an ID, for `RowIndex`. The pairs are kept in chunks of two
  * plain arrays, so that millions of numeric IDs create no objects for the garbage collector.
  */
+import {
+  loadArray,
+  loadNumbers,
+  saveArray,
+  type SavedArrays,
+  saveNumbers,
+} from "./saved-arrays.ts";
 
 /** A full chunk is split in two. */
 const CHUNK_MAX = 256;
@@ -58,6 +65,24 @@ export class DueList<Id extends number | string> {
       }
     }
     return pairs;
+  }
+
+  *save(this: DueList<number>): SavedArrays {
+    yield saveNumbers(this.#chunks.length);
+    for (const { orders, ids } of this.#chunks) {
+      yield* saveArray(new Float64Array(orders));
+      yield new Int32Array(ids);
+    }
+  }
+
+  *load(this: DueList<number>): SavedArrays {
+    for (let { left } = yield* loadNumbers("left"); left > 0; left--) {
+      const orders = yield* loadArray(Float64Array);
+      const ids = new Int32Array(orders.length);
+      yield ids;
+      this.#chunks.push({ orders: Array.from(orders), ids: Array.from(ids) });
+      this.#size += ids.length;
+    }
   }
 
   /** Returns the index of the last chunk that does not start after the pair, or 0. */

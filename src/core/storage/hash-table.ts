@@ -8,6 +8,13 @@
  * iterates in hash order. The hash of a key does not change when other keys are added or removed or
  * when the table is resized, so each key is visited once.
  */
+import {
+  loadArray,
+  loadNumbers,
+  saveArray,
+  type SavedArrays,
+  saveNumbers,
+} from "./saved-arrays.ts";
 
 /** The position returned at the end of a walk. */
 export const NO_POSITION = -1;
@@ -103,6 +110,18 @@ export class HashTable {
       }
     }
     return NO_POSITION;
+  }
+
+  *save(): SavedArrays {
+    yield saveNumbers(this.shift, this.count);
+    yield* saveArray(this.cells);
+  }
+
+  static *load(): SavedArrays<HashTable> {
+    const table = Object.assign(new HashTable(), yield* loadNumbers("shift", "count"));
+    table.cells = yield* loadArray(Int32Array);
+    table.mask = (table.cells.length >> 1) - 1;
+    return table;
   }
 
   #probe(hash: number, from: number): number {

@@ -12,6 +12,13 @@ import { assert } from "../base/assert.ts";
 import { decodeBinaryString } from "../base/bytes.ts";
 import type { Key } from "../model/ring/key.ts";
 import { areBytesBelow } from "./plain-key-order.ts";
+import {
+  loadArray,
+  loadNumbers,
+  saveArray,
+  type SavedArrays,
+  saveNumbers,
+} from "./saved-arrays.ts";
 
 const CHUNK_LOG2 = 20;
 export const CHUNK_BYTES: number = 1 << CHUNK_LOG2;
@@ -42,6 +49,12 @@ export class KeyArena {
    */
   get isFull(): boolean {
     return this.#chunks.length >= CHUNKS_MAX - SPARE_CHUNKS;
+  }
+
+  /** Whether removed keys have left more unused space than the stored keys take. */
+  get isSparse(): boolean {
+    const end = (this.#chunks.length - 1) * CHUNK_BYTES + this.#used;
+    return end > 2 * (this.keyBytes + this.#count * LENGTH_BYTES);
   }
 
   /** Stores a key and returns its offset. */
@@ -93,6 +106,26 @@ export class KeyArena {
     const at = start & (CHUNK_BYTES - 1);
     const length = (chunk[at]! << 8) | chunk[at + 1]!;
     return areBytesBelow(chunk, at + LENGTH_BYTES + shared, length - shared, bound, shared);
+  }
+
+  *save(): SavedArrays {
+    yield saveNumbers(this.#chunks.length, this.#used, this.#count, this.keyBytes);
+    yield* saveArray(new Uint32Array([...this.#free].flat()));
+    for (const chunk of this.#chunks) {
+      yield chunk === this.#chunks.at(-1) ? chunk.subarray(0, this.#used) : chunk;
+    }
+  }
+
+  *load(): SavedArrays {
+    const saved = yield* loadNumbers("chunks", "used", "count", "keyBytes");
+    [this.#used, this.#count, this.keyBytes] = [saved.used, saved.count, saved.keyBytes];
+    const free = yield* loadArray(Uint32Array);
+    for (let at = 0; at < free.length; at += 2) this.#free.set(free[at]!, free[at + 1]!);
+    for (let left = saved.chunks; left > 0; left--) {
+      const chunk = new Uint8Array(CHUNK_BYTES);
+      this.#chunks.push(chunk);
+      yield left === 1 ? chunk.subarray(0, this.#used) : chunk;
+    }
   }
 
   #allocate(length: number): number {

@@ -24,6 +24,7 @@ import { KeyArena } from "./key-arena.ts";
 import { KeyspaceIndex } from "./keyspace-index.ts";
 import { KEYS_END } from "./ordered-keys.ts";
 import { PartitionTable } from "./partition-table.ts";
+import { loadNumbers, type SavedArrays, saveNumbers } from "./saved-arrays.ts";
 
 export const NO_KEY_ID = -1;
 /** The position at which every walk of a partition starts. */
@@ -35,13 +36,12 @@ export class KeyTable {
     isBelow: ({ name }, keyId, bound) =>
       this.#arena.isBelow(this.#starts.get(keyId), bound, name.length),
   });
-  readonly #secret: HashSecret;
+  #secret: HashSecret;
   readonly #listsPlainKeys: boolean;
   readonly #partitions: PartitionTable<HashTable> = new PartitionTable();
   readonly #starts: PagedUint32Array = new PagedUint32Array();
   readonly #arena: KeyArena = new KeyArena();
   #count = 0;
-  /** An exclusive upper bound of all IDs assigned so far. */
   #end = 0;
   #firstFree = NO_KEY_ID;
   /** The last lookup. A request looks up its key several times in a row. */
@@ -62,6 +62,16 @@ export class KeyTable {
   /** See `Engine.keyLimitShare`. At 1, no key may be added. */
   get limitShare(): number {
     return this.#arena.share;
+  }
+
+  /** Whether a new table with the same keys would have much more free space or take less memory. */
+  get isFragmented(): boolean {
+    return this.#arena.isFull || this.#arena.isSparse;
+  }
+
+  /** An exclusive upper bound of all IDs assigned so far. */
+  get end(): number {
+    return this.#end;
   }
 
   get count(): number {
@@ -127,6 +137,25 @@ export class KeyTable {
       keyIds.push(keyId);
     }
     return NO_POSITION;
+  }
+
+  *save(): SavedArrays {
+    yield saveNumbers(this.#secret.high, this.#secret.low, this.#count, this.#end, this.#firstFree);
+    yield* this.#starts.views(this.#end);
+    yield* this.#arena.save();
+    yield* this.#partitions.save((table) => table.save());
+    yield* this.keyspaces.save(this.#end);
+  }
+
+  /** Replaces the secret of an empty table, because the saved hashes depend on theirs. */
+  *load(): SavedArrays {
+    const saved = yield* loadNumbers("high", "low", "count", "end", "firstFree");
+    this.#secret = { high: saved.high, low: saved.low };
+    [this.#count, this.#end, this.#firstFree] = [saved.count, saved.end, saved.firstFree];
+    yield* this.#starts.views(this.#end);
+    yield* this.#arena.load();
+    yield* this.#partitions.load(HashTable.load);
+    yield* this.keyspaces.load(this.#end);
   }
 
   #remember(partition: number, key: Key, keyId: number): number {

@@ -10,18 +10,28 @@
  * plain key costs about 10 bytes outside the garbage-collected heap, and reads do not use the
  * index.
  */
+import { decodeBinaryString } from "../base/bytes.ts";
 import { PagedUint32Array } from "../base/paged-array.ts";
 import type { Key } from "../model/ring/key.ts";
-import { isOrdered } from "../model/ring/key.ts";
+import { boundAfter, isOrdered, prefixBounds } from "../model/ring/key.ts";
 import type { EngineStats } from "./engine.ts";
 import { type KeyspaceTotal, KeyspaceTotals } from "./keyspace-totals.ts";
-import { OrderedKeys } from "./ordered-keys.ts";
+import { KEYS_END, OrderedKeys } from "./ordered-keys.ts";
 import { PlainKeyOrder, type SortableKeyspace, type StoredKeys } from "./plain-key-order.ts";
+import {
+  loadArray,
+  loadNumbers,
+  saveArray,
+  type SavedArrays,
+  saveNumbers,
+} from "./saved-arrays.ts";
 
 /** The approximate heap size of the objects of one keyspace in one partition. */
 const KEYSPACE_BYTES = 320;
 const FIRST_CAPACITY = 4;
 const NO_POSITION = -1;
+/** The number of ordered keys that are saved or loaded in one step. */
+const STEP_KEYS = 256;
 
 class Keyspace implements KeyspaceTotal, SortableKeyspace {
   readonly partition: number;
@@ -152,5 +162,66 @@ export class KeyspaceIndex {
       keyIds.push(keyId);
     }
     return undefined;
+  }
+
+  /** `keyIdEnd` is an exclusive upper bound of the key IDs. */
+  *save(keyIdEnd: number): SavedArrays {
+    yield* this.#positions.views(keyIdEnd);
+    yield saveNumbers(this.#keyspaces.size);
+    for (const keyspace of this.#keyspaces) {
+      const { partition, name, keys, bytes, end, firstFree } = keyspace;
+      yield saveNumbers(partition, keys, bytes, end, firstFree);
+      yield* saveArray(Uint8Array.from(name, (character) => character.charCodeAt(0)));
+      yield* saveArray(keyspace.keyIds);
+      yield* isOrdered(name) ? this.#saveOrdered(keyspace) : this.#order.save(keyspace);
+    }
+  }
+
+  /** The stored keys must be loaded already. */
+  *load(keyIdEnd: number): SavedArrays {
+    yield* this.#positions.views(keyIdEnd);
+    for (let { left } = yield* loadNumbers("left"); left > 0; left--) {
+      const saved = yield* loadNumbers("partition", "keys", "bytes", "end", "firstFree");
+      const nameBytes = yield* loadArray(Uint8Array);
+      const name = decodeBinaryString(nameBytes, 0, nameBytes.length);
+      const keyspace = this.#keyspaces.add(saved.partition, name, saved.keys, saved.bytes);
+      [keyspace.end, keyspace.firstFree] = [saved.end, saved.firstFree];
+      keyspace.keyIds = yield* loadArray(Int32Array);
+      yield* isOrdered(name) ? this.#loadOrdered(keyspace) : this.#order.load(keyspace);
+    }
+  }
+
+  *#saveOrdered({ partition, name, keys }: Keyspace): SavedArrays {
+    let { from } = prefixBounds(name);
+    for (let left = keys; left > 0; left -= STEP_KEYS) {
+      const entries = this.ordered.range(
+        partition,
+        from,
+        KEYS_END,
+        false,
+        Math.min(left, STEP_KEYS),
+      );
+      yield new Int32Array(entries.map(([, keyId]) => keyId));
+      from = boundAfter(entries.at(-1)![0]);
+    }
+  }
+
+  *#loadOrdered(keyspace: Keyspace): SavedArrays {
+    for (let left = keyspace.keys; left > 0; left -= STEP_KEYS) {
+      const keyIds = new Int32Array(Math.min(left, STEP_KEYS));
+      yield keyIds;
+      yield this.#addOrdered(keyspace, keyIds);
+    }
+  }
+
+  /** Returns the total length of the keys. */
+  #addOrdered(keyspace: Keyspace, keyIds: Int32Array): number {
+    let bytes = 0;
+    for (const keyId of keyIds) {
+      const key = this.#stored.keyOf(keyspace, keyId) as Key;
+      this.ordered.add(keyspace.partition, key, keyId);
+      bytes += key.length;
+    }
+    return bytes;
   }
 }

@@ -27,6 +27,13 @@ import { Chaskey, type ChaskeyHash } from "../base/hashes/chaskey.ts";
 import type { SipHash } from "../base/hashes/siphash.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
 import type { Key } from "../model/ring/key.ts";
+import {
+  loadArray,
+  loadNumbers,
+  saveArray,
+  type SavedArrays,
+  saveNumbers,
+} from "./saved-arrays.ts";
 
 const LEAF_BITS = 12;
 
@@ -194,6 +201,18 @@ export class LeafHashes {
       leaves.push(this.#isFull ? end / 2 - 1 : words[end - width]! - 1);
     }
     return leaves;
+  }
+
+  *save(): SavedArrays {
+    yield saveNumbers(this.#cells, this.#used, this.#totalHigh, this.#totalLow);
+    yield* saveArray(this.#words);
+  }
+
+  *load(): SavedArrays {
+    const { cells, used, high, low } = yield* loadNumbers("cells", "used", "high", "low");
+    [this.#cells, this.#used, this.#totalHigh, this.#totalLow] = [cells, used, high, low];
+    this.#words = yield* loadArray(Uint32Array);
+    this.#isFull = cells === 0 && used > 0;
   }
 
   /** Returns the offset of a leaf's hash in `#words`, or `NO_CELL`. */

@@ -4,6 +4,8 @@
  * Hints, commit logs and the node's own state use partition numbers far above those of keys. V8
  * would store one array with such gaps as a hash table, so each range of numbers has its own array.
  */
+import { loadArray, saveArray, type SavedArrays } from "./saved-arrays.ts";
+
 const PAGE_BITS = 10;
 const PAGE_MASK: number = (1 << PAGE_BITS) - 1;
 
@@ -21,6 +23,20 @@ export class PartitionTable<Value> {
     (this.#pages[partition >>> PAGE_BITS] ??= [])[partition & PAGE_MASK] = value;
     this.end = Math.max(this.end, partition + 1);
     return value;
+  }
+
+  *save(saveValue: (value: Value) => SavedArrays): SavedArrays {
+    const partitions: number[] = [];
+    // `forEach` skips the gaps of a sparse array.
+    this.#pages.forEach((page, at) =>
+      page!.forEach((_, i) => partitions.push((at << PAGE_BITS) + i)),
+    );
+    yield* saveArray(new Int32Array(partitions));
+    for (const partition of partitions) yield* saveValue(this.get(partition)!);
+  }
+
+  *load(loadValue: () => SavedArrays<Value>): SavedArrays {
+    for (const partition of yield* loadArray(Int32Array)) this.set(partition, yield* loadValue());
   }
 
   *[Symbol.iterator](): Generator<Value, void> {

@@ -9,6 +9,13 @@
  * so large that sorting it would pause the node. Until then, its writes do no work for the order.
  */
 import { BTree } from "../base/b-tree.ts";
+import {
+  loadArray,
+  loadNumbers,
+  saveArray,
+  type SavedArrays,
+  saveNumbers,
+} from "./saved-arrays.ts";
 
 const BLOCK_HANDLES = 256;
 /** The approximate size of a block, with its objects and its bound. */
@@ -114,6 +121,23 @@ export class PlainKeyOrder<Keyspace extends SortableKeyspace> {
       if (found.length >= limit) break;
     }
     return found;
+  }
+
+  *save({ blocks }: Keyspace): SavedArrays {
+    yield saveNumbers(blocks?.size ?? 0);
+    for (const [, { handles, count }] of blocks?.range() ?? []) {
+      yield* saveArray(handles.subarray(0, count));
+    }
+  }
+
+  /** Only the first block can be empty, so each other one gets its first key as its bound. */
+  *load(keyspace: Keyspace): SavedArrays {
+    const { count } = yield* loadNumbers("count");
+    for (let at = 0; at < count; at++) {
+      const handles = yield* loadArray(Int32Array);
+      const from = at === 0 ? "" : this.#stored.keyOf(keyspace, handles[0]!);
+      this.#addBlock((keyspace.blocks ??= new BTree()), from, handles);
+    }
   }
 
   #countBelow(keyspace: Keyspace, { handles, count }: Block, bound: string): number {

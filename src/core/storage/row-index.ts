@@ -23,6 +23,7 @@ import { LEAVES } from "./merkle-shape.ts";
 import { keyHash, leafOf, MerkleTree } from "./merkle-tree.ts";
 import { PartitionTable } from "./partition-table.ts";
 import { collectableFromMs, hasSameVersion, rowDigest } from "./row.ts";
+import type { SavedArrays } from "./saved-arrays.ts";
 
 /** See `TombstoneGcConfig.deadEntriesMin`. Only the simulator uses another value. */
 export const DEAD_ENTRIES_MIN = 4;
@@ -134,6 +135,21 @@ export class RowIndex<Id extends number | string> {
       dueSecond: Math.floor(order / PARTITION_COUNT_MAX),
       id,
     }));
+  }
+
+  /** No row may be damaged. */
+  *save(this: RowIndex<number>): SavedArrays {
+    yield* this.#partitions.save(({ tree }) => tree.leaves.save());
+    yield* this.#due.save();
+  }
+
+  *load(this: RowIndex<number>): SavedArrays {
+    yield* this.#partitions.load(function* () {
+      const partition = new IndexedPartition();
+      yield* partition.tree.leaves.load();
+      return partition;
+    });
+    yield* this.#due.load();
   }
 
   #of(partition: number): IndexedPartition {

@@ -130,7 +130,7 @@ export class FileDisk implements Disk {
   }
 
   read(name: string, offset: number, length: number): Uint8Array | typeof UNREADABLE {
-    assert(this.#onClosed === undefined, "cannot read from a closed disk");
+    assert(!this.#isClosing, "cannot read from a closed disk");
     const file = this.#files.get(name);
     if (file === undefined) return EMPTY_BYTES;
     const readLength = Math.min(length, file.bytes - offset);

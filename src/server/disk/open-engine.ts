@@ -179,11 +179,11 @@ function logOptions({
 }: StorageSettings): LogOptions {
   const random = randomBytes(16);
   return {
+    ...DEFAULT_LOG_SIZES,
     sync: sync === "always" ? "always" : "later",
     segmentBytes,
     reserveBytes,
     tailCacheBytes,
-    chunkBytes: DEFAULT_LOG_SIZES.chunkBytes,
     hashSecret: { high: random.readInt32BE(0), low: random.readInt32BE(4) },
     newStoreId: new Uint8Array(random.subarray(8)),
     pause: (resume) => void setImmediate(resume),

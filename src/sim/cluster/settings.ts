@@ -144,6 +144,7 @@ const TINY_LOG: LogSizes = {
   reserveBytes: 8192,
   tailCacheBytes: 2048,
   chunkBytes: 512,
+  savedIndexKeysMin: 100,
 };
 
 export function resolveSettings(options: SimulationOptions): SimulationSettings {

@@ -22,6 +22,7 @@ const OPTIONS: LogOptions = {
   reserveBytes: 1024,
   tailCacheBytes: 4096,
   chunkBytes: 1024,
+  savedIndexKeysMin: Infinity,
   sync: "always",
   hashSecret: { high: 1, low: 2 },
   newStoreId: Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8),

@@ -18,6 +18,7 @@ const OPTIONS: LogOptions = {
   reserveBytes: 64 * 1024,
   tailCacheBytes: 16 * 1024,
   chunkBytes: 4096,
+  savedIndexKeysMin: 1,
   hashSecret: { high: 1, low: 2 },
   newStoreId: new Uint8Array(8),
 };

@@ -25,6 +25,7 @@ export const TINY_SIZES: LogSizes = {
   reserveBytes: 16_384,
   tailCacheBytes: 2048,
   chunkBytes: 512,
+  savedIndexKeysMin: 10,
 };
 const PARTITIONS = 3;
 const NEVER = Infinity;

@@ -8,6 +8,7 @@
  *     load   ─▶ the disk, in the background ─▶ RowCache
  *     work   ─▶ JobRunner: hint files, compaction, refilling the reserve; then Scrub
  *     start  ─▶ recoverLog
+ *     close  ─▶ the final manifest ─▶ saveIndex
  *
  * The file format is described in `docs/internals/formats/log.md`.
  */
@@ -41,7 +42,7 @@ import { isDamagedSummary, leafFilter } from "../row-index.ts";
 import { scanOrdered } from "../ordered-keys.ts";
 import type { StoreMark } from "../store-mark.ts";
 import { compactionDebt, compactionJob, movedBytes, pickCompactionTarget } from "./compaction.ts";
-import { type LogJob, JobRunner } from "./disk-task.ts";
+import { type LogJob, JobRunner, runInSlices } from "./disk-task.ts";
 import { hintJob } from "./hint-job.ts";
 import { type LogIndex, DAMAGED_LENGTH } from "./log-index.ts";
 import type { LogOptions } from "./log-options.ts";
@@ -58,6 +59,7 @@ import type { ManifestFile } from "./manifest-file.ts";
 import { NearbyRecords } from "./nearby-records.ts";
 import { TailCache } from "./tail-cache.ts";
 import type { DiskReserve } from "./reserve.ts";
+import { saveIndex } from "./saved-index.ts";
 import { type ScrubResult, Scrub } from "./scrub.ts";
 import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
@@ -85,6 +87,7 @@ export class LogEngine implements Engine {
   readonly keepsOnlyKeys = true;
   readonly findings: RecoveryFindings;
   readonly #disk: Disk;
+  readonly #options: LogOptions;
   readonly #events: EngineEvents;
   readonly #store: Uint8Array;
   readonly #segments: Segments;
@@ -106,7 +109,6 @@ export class LogEngine implements Engine {
   readonly #reserve: DiskReserve;
   readonly #writer: LogWriter;
   readonly #jobs: JobRunner;
-  readonly #debtBytesMin: number;
   #scrub: Scrub | undefined = undefined;
   /**
    * The tokens (caller-chosen write IDs) of writes rejected for lack of space. The next flush
@@ -129,7 +131,7 @@ export class LogEngine implements Engine {
   constructor(disk: Disk, options: LogOptions, log: RecoveredLog, events: EngineEvents) {
     this.findings = log.findings;
     this.#disk = disk;
-    this.#debtBytesMin = DEBT_SEGMENTS_MIN * options.segmentBytes;
+    this.#options = options;
     this.#events = events;
     this.#store = log.store;
     this.#segments = log.segments;
@@ -180,7 +182,7 @@ export class LogEngine implements Engine {
   /** The compaction debt, for `BackgroundJob.setBacklog`. A lack of space makes it urgent. */
   get backlog(): number {
     if (this.isFull) return BACKLOG_URGENT;
-    const debt = compactionDebt(this.#segments, this.#debtBytesMin);
+    const debt = compactionDebt(this.#segments, DEBT_SEGMENTS_MIN * this.#options.segmentBytes);
     return this.#isLowOnSpace ? Math.max(debt, BACKLOG_URGENT) : debt;
   }
 
@@ -472,11 +474,18 @@ export class LogEngine implements Engine {
     this.#jobs.stop();
     this.#writer.barrier((result) => {
       if (result !== "done") return onClosed();
-      this.#manifest.save((saved) => {
+      runInSlices(this.#saveState(), this.#options.pause, (saved) => {
         if (saved !== "done" && saved !== "full") this.#events.failed(saved.problem);
         onClosed();
       });
     });
+  }
+
+  *#saveState(): LogJob {
+    const saved = yield (done) => this.#manifest.save(done);
+    if (saved !== "done" || this.isFull) return saved;
+    const log = { segments: this.#segments, index: this.#index, sequence: this.#writer.sequence };
+    return yield* saveIndex(this.#disk, this.#options, this.#manifest.saved!, log);
   }
 
   #reject(token: number): false {

@@ -1,6 +1,7 @@
 /**
- * The in-memory index of the log engine, which maps each key to its current record. It is rebuilt
- * from the log at every startup, so it is never ahead of the recovered log.
+ * The in-memory index of the log engine, which maps each key to its current record. A startup
+ * rebuilds it from the log, or loads a saved copy that describes exactly that log, so it is never
+ * ahead of the recovered log.
  *
  *     key ID → segment · offset · record length (0 if the row is damaged) · summary
  *
@@ -19,6 +20,7 @@ import { RECORD_HEADER_BYTES, recordLength } from "./log-record.ts";
 import type { Segments } from "./segments.ts";
 import { DAMAGED_ROWS_MAX, type RowAddress } from "../engine.ts";
 import { DAMAGED_SUMMARY, NO_SUMMARY, RowIndex, type RowSummary, summaryOf } from "../row-index.ts";
+import { loadNumbers, type SavedArrays, saveNumbers } from "../saved-arrays.ts";
 
 /** The length that marks a damaged row. */
 export const DAMAGED_LENGTH = 0;
@@ -48,6 +50,7 @@ export class LogIndex {
   /** The first rows that were marked as damaged. The engine empties this list. */
   readonly damaged: RowAddress[] = [];
   #rowBytes = 0;
+  #hasFoundDamage = false;
 
   constructor(secret: HashSecret, segments: Segments, deadEntriesMin?: number) {
     this.#deadEntriesMin = deadEntriesMin;
@@ -58,6 +61,14 @@ export class LogIndex {
   /** The total size of undamaged rows and their keys. */
   get bytes(): number {
     return this.#rowBytes;
+  }
+
+  /**
+   * False if the next startup should rebuild the index. A rebuild reports damage, reads a row again
+   * whose read error was transient, and drops the space of removed keys.
+   */
+  get isSavable(): boolean {
+    return !this.#hasFoundDamage && this.#segments.loss === undefined && !this.keys.isFragmented;
   }
 
   segmentOf(keyId: number): number {
@@ -172,6 +183,26 @@ export class LogIndex {
     }
   }
 
+  *save(): SavedArrays {
+    yield saveNumbers(this.#rowBytes);
+    yield* this.keys.save();
+    yield* this.#entries.views(this.keys.end * FIELDS);
+    yield* this.rows.save();
+    yield* this.longest.save(function* (length) {
+      yield saveNumbers(length);
+    });
+  }
+
+  *load(): SavedArrays {
+    this.#rowBytes = (yield* loadNumbers("rowBytes")).rowBytes;
+    yield* this.keys.load();
+    yield* this.#entries.views(this.keys.end * FIELDS);
+    yield* this.rows.load();
+    yield* this.longest.load(function* () {
+      return (yield* loadNumbers("length")).length;
+    });
+  }
+
   #setSummary(
     partition: number,
     key: Key,
@@ -186,6 +217,7 @@ export class LogIndex {
   }
 
   #onDamaged(partition: number, key: Key): void {
+    this.#hasFoundDamage = true;
     if (this.damaged.length < DAMAGED_ROWS_MAX) this.damaged.push({ partition, key });
   }
 

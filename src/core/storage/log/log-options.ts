@@ -10,7 +10,7 @@ export type SyncPolicy = "always" | "later";
 
 export interface LogOptions extends LogSizes {
   readonly sync: SyncPolicy;
-  /** The secret for hashing keys in the index. It is random for every startup. */
+  /** The secret for hashing keys in the index. It is random for every rebuild of the index. */
   readonly hashSecret: HashSecret;
   /** Eight random bytes, used as the store ID if the log is new. */
   readonly newStoreId: Uint8Array;
@@ -27,9 +27,12 @@ export interface LogSizes {
   readonly segmentBytes: number;
   /** The size of the reserve file, which is released when the disk is full. */
   readonly reserveBytes: number;
-  /** How much of the end of the log is cached in memory, in chunks of `chunkBytes`. */
+  /** How much of the end of the log is cached in memory. */
   readonly tailCacheBytes: number;
+  /** The size of a chunk of that cache, and of the saved index. */
   readonly chunkBytes: number;
+  /** A close saves the index if it has this many keys. A smaller one is rebuilt quickly. */
+  readonly savedIndexKeysMin: number;
 }
 
 const MIB: number = 1024 * 1024;
@@ -39,4 +42,5 @@ export const DEFAULT_LOG_SIZES: LogSizes = {
   reserveBytes: 64 * MIB,
   tailCacheBytes: 32 * MIB,
   chunkBytes: MIB,
+  savedIndexKeysMin: 20_000,
 };

@@ -2,7 +2,8 @@
  * Recovers a log at startup: rebuilds the index and the segment list from the files, and reports
  * any damage.
  *
- * Segments are read in order, from their hint files where possible. An invalid record is either a
+ * Without a valid saved index, segments are read in order, from their hint files where possible.
+ * An invalid record is either a
  * torn write, which is truncated before anything is appended, or corruption, which is left in place
  * and never treated as an absent row. `docs/internals/formats/log.md` explains how the two are
  * distinguished. Recovery runs in slices, because an embedded store shares its event loop with the
@@ -23,6 +24,7 @@ import type { LogManifest, ManifestSegment } from "./manifest.ts";
 import { decodeManifest, encodeManifest } from "./manifest.ts";
 import { MANIFEST_FILES, ManifestFile } from "./manifest-file.ts";
 import { DiskReserve } from "./reserve.ts";
+import { loadIndex, SAVED_INDEX_FILE } from "./saved-index.ts";
 import type { SegmentHeader } from "./segment.ts";
 import {
   decodeSegmentHeader,
@@ -86,15 +88,15 @@ const OFFSET_MAX = 0xffff_ffff;
 class LogRecovery {
   readonly #disk: Disk;
   readonly #files: ReadonlyMap<string, number>;
-  readonly #segments = new Segments();
-  readonly #index: LogIndex;
+  readonly #options: LogOptions;
+  #segments = new Segments();
+  #index: LogIndex;
   readonly #findings: RecoveryFindings = { tornBytes: 0, damagedRows: 0, lostRegions: 0 };
   readonly #manifest: LogManifest | undefined;
   /** The format version of a manifest written by a newer release. */
   readonly #newerVersion: number | undefined;
   readonly #listed: ReadonlyMap<number, ManifestSegment>;
   readonly #reserve: DiskReserve;
-  readonly #newStoreId: Uint8Array;
   #store: Uint8Array | undefined;
   #sequence = 0;
   /** Both manifests agree, so the corruption of one would lose nothing. */
@@ -104,6 +106,7 @@ class LogRecovery {
 
   constructor(disk: Disk, options: LogOptions) {
     this.#disk = disk;
+    this.#options = options;
     this.#files = new Map(disk.list().map(({ name, bytes }) => [name, bytes]));
     this.#index = new LogIndex(options.hashSecret, this.#segments, options.deadEntriesMin);
     this.#reserve = new DiskReserve(disk, options.reserveBytes);
@@ -112,7 +115,6 @@ class LogRecovery {
     this.#newerVersion = newerVersion;
     this.#isPaired = isPaired;
     this.#listed = new Map(this.#manifest?.segments.map((listed) => [listed.number, listed]));
-    this.#newStoreId = options.newStoreId;
     this.#store = this.#manifest?.store;
     if (this.#manifest?.loss !== undefined) this.#segments.recordLoss(this.#manifest.loss);
   }
@@ -122,14 +124,14 @@ class LogRecovery {
       return { problem: newerFormatProblem("the manifest", this.#newerVersion) };
     }
     const numbers = this.#segmentNumbers();
-    for (const number of numbers) {
+    for (const number of (yield* this.#loadSavedIndex(numbers)) ? [] : numbers) {
       const isLast = number === numbers.at(-1);
       const problem = yield* this.#load(number, isLast);
       if (problem !== undefined) return { problem };
     }
     this.#sealAfterLoss(numbers.at(-1) ?? 0);
     yield* this.#index.summarizeLoss();
-    const store = this.#store ?? this.#newStoreId;
+    const store = this.#store ?? this.#options.newStoreId;
     const manifest = new ManifestFile(
       this.#disk,
       store,
@@ -163,6 +165,15 @@ class LogRecovery {
       .map((file) => segmentNumberOf(file) ?? 0);
     for (const number of found) if (number > lastListed) numbers.add(number);
     return [...numbers].sort((left, right) => left - right);
+  }
+
+  /** Returns false if the index must be rebuilt. A saved index covers only listed segments. */
+  *#loadSavedIndex(numbers: readonly number[]): SlicedTask<boolean> {
+    if (this.#manifest?.segments.length !== numbers.length) return false;
+    const saved = yield* loadIndex(this.#disk, this.#options, this.#manifest, this.#files);
+    if (saved === undefined) return false;
+    [this.#segments, this.#index, this.#sequence] = [saved.segments, saved.index, saved.sequence];
+    return true;
   }
 
   /**
@@ -377,6 +388,8 @@ class LogRecovery {
    */
   *#removeOrphanFiles(): DiskTask<Problem> {
     const files = [...this.#files.keys()].filter((file) => {
+      // The next write makes the saved index stale.
+      if (file === SAVED_INDEX_FILE) return true;
       const number = segmentNumberOf(file);
       return number !== undefined && !this.#segments.has(number);
     });

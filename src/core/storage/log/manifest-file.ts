@@ -8,12 +8,14 @@
 import type { AppendResult, Disk } from "../disk.ts";
 import type { DiskTask } from "./disk-task.ts";
 import { runTask } from "./disk-task.ts";
-import { encodeManifest } from "./manifest.ts";
+import { encodeManifest, type LogManifest } from "./manifest.ts";
 import type { Segments } from "./segments.ts";
 
 export const MANIFEST_FILES = ["manifest-0", "manifest-1"] as const;
 
 export class ManifestFile {
+  /** The last manifest that this object has made durable. */
+  saved: LogManifest | undefined = undefined;
   readonly #disk: Disk;
   readonly #store: Uint8Array;
   readonly #segments: Segments;
@@ -52,19 +54,20 @@ export class ManifestFile {
 
   *#writeOne(): DiskTask<AppendResult> {
     const generation = this.#generation + 1;
-    const bytes = encodeManifest({
+    const manifest = {
       store: this.#store,
       generation,
       loss: this.#segments.loss,
       segments: this.#segments.manifestEntries(),
-    });
+    };
+    const bytes = encodeManifest(manifest);
     const file = MANIFEST_FILES[generation % 2]!;
     const removed = yield (done) => this.#disk.remove(file, 0, done);
     if (removed !== "done") return removed;
     const appended = yield (done) => this.#disk.append(file, [bytes], done);
     if (appended !== "done") return appended;
     const synced = yield (done) => this.#disk.sync(file, done);
-    if (synced === "done") this.#generation = generation;
+    if (synced === "done") [this.#generation, this.saved] = [generation, manifest];
     return synced;
   }
 }

@@ -19,6 +19,7 @@ export const OPTIONS: LogOptions = {
   reserveBytes: 16,
   tailCacheBytes: 1024,
   chunkBytes: 512,
+  savedIndexKeysMin: Infinity,
   sync: "always",
   hashSecret: { high: 1, low: 2 },
   newStoreId: STORE,

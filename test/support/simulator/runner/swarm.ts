@@ -264,6 +264,7 @@ function drawSimulation(seed: number, draws: Draws): SimulationOptions {
       reserveBytes: draws.pick("reserveBytes", [2_048, 8_192]),
       tailCacheBytes: draws.pick("recentBytes", [1_024, 4_096]),
       chunkBytes: 512,
+      savedIndexKeysMin: draws.pick("savedIndexKeysMin", [1, 1_000]),
     },
     leaseBlock: draws.pick("leaseBlock", [LEASE_BLOCK, LEASE_BLOCK, 2, 8]),
     wire: draws.of("wire").chance(0.25),
