@@ -12,7 +12,6 @@ import { type LogOptions, DEFAULT_LOG_SIZES } from "../../core/storage/log/log-o
 import { type RecoveredLog, recoverLog } from "../../core/storage/log/log-recovery.ts";
 import { MANIFEST_FILES } from "../../core/storage/log/manifest-file.ts";
 import { decodeManifest } from "../../core/storage/log/manifest.ts";
-import { RESERVE_FILE } from "../../core/storage/log/reserve.ts";
 import { type SegmentCheck, checkSegment } from "../../core/storage/log/scrub.ts";
 import { LOG_STORE_ID_BYTES } from "../../core/storage/log/segment.ts";
 import {
@@ -138,8 +137,6 @@ export async function recover(path: string, disk: Disk): Promise<RecoveredLog> {
   const seed = randomBytes(8);
   const options: LogOptions = {
     ...DEFAULT_LOG_SIZES,
-    // Accept the existing reserve file at any size.
-    reserveBytes: disk.list().find(({ name }) => name === RESERVE_FILE)?.bytes ?? 0,
     sync: "always",
     hashSecret: { high: seed.readInt32BE(0), low: seed.readInt32BE(4) },
     newStoreId: new Uint8Array(LOG_STORE_ID_BYTES),

@@ -56,7 +56,7 @@ export const STORAGE: SettingSchema<StorageSection> = section<StorageSection>({
   reserveBytes: setting(
     size(64 * KIB, 64 * GIB),
     DEFAULTS.reserveBytes,
-    "Disk space that is reserved for deletes and compaction on a full disk",
+    "Most disk space that is reserved for deletes and compaction on a full disk",
   ),
   tailCacheBytes: setting(
     size(64 * KIB, 64 * GIB),

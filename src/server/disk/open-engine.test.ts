@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { statSync, truncateSync, writeFileSync } from "node:fs";
+import { readdirSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { openEngine } from "./open-engine.ts";
@@ -19,4 +19,12 @@ test("openEngine: reallocates a sparse reserve file", async (t) => {
   assert.equal(size, RESERVE_BYTES);
   assert.ok(blocks * 512 >= RESERVE_BYTES);
   await opened.close();
+});
+
+test("openEngine: a new log takes little space with the default settings", async (t) => {
+  const dir = temporaryDirectory(t);
+  const opened = await openEngine(dir, { ...STORAGE_DEFAULTS, dir });
+  const sizes = readdirSync(dir).map((name) => statSync(join(dir, name)).size);
+  await opened.close();
+  assert.deepEqual(sizes, [RESERVE_BYTES]);
 });

@@ -19,7 +19,7 @@ export interface StorageSettings {
   readonly syncIntervalMs: number;
   /** `log` only: a segment is sealed when it reaches this size. Default: 32 MiB. */
   readonly segmentBytes: number;
-  /** The space reserved for deletes and compaction on a full disk. Default: 64 MiB. */
+  /** The most space reserved for deletes and compaction on a full disk. Default: 64 MiB. */
   readonly reserveBytes: number;
   /** `log` only: how much of the end of the log is cached in memory. Default: 32 MiB. */
   readonly tailCacheBytes: number;

@@ -142,6 +142,7 @@ export interface SimulationOptions extends Partial<
 const TINY_LOG: LogSizes = {
   segmentBytes: 4096,
   reserveBytes: 8192,
+  reserveBytesMin: 8192,
   tailCacheBytes: 2048,
   chunkBytes: 512,
   savedIndexKeysMin: 100,

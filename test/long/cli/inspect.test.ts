@@ -20,6 +20,7 @@ import { gramme } from "../../support/clusters/cli.ts";
 const OPTIONS: LogOptions = {
   segmentBytes: 4096,
   reserveBytes: 1024,
+  reserveBytesMin: 1024 * 1024,
   tailCacheBytes: 4096,
   chunkBytes: 1024,
   savedIndexKeysMin: Infinity,

@@ -16,6 +16,7 @@ const OPTIONS: LogOptions = {
   sync: "always",
   segmentBytes: 64 * 1024,
   reserveBytes: 64 * 1024,
+  reserveBytesMin: 16 * 1024,
   tailCacheBytes: 16 * 1024,
   chunkBytes: 4096,
   savedIndexKeysMin: 1,

@@ -5,9 +5,11 @@
  * The disk is a tmpfs, which only root can mount.
  */
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { open } from "gramme";
 import { GrammeError, text } from "gramme/client";
 import { gramme } from "../../support/clusters/cli.ts";
 import { noise } from "../../support/faults/corrupt-files.ts";
@@ -119,6 +121,49 @@ test(
     }
   },
 );
+
+for (const keys of [20, 2_000, 12_000]) {
+  test(
+    `durable: an embedded store of ${keys} keys frees a disk that another program has filled`,
+    { skip: mountSkip },
+    async () => {
+      const disks = new SmallDisks();
+      try {
+        await verifyFilledFromOutside(disks.mount("store", 64 * MIB), keys);
+      } finally {
+        disks.release();
+      }
+    },
+  );
+}
+
+/** Uses the default sizes, with which the reserve is still growing and there is one segment. */
+async function verifyFilledFromOutside(disk: string, keys: number): Promise<void> {
+  const dataDir = join(disk, "data");
+  const value = VALUE.slice(0, 1_000);
+  const names = Array.from({ length: keys }, (_, index) => `key ${index}`);
+  {
+    await using store = await open({ dataDir });
+    const bucket = store.bucket("full", text);
+    await bucket.batch(names.map((key) => ({ type: "put", key, value })));
+    assert.throws(() => writeFileSync(join(disk, "other"), new Uint8Array(64 * MIB)), /ENOSPC/);
+    const isStored = (key: string): Promise<boolean> =>
+      bucket.put(key, value, { retries: 0 }).then(
+        () => true,
+        (error: unknown) => (assert.match(String(error), /DISK_FULL|full disk/), false),
+      );
+    while (await isStored(`key ${names.length}`)) names.push(`key ${names.length}`);
+    const deadline = performance.now() + FREE_SPACE_WITHIN_MS;
+    for (const key of names.slice(1)) await withRetries(() => bucket.delete(key));
+    while (!(await isStored("again"))) {
+      assert.ok(performance.now() < deadline, "the deletes have freed no space");
+      await sleep(100);
+    }
+  }
+  await using store = await open({ dataDir });
+  const found = await store.bucket("full", text).getMany([...names.slice(0, 2), "again"]);
+  assert.deepEqual(found, [value, undefined, value]);
+}
 
 async function verifyFull(
   cluster: DurableCluster,

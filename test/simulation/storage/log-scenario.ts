@@ -23,6 +23,7 @@ import { SimulatedDisk } from "#src/sim/storage/disk/simulated-disk.ts";
 export const TINY_SIZES: LogSizes = {
   segmentBytes: 4096,
   reserveBytes: 16_384,
+  reserveBytesMin: 4096,
   tailCacheBytes: 2048,
   chunkBytes: 512,
   savedIndexKeysMin: 10,

@@ -37,6 +37,10 @@ class Harness {
   }
 }
 
+function fixedReserve(disk: SimulatedDisk, bytes: number): DiskReserve {
+  return new DiskReserve(disk, { reserveBytes: bytes, reserveBytesMin: bytes }, () => 0);
+}
+
 test("reserve: probing for free space never makes a concurrent write fail", () => {
   // All, half or none of the reserve fits.
   for (const used of [1000, 4000, 6900]) {
@@ -47,7 +51,7 @@ test("reserve: probing for free space never makes a concurrent write fail", () =
         disk.capacityBytes = 10_000;
         disk.append("rows", [new Uint8Array(used)], () => {});
         harness.settle();
-        const reserve = new DiskReserve(disk, 8192);
+        const reserve = fixedReserve(disk, 8192);
         runTask(reserve.fill(), () => {});
         harness.settle(steps);
         let answer: AppendResult | undefined = undefined;
@@ -69,7 +73,7 @@ test("reserve: probing for free space never makes a concurrent write fail", () =
 
 test("reserve: writes continue during compaction while there is space for both", () => {
   const { disk } = new Harness(1);
-  const reserve = new DiskReserve(disk, 8000);
+  const reserve = fixedReserve(disk, 8000);
   reserve.setSpent(4000);
   assert.equal(reserve.compactionBudget, 3000);
   assert.equal(reserve.tryConsume(400), true);
@@ -92,7 +96,7 @@ test("reserve: all concurrent operations that find the disk full are retried", (
   const harness = new Harness(1);
   const { disk } = harness;
   disk.capacityBytes = 10_000;
-  const reserve = new DiskReserve(disk, 8192);
+  const reserve = fixedReserve(disk, 8192);
   runTask(reserve.fill(), () => {});
   harness.settle();
   const results: AppendResult[] = [];
@@ -108,7 +112,7 @@ test("reserve: is not reallocated before a pending retry has used the space", ()
   const harness = new Harness(1);
   const { disk } = harness;
   disk.capacityBytes = 10_000;
-  const reserve = new DiskReserve(disk, 8192);
+  const reserve = fixedReserve(disk, 8192);
   runTask(reserve.fill(), () => {});
   harness.settle();
   const appends: (() => void)[] = [];

@@ -24,12 +24,13 @@ import { NO_KEY_ID } from "../key-table.ts";
 import { skipCorruptRegion, rereadRow } from "./corrupt-region.ts";
 import { type LogJob, SLICE_BYTES } from "./disk-task.ts";
 import { type LogIndex, DAMAGED_LENGTH } from "./log-index.ts";
+import type { LogSizes } from "./log-options.ts";
 import { KIND_DAMAGED, KIND_REMOVED, KIND_ROW, recordLength } from "./log-record.ts";
 import type { LogWriter } from "./log-writer.ts";
 import type { ManifestFile } from "./manifest-file.ts";
 import type { DiskReserve } from "./reserve.ts";
 import { SegmentReader } from "./segment-reader.ts";
-import type { Segment } from "./segment.ts";
+import { type Segment, SEGMENT_HEADER_BYTES } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 import { DAMAGED_SUMMARY } from "../row-index.ts";
 
@@ -39,6 +40,8 @@ import { DAMAGED_SUMMARY } from "../row-index.ts";
  */
 const DEAD_RATIO = 1 / 3;
 const DEAD_RATIO_WHEN_FULL = 1 / 20;
+/** A segment that is sealed early is mostly dead, and large enough to be worth its syncs. */
+const SMALL_SEGMENT = { perLiveByte: 8, perReserveByte: 4 };
 
 export interface CompactionDeps {
   readonly disk: Disk;
@@ -80,6 +83,31 @@ export function pickCompactionTarget(
   if (!isBestEmpty && (first === lastCreated || !segments.isReplaceable(first))) return undefined;
   const target = isBestEmpty ? best : first;
   return movedBytes(target, segments) <= (freeBytes ?? Infinity) ? target : undefined;
+}
+
+/**
+ * Returns the active segment if it is worth sealing and compacting on a full disk, where it would
+ * never reach its size limit. In a small store, it has all the dead bytes.
+ */
+export function pickActiveTarget(
+  segments: Segments,
+  freeBytes: number,
+  gainBytesMin: number,
+): Segment | undefined {
+  const active = segments.lastCreated;
+  if (active === undefined || segments.isBeforeLoss(active.number, 0)) return undefined;
+  const moved = movedBytes(active, segments);
+  const gain = active.end - SEGMENT_HEADER_BYTES - moved;
+  return moved <= freeBytes && gain >= gainBytesMin ? active : undefined;
+}
+
+/**
+ * Returns the size at which a segment is sealed. A small store seals its segments early, because
+ * only then can compaction drop their dead bytes.
+ */
+export function segmentBytesFor(sizes: LogSizes, liveBytes: number): number {
+  const bytesMin = sizes.reserveBytesMin * SMALL_SEGMENT.perReserveByte;
+  return Math.min(sizes.segmentBytes, Math.max(bytesMin, liveBytes * SMALL_SEGMENT.perLiveByte));
 }
 
 /**

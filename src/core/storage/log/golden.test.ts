@@ -197,7 +197,7 @@ for (const [store, writes] of Object.entries(STORES)) {
         reserve,
         events,
       },
-      ...{ sequence: 0, active: undefined },
+      ...{ sequence: 0, active: undefined, segmentBytes: () => OPTIONS.segmentBytes },
     });
     for (const write of writes) {
       for (const [at, { kind, partition, key, row: bytes }] of write.entries()) {

@@ -41,7 +41,14 @@ import { NOT_CACHED, RowCache } from "../row-cache.ts";
 import { isDamagedSummary, leafFilter } from "../row-index.ts";
 import { scanOrdered } from "../ordered-keys.ts";
 import type { StoreMark } from "../store-mark.ts";
-import { compactionDebt, compactionJob, movedBytes, pickCompactionTarget } from "./compaction.ts";
+import {
+  compactionDebt,
+  compactionJob,
+  movedBytes,
+  pickActiveTarget,
+  pickCompactionTarget,
+  segmentBytesFor,
+} from "./compaction.ts";
 import { type LogJob, JobRunner, runInSlices } from "./disk-task.ts";
 import { hintJob } from "./hint-job.ts";
 import { type LogIndex, DAMAGED_LENGTH } from "./log-index.ts";
@@ -150,6 +157,7 @@ export class LogEngine implements Engine {
       manifest: log.manifest,
       reserve: this.#reserve,
       events,
+      segmentBytes: () => segmentBytesFor(options, log.index.recordBytes),
       sequence: log.sequence,
       active: log.active,
     });
@@ -560,10 +568,9 @@ export class LogEngine implements Engine {
    * Checks for space before a write is accepted, because it cannot be rejected later. If the disk
    * has no space for an accepted write, the engine fails.
    */
-  #hasSpaceFor(bytes: number): boolean {
-    const unmoved =
-      this.#compacting === undefined ? 0 : movedBytes(this.#compacting, this.#segments);
-    return this.#reserve.covers(this.#writer.pendingBytes + unmoved + bytes);
+  #hasSpaceFor(bytes: number, compacting: Segment | undefined = this.#compacting): boolean {
+    const unmoved = compacting === undefined ? 0 : movedBytes(compacting, this.#segments);
+    return this.#reserve.covers(this.#writer.pendingBytes, bytes, unmoved);
   }
 
   /**
@@ -598,7 +605,7 @@ export class LogEngine implements Engine {
       : undefined;
     if (target !== undefined) this.#isLowOnSpace = false;
     this.#isCompactionNext = target === undefined;
-    if (target !== undefined && this.#hasSpaceFor(movedBytes(target, this.#segments))) {
+    if (target !== undefined && this.#hasSpaceFor(0, target)) {
       return this.#compact(target);
     }
     return unhinted === undefined ? undefined : this.#createHintJob(unhinted);
@@ -618,7 +625,10 @@ export class LogEngine implements Engine {
   #nextWhenFull(): LogJob | undefined {
     if (this.#isRefillDue) return this.#refill();
     this.#isRefillDue = true;
-    const target = pickCompactionTarget(this.#segments, this.#reserve.compactionBudget);
+    const { compactionBudget, precisionBytes } = this.#reserve;
+    const target =
+      pickCompactionTarget(this.#segments, compactionBudget) ??
+      pickActiveTarget(this.#segments, compactionBudget, precisionBytes);
     if (target !== undefined) return this.#compactWhenFull(target);
     this.#backOff();
     return undefined;
@@ -641,7 +651,9 @@ export class LogEngine implements Engine {
 
   *#compactWhenFull(segment: Segment): LogJob {
     this.#reserve.beginMove(movedBytes(segment, this.#segments));
-    const result = yield* this.#compact(segment);
+    let result =
+      segment === this.#segments.lastCreated ? yield* this.#writer.seal(segment) : "done";
+    if (result === "done") result = yield* this.#compact(segment);
     const isGone = result === "done" && !this.#segments.has(segment.number);
     this.#reserve.endMove(isGone ? segment.end : 0);
     if (isGone) this.#nextBackoffRounds = BACKOFF_ROUNDS_MIN;

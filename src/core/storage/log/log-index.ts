@@ -63,6 +63,11 @@ export class LogIndex {
     return this.#rowBytes;
   }
 
+  /** The total size of the current records. */
+  get recordBytes(): number {
+    return this.#rowBytes + this.keys.count * RECORD_HEADER_BYTES;
+  }
+
   /**
    * False if the next startup should rebuild the index. A rebuild reports damage, reads a row again
    * whose read error was transient, and drops the space of removed keys.

@@ -1,5 +1,6 @@
 /** The options of the log engine and their defaults. */
 import type { HashSecret } from "../../base/hashes/half-siphash.ts";
+import type { ReserveSizes } from "../reserve-size.ts";
 import type { Pause } from "./disk-task.ts";
 
 /**
@@ -22,11 +23,9 @@ export interface LogOptions extends LogSizes {
   readonly pause?: Pause;
 }
 
-export interface LogSizes {
+export interface LogSizes extends ReserveSizes {
   /** When a segment reaches this size, it is sealed (made immutable) and a new one is started. */
   readonly segmentBytes: number;
-  /** The size of the reserve file, which is released when the disk is full. */
-  readonly reserveBytes: number;
   /** How much of the end of the log is cached in memory. */
   readonly tailCacheBytes: number;
   /** The size of a chunk of that cache, and of the saved index. */
@@ -40,6 +39,7 @@ const MIB: number = 1024 * 1024;
 export const DEFAULT_LOG_SIZES: LogSizes = {
   segmentBytes: 32 * MIB,
   reserveBytes: 64 * MIB,
+  reserveBytesMin: MIB,
   tailCacheBytes: 32 * MIB,
   chunkBytes: MIB,
   savedIndexKeysMin: 20_000,

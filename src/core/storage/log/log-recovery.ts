@@ -96,7 +96,6 @@ class LogRecovery {
   /** The format version of a manifest written by a newer release. */
   readonly #newerVersion: number | undefined;
   readonly #listed: ReadonlyMap<number, ManifestSegment>;
-  readonly #reserve: DiskReserve;
   #store: Uint8Array | undefined;
   #sequence = 0;
   /** Both manifests agree, so the corruption of one would lose nothing. */
@@ -109,7 +108,6 @@ class LogRecovery {
     this.#options = options;
     this.#files = new Map(disk.list().map(({ name, bytes }) => [name, bytes]));
     this.#index = new LogIndex(options.hashSecret, this.#segments, options.deadEntriesMin);
-    this.#reserve = new DiskReserve(disk, options.reserveBytes);
     const { manifest, newerVersion, isPaired } = readManifests(disk, this.#files);
     this.#manifest = manifest;
     this.#newerVersion = newerVersion;
@@ -138,17 +136,19 @@ class LogRecovery {
       this.#manifest?.generation ?? 0,
       this.#segments,
     );
-    const problem = yield* this.#finalize(manifest);
+    const index = this.#index;
+    const reserve = new DiskReserve(this.#disk, this.#options, () => index.recordBytes);
+    const problem = yield* this.#finalize(manifest, reserve);
     if (problem !== undefined) return { problem };
     const { last } = this.#segments;
     return {
       store,
       segments: this.#segments,
-      index: this.#index,
+      index,
       manifest,
       active: last?.isSealed === false ? last : undefined,
       sequence: this.#sequence,
-      reserve: this.#reserve,
+      reserve,
       findings: this.#findings,
     };
   }
@@ -361,7 +361,7 @@ class LogRecovery {
    * Deletes orphan files, syncs the last segment, allocates the reserve and records any loss in the
    * manifest.
    */
-  *#finalize(manifest: ManifestFile): DiskTask<Problem> {
+  *#finalize(manifest: ManifestFile, reserve: DiskReserve): DiskTask<Problem> {
     const removed = yield* this.#removeOrphanFiles();
     if (removed !== undefined) return removed;
     const { last, loss } = this.#segments;
@@ -371,7 +371,7 @@ class LogRecovery {
       if (problem !== undefined) return problem;
       last.durable = last.end;
     }
-    const filled = problemOf(yield* this.#reserve.fill());
+    const filled = problemOf(yield* reserve.fill());
     if (filled !== undefined) return filled;
     const known = this.#manifest?.loss;
     const isKnown = loss?.segment === known?.segment && loss?.offset === known?.offset;

@@ -41,6 +41,8 @@ interface Batch {
   readonly tokens: number[];
   /** Callbacks that wait for a sync of this batch, regardless of the sync policy. */
   readonly barriers: ((result: AppendResult) => void)[];
+  /** The file of the segment is created even if the batch has no records. */
+  createsFile: boolean;
 }
 
 export interface LogWriterDeps {
@@ -52,6 +54,8 @@ export interface LogWriterDeps {
   readonly manifest: ManifestFile;
   readonly reserve: DiskReserve;
   readonly events: EngineEvents;
+  /** Returns the size at which a segment is sealed. */
+  readonly segmentBytes: () => number;
   /** The sequence number of the last existing record. */
   readonly sequence: number;
   /** The segment to append to. It must be durable up to its end. */
@@ -163,6 +167,15 @@ export class LogWriter {
     this.flush();
   }
 
+  /** Seals the last segment that has a file, by creating the next one without waiting for a record. */
+  *seal({ number }: Segment): DiskTask<AppendResult> {
+    this.rollOver(number, false);
+    const passed = yield (done) => this.barrier(done);
+    if (passed !== "done") return passed;
+    this.#open.createsFile = true;
+    return yield (done) => this.barrier(done);
+  }
+
   flush(): void {
     if (this.#lastBytesMax !== undefined) return;
     const batch = this.#open;
@@ -176,11 +189,13 @@ export class LogWriter {
     return segment.isSealed || end <= segment.durable;
   }
 
-  *#writeBatch({ segment, end, pieces, barriers }: Batch): DiskTask<AppendResult> {
+  *#writeBatch({ segment, end, pieces, barriers, createsFile }: Batch): DiskTask<AppendResult> {
     const { disk, options, tailCache, reserve } = this.#deps;
     const needsSync = options.sync === "always" || barriers.length > 0;
-    if (pieces.length > 0) {
+    if (pieces.length > 0 || createsFile) {
       const wasAllocated = reserve.isAllocated;
+      const resized = reserve.needsResize ? yield* reserve.resize() : "done";
+      if (resized !== "done") return resized;
       const created = segment.isCreated ? "done" : yield* this.#createSegmentFile(segment);
       if (created !== "done") return created;
       const views = pieces.map(({ chunk, from, to }) => chunk.bytes.subarray(from, to));
@@ -251,13 +266,13 @@ export class LogWriter {
   }
 
   #batchAfter({ segment, end }: Batch): Batch {
-    const isLast = this.#isRolloverDue || end >= this.#deps.options.segmentBytes;
+    const isLast = this.#isRolloverDue || end >= this.#deps.segmentBytes();
     this.#isRolloverDue = false;
     return this.#batchIn(isLast ? this.#nextSegment() : segment);
   }
 
   #batchIn(segment: Segment): Batch {
-    return { segment, end: segment.end, pieces: [], tokens: [], barriers: [] };
+    return { segment, end: segment.end, pieces: [], tokens: [], barriers: [], createsFile: false };
   }
 
   #nextSegment(): Segment {

@@ -17,6 +17,7 @@ export const STORE: Uint8Array = Uint8Array.of(0x10, 0x21, 0x32, 0x43, 0x54, 0x6
 export const OPTIONS: LogOptions = {
   segmentBytes: 4096,
   reserveBytes: 16,
+  reserveBytesMin: 1024 * 1024,
   tailCacheBytes: 1024,
   chunkBytes: 512,
   savedIndexKeysMin: Infinity,

@@ -3,8 +3,12 @@
  * Deletes and compaction free space, but they need some first.
  *
  *     allocated ──an append finds the disk full──▶ released ──space is available──▶ allocated
+ *
+ * Its size follows the live data (see `reserveSize`). The writer resizes it before each batch, so
+ * the disk never holds data for which the reserve is too small.
  */
 import type { AppendResult, Disk } from "../disk.ts";
+import { neededReserve, reserveSize, type ReserveSizes } from "../reserve-size.ts";
 import type { DiskTask, DiskStep } from "./disk-task.ts";
 
 export const RESERVE_FILE = "reserve";
@@ -13,14 +17,17 @@ const PIECE_BYTES = 256 * 1024;
 const WRITERS_RATIO = 1 / 4;
 /** The share of the reserve that is left out of the compaction budget as a safety margin. */
 const MARGIN = 1 / 8;
-/** The share of the reserve that pending writes may reach before free space is checked. */
+/** The share of the reserve that pending writes and a compaction may count on together. */
 const BURST_RATIO = 5 / 8;
 /** Probing for free space stops at 1 / 2^PARTS_LOG2 of the reserve. */
 const PARTS_LOG2 = 4;
 
 export class DiskReserve {
   readonly #disk: Disk;
-  readonly bytes: number;
+  readonly #sizes: ReserveSizes;
+  readonly #liveBytes: () => number;
+  /** The size of the file, or after its release, the size to which the budgets refer. */
+  #bytes = 0;
   /** The bytes used since the reserve was released. */
   #spentBytes = 0;
   /** The bytes set aside for the running compaction. */
@@ -32,9 +39,12 @@ export class DiskReserve {
   /** Operations that released the reserve and have not finished their retry. */
   #pendingRetries = 0;
 
-  constructor(disk: Disk, bytes: number) {
+  /** `liveBytes` returns the size of all current records, including those not yet appended. */
+  constructor(disk: Disk, sizes: ReserveSizes, liveBytes: () => number) {
     this.#disk = disk;
-    this.bytes = bytes;
+    this.#sizes = sizes;
+    this.#liveBytes = liveBytes;
+    this.#bytes = this.#sizeFrom(0);
   }
 
   /** False after the disk filled up, or if there was never enough space for the reserve. */
@@ -42,19 +52,33 @@ export class DiskReserve {
     return this.#isAllocated;
   }
 
+  get needsResize(): boolean {
+    return this.#isAllocated && this.#sizeFrom(this.#bytes) !== this.#bytes;
+  }
+
+  /** A gain of fewer free bytes is too small for `fill` to notice. */
+  get precisionBytes(): number {
+    return this.#bytes / 2 ** PARTS_LOG2;
+  }
+
   /**
-   * While the reserve is allocated, returns whether `bytes` can be appended, if necessary by
-   * releasing it.
+   * While the reserve is allocated, returns whether there is space for the pending writes, a new
+   * write, the growth of the reserve and the copies of a compaction, if necessary by releasing it.
    */
-  covers(bytes: number): boolean {
-    const beyond = bytes - this.bytes * BURST_RATIO;
+  covers(pendingBytes: number, newBytes: number, movedBytes: number): boolean {
+    const growth = neededReserve(this.#sizes, this.#liveBytes() + newBytes) - this.#bytes;
+    const written = pendingBytes + newBytes + Math.max(0, growth);
+    const beyond = Math.max(
+      written - this.#bytes * WRITERS_RATIO,
+      written + movedBytes - this.#bytes * BURST_RATIO,
+    );
     return beyond <= 0 || beyond <= (this.#disk.freeBytes?.() ?? Infinity);
   }
 
   /** Records how much of the released reserve is already used. */
   setSpent(spentBytes: number): void {
     this.#spentBytes = spentBytes;
-    this.#writersEnd = spentBytes + (this.bytes - spentBytes) * WRITERS_RATIO;
+    this.#writersEnd = spentBytes + (this.#bytes - spentBytes) * WRITERS_RATIO;
   }
 
   /** Charges a write to the reserve. Returns false and charges nothing if it does not fit. */
@@ -67,7 +91,7 @@ export class DiskReserve {
 
   /** The number of bytes that a compaction may copy now. */
   get compactionBudget(): number {
-    return this.bytes - this.bytes * MARGIN - this.#spentBytes;
+    return this.#bytes - this.#bytes * MARGIN - this.#spentBytes;
   }
 
   /** Sets space aside for a compaction. Writes continue as long as there is enough for both. */
@@ -84,65 +108,77 @@ export class DiskReserve {
   /** Allocates the reserve file. If it does not fit, measures the free space instead. */
   *fill(): DiskTask<AppendResult> {
     if (this.#pendingRetries > 0) return "full";
-    const found = this.#disk.list().find(({ name }) => name === RESERVE_FILE);
-    this.#isAllocated = found?.bytes === this.bytes;
-    if (this.#isAllocated) return "done";
+    const found = this.#disk.list().find(({ name }) => name === RESERVE_FILE)?.bytes ?? 0;
+    const bytes = this.#sizeFrom(found);
     this.#isFilling = true;
-    let result = yield* this.#allocate(this.bytes);
+    let result = yield* this.#setLength(found, bytes);
     this.#isAllocated = result === "done" && this.#isFilling;
-    if (this.#isAllocated) this.#spentBytes = 0;
-    else if (result === "full") result = yield* this.#measure();
+    if (this.#isAllocated) [this.#bytes, this.#spentBytes] = [bytes, 0];
+    else if (result === "full") result = yield* this.#measure(found, bytes);
     this.#isFilling = false;
     return result;
   }
 
-  /**
-   * Measures free space by allocating smaller and smaller files, and limits the budget to the
-   * result.
-   */
-  *#measure(): DiskTask<AppendResult> {
-    let freeBytes = 0;
-    let result: AppendResult = "full";
-    for (let part = this.bytes >> 1; part >= this.bytes >> PARTS_LOG2; part >>= 1) {
-      result = yield* this.#allocate(part);
-      if (result === "full") continue;
-      freeBytes = part;
-      break;
-    }
-    if (this.#isFilling) this.setSpent(this.bytes - freeBytes);
-    if (result !== "done") return result;
-    const released = yield (done) => this.#disk.remove(RESERVE_FILE, 0, done);
-    return released === "done" ? "full" : released;
-  }
-
-  /**
-   * Also returns "full" if another operation ran out of space meanwhile, because that one has
-   * priority.
-   */
-  *#allocate(bytes: number): DiskTask<AppendResult> {
-    const piece = new Uint8Array(Math.min(PIECE_BYTES, bytes));
-    const pieces: Uint8Array[] = [];
-    for (let left = bytes; left > 0; left -= piece.length) {
-      pieces.push(left >= piece.length ? piece : piece.subarray(0, left));
-    }
-    const removed = yield (done) => this.#disk.remove(RESERVE_FILE, 0, done);
-    if (removed !== "done") return removed;
-    if (!this.#isFilling) return "full";
-    return yield (done) => this.#disk.append(RESERVE_FILE, pieces, done);
+  /** Call this if `needsResize` is true. A reserve that cannot grow is released. */
+  *resize(): DiskTask<AppendResult> {
+    const bytes = this.#sizeFrom(this.#bytes);
+    const result = yield* this.#setLength(this.#bytes, bytes);
+    if (result === "full") return yield* this.#releaseAnd(undefined);
+    if (this.#isAllocated) this.#bytes = bytes;
+    return result;
   }
 
   /** Runs an operation. If the disk is full, releases the reserve and retries once. */
   *withRetry(start: DiskStep): DiskTask<AppendResult> {
     const first = yield start;
-    if (first !== "full") return first;
+    return first === "full" ? yield* this.#releaseAnd(start) : first;
+  }
+
+  *#releaseAnd(retry: DiskStep | undefined): DiskTask<AppendResult> {
     if (this.#isAllocated) this.setSpent(0);
     this.#isAllocated = false;
     this.#isFilling = false;
     this.#pendingRetries++;
     // Retry even if the file is gone by now, because it may have existed during the first attempt.
     const removed = yield (done) => this.#disk.remove(RESERVE_FILE, 0, done);
-    const second = removed === "done" ? yield start : removed;
+    const result = removed === "done" && retry !== undefined ? yield retry : removed;
     this.#pendingRetries--;
-    return second;
+    return result;
+  }
+
+  /**
+   * Measures free space by appending smaller and smaller parts of `bytes` to the file, and limits
+   * the budget to the result. It stops if another operation runs out of space, because that one has
+   * priority.
+   */
+  *#measure(fileBytes: number, bytes: number): DiskTask<AppendResult> {
+    let freeBytes = fileBytes;
+    for (let log2 = 1; log2 <= PARTS_LOG2 && this.#isFilling; log2++) {
+      const length = Math.min(bytes, freeBytes + Math.floor(bytes / 2 ** log2));
+      const result = yield* this.#setLength(freeBytes, length);
+      if (result === "done") freeBytes = length;
+      else if (result !== "full") return result;
+    }
+    if (this.#isFilling) {
+      this.#bytes = bytes;
+      this.setSpent(bytes - freeBytes);
+    }
+    const released = yield (done) => this.#disk.remove(RESERVE_FILE, 0, done);
+    return released === "done" ? "full" : released;
+  }
+
+  *#setLength(from: number, to: number): DiskTask<AppendResult> {
+    if (to === from) return "done";
+    if (to < from) return yield (done) => this.#disk.remove(RESERVE_FILE, to, done);
+    const piece = new Uint8Array(Math.min(PIECE_BYTES, to - from));
+    const pieces: Uint8Array[] = [];
+    for (let left = to - from; left > 0; left -= piece.length) {
+      pieces.push(left >= piece.length ? piece : piece.subarray(0, left));
+    }
+    return yield (done) => this.#disk.append(RESERVE_FILE, pieces, done);
+  }
+
+  #sizeFrom(currentBytes: number): number {
+    return reserveSize(this.#sizes, this.#liveBytes(), currentBytes);
   }
 }

@@ -10,11 +10,14 @@ const MIB = 1024 * 1024;
 test("disk space guard: reserves space for a whole write and releases it after the commit", (t) => {
   const reserveFile = join(temporaryDirectory(t), "reserve");
   let freeBytes = 26 * MIB;
-  const guard = new DiskSpaceGuard({
-    reserveFile,
-    reserveBytes: 4_096,
-    freeBytes: () => freeBytes,
-  });
+  const guard = new DiskSpaceGuard(
+    {
+      reserveFile,
+      reserveBytes: 4_096,
+      freeBytes: () => freeBytes,
+    },
+    0,
+  );
   assert.ok(guard.tryReserve(1, 4 * MIB, () => false));
   assert.ok(
     !guard.tryReserve(1, 4 * MIB, () => false),
@@ -50,7 +53,7 @@ test("disk space guard: releases the reserve on a full disk, and writes it again
   let diskBytes = 64 * MIB;
   const freeBytes = (): number => diskBytes - (existsSync(reserveFile) ? MIB : 0);
   const options = { reserveFile, reserveBytes: MIB, freeBytes };
-  const guard = new DiskSpaceGuard(options);
+  const guard = new DiskSpaceGuard(options, 0);
   assert.equal(statSync(reserveFile).size, MIB);
 
   diskBytes = MIB;
@@ -69,4 +72,24 @@ test("disk space guard: releases the reserve on a full disk, and writes it again
   diskBytes = MIB;
   DiskSpaceGuard.releaseIfFull(options);
   assert.ok(!existsSync(reserveFile), "recovery needs space too");
+});
+
+test("disk space guard: resizes the reserve before a commit, and keeps the space for it", (t) => {
+  const reserveFile = join(temporaryDirectory(t), "reserve");
+  let diskBytes = 100 * MIB;
+  const reserveMib = (): number => (existsSync(reserveFile) ? statSync(reserveFile).size / MIB : 0);
+  const freeBytes = (): number => diskBytes - reserveMib() * MIB;
+  const guard = new DiskSpaceGuard({ reserveFile, reserveBytes: 40 * MIB, freeBytes }, 0);
+  const commit = (storeMib: number): readonly [number, boolean] => {
+    guard.storeBytes = storeMib * MIB;
+    guard.onCommitStarted();
+    return [reserveMib(), guard.isFull];
+  };
+  assert.deepEqual(
+    [0, 9, 30, 9, 0].map((storeMib) => commit(storeMib)[0]),
+    [16, 32, 40, 40, 16],
+  );
+  diskBytes = 40 * MIB;
+  assert.deepEqual(commit(7), [16, false]);
+  assert.deepEqual(commit(9), [16, true]);
 });

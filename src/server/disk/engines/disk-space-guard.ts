@@ -10,9 +10,11 @@
  * free space or keep the cluster working.
  *
  * Another process may take the headroom. A reserve file is then deleted to replace it. The file is
- * written again once there is space.
+ * written again once there is space. It grows with the data (see `reserveSize`), from the size of
+ * the smallest headroom.
  */
-import { closeSync, openSync, rmSync, statSync, writeSync } from "node:fs";
+import { closeSync, openSync, rmSync, statSync, truncateSync, writeSync } from "node:fs";
+import { reserveSize, type ReserveSizes } from "../../../core/storage/reserve-size.ts";
 
 const HEADROOM_BYTES_MIN = 16 * 1024 * 1024;
 /** A compaction writes its new files before it deletes the old ones. */
@@ -30,20 +32,22 @@ export interface DiskSpaceOptions {
 
 export class DiskSpaceGuard {
   /** The size of the keys and rows, which the engine keeps current. */
-  storeBytes = 0;
+  storeBytes: number;
   readonly #options: DiskSpaceOptions;
-  #hasReserve: boolean;
+  readonly #sizes: ReserveSizes;
+  /** The size of the reserve file, or 0 if it is released. */
+  #reserveBytes: number;
   /** The free bytes as of the last check. */
   #freeBytes = 0;
   /** The estimated needs of pending writes; `#inFlight` covers the running commit. */
   #pending = 0;
   #inFlight = 0;
 
-  constructor(options: DiskSpaceOptions) {
+  constructor(options: DiskSpaceOptions, storeBytes: number) {
+    this.storeBytes = storeBytes;
     this.#options = options;
-    const size = statSync(options.reserveFile, { throwIfNoEntry: false })?.size ?? 0;
-    this.#hasReserve = size === options.reserveBytes;
-    if (!this.#hasReserve) rmSync(options.reserveFile, { force: true });
+    this.#sizes = { reserveBytes: options.reserveBytes, reserveBytesMin: HEADROOM_BYTES_MIN };
+    this.#reserveBytes = statSync(options.reserveFile, { throwIfNoEntry: false })?.size ?? 0;
     this.#refresh();
   }
 
@@ -93,7 +97,11 @@ export class DiskSpaceGuard {
 
   /** The free bytes that ordinary writes must leave. */
   get #keptBytes(): number {
-    return this.#headroomBytes + (this.#hasReserve ? 0 : this.#options.reserveBytes);
+    return this.#headroomBytes + Math.max(0, this.#wantedReserveBytes - this.#reserveBytes);
+  }
+
+  get #wantedReserveBytes(): number {
+    return reserveSize(this.#sizes, this.storeBytes, this.#reserveBytes);
   }
 
   #has(need: number): boolean {
@@ -101,32 +109,37 @@ export class DiskSpaceGuard {
   }
 
   #refresh(): void {
-    const { freeBytes, reserveFile } = this.#options;
+    const { freeBytes } = this.#options;
     this.#freeBytes = freeBytes();
-    if (this.#hasReserve && this.#freeBytes < this.#headroomBytes / 2) {
-      rmSync(reserveFile, { force: true });
-      this.#hasReserve = false;
-    } else if (!this.#hasReserve && this.#freeBytes >= this.#keptBytes) {
-      this.#hasReserve = this.#writeReserve();
-    } else return;
+    const wanted = this.#freeBytes < this.#headroomBytes / 2 ? 0 : this.#wantedReserveBytes;
+    if (wanted === this.#reserveBytes) return;
+    if (wanted > this.#reserveBytes && this.#freeBytes < this.#keptBytes) return;
+    this.#resizeReserve(wanted);
     this.#freeBytes = freeBytes();
   }
 
-  #writeReserve(): boolean {
-    const { reserveFile, reserveBytes } = this.#options;
-    const zeros = new Uint8Array(ZEROS_BYTES);
-    let descriptor: number | undefined = undefined;
+  /** Deletes the file if it cannot get this size. */
+  #resizeReserve(bytes: number): void {
+    const { reserveFile } = this.#options;
     try {
-      descriptor = openSync(reserveFile, "w", 0o600);
-      for (let left = reserveBytes; left > 0;) {
-        left -= writeSync(descriptor, zeros, 0, Math.min(left, ZEROS_BYTES));
-      }
-      return true;
+      if (bytes < this.#reserveBytes) truncateSync(reserveFile, bytes);
+      else appendZeros(reserveFile, bytes - this.#reserveBytes);
+      this.#reserveBytes = bytes;
     } catch {
-      rmSync(reserveFile, { force: true });
-      return false;
-    } finally {
-      if (descriptor !== undefined) closeSync(descriptor);
+      this.#reserveBytes = 0;
     }
+    if (this.#reserveBytes === 0) rmSync(reserveFile, { force: true });
+  }
+}
+
+function appendZeros(file: string, bytes: number): void {
+  const zeros = new Uint8Array(ZEROS_BYTES);
+  const descriptor = openSync(file, "a", 0o600);
+  try {
+    for (let left = bytes; left > 0;) {
+      left -= writeSync(descriptor, zeros, 0, Math.min(left, ZEROS_BYTES));
+    }
+  } finally {
+    closeSync(descriptor);
   }
 }

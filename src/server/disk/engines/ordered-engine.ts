@@ -90,7 +90,6 @@ export class OrderedEngine implements Engine {
     this.#reads = store.database.reads;
     this.#committer = new GroupCommitter(store, events);
     this.#cache = new RowCache(rowCacheBytes, (token) => events.loaded?.(token));
-    store.space.storeBytes = store.journal.stats().bytes;
   }
 
   get(partition: number, key: Key): RowRead {

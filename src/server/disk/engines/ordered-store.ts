@@ -68,10 +68,10 @@ export async function openStore(
     if (!isComplete) summarizeRows(database, journal);
     // Such rows would survive a quarantine, and could bring deleted keys back.
     if (isNew && journal.stats().keys > 0) throw new Error("it stores rows outside its directory");
-    const space = new DiskSpaceGuard({
-      ...spaceOptions,
-      freeBytes: () => spaceOptions.freeBytes() - database.unflushedBytes,
-    });
+    const space = new DiskSpaceGuard(
+      { ...spaceOptions, freeBytes: () => spaceOptions.freeBytes() - database.unflushedBytes },
+      journal.stats().bytes,
+    );
     const lostCommits = commits.countLost(journal.mark);
     const onCommitted = isSynced ? (mark: StoreMark): void => commits.write(mark) : (): void => {};
     return { database, journal, space, lostCommits, onCommitted };

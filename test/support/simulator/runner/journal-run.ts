@@ -27,7 +27,7 @@ export function withJournal(drawn: RunOptions): RunOptions {
       return [name, { ...simulation.buckets?.[name], ...declared, journal }];
     }),
   );
-  const log = { ...simulation.log, reserveBytes: RESERVE_BYTES };
+  const log = { ...simulation.log, reserveBytes: RESERVE_BYTES, reserveBytesMin: RESERVE_BYTES };
   return { ...drawn, hasJournal: true, simulation: { ...simulation, buckets, log } };
 }
 

@@ -262,6 +262,7 @@ function drawSimulation(seed: number, draws: Draws): SimulationOptions {
     log: {
       segmentBytes: draws.pick("segmentBytes", [1_024, 4_096, 16_384]),
       reserveBytes: draws.pick("reserveBytes", [2_048, 8_192]),
+      reserveBytesMin: draws.pick("reserveBytesMin", [2_048, 8_192]),
       tailCacheBytes: draws.pick("recentBytes", [1_024, 4_096]),
       chunkBytes: 512,
       savedIndexKeysMin: draws.pick("savedIndexKeysMin", [1, 1_000]),
