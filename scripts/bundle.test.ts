@@ -49,6 +49,14 @@ test("bundle: the entry points load neither the server nor dozens of files", () 
   }
 });
 
+test("bundle: an embedded node loads few files, and a key command loads none of the large ones", () => {
+  const chunksOf = (name: string): string[] =>
+    staticImports(name).filter((each) => each.endsWith(".js"));
+  assert.ok(chunksOf("open.js").length <= 12, chunksOf("open.js").join(", "));
+  assert.doesNotMatch(chunksOf("key-commands.js").join(", "), /(node|tool)-(core|server)/);
+  assert.doesNotMatch(chunksOf("status.js").join(", "), /node-(core|server)/);
+});
+
 test("bundle: gramme/sim imports no Node.js module and no package", () => {
   assert.deepEqual(
     staticImports("sim.js").filter((name) => !name.endsWith(".js")),

@@ -139,14 +139,30 @@ const entryPoints = Object.entries(manifest.exports).flatMap(([subpath, target])
   return [{ subpath, types, name, source: types.replace(/\.d\.ts$/, ".js") }];
 });
 
+/** A key command such as `gramme get`, another program that stores no rows, and a node. */
+const PROGRAMS = ["command", "tool", "node"] as const;
+
 let clientModules = new Set<string>();
 let simModules = new Set<string>();
-const findClientModules: Plugin = {
-  name: "find-client-modules",
+/** The modules that `open` loads, by the smallest kind of program that needs them too. */
+const nodeModules = new Map<string, (typeof PROGRAMS)[number]>();
+const findModuleGroups: Plugin = {
+  name: "find-module-groups",
   buildEnd() {
     const importsOf = (id: string): string[] => this.getModuleInfo(id)?.importedIds ?? [];
     clientModules = reachable([resolve("dist/client/index.js")], importsOf);
     simModules = reachable([resolve("dist/app-sim/index.js")], importsOf);
+    const tools = [...this.getModuleIds()].filter((id) => {
+      const { isEntry, dynamicImporters } = this.getModuleInfo(id)!;
+      const isRoot = isEntry || dynamicImporters.some((by) => by.startsWith(resolve("dist/cli")));
+      return isRoot && !reachable([id], importsOf).has(resolve("dist/core/storage/row.js"));
+    });
+    const ofTools = reachable(tools, importsOf);
+    const commands = [resolve("dist/cli/main.js"), resolve("dist/cli/kv/key-commands.js")];
+    const ofCommands = reachable(commands, importsOf);
+    for (const id of reachable([resolve("dist/open.js")], importsOf)) {
+      nodeModules.set(id, ofCommands.has(id) ? "command" : ofTools.has(id) ? "tool" : "node");
+    }
   },
 };
 
@@ -168,7 +184,7 @@ const bundle = await rolldown({
   experimental: { attachDebugInfo: "none" },
   plugins: [
     loadSourceMaps,
-    findClientModules,
+    findModuleGroups,
     // Some bundled packages are CommonJS. See `polyfillRequire` below.
     esmExternalRequirePlugin({ external: [/^node:/, ...builtinModules] }),
   ],
@@ -202,6 +218,13 @@ const { output } = await bundle.generate({
         test: (id) => clientModules.has(id) && simModules.has(id),
       },
       { name: "client-remote", test: (id) => clientModules.has(id) },
+      // It would spread a node over more than 100 files. Each group imports only earlier ones.
+      ...PROGRAMS.flatMap((program) =>
+        Object.entries({ core: "dist/core", server: "." }).map(([layer, folder]) => ({
+          name: `${program}-${layer}`,
+          test: (id: string) => nodeModules.get(id) === program && id.startsWith(resolve(folder)),
+        })),
+      ),
     ],
   },
   postBanner: ({ moduleIds }) => licensesOf(moduleIds),

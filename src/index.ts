@@ -85,6 +85,9 @@ export async function open(options: OpenOptions): Promise<Store> {
     const { cluster, ...remote } = options;
     return connect(cluster, remote);
   }
+  // Loading all modules in one turn of the event loop would block the application for too long.
+  await import("./core/node/node.ts");
+  await new Promise(setImmediate);
   const { openEmbedded } = await import("./open.ts");
   return openEmbedded(options);
 }
