@@ -9,6 +9,7 @@ import { benchJobs, formatJobs } from "./jobs.ts";
 import { benchJoins, formatJoins } from "./joins.ts";
 import { benchLarge, publishLarge } from "./large/steps.ts";
 import { benchMicro } from "./micro.ts";
+import { benchOpening, KEY_KINDS } from "./opening.ts";
 import { type RoundPlan, table } from "./report.ts";
 import {
   type CaseResult,
@@ -116,6 +117,9 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     const size = { keys: flag("keys", 20_000_000), seconds: flag("seconds", 20) };
     const results = await benchLarge(chosen, { ...size, dir: values["large-dir"] });
     if (isRecorded) publishLarge(results);
+  },
+  async opening() {
+    console.log(await benchOpening(select(chosen, KEY_KINDS), flag("keys", 1_000_000)));
   },
   micro() {
     const rows = benchMicro().map((step) => [step.name, step.nanosecondsPerOperation.toFixed(0)]);

@@ -86,6 +86,7 @@ export async function open(options: OpenOptions): Promise<Store> {
     return connect(cluster, remote);
   }
   // Loading all modules in one turn of the event loop would block the application for too long.
+  await new Promise(setImmediate);
   await import("./core/node/node.ts");
   await new Promise(setImmediate);
   const { openEmbedded } = await import("./open.ts");

@@ -154,7 +154,7 @@ export class KeyTable {
     [this.#count, this.#end, this.#firstFree] = [saved.count, saved.end, saved.firstFree];
     yield* this.#starts.views(this.#end);
     yield* this.#arena.load();
-    yield* this.#partitions.load(HashTable.load);
+    yield* this.#partitions.load(() => HashTable.load());
     yield* this.keyspaces.load(this.#end);
   }
 

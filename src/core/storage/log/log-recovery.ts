@@ -273,8 +273,9 @@ class LogRecovery {
         // One look-ahead from the first invalid record is enough: it covers all later records, and
         // a record's durable offset never exceeds its own offset.
         const start = open[0]?.offset ?? reader.offset;
-        if (certain < 0)
+        if (certain < 0) {
           certain = Math.max(durable, yield* this.#durableOffsetAfter(segment, start));
+        }
         if (reader.offset >= certain) return yield* this.#truncate(segment, start);
       }
       if (isBad) {

@@ -141,7 +141,8 @@ function describeLog(disk: Disk, manifest: LogManifest): readonly ArrayBufferVie
 /** Checks as much of a segment as a rebuild would: its header, and without a hint file, all of it. */
 function* isIntact(disk: Disk, store: Uint8Array, segment: Segment): SlicedTask<boolean> {
   const header = disk.read(segment.file, 0, SEGMENT_HEADER_BYTES);
-  const expected = encodeSegmentHeader({ ...segment, first: segment.firstSequence, store });
+  const { number, firstSequence: first } = segment;
+  const expected = encodeSegmentHeader({ number, first, store });
   if (header === UNREADABLE || !bytesEqual(header, expected)) return false;
   yield SEGMENT_TAIL_BYTES;
   if (segment.hasHint) return true;
