@@ -167,7 +167,7 @@ export class LogWriter {
     this.flush();
   }
 
-  /** Seals the last segment that has a file, by creating the next one without waiting for a record. */
+  /** Seals the last segment that has a file, by creating the next one even without a record. */
   *seal({ number }: Segment): DiskTask<AppendResult> {
     this.rollOver(number, false);
     const passed = yield (done) => this.barrier(done);

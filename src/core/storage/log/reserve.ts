@@ -19,8 +19,8 @@ const WRITERS_RATIO = 1 / 4;
 const MARGIN = 1 / 8;
 /** The share of the reserve that pending writes and a compaction may count on together. */
 const BURST_RATIO = 5 / 8;
-/** Probing for free space stops at 1 / 2^PARTS_LOG2 of the reserve. */
-const PARTS_LOG2 = 4;
+/** Probing for free space stops at 1 / PARTS_MAX of the reserve. */
+const PARTS_MAX = 16;
 
 export class DiskReserve {
   readonly #disk: Disk;
@@ -58,7 +58,7 @@ export class DiskReserve {
 
   /** A gain of fewer free bytes is too small for `fill` to notice. */
   get precisionBytes(): number {
-    return this.#bytes / 2 ** PARTS_LOG2;
+    return this.#bytes / PARTS_MAX;
   }
 
   /**
@@ -153,8 +153,8 @@ export class DiskReserve {
    */
   *#measure(fileBytes: number, bytes: number): DiskTask<AppendResult> {
     let freeBytes = fileBytes;
-    for (let log2 = 1; log2 <= PARTS_LOG2 && this.#isFilling; log2++) {
-      const length = Math.min(bytes, freeBytes + Math.floor(bytes / 2 ** log2));
+    for (let parts = 2; parts <= PARTS_MAX && this.#isFilling; parts *= 2) {
+      const length = Math.min(bytes, freeBytes + Math.floor(bytes / parts));
       const result = yield* this.#setLength(freeBytes, length);
       if (result === "done") freeBytes = length;
       else if (result !== "full") return result;

@@ -138,7 +138,7 @@ function describeLog(disk: Disk, manifest: LogManifest): readonly ArrayBufferVie
   return [saveNumbers(SAVED_INDEX_VERSION), encodeManifest(manifest), new Float64Array(checksums)];
 }
 
-/** Checks as much of a segment as a rebuild would: its header, and without a hint file, all of it. */
+/** Checks what a rebuild would: the header of a segment, and its records if it has no hint file. */
 function* isIntact(disk: Disk, store: Uint8Array, segment: Segment): SlicedTask<boolean> {
   const header = disk.read(segment.file, 0, SEGMENT_HEADER_BYTES);
   const { number, firstSequence: first } = segment;

@@ -56,8 +56,8 @@ export class SegmentReader {
   }
 
   /**
-   * Advances from invalid bytes to the next valid record, and yields the cost of each slice. Returns
-   * false if there is no such record.
+   * Advances from invalid bytes to the next valid record, and yields the cost of each slice.
+   * Returns false if there is no such record.
    */
   *resync(): Generator<number, boolean, unknown> {
     while (this.#hasRemaining()) {
