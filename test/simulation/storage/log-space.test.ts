@@ -91,8 +91,8 @@ for (const keys of [6, 15, 40, 150, 300, 700]) {
         scenario.crash();
         assert.equal(scenario.open(), undefined);
       }
-      // Overwrites use the reserve without reducing the live data, as a burst has done already.
-      for (let key = filler === "a burst" ? count : 0; key < count + (count * 3) / 4; key++) {
+      // Overwrites use the reserve without reducing the live data.
+      for (let key = 0; key < count + (count * 3) / 4; key++) {
         const row = key < count ? ROW : undefined;
         if (put(scenario, key % count, row)) continue;
         wait(scenario);

@@ -38,7 +38,8 @@ import { NO_POSITION } from "../hash-table.ts";
 import { FIRST_POSITION, NO_KEY_ID } from "../key-table.ts";
 import type { MerkleTree } from "../merkle-tree.ts";
 import { NOT_CACHED, RowCache } from "../row-cache.ts";
-import { isDamagedSummary, leafFilter } from "../row-index.ts";
+import { isDeadRow } from "../row.ts";
+import { isDamagedSummary, isIndexed, leafFilter } from "../row-index.ts";
 import { scanOrdered } from "../ordered-keys.ts";
 import type { StoreMark } from "../store-mark.ts";
 import {
@@ -579,16 +580,19 @@ export class LogEngine implements Engine {
    * compaction.
    */
   #fitsIntoReserve(writes: readonly RowWrite[]): boolean {
-    let bytes = 0;
+    let [bytes, overwrites, deletes] = [0, false, false];
     for (const { partition, key, row, canUseReserve } of writes) {
       const length = recordLength(key, row?.length ?? 0);
       bytes += length;
+      // At time 0 no value has expired, so only a tombstone is dead.
+      deletes ||= row === undefined || (isIndexed(partition) && isDeadRow(row, 0));
       if (row === undefined || canUseReserve === true) continue;
       const number = this.#index.keys.find(partition, key);
       const before = number === NO_KEY_ID ? 0 : this.#index.lengthOf(number);
       if (length > before) return false;
+      overwrites = true;
     }
-    return this.#reserve.tryConsume(bytes);
+    return this.#reserve.tryConsume(bytes, overwrites && !deletes);
   }
 
   #nextJob(): LogJob | undefined {

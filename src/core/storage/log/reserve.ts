@@ -15,6 +15,11 @@ export const RESERVE_FILE = "reserve";
 const PIECE_BYTES = 256 * 1024;
 /** The share of the remaining reserve for writes that are accepted on a full disk. */
 const WRITERS_RATIO = 1 / 4;
+/**
+ * The share of the whole reserve up to which writes that delete nothing are accepted. A share of the
+ * remainder would let them use up all of it, because each measurement of the free space renews that.
+ */
+const OVERWRITES_RATIO = 1 / 8;
 /** The share of the reserve that is left out of the compaction budget as a safety margin. */
 const MARGIN = 1 / 8;
 /** The share of the reserve that pending writes and a compaction may count on together. */
@@ -82,8 +87,9 @@ export class DiskReserve {
   }
 
   /** Charges a write to the reserve. Returns false and charges nothing if it does not fit. */
-  tryConsume(bytes: number): boolean {
-    if (this.#spentBytes + bytes > this.#writersEnd) return false;
+  tryConsume(bytes: number, isOverwrite = false): boolean {
+    const end = isOverwrite ? this.#bytes * OVERWRITES_RATIO : this.#writersEnd;
+    if (this.#spentBytes + bytes > end) return false;
     if (this.#movedBytes > 0 && bytes > this.compactionBudget - this.#movedBytes) return false;
     this.#spentBytes += bytes;
     return true;
