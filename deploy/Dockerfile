@@ -51,6 +51,8 @@ ENV GRAMME_DATA_DIR=/var/lib/gramme GRAMME_ENGINE=rocksdb
 ENV UV_THREADPOOL_SIZE=16
 # Under a memory limit of 512 MiB, V8 would choose 1 MiB, and collect garbage all the time.
 ENV NODE_OPTIONS=--max-semi-space-size=16
+# Otherwise malloc keeps the memory that each thread has freed in an arena of its own.
+ENV MALLOC_ARENA_MAX=2
 WORKDIR /var/lib/gramme
 # A node writes nowhere else, so the root file system can be read-only.
 VOLUME /var/lib/gramme

@@ -43,6 +43,7 @@ import type { NodeLog } from "../../server/runtime/node-log.ts";
 import { addExamples } from "../shared/flags.ts";
 import { NODE_STOP_SIGNALS, waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
 import { listenFailure, Gateways, reportUnencryptedTokens } from "./gateways.ts";
+import { applyHeapPolicy } from "./heap-policy.ts";
 import {
   beginStopping,
   exitAfterFailure,
@@ -53,7 +54,6 @@ import {
 import { addStartFlags, readStartConfig, type ResolvedConfig } from "./resolved-config.ts";
 import { SettingsReloader } from "./settings-reloader.ts";
 import type { WorkerGroup } from "./worker-group.ts";
-import { limitYoungGeneration } from "./young-generation.ts";
 
 const WAITING_REPORT_INTERVAL_MS = 5_000;
 
@@ -118,7 +118,7 @@ async function start(
   process.on("SIGHUP", () => (group === undefined ? reloader.reload() : group.requestReload()));
   const worker = group?.index ?? 0;
   reportUnencryptedTokens(log, config.process, config.node);
-  limitYoungGeneration(maxMemory / workers);
+  applyHeapPolicy(maxMemory / workers);
   const signal = waitForStopSignal(NODE_STOP_SIGNALS);
   // Worker 0 acts for its pod.
   const scaler = worker === 0 ? await createScaler(config, log) : undefined;

@@ -20,7 +20,7 @@ import { IMPORT_PARTS } from "../../core/commands/parts.ts";
 import type { Part } from "../../core/model/crdt/part.ts";
 import { type RequestFlags, requestFlags } from "../kv/request-flags.ts";
 import { bucketOf } from "../kv/scan.ts";
-import { limitYoungGeneration } from "../node/young-generation.ts";
+import { applyHeapPolicy } from "../node/heap-policy.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT, exitCodeOf } from "../shared/exit-codes.ts";
 import { addExamples } from "../shared/flags.ts";
@@ -92,7 +92,7 @@ export function defineImport(command: Command): void {
   ]);
   command.action((file: string, flags: ImportFlags) => {
     if (!isCsv(file, flags)) rejectFlags(command, ["--types"], "applies only to CSV");
-    limitYoungGeneration(0);
+    applyHeapPolicy();
     return importFile(file, checkIsRegular(command, file), flags);
   });
 }
