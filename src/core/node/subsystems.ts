@@ -724,7 +724,7 @@ export abstract class Subsystems {
   #createLogs(deps: NodeDeps): CommitLogs {
     return new CommitLogs({
       ...deps,
-      replyStore: new ReplyStore(deps.replyBytesMax),
+      replyStore: new ReplyStore(this.deadlines, deps.replyBytesMax),
       ...this.#backgroundDeps(),
       self: deps.id,
       sliceRows: this.settings.collections.sliceRows,

@@ -55,3 +55,18 @@ test("pub/sub buffer: a client that holds every poll cannot lock out another", a
     assert.ok(response, "answered polls free their permits"),
   );
 });
+
+test("pub/sub buffer: drops an item after 30 seconds, although a reader goes on polling", async (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  const buffer = new PubSubBuffer(HOST);
+  const { next } = await request(buffer, FROM_NOW);
+  const topicsAfter = async (seconds: number, from: number): Promise<readonly string[]> => {
+    for (let left = seconds; left > 0; left--) t.mock.timers.tick(1_000);
+    return (await request(buffer, from)).items.map(({ topic }) => topic);
+  };
+  buffer.publish({ topic: "old", body: new Uint8Array(0) });
+  assert.deepEqual(await topicsAfter(15, next), ["old"]);
+  buffer.publish({ topic: "new", body: new Uint8Array(0) });
+  assert.deepEqual(await topicsAfter(15, next), ["old", "new"]);
+  assert.deepEqual([await topicsAfter(1, next), await topicsAfter(0, next + 1)], [[], ["new"]]);
+});

@@ -7,7 +7,8 @@
  *                                   poll from 3: returns no items, and 13 as the next position
  *
  * All readers share one buffer, so a slow reader costs no extra memory and a reader that reconnects
- * resumes where it left off. Without readers, nothing is buffered.
+ * resumes where it left off. An item is kept for 30 seconds. Without readers, nothing is
+ * buffered.
  *
  * The number of waiting polls is limited. At the limit, the client with the most polls loses one,
  * so that it cannot lock out the others.
@@ -36,7 +37,8 @@ const ITEM_OVERHEAD_BYTES = 256;
 const POLLS_MAX = 4_096;
 /** Waiting polls get a response at least this often, which shows that the node is alive. */
 const HEARTBEAT_MS = 1_000;
-const IDLE_HEARTBEATS_MAX = 30;
+/** A reader that stays away for this many heartbeats misses items. */
+const KEPT_HEARTBEATS = 30;
 
 /** The topic of a keyspace event is this prefix and the key, and its body is the event's name. */
 export const KEY_EVENT_TOPICS = "#k";
@@ -59,6 +61,8 @@ export class PubSubBuffer {
   );
   #isScheduled = false;
   #idleHeartbeats = 0;
+  /** The next sequence number at each of the recent heartbeats, oldest first. */
+  #heartbeatEnds: number[] = [];
   /** Stops the recording. Undefined while there are no readers. */
   #stop: (() => void) | undefined = undefined;
 
@@ -77,7 +81,7 @@ export class PubSubBuffer {
 
   publish(item: PubSubMessage): void {
     if (this.#stop === undefined) return;
-    if (this.#bytes > BUFFER_BYTES_MAX) this.#trimTo(BUFFER_BYTES_MAX / 2);
+    if (this.#bytes > BUFFER_BYTES_MAX) this.#trim(BUFFER_BYTES_MAX / 2);
     this.#items.push(item);
     this.#bytes += bytesOf(item);
     if (this.#isScheduled) return;
@@ -90,6 +94,7 @@ export class PubSubBuffer {
 
   #start(): () => void {
     this.#firstSequence = randomInt(1, 2 ** 48);
+    this.#heartbeatEnds = [];
     const stopListening = this.#host.onEvent((event) => {
       if (event.kind === "key-dropped") this.publish(keyEventItem(event.key, event.cause));
     });
@@ -102,10 +107,12 @@ export class PubSubBuffer {
 
   #onHeartbeat(): void {
     this.#respondToAll(true);
-    if (++this.#idleHeartbeats < IDLE_HEARTBEATS_MAX) return;
+    const count = this.#heartbeatEnds.push(this.#firstSequence + this.#items.length);
+    if (count > KEPT_HEARTBEATS) this.#trim(Infinity, this.#heartbeatEnds.shift());
+    if (++this.#idleHeartbeats < KEPT_HEARTBEATS) return;
     this.#stop?.();
     this.#stop = undefined;
-    this.#trimTo(0);
+    this.#trim(0);
   }
 
   #respondToAll(isDue: boolean): void {
@@ -130,9 +137,12 @@ export class PubSubBuffer {
     return true;
   }
 
-  #trimTo(bytes: number): void {
+  /** Drops the oldest items until the rest fits in `bytes` and starts at `sequence` or later. */
+  #trim(bytes: number, sequence = 0): void {
     let count = 0;
-    while (this.#bytes > bytes) this.#bytes -= bytesOf(this.#items[count++]!);
+    while (this.#bytes > bytes || this.#firstSequence + count < sequence) {
+      this.#bytes -= bytesOf(this.#items[count++]!);
+    }
     this.#items = this.#items.slice(count);
     this.#firstSequence += count;
   }

@@ -325,7 +325,7 @@ export class SteppedNode {
       self: this.id,
       actor: { high: this.id.charCodeAt(0), low: this.#disks },
       isVolatile: this.isVolatile,
-      replyStore: new ReplyStore(),
+      replyStore: new ReplyStore(this.#deadlines),
       rows: { get: (_, key) => visible.get(key) },
       replica: {
         isJournaled: () => true,

@@ -94,7 +94,7 @@ export class ScriptedLeader {
       isUp: (node: string) => !this.down.has(node),
       send: (to: string, message: LogMessage) => void this.sent.push({ to, message }),
     };
-    const replies = new StoredReplies({ ...shared, replyStore: new ReplyStore() });
+    const replies = new StoredReplies({ ...shared, replyStore: new ReplyStore(shared.deadlines) });
     const acceptor = new LogAcceptor(
       store,
       this.#rows(),

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../../../base/bytes.ts";
+import { DeadlineWheel } from "../../../base/deadlines.ts";
 import { Random } from "../../../base/random.ts";
 import { type CallId, writeCallId } from "../../../protocol/call-id.ts";
 import { REPLY_HEAD_BYTES, ReplyStore, replyBytes, RETENTION_MS } from "./reply-store.ts";
@@ -28,7 +29,7 @@ function tokensOf(store: ReplyStore, partition: number, call: CallId): readonly 
 }
 
 test("reply store: finds the replies of a call in its partition, oldest first", () => {
-  const store = new ReplyStore();
+  const store = new ReplyStore(new DeadlineWheel());
   const calls = [callAt(20), callAt(30), callAt(10), callAt(20, 1), callAt(20)];
   const encoded = encode(calls.map((call, at) => [call, at + 1]));
   store.add(0, 0, encoded);
@@ -50,7 +51,7 @@ test("reply store: finds the replies of a call in its partition, oldest first", 
 });
 
 test("reply store: a first request finds the reply of a resent one, and the reverse", () => {
-  const store = new ReplyStore();
+  const store = new ReplyStore(new DeadlineWheel());
   const calls = [callAt(20), callAt(10), callAt(30, 0, false)];
   store.add(0, 0, encode(calls.map((call, at) => [call, at + 1])));
   const others = calls.map((call) => ({ ...call, isResent: !call.isResent, ageMs: 500 }));
@@ -61,7 +62,7 @@ test("reply store: a first request finds the reply of a resent one, and the reve
 });
 
 test("reply store: keeps a reply for most of a minute, and then reports its time as forgotten", () => {
-  const store = new ReplyStore();
+  const store = new ReplyStore(new DeadlineWheel());
   const add = (now: number, partition: number, timeMs: number): void => {
     store.add(now, partition, encode([[callAt(timeMs), 1]]));
   };
@@ -81,7 +82,7 @@ test("reply store: keeps a reply for most of a minute, and then reports its time
 
 test("reply store: stays within its budget, and reports each reply that it has evicted", () => {
   const [bytesMax, outcomeBytes] = [256 * 1024, 500];
-  const store = new ReplyStore(bytesMax);
+  const store = new ReplyStore(new DeadlineWheel(), bytesMax);
   const random = new Random(1);
   const added = Array.from({ length: 1_500 }, (_, token) => {
     // One partition is busy, and the times of the calls are not in order.
@@ -104,7 +105,7 @@ test("reply store: stays within its budget, and reports each reply that it has e
 });
 
 test("reply store: malformed replies end a search", () => {
-  const store = new ReplyStore();
+  const store = new ReplyStore(new DeadlineWheel());
   const encoded = encode([
     [callAt(10), 1],
     [callAt(20), 2],
@@ -125,4 +126,21 @@ test("reply store: the size of replies is never underestimated", () => {
   const bytes = replyBytes({ call, outcome: new Uint8Array(200) });
   const { length } = encode([[call, 1]], 200);
   assert.ok(bytes >= length && bytes <= 200 + REPLY_HEAD_BYTES);
+});
+
+test("reply store: forgets each reply after its retention, without further writes", () => {
+  const deadlines = new DeadlineWheel();
+  const store = new ReplyStore(deadlines);
+  const keptAt = (now: number): readonly number[] => {
+    deadlines.advance(now);
+    return [10, 20].flatMap((timeMs) => tokensOf(store, 0, callAt(timeMs)));
+  };
+  store.add(0, 0, encode([[callAt(10), 1]]));
+  store.add(RETENTION_MS / 2, 0, encode([[callAt(20), 2]]));
+  assert.deepEqual(keptAt(RETENTION_MS - 1), [1, 2]);
+  assert.deepEqual(keptAt(RETENTION_MS), [2]);
+  assert.deepEqual(keptAt(1.5 * RETENTION_MS), []);
+  assert.deepEqual([store.mayHaveForgotten(0, callAt(20)), deadlines.count], [true, 0]);
+  store.add(2 * RETENTION_MS, 0, encode([[callAt(20), 3]]));
+  assert.deepEqual([keptAt(3 * RETENTION_MS - 1), keptAt(3 * RETENTION_MS)], [[3], []]);
 });

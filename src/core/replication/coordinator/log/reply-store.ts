@@ -9,6 +9,7 @@
  */
 import { assert } from "../../../base/assert.ts";
 import { ByteReader, ByteWriter } from "../../../base/bytes.ts";
+import { Deadline, type DeadlineWheel } from "../../../base/deadlines.ts";
 import type { Instant } from "../../../base/instant.ts";
 import {
   CALL_ID_BYTES_MAX,
@@ -35,6 +36,9 @@ interface Block {
 }
 
 export class ReplyStore {
+  readonly #deadlines: DeadlineWheel;
+  /** It is due no later than the oldest block expires. */
+  readonly #expiry: Deadline = new Deadline({ onDeadline: (now) => this.#forget(now) });
   readonly #bytesMax: number;
   /** Oldest first. */
   readonly #blocks: Block[] = [];
@@ -43,7 +47,8 @@ export class ReplyStore {
   readonly #resentMs: number[] = [];
   #bytes = 0;
 
-  constructor(bytesMax: number = BYTES_MAX) {
+  constructor(deadlines: DeadlineWheel, bytesMax: number = BYTES_MAX) {
+    this.#deadlines = deadlines;
     this.#bytesMax = Math.min(bytesMax, BYTES_MAX);
   }
 
@@ -99,12 +104,17 @@ export class ReplyStore {
     const block = { writer, createdAt: now, earliestMs: Infinity, latestMs: 0 };
     this.#blocks.push(block);
     this.#bytes += bytesOf(block);
+    if (!this.#expiry.isSet) this.#deadlines.set(this.#expiry, now + RETENTION_MS);
     return block;
   }
 
   #forget(now: Instant): void {
     for (let block = this.#blocks[0]; block !== undefined; block = this.#blocks[0]) {
-      if (this.#bytes <= this.#bytesMax && now - block.createdAt < RETENTION_MS) return;
+      const expiresAt = block.createdAt + RETENTION_MS;
+      if (this.#bytes <= this.#bytesMax && now < expiresAt) {
+        if (!this.#expiry.isSet) this.#deadlines.set(this.#expiry, expiresAt);
+        return;
+      }
       this.#blocks.shift();
       // Rule L24: A search must know that it cannot rule out these calls any more.
       forEachEntry(block, (partition, latestMs) => raise(this.#forgottenMs, partition, latestMs));

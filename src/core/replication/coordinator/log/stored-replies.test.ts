@@ -43,7 +43,7 @@ class TestNode {
   readonly sent: [to: NodeId, request: ReplyRequest][] = [];
   readonly replies: StoredReplies = new StoredReplies({
     self: A,
-    replyStore: new ReplyStore(),
+    replyStore: new ReplyStore(new DeadlineWheel()),
     deadlines: this.deadlines,
     layout: () => LAYOUT,
     isUp: (node) => node !== DOWN,
