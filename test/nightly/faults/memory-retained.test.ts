@@ -67,6 +67,17 @@ test("retained memory: 6,000 hashes of 33 fields, each updated between other wri
   await assertCounted();
 });
 
+test("retained memory: the indexes of 100 lists and 100 sorted sets of 1,000 parts", async (t) => {
+  const { redis, assertCounted } = await startMeasured(t);
+  const names = Array.from({ length: 1_000 }, (_, index) => `${index}`.padStart(16, "-"));
+  for (let index = 0; index < 100; index++) {
+    await redis.rpush(`list${index}`, ...names);
+    await redis.zadd(`sorted${index}`, ...names.flatMap((name, score) => [score, name]));
+    await Promise.all([redis.lpop(`list${index}`), redis.zpopmin(`sorted${index}`)]);
+  }
+  await assertCounted();
+});
+
 test("retained memory: queued and blocked commands that arrived in large chunks", async (t) => {
   const { port, redis, assertCounted } = await startMeasured(t);
   const padding = `*2\r\n$7\r\nUNKNOWN\r\n$60000\r\n${"x".repeat(60_000)}\r\n`;

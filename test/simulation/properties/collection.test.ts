@@ -315,6 +315,11 @@ function filled(count: number, limits: RowLimits = TINY): Replica {
   return replica;
 }
 
+test("collection: the index of a large sorted set takes under 240 bytes per member", () => {
+  const { memoryBytes } = filled(2_000, ROW_LIMITS).index;
+  assert.ok(memoryBytes < 2_000 * 240, `${memoryBytes / 2_000}`);
+});
+
 test("collection: a write changes one chunk and the header, and responses are bounded", () => {
   const replica = filled(1000, ROW_LIMITS);
   assert.equal(replica.mostRowsWritten, 2);

@@ -10,7 +10,8 @@
  * again when other chunks displace it. Requests use the index through a `KeyView`.
  */
 import { BTree } from "../../base/b-tree.ts";
-import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { EMPTY_BYTES, retainable } from "../../base/bytes.ts";
+import { binaryToBytes, bytesToBinary } from "../../base/utf8.ts";
 import { counterValueAt } from "../causality/counter.ts";
 import { decodeRecord, encodeRecord, recordBytes } from "../causality/record-codec.ts";
 import { contextOf } from "../causality/context.ts";
@@ -68,8 +69,8 @@ class Row {
   readonly id: number;
   parts = 0;
   bytes = 0;
-  /** Undefined if `record` has changed since it was decoded. */
-  encoded: Uint8Array | undefined = undefined;
+  /** Undefined if `record` has changed since it was decoded. See `compactCopyOf` for strings. */
+  encoded: Uint8Array | string | undefined = undefined;
   /** Defined for the header and for recently used chunks. */
   record: CausalRecord | undefined = undefined;
   /** The size of an outdated encoding that the payloads of `record` may keep alive. */
@@ -82,11 +83,14 @@ class Row {
   }
 }
 
-const DECODED_CHUNKS_MAX = 32;
+const DECODED_CHUNKS_MAX = 16;
 /** The payloads of a larger row are copied when it changes, so that a removal frees its memory. */
 const OUTDATED_BYTES_MAX = 2_048;
-/** Estimates of the memory that the objects of a chunk, an entry of a tree and a dot take. */
-const CHUNK_OVERHEAD_BYTES = 400;
+/** A longer encoding stays in an array, which is decoded without a copy. */
+const STRING_BYTES_MAX = 2_048;
+/** Estimates of the size of the objects of a chunk, a byte array, an entry of a tree and a dot. */
+const CHUNK_OVERHEAD_BYTES = 160;
+const ARRAY_OVERHEAD_BYTES = 240;
 const ENTRY_OVERHEAD_BYTES = 48;
 const DOT_OVERHEAD_BYTES = 320;
 const NO_ROWS: readonly number[] = [];
@@ -296,8 +300,9 @@ export class Collection {
 
   #recordOf(row: Row): CausalRecord {
     if (row.record !== undefined) return row.record;
-    if (row.encoded === undefined) return EMPTY_RECORD;
-    const record = decodeRecord(row.encoded)!;
+    const { encoded } = row;
+    if (encoded === undefined) return EMPTY_RECORD;
+    const record = decodeRecord(typeof encoded === "string" ? binaryToBytes(encoded) : encoded)!;
     this.#keepDecoded(row, record);
     return record;
   }
@@ -305,7 +310,8 @@ export class Collection {
   #keepDecoded(row: Row, record: CausalRecord): void {
     if (row.record === undefined && this.#decoded.push(row) > DECODED_CHUNKS_MAX) {
       const oldest = this.#decoded.shift()!;
-      oldest.encoded ??= new Uint8Array(encodeRecord(oldest.record!));
+      const encoded = oldest.encoded ?? encodeRecord(oldest.record!);
+      if (typeof encoded !== "string") oldest.encoded = compactCopyOf(encoded);
       oldest.record = undefined;
       oldest.outdatedBytes = 0;
       this.#countMemory(oldest);
@@ -316,7 +322,10 @@ export class Collection {
 
   #countMemory(row: Row): void {
     const decoded = row.record === undefined ? 0 : decodedBytes(row.record);
-    const bytes = CHUNK_OVERHEAD_BYTES + row.bytes + row.outdatedBytes + decoded;
+    const isString = typeof row.encoded === "string";
+    // A record that was decoded from a string has an array with a second copy.
+    const array = !isString ? ARRAY_OVERHEAD_BYTES : row.record === undefined ? 0 : row.bytes;
+    const bytes = CHUNK_OVERHEAD_BYTES + row.bytes + row.outdatedBytes + array + decoded;
     this.#memoryBytes += bytes - row.memoryBytes;
     row.memoryBytes = bytes;
   }
@@ -441,6 +450,11 @@ const ROW_ID_MAX = 2 ** 32 - 1;
 /** V8 compares strings much faster if each character is one byte. */
 function rowKey(id: number): string {
   return String.fromCharCode(id >>> 24, (id >>> 16) & 0xff, (id >>> 8) & 0xff, id & 0xff);
+}
+
+/** Unlike a string, a byte array has objects that take about as much memory as a usual chunk. */
+function compactCopyOf(encoded: Uint8Array): Uint8Array | string {
+  return encoded.length <= STRING_BYTES_MAX ? bytesToBinary(encoded) : retainable(encoded);
 }
 
 function entryBytes(path: string): number {

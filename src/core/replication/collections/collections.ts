@@ -24,8 +24,11 @@ import type { CollectionMessage, CollectionEnvelope } from "./messages.ts";
 import { PeerSync, type SyncRegistry, type SyncWaiter } from "./peer-sync.ts";
 import { SyncResponder } from "./sync-responder.ts";
 
-/** A collection is never dropped sooner than this after its last use. */
-const IN_USE_MS = 1_000;
+/**
+ * Above the memory limit, a collection is kept after its last use for a time that grows with its
+ * size. If small ones were kept for as long as large ones, they could exceed the limit by far.
+ */
+const IN_USE = { msMin: 100, msMax: 1_000, bytesPerMs: 8 * 1024 };
 const DROPS_PER_SLICE = 256;
 /** Without a pause, the syncs of two damaged replicas would keep starting each other. */
 const RESET_INTERVAL_MS = 2_000;
@@ -99,11 +102,13 @@ export class Collections implements Subsystem, SyncRegistry {
         if (!this.#env.layout().partitioner.isMisplaced(partition, key)) this.#memoryBytes += bytes;
       });
     if (loaded?.usedAt !== now) {
+      const keptMs = Math.min(collection.memoryBytes / IN_USE.bytesPerMs, IN_USE.msMax);
+      collection.keptUntil = Math.max(collection.keptUntil, now + keptMs);
       collection.usedAt = now;
       this.#loaded.delete(key);
       this.#loaded.set(key, collection);
     }
-    const checkAt = now + (this.#memoryBytes > config.bytesMax ? IN_USE_MS : config.idleMs);
+    const checkAt = now + (this.#memoryBytes > config.bytesMax ? IN_USE.msMin : config.idleMs);
     if (!this.#deadline.isSet || checkAt < this.#deadline.dueMs - 1) {
       deadlines.set(this.#deadline, checkAt);
     }
@@ -258,7 +263,7 @@ export class Collections implements Subsystem, SyncRegistry {
     let visited = 0;
     for (const collection of this.#loaded.values()) {
       const isOverBudget = this.#memoryBytes > config.bytesMax;
-      const dropAt = collection.usedAt + (isOverBudget ? IN_USE_MS : config.idleMs);
+      const dropAt = collection.usedAt + (isOverBudget ? IN_USE.msMin : config.idleMs);
       if (dropAt > now || visited++ === DROPS_PER_SLICE) {
         return deadlines.set(this.#deadline, dropAt);
       }

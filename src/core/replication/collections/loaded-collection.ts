@@ -42,7 +42,7 @@ export class LoadedCollection {
   readonly partition: number;
   readonly digests: RowDigests;
   usedAt: Instant = 0;
-  /** The index is not dropped before this time, so that a client that gave up can retry. */
+  /** It is not dropped before this time, so that a client that gave up on a load can retry. */
   keptUntil: Instant = 0;
   /** The time from which a peer can prompt the next attempt to reset damaged rows. */
   resetsFrom: Instant = Number.NEGATIVE_INFINITY;
