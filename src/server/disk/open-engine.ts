@@ -63,8 +63,8 @@ export interface OpenedEngine {
 
 /** The unit of `stat.blocks`, regardless of the file system's block size. */
 const BLOCK_BYTES = 512;
-/** The share of the node's memory for rows that were read recently. */
-const ROW_CACHE_SHARE = 1 / 32;
+/** The share of the node's memory for rows that were read recently, and that for written ones. */
+const CACHE_SHARE = 1 / 32;
 const ROW_CACHE_BYTES_MAX = 64 * 1024 * 1024;
 const MEMORY_BYTES_DEFAULT = 512 * 1024 * 1024;
 /** The engines ignore files whose names start with a dot. */
@@ -77,8 +77,9 @@ export function openEngine(
   memoryBytes: number = MEMORY_BYTES_DEFAULT,
 ): Promise<OpenedEngine> {
   const { engine } = settings;
-  const rowCacheBytes = Math.min(memoryBytes * ROW_CACHE_SHARE, ROW_CACHE_BYTES_MAX);
-  if (engine === "log") return openLog(path, settings, rowCacheBytes);
+  const rowCacheBytes = Math.min(memoryBytes * CACHE_SHARE, ROW_CACHE_BYTES_MAX);
+  const tailCacheBytes = Math.min(memoryBytes * CACHE_SHARE, settings.tailCacheBytes);
+  if (engine === "log") return openLog(path, { ...settings, tailCacheBytes }, rowCacheBytes);
   const library =
     engine === "rocksdb"
       ? rocksDbEngine({ ...settings, memoryBytes })

@@ -238,13 +238,14 @@ test("settings: a large write waits longer than fallbackDelayMs before it uses f
   assert.ok(sim.eventCount("fallback-requested") > 0);
 });
 
-test("settings: reads within tailCacheBytes do not touch the disk", async (t) => {
+test("settings: reads within tailCacheBytes and its share of maxMemory do not touch the disk", async (t) => {
   const read = t.mock.method(fs, "readSync");
   syncBuiltinESMExports();
   try {
-    for (const [tailCacheBytes, isRead] of [
-      [64 * MIB, false],
-      [65_536, true],
+    for (const [tailCacheBytes, maxMemory, isRead] of [
+      [64 * MIB, 512 * MIB, false],
+      [65_536, 512 * MIB, true],
+      [64 * MIB, 64 * MIB, true],
     ] as const) {
       const dir = mkdtempSync(join(tmpdir(), "gramme-acceptance-"));
       t.after(() => rmSync(dir, { recursive: true }));
@@ -252,6 +253,7 @@ test("settings: reads within tailCacheBytes do not touch the disk", async (t) =>
         recordSettings({
           dataDir: dir,
           tailCacheBytes,
+          maxMemory,
           reserveBytes: 65_536,
           sync: "never",
         }),
