@@ -8,6 +8,7 @@ import { benchHealing, formatHealing, publishHealing } from "./healing.ts";
 import { benchJobs, formatJobs } from "./jobs.ts";
 import { benchJoins, formatJoins } from "./joins.ts";
 import { benchLarge, publishLarge } from "./large/steps.ts";
+import { benchMemory, MEMORY_PARTS } from "./memory.ts";
 import { benchMicro } from "./micro.ts";
 import { benchOpening, KEY_KINDS } from "./opening.ts";
 import { type RoundPlan, table } from "./report.ts";
@@ -107,6 +108,11 @@ const BENCHMARKS: Readonly<Record<string, () => Promise<void> | void>> = {
     const result = await benchHealing(plan);
     console.log(formatHealing(result));
     if (isRecorded) publishHealing(result);
+  },
+  async memory() {
+    for (const part of select(chosen, MEMORY_PARTS)) {
+      console.log(await benchMemory(part, plan, values.baseline));
+    }
   },
   async joins() {
     for (const engine of chosen.length > 0 ? chosen : ["log", "rocksdb"]) {

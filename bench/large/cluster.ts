@@ -8,9 +8,10 @@ import { ProcessCluster } from "../../test/support/clusters/process-cluster.ts";
 import { at, freePorts } from "../../test/support/ports.ts";
 import { eventually } from "../../test/support/eventually.ts";
 import { cpuMicroseconds } from "../stores/processes.ts";
-import { Cgroup } from "./cgroup.ts";
+import { Cgroup } from "../../test/support/cgroup.ts";
 
 export const BUCKET = "bench";
+export const CGROUP_MIB = 512;
 const READY_WITHIN_MS = 600_000;
 /** The image sets this too. Under a small memory limit, V8 would choose 1 MiB. */
 const NODE_FLAGS = ["--max-semi-space-size=16"];
@@ -34,7 +35,7 @@ export class LimitedCluster extends ProcessCluster {
   readonly #cgroups: readonly Cgroup[];
 
   private constructor(ports: readonly number[], dir: string, memberArgs: readonly string[]) {
-    const cgroups = ports.map((port) => new Cgroup(`${port}`));
+    const cgroups = ports.map((port) => new Cgroup(`${port}`, CGROUP_MIB));
     super(ports, {
       initialMembers: 3,
       memberArgs,
@@ -87,7 +88,7 @@ export class LimitedCluster extends ProcessCluster {
     // A node that takes too long to stop is killed, and recovers at the next start.
     await Promise.allSettled(this.nodes.map((node) => node.stop()));
     await super.end();
-    for (const cgroup of this.#cgroups) cgroup.remove();
+    for (const cgroup of this.#cgroups) cgroup[Symbol.dispose]();
   }
 }
 

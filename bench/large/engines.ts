@@ -4,8 +4,7 @@ import { join } from "node:path";
 import { bytes, connect } from "#src/client/index.ts";
 import { RunningProcess } from "../../test/support/clusters/cli.ts";
 import { freePorts } from "../../test/support/ports.ts";
-import { cpuMicroseconds } from "../stores/processes.ts";
-import { diskBytes, ioCounter } from "./cgroup.ts";
+import { cpuMicroseconds, diskBytes, ioCounter } from "../stores/processes.ts";
 import { BUCKET, metricOf } from "./cluster.ts";
 import { inParallel, plainKey, randomBelow, randomValue, tupleKey } from "./data-set.ts";
 

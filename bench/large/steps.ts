@@ -11,10 +11,16 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
 import { CLI } from "../../test/support/clusters/cli.ts";
-import { cpuMicroseconds, residentMiB, versionOf } from "../stores/processes.ts";
+import {
+  bytesRead,
+  cpuMicroseconds,
+  diskBytes,
+  ioCounter,
+  residentMiB,
+  versionOf,
+} from "../stores/processes.ts";
 import { duration, machineAndVersions, replaceResults, table } from "../report.ts";
 import { RespClient } from "../stores/resp-client.ts";
-import { bytesRead, diskBytes, ioCounter } from "./cgroup.ts";
 import { LimitedCluster, type LimitedNode, untilIdle } from "./cluster.ts";
 import {
   inParallel,

@@ -12,8 +12,8 @@ import { KvrocksClients } from "../stores/kvrocks.ts";
 import { cpuMicroseconds, startServers } from "../stores/processes.ts";
 import { type Command, RespClient } from "../stores/resp-client.ts";
 import { eventually } from "../stores/store.ts";
-import { Cgroup } from "./cgroup.ts";
-import { type LimitedCluster, untilIdle } from "./cluster.ts";
+import { Cgroup } from "../../test/support/cgroup.ts";
+import { CGROUP_MIB, type LimitedCluster, untilIdle } from "./cluster.ts";
 import {
   GROUP_KEYS,
   inParallel,
@@ -121,7 +121,7 @@ export async function startKvrocks(dir: string, keys: number): Promise<Target & 
   const ports = await freePorts(3);
   const loaded = join(dir, "loaded");
   if (!existsSync(loaded)) rmSync(dir, { recursive: true, force: true });
-  const cgroups = ports.map((_, at) => new Cgroup(`kvrocks-${at}`));
+  const cgroups = ports.map((_, at) => new Cgroup(`kvrocks-${at}`, CGROUP_MIB));
   const servers = ports.map((port, at) => {
     mkdirSync(join(dir, `${at}`), { recursive: true });
     const config = join(dir, `${at}.conf`);
@@ -159,7 +159,7 @@ export async function startKvrocks(dir: string, keys: number): Promise<Target & 
     async [Symbol.asyncDispose]() {
       clients.close();
       await Promise.all(servers.map((server) => server.stop()));
-      for (const cgroup of cgroups) cgroup.remove();
+      for (const cgroup of cgroups) cgroup[Symbol.dispose]();
     },
   };
 }

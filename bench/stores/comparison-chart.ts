@@ -10,7 +10,7 @@ const PANELS = [
   { title: "Failed calls", column: "Failed calls", better: "fewer", left: 338 },
   { title: "Puts/s", column: "Puts/s", better: "more", left: 448 },
   { title: "Gets/s", column: "Gets/s", better: "more", left: 562 },
-  { title: "Memory", column: "RSS", better: "less", left: 676 },
+  { title: "Memory", column: "Memory", better: "less", left: 676 },
 ];
 const HEADINGS: Readonly<Record<string, string>> = {
   Durable: "Durable (Gramme's default)",

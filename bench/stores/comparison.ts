@@ -25,7 +25,7 @@ import { startGrammeNative, startGrammeRedis } from "./gramme.ts";
 import { startKvrocks } from "./kvrocks.ts";
 import { type Load, preload, type Round, runRound } from "./load.ts";
 import { startNats } from "./nats.ts";
-import { residentMiB, versionOf } from "./processes.ts";
+import { proportionalMiB, versionOf } from "./processes.ts";
 import { startRedis } from "./redis.ts";
 import type { Store } from "./store.ts";
 
@@ -42,7 +42,7 @@ export interface StoreResult {
   readonly version: string | undefined;
   /** By the name of the load. */
   readonly loads: Record<string, Record<keyof Round, Measured>>;
-  residentMiB: number;
+  memoryMiB: number;
 }
 
 interface Contender {
@@ -154,7 +154,7 @@ export async function runCase(
       const store = await start(dir);
       running.push({
         store,
-        result: { name, version, loads: {}, residentMiB: 0 },
+        result: { name, version, loads: {}, memoryMiB: 0 },
       });
       await preload(store, plan.keys);
     }
@@ -162,7 +162,7 @@ export async function runCase(
       console.error(`${title}: ${name}`);
       await measure(running, name, load, plan);
     }
-    for (const { store, result } of running) result.residentMiB = residentMiB(store.pids);
+    for (const { store, result } of running) result.memoryMiB = proportionalMiB(store.pids);
     return { title, ...plan, stores: running.map(({ result }) => result), missing };
   } finally {
     await Promise.all(running.map(({ store }) => store.stop()));
@@ -214,7 +214,7 @@ export function formatStores(cases: readonly CaseResult[]): string {
           duration(p99Ms.median),
         ]),
         `${(100 * spread).toFixed(0)} %`,
-        `${store.residentMiB.toFixed(0)} MiB`,
+        `${store.memoryMiB.toFixed(0)} MiB`,
       ];
     }),
   );
@@ -224,7 +224,7 @@ export function formatStores(cases: readonly CaseResult[]): string {
       puts && gets ? [[name, rate(puts.perSecond.median), rate(gets.perSecond.median)]] : [],
     );
   return [
-    table(["Case", "Store", "Puts/s", "Put p99", "Gets/s", "Get p99", "Spread", "RSS"], rows),
+    table(["Case", "Store", "Puts/s", "Put p99", "Gets/s", "Get p99", "Spread", "Memory"], rows),
     table(["In memory, with pipelines of 16", "Puts/s", "Gets/s"], pipelined, 1),
     ...cases.flatMap(({ missing }) => missing),
   ].join("\n\n");

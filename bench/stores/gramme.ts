@@ -13,7 +13,7 @@ import { type Client, NODE_COUNT, type Store, VALUE } from "./store.ts";
 export interface GrammeOptions {
   readonly isDurable?: boolean;
   /** The root of another built checkout, whose nodes run instead of those of this one. */
-  readonly checkout?: string;
+  readonly checkout?: string | undefined;
   readonly profileDir?: string | undefined;
 }
 

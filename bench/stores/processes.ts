@@ -1,7 +1,8 @@
 /** Starts the servers of other stores, and reads the resource usage of any process (Linux only). */
-import { spawn, spawnSync } from "node:child_process";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { procMiB } from "../../test/support/process-memory.ts";
 
 export interface Servers {
   readonly pids: readonly number[];
@@ -48,9 +49,31 @@ export function cpuMicroseconds(pids: readonly number[]): number {
   return sum(ticks) * MICROSECONDS_PER_TICK;
 }
 
+/**
+ * Returns the proportional set size, which divides each resident page among the processes that
+ * share it. The code of a program therefore counts once, and not once for each server.
+ */
+export function proportionalMiB(pids: readonly number[]): number {
+  return sum(pids.map((pid) => procMiB(pid, "smaps_rollup", "Pss")));
+}
+
+/** Counts a shared page once for each process. */
 export function residentMiB(pids: readonly number[]): number {
-  const statuses = pids.map((pid) => readFileSync(`/proc/${pid}/status`, "utf8"));
-  return sum(statuses.map((status) => Number(/VmRSS:\s*(\d+)/.exec(status)![1]))) / 1_024;
+  return sum(pids.map((pid) => procMiB(pid, "status", "VmRSS")));
+}
+
+/** Returns the bytes that a process has read from files and sockets, or from the device if more. */
+export function bytesRead(pid: number): number {
+  return Math.max(ioCounter(pid, "rchar"), ioCounter(pid, "read_bytes"));
+}
+
+export function ioCounter(pid: number, name: string): number {
+  const counters = readFileSync(`/proc/${pid}/io`, "utf8");
+  return Number(new RegExp(`^${name}: (\\d+)`, "m").exec(counters)![1]);
+}
+
+export function diskBytes(dir: string): number {
+  return Number.parseInt(execFileSync("du", ["-sB1", dir], { encoding: "utf8" }));
 }
 
 function sum(values: readonly number[]): number {
