@@ -24,7 +24,7 @@ test("heap policy: stops the young generation at 32 MiB, and lets it grow after 
 test("heap policy: a larger old generation grows by a smaller percentage", () => {
   const { policy, take } = start("--max-semi-space-size=8");
   take();
-  for (const oldMib of [10, 32, 64, 160, 2_000]) policy.onCollected(MIB, oldMib * MIB);
+  for (const oldMib of [10, 16, 32, 80, 2_000]) policy.onCollected(MIB, oldMib * MIB);
   assert.deepEqual(
     take(),
     [100, 50, 20, 10].map((percent) => `--heap-growing-percent=${percent}`),

@@ -12,7 +12,7 @@ const MIB = 1024 * 1024;
 /** The maximum on Node.js 20, and a quarter of that on Node.js 24. Less costs CPU time. */
 const YOUNG_BYTES_MAX = 32 * MIB;
 /** The old generation may grow by this share of the budget until its next collection. */
-const GARBAGE_SHARE = 1 / 16;
+const GARBAGE_SHARE = 1 / 32;
 const GROWTH_PERCENT = { min: 10, max: 100, step: 10 };
 /**
  * A process is idle in an interval in which its event loop was hardly busy. It collects after these

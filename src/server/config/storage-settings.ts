@@ -61,7 +61,7 @@ export const STORAGE: SettingSchema<StorageSection> = section<StorageSection>({
   tailCacheBytes: setting(
     size(64 * KIB, 64 * GIB),
     DEFAULTS.tailCacheBytes,
-    "Amount of recently written data that the log engine caches, up to 1/32 of `maxMemory`",
+    "Amount of recently written data that the log engine caches, up to 1/64 of `maxMemory`",
   ),
   restored: setting(
     BOOLEAN,

@@ -63,9 +63,10 @@ export interface OpenedEngine {
 
 /** The unit of `stat.blocks`, regardless of the file system's block size. */
 const BLOCK_BYTES = 512;
-/** The share of the node's memory for rows that were read recently, and that for written ones. */
-const CACHE_SHARE = 1 / 32;
+/** The share of the node's memory for rows that were read recently. */
+const ROW_CACHE_SHARE = 1 / 32;
 const ROW_CACHE_BYTES_MAX = 64 * 1024 * 1024;
+const TAIL_CACHE_SHARE_MAX = 1 / 64;
 const MEMORY_BYTES_DEFAULT = 512 * 1024 * 1024;
 /** The engines ignore files whose names start with a dot. */
 const SCRUB_FILE = ".scrub";
@@ -77,8 +78,8 @@ export function openEngine(
   memoryBytes: number = MEMORY_BYTES_DEFAULT,
 ): Promise<OpenedEngine> {
   const { engine } = settings;
-  const rowCacheBytes = Math.min(memoryBytes * CACHE_SHARE, ROW_CACHE_BYTES_MAX);
-  const tailCacheBytes = Math.min(memoryBytes * CACHE_SHARE, settings.tailCacheBytes);
+  const rowCacheBytes = Math.min(memoryBytes * ROW_CACHE_SHARE, ROW_CACHE_BYTES_MAX);
+  const tailCacheBytes = Math.min(memoryBytes * TAIL_CACHE_SHARE_MAX, settings.tailCacheBytes);
   if (engine === "log") return openLog(path, { ...settings, tailCacheBytes }, rowCacheBytes);
   const library =
     engine === "rocksdb"

@@ -30,7 +30,7 @@ const ROWS_SHARE = 0.5;
 const LOW = { from: 0.8, until: 0.7 };
 const JOURNALS_KEPT = { share: 0.02, bytesMax: 8 * 1024 * 1024 };
 /** Above this share, the indexes of collections that are not in use are dropped. */
-const COLLECTIONS_SHARE = 0.15;
+const COLLECTIONS_SHARE = 0.1;
 const REPLIES_SHARE = 0.03;
 const BUFFERS_SHARE = 0.25;
 /** The buffers always have space for this many values of the maximum size. */

@@ -13,15 +13,15 @@ import { procMiB } from "../../support/process-memory.ts";
 const skip = process.platform !== "linux" && "it needs Linux";
 const seconds = 20;
 
-for (const [engine, acceptedMiBMin] of [
-  ["memory", 170],
-  ["log", 130],
+for (const [engine, sortedSets, acceptedMiBMin] of [
+  ["memory", 900, 160],
+  ["log", 300, 130],
 ] as const) {
   const isDurable = engine === "log";
 
   test(`memory budget: a full ${engine} engine stays within 512 MiB`, { skip }, async (t) => {
     const args = ["--max-memory", "512MiB"];
-    const result = await runFullNode({ program: CLI, args, isDurable, sortedSets: 300, seconds });
+    const result = await runFullNode({ program: CLI, args, isDurable, sortedSets, seconds });
     t.diagnostic(JSON.stringify(result));
     assert.ok(result.peakResidentMiB <= 512, `the peak was ${result.peakResidentMiB} MiB`);
     assert.ok(result.acceptedMiB >= acceptedMiBMin, `it accepted ${result.acceptedMiB} MiB`);
