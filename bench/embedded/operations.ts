@@ -1,4 +1,4 @@
-/** The operations of the embedded benchmark. Each checks its result, and returns how many it ran. */
+/** The operations of the embedded benchmark. Each run returns the number of its operations. */
 import assert from "node:assert/strict";
 import type { EmbeddedStore, Entry, Item, Table } from "./contenders.ts";
 

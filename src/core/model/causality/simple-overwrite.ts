@@ -65,8 +65,8 @@ export function isSimpleOverwrite(
 }
 
 /**
- * Returns the value of a record that has one live value and nothing else, which is what `siblingsOf`
- * would return. Returns undefined for any other input, and without `wallMs` for a value with a TTL.
+ * Returns the value of a record that has one live value and nothing else, as `siblingsOf` would.
+ * Returns undefined for any other input, and without `wallMs` for a value with a TTL.
  */
 export function onlyValueOf(record: Uint8Array, wallMs: number = Infinity): Sibling | undefined {
   return hasOnlyValue(record) ? liveValueAt(record, DOT.payloadAt, DOT.kind, wallMs) : undefined;

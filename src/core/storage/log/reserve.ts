@@ -16,8 +16,8 @@ const PIECE_BYTES = 256 * 1024;
 /** The share of the remaining reserve for writes that are accepted on a full disk. */
 const WRITERS_RATIO = 1 / 4;
 /**
- * The share of the whole reserve up to which writes that delete nothing are accepted. A share of the
- * remainder would let them use up all of it, because each measurement of the free space renews that.
+ * Writes that delete nothing are accepted until this share of the whole reserve is used. With a
+ * share of the remainder, they could use all of it, because each measurement renews that share.
  */
 const OVERWRITES_RATIO = 1 / 8;
 /** The share of the reserve that is left out of the compaction budget as a safety margin. */
