@@ -221,6 +221,10 @@ class DryRunDisk implements Disk {
     defer(callback);
   }
 
+  resize(): boolean {
+    return true;
+  }
+
   remove(_file: string, _from: number, callback: Done): void {
     defer(callback);
   }

@@ -38,9 +38,6 @@ export type BatchSuccess =
 /** The result of one item of {@link Bucket.batchSettled}. Check `ok` first, and then `type`. */
 export type BatchResult = BatchSuccess | { readonly ok: false; readonly error: GrammeError };
 
-/** Concurrent writes share syncs and runs. This is a quarter of the calls that a store runs. */
-const WRITE_CONCURRENCY = 256;
-
 const ITEM_FIELDS = {
   put: new Set(["type", "key", "value", "context", "ttlMs"]),
   delete: new Set(["type", "key", "context"]),
@@ -55,18 +52,14 @@ export async function runBatch<V>(
   const checked: BatchOptions = checkOptions("batch", options);
   checkItems(bucket, items);
   const budget = new TimeBudget(checked.timeoutMs, clock);
-  return mapConcurrent(
-    items,
-    async (item) => {
-      try {
-        return await runItem(bucket, item, budget.withRemaining(checked));
-      } catch (error) {
-        if (GrammeError.is(error)) return { ok: false, error };
-        throw error;
-      }
-    },
-    WRITE_CONCURRENCY,
-  );
+  return mapConcurrent(items, async (item) => {
+    try {
+      return await runItem(bucket, item, budget.withRemaining(checked));
+    } catch (error) {
+      if (GrammeError.is(error)) return { ok: false, error };
+      throw error;
+    }
+  });
 }
 
 async function runItem<V>(

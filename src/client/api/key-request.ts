@@ -68,8 +68,8 @@ export function startCall<T>(
 
 /** Runs a get at once, if a node in this process can. Returns undefined if it needs a request. */
 export function readLocally({ scope, declaration, key }: KeyRef, options: AnyOptions): LocalValue {
-  const { r, consistency, pr, traceparent = activeTraceparent(), signal } = options;
-  if ((r ?? consistency ?? pr ?? traceparent) !== undefined) return undefined;
+  const { r, consistency, pr, traceparent = activeTraceparent(), session, signal } = options;
+  if ((r ?? consistency ?? pr ?? traceparent) !== undefined || session === true) return undefined;
   if (scope.isClosed || signal?.aborted === true || declaration?.holds === false) return undefined;
   // The get must not overtake a write that the store has not sent yet.
   if (scope.queue?.hasWaiting === true || scope.runs?.hasUnsent === true) return undefined;

@@ -110,6 +110,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
       const page = await this.#fetchPage(this.#cursor);
       const { keys, order, types, values } = page;
       for (let at = 0; at < keys.length; at += READ_CONCURRENCY) {
+        this.#assertRunning();
         const chunk = keys.slice(at, at + READ_CONCURRENCY);
         const reads = chunk.map((key, index) =>
           read(key, values?.[at + index], types?.[at + index]),
@@ -138,11 +139,15 @@ export class Scan<Item> implements AsyncIterable<Item> {
     return items;
   }
 
-  async #fetchPage(after: LastKeys): Promise<KeyPage> {
-    const { pages, bucket, listed, assertOpen, ready } = this.#deps;
-    assertOpen();
-    await ready?.();
+  #assertRunning(): void {
+    this.#deps.assertOpen();
     if (this.#signal?.aborted === true) throw aborted(this.#signal);
+  }
+
+  async #fetchPage(after: LastKeys): Promise<KeyPage> {
+    const { pages, bucket, listed, ready } = this.#deps;
+    this.#assertRunning();
+    await ready?.();
     const count = Math.min(this.#remaining, PAGE_KEYS);
     const request = {
       bucket,

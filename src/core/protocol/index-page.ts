@@ -112,20 +112,8 @@ export class IndexPage {
 
   /** Whether a read quorum of every partition has responded. */
   get isCovered(): boolean {
-    const isUniform = this.#isUniform;
-    while (this.#covered < this.#partitionEnd && this.hasQuorum(this.#covered)) {
-      this.#covered = isUniform ? this.#partitionEnd : this.#covered + 1;
-    }
+    while (this.#covered < this.#partitionEnd && this.hasQuorum(this.#covered)) this.#covered++;
     return this.#covered === this.#partitionEnd;
-  }
-
-  /** Whether all partitions have the same owners and results, so one quorum implies all others. */
-  get #isUniform(): boolean {
-    const { nodes, ownersEach, epoch } = this.#layout;
-    if (nodes.length !== ownersEach) return false;
-    return [...this.#results.values()].every(
-      (each) => each.lacking.length === 0 && each.epoch >= epoch,
-    );
   }
 
   get responseCount(): number {

@@ -9,6 +9,7 @@
  *     append    asynchronous: adds bytes at the end of a file, completely or not at all
  *     appendNow synchronous: the same, if it needs no wait
  *     sync      asynchronous: makes earlier appends and the file's directory entry durable
+ *     resize    synchronous: truncates a file, or extends it with zeros
  *     remove    asynchronous: truncates or deletes a file
  *
  * Each callback is called once, in submission order for one file, and never from inside the call.
@@ -64,6 +65,11 @@ export interface Disk {
   /** Returns false unless it has appended the pieces. The caller must then `append` them. */
   appendNow?(file: string, pieces: readonly Uint8Array[]): boolean;
   sync(file: string, onDone: (result: "done" | DiskError) => void): void;
+  /**
+   * The file must exist and have no pending operation. Returns false if the disk is full or has
+   * failed. The file may then have a part of the zeros.
+   */
+  resize(file: string, bytes: number): boolean;
   /** Truncates the file at `from`, or deletes it if `from` is 0. The file need not exist. */
   remove(file: string, from: number, onDone: (result: "done" | DiskError) => void): void;
 }

@@ -15,14 +15,19 @@ export function neededReserve({ reserveBytes }: ReserveSizes, liveBytes: number)
   return Math.min(reserveBytes, BYTES_PER_LIVE_BYTE * liveBytes);
 }
 
+/** Returns the next size above `bytes` that the reserve can have, or else its largest size. */
+export function roundedReserve(sizes: ReserveSizes, bytes: number): number {
+  const { reserveBytes, reserveBytesMin: step } = sizes;
+  return Math.min(reserveBytes, (Math.floor(bytes / step) + 1) * step);
+}
+
 /**
  * Returns the size that the reserve should have, if it has `currentBytes` now. It shrinks only to
  * less than half, so that a store of steady size does not resize it repeatedly.
  */
 export function reserveSize(sizes: ReserveSizes, liveBytes: number, currentBytes: number): number {
-  const { reserveBytes, reserveBytesMin: step } = sizes;
-  const steps = Math.floor(neededReserve(sizes, liveBytes) / step) + 1;
-  const bytes = Math.min(reserveBytes, steps * step);
+  const { reserveBytes } = sizes;
+  const bytes = roundedReserve(sizes, neededReserve(sizes, liveBytes));
   const isKept = currentBytes >= bytes && currentBytes <= Math.min(reserveBytes, 2 * bytes);
   return isKept ? currentBytes : bytes;
 }

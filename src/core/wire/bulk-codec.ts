@@ -69,7 +69,7 @@ export interface KeyRecord {
 }
 
 export interface ListedRecord extends KeyRecord {
-  /** A small value that a get without options would have returned without asking another node. */
+  /** A small value of which the node has the only copy, as a get would have returned it. */
   readonly value?: Uint8Array | undefined;
 }
 

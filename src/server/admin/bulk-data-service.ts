@@ -330,7 +330,7 @@ export class BulkDataService {
       const record = isHinted ? decodeHintRow(row)?.record : recordBytesOf(row);
       if (record === undefined) continue;
       const isWanted = request.withValues && !isHinted && row.length < SMALL_ROW_BYTES;
-      const only = isWanted && this.#host.isReadLocally(key) && onlyValueOf(record, wallMs);
+      const only = isWanted && this.#host.isSoleReplica(key) && onlyValueOf(record, wallMs);
       const metadata = recordMetadataAt(record, wallMs);
       records.push(only ? { key, record: metadata, value: only.value } : { key, record: metadata });
     }

@@ -635,3 +635,22 @@ test("file disk: rejects a directory without permission, naming the path and a r
   assert.ok(output.includes(path));
   assert.match(output, /EACCES.*give the user of this process .*read and write permission/);
 });
+
+test("file disk: a resize writes zeros or truncates, and reports a full disk", async (t) => {
+  let isFull = false;
+  const real = calls({});
+  const filling = calls({
+    writevSync: (...provided) => {
+      if (isFull) throw failure("ENOSPC");
+      return real.writevSync(...provided);
+    },
+  });
+  const disk = open(t, { calls: filling });
+  await append(disk, "reserve", bytes(1, 2));
+  assert.equal(disk.resize("reserve", 300_000), true);
+  assert.ok(fs.statSync(join(disk.path, "reserve")).size === 300_000);
+  assert.equal(disk.resize("reserve", 3), true);
+  isFull = true;
+  assert.equal(disk.resize("reserve", 4), false);
+  assert.deepEqual([disk.read("reserve", 0, 9), disk.problem], [bytes(1, 2, 0), undefined]);
+});

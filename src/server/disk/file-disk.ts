@@ -210,6 +210,27 @@ export class FileDisk implements Disk {
     this.#enqueue(name, { kind: "sync", callback });
   }
 
+  resize(name: string, bytes: number): boolean {
+    const file = this.#files.get(name);
+    assert(file?.exists === true && !file.isBusy, "only an idle file can be resized");
+    if (this.#problem !== undefined || this.#onClosed !== undefined) return false;
+    try {
+      const descriptor = this.#descriptors.use(file);
+      if (bytes < file.bytes) fs.ftruncateSync(descriptor, bytes);
+      file.bytes = Math.min(file.bytes, bytes);
+      // A larger length alone would not take the space.
+      for (let written = 1; file.bytes < bytes && written > 0; file.bytes += written) {
+        const zeros = ZEROS.subarray(0, bytes - file.bytes);
+        written = this.#calls.writevSync(descriptor, [zeros], file.bytes);
+      }
+    } catch (error) {
+      if (systemErrorCode(error) === undefined) throw error;
+      if (!isDiskFull(error)) this.#fail("resize", file.path, error as Error);
+    }
+    file.allocatedBytes = file.bytes;
+    return file.bytes === bytes;
+  }
+
   remove(name: string, from: number, callback: (result: "done" | DiskError) => void): void {
     this.#enqueue(name, { kind: "remove", from, callback });
   }

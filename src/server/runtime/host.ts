@@ -775,10 +775,11 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     }
   }
 
-  /** Whether a get without options would return the local row of this key, without any wait. */
-  isReadLocally(key: Key): boolean {
-    const partition = this.#node.layout.partitioner.of(key);
-    return this.#mayReadLocally && this.#node.isReadLocally({ partition, key });
+  /** Whether this node has the only copy of the key, and a get would return it without any wait. */
+  isSoleReplica(key: Key): boolean {
+    const { partitioner, ownersEach, change } = this.#node.layout;
+    if (ownersEach > 1 || change !== undefined || !this.#mayReadLocally) return false;
+    return this.#node.isReadLocally({ partition: partitioner.of(key), key });
   }
 
   /** A get must not overtake an earlier write. */

@@ -115,6 +115,7 @@ export class LogStorageFaults implements StorageFaults {
         (disk.durable(name) ?? new Uint8Array(0)).subarray(offset, offset + length),
       append: never,
       sync: never,
+      resize: never,
       remove: never,
     };
   }

@@ -61,6 +61,10 @@ export class ProcessDisk implements Disk {
     this.#disk.sync(file, (result) => this.#input(() => callback(result)));
   }
 
+  resize(file: string, bytes: number): boolean {
+    return this.#disk.resize(file, bytes);
+  }
+
   remove(file: string, from: number, callback: (result: SyncResult) => void): void {
     this.#disk.remove(file, from, (result) => this.#input(() => callback(result)));
   }

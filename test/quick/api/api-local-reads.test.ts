@@ -158,3 +158,26 @@ test("the cursor of an index range follows each match, and ends with the last on
     assert.deepEqual(rests, ["k1,k2,k3", "k2,k3", "k3", "end"].slice(0, (limit ?? 3) + 1));
   }
 });
+
+test("a scan with listed values stops soon after its signal is aborted or its store closes", async () => {
+  for (const code of ["ABORTED", "CLOSED"]) {
+    await using db = await open({ memory: true });
+    const users = db.bucket("users", text);
+    await users.batch(
+      Array.from({ length: 100 }, (_, at) => ({ type: "put", key: `k${at}`, value: "" })),
+    );
+    const controller = new AbortController();
+    let count = 0;
+    await assert.rejects(
+      async () => {
+        for await (const _ of users.scan({ signal: controller.signal })) {
+          count++;
+          if (code === "ABORTED") controller.abort();
+          else await db.close();
+        }
+      },
+      { code },
+    );
+    assert.ok(count <= 16, `${count} entries`);
+  }
+});

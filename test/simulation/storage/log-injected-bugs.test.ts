@@ -104,6 +104,7 @@ function bound(disk: Disk): Disk {
     read: (file, offset, length) => disk.read(file, offset, length),
     append: (file, pieces, result) => disk.append(file, pieces, result),
     sync: (file, result) => disk.sync(file, result),
+    resize: (file, bytes) => disk.resize(file, bytes),
     remove: (file, from, result) => disk.remove(file, from, result),
   };
 }

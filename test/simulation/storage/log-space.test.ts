@@ -54,6 +54,7 @@ test("log engine: the reserve grows ahead of the live data, and shrinks after it
     assert.ok(bytes >= needed && bytes <= Math.min(2 * keys + 16, 1024) * KIB, `${keys}: ${bytes}`);
   }
   for (let key = 1; key <= 600; key++) put(scenario, key, undefined);
+  scenario.drain();
   assert.ok(usedBytes(scenario, RESERVE_FILE) <= 2 * SIZES.reserveBytesMin);
 });
 
@@ -104,6 +105,26 @@ for (const keys of [6, 15, 40, 150, 300, 700]) {
     });
   }
 }
+
+test("log engine: a burst survives if another process takes the free space after it", () => {
+  for (const keys of [1, 200]) {
+    const scenario = opened("taken space");
+    for (let i = 0; i < 200; i++) scenario.write([[0, `key ${i % keys}`, ROW]]);
+    scenario.disk.capacityBytes = usedBytes(scenario);
+    scenario.drain();
+    assert.deepEqual([scenario.failure, scenario.rejections], [undefined, 0]);
+    scenario.checkCurrent();
+  }
+});
+
+test("log engine: it is full once its reserve cannot grow for a write", () => {
+  const scenario = opened("large write");
+  put(scenario, 0, ROW);
+  scenario.disk.capacityBytes = usedBytes(scenario);
+  assert.equal(put(scenario, 1, new Uint8Array(8 * KIB)), false);
+  assert.equal(scenario.engine.isFull, true);
+  assert.ok(put(scenario, 0, undefined));
+});
 
 test("log engine: a full disk accepts overwrites of a small store indefinitely", () => {
   const scenario = opened("active segment");

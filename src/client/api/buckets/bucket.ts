@@ -620,8 +620,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
       const { codec } = this.#access;
       return skipCounter(withValue(fields, () => ({ value: decodeWith(codec, value, key) })));
     };
-    // A listing has only the values that a get without a level would return.
-    const withValues = (r ?? getOptions.pr) === undefined;
+    // A listing has only the values that a get without a level or a session would return.
+    const withValues = (r ?? getOptions.pr) === undefined && getOptions.session !== true;
     return this.#access.scan({ prefix, limit, cursor, signal, r }, read, { withValues });
   }
 

@@ -43,6 +43,10 @@ export class ScriptedDisk implements Disk {
     });
   }
 
+  resize(): never {
+    throw new Error("an identity file is never resized");
+  }
+
   remove(file: string, from: number, answer: (answer: "done" | DiskError) => void): void {
     this.#later("remove", file, answer as (a: AppendResult) => void, () => {
       assert.equal(from, 0);

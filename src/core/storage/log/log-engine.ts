@@ -283,7 +283,7 @@ export class LogEngine implements Engine {
     if (this.keyLimitShare >= 1 && writes.some((write) => this.#addsKey(write))) {
       return this.#reject(token);
     }
-    if (!(this.isFull ? this.#fitsIntoReserve(writes) : this.#hasSpaceFor(bytes))) {
+    if (!this.#claimSpace(bytes) && !(this.isFull && this.#fitsIntoReserve(writes))) {
       this.#isLowOnSpace = !this.isFull;
       return this.#reject(token);
     }
@@ -292,7 +292,7 @@ export class LogEngine implements Engine {
   }
 
   beginCombined(lastBytesMax: number): boolean {
-    if (this.#isClosed || this.isFull || !this.#hasSpaceFor(lastBytesMax)) return false;
+    if (this.#isClosed || !this.#claimSpace(lastBytesMax)) return false;
     this.#writer.beginCombined(lastBytesMax);
     return true;
   }
@@ -566,12 +566,14 @@ export class LogEngine implements Engine {
   }
 
   /**
-   * Checks for space before a write is accepted, because it cannot be rejected later. If the disk
-   * has no space for an accepted write, the engine fails.
+   * Secures space before a write is accepted, because it cannot be rejected later. If the disk has
+   * no space for an accepted write, the engine fails. The result is false on a full disk.
    */
-  #hasSpaceFor(bytes: number, compacting: Segment | undefined = this.#compacting): boolean {
+  #claimSpace(bytes: number, compacting: Segment | undefined = this.#compacting): boolean {
     const unmoved = compacting === undefined ? 0 : movedBytes(compacting, this.#segments);
-    return this.#reserve.covers(this.#writer.pendingBytes, bytes, unmoved);
+    const { pendingBytes } = this.#writer;
+    this.#reserve.grow(pendingBytes, bytes, unmoved);
+    return !this.isFull && this.#reserve.covers(pendingBytes + bytes, unmoved);
   }
 
   /**
@@ -609,7 +611,7 @@ export class LogEngine implements Engine {
       : undefined;
     if (target !== undefined) this.#isLowOnSpace = false;
     this.#isCompactionNext = target === undefined;
-    if (target !== undefined && this.#hasSpaceFor(0, target)) {
+    if (target !== undefined && this.#claimSpace(0, target)) {
       return this.#compact(target);
     }
     return unhinted === undefined ? undefined : this.#createHintJob(unhinted);
@@ -680,6 +682,7 @@ export class LogEngine implements Engine {
       reserve: this.#reserve,
     });
     this.#compacting = undefined;
+    this.#reserve.shrink(this.#writer.pendingBytes);
     this.#counts[result === "done" ? "compactions" : "compactionsFailed"]++;
     return result;
   }

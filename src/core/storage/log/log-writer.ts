@@ -194,8 +194,6 @@ export class LogWriter {
     const needsSync = options.sync === "always" || barriers.length > 0;
     if (pieces.length > 0 || createsFile) {
       const wasAllocated = reserve.isAllocated;
-      const resized = reserve.needsResize ? yield* reserve.resize() : "done";
-      if (resized !== "done") return resized;
       const created = segment.isCreated ? "done" : yield* this.#createSegmentFile(segment);
       if (created !== "done") return created;
       const views = pieces.map(({ chunk, from, to }) => chunk.bytes.subarray(from, to));

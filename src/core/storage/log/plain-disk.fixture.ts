@@ -60,6 +60,13 @@ export class PlainDisk implements Disk {
     this.#callbacks.push(() => result("done"));
   }
 
+  resize(file: string, bytes: number): boolean {
+    const resized = new Uint8Array(bytes);
+    resized.set(this.bytes(file).subarray(0, bytes));
+    this.files.set(file, resized);
+    return true;
+  }
+
   remove(file: string, from: number, result: (result: "done") => void): void {
     if (from === 0) this.files.delete(file);
     else if (this.files.has(file)) this.files.set(file, this.bytes(file).slice(0, from));

@@ -4,12 +4,12 @@
  *
  *     allocated ──an append finds the disk full──▶ released ──space is available──▶ allocated
  *
- * Its size follows the live data (see `reserveSize`). The writer resizes it before each batch, so
- * the disk never holds data for which the reserve is too small.
+ * Its size follows the live data (see `reserveSize`) and the pending writes. It grows before a
+ * write is accepted, because another process could take any space that is only known to be free.
  */
 import type { AppendResult, Disk } from "../disk.ts";
-import { neededReserve, reserveSize, type ReserveSizes } from "../reserve-size.ts";
-import type { DiskTask, DiskStep } from "./disk-task.ts";
+import { neededReserve, reserveSize, type ReserveSizes, roundedReserve } from "../reserve-size.ts";
+import { type DiskTask, type DiskStep, runTask } from "./disk-task.ts";
 
 export const RESERVE_FILE = "reserve";
 const PIECE_BYTES = 256 * 1024;
@@ -57,25 +57,48 @@ export class DiskReserve {
     return this.#isAllocated;
   }
 
-  get needsResize(): boolean {
-    return this.#isAllocated && this.#sizeFrom(this.#bytes) !== this.#bytes;
-  }
-
   /** A gain of fewer free bytes is too small for `fill` to notice. */
   get precisionBytes(): number {
     return this.#bytes / PARTS_MAX;
   }
 
   /**
-   * While the reserve is allocated, returns whether there is space for the pending writes, a new
-   * write, the growth of the reserve and the copies of a compaction, if necessary by releasing it.
+   * While the reserve is allocated, enlarges it for the pending writes, a new write and the copies
+   * of a compaction. If the disk has no space for that, it releases the reserve.
    */
-  covers(pendingBytes: number, newBytes: number, movedBytes: number): boolean {
-    const growth = neededReserve(this.#sizes, this.#liveBytes() + newBytes) - this.#bytes;
-    const written = pendingBytes + newBytes + Math.max(0, growth);
+  grow(pendingBytes: number, newBytes: number, movedBytes: number): void {
+    const written = pendingBytes + newBytes;
+    const neededBytes = Math.max(
+      neededReserve(this.#sizes, this.#liveBytes() + newBytes),
+      written / WRITERS_RATIO,
+      (written + movedBytes) / BURST_RATIO,
+    );
+    if (!this.#isAllocated || neededBytes <= this.#bytes) return;
+    const bytes = roundedReserve(this.#sizes, neededBytes);
+    if (bytes === this.#bytes || this.#disk.resize(RESERVE_FILE, bytes)) this.#bytes = bytes;
+    else {
+      // An error of the removal also fails the next append, which reports it.
+      runTask(this.#releaseAnd(undefined), () => {});
+      this.setSpent(pendingBytes);
+    }
+  }
+
+  /** Returns the space that neither the live data nor the pending writes need any more. */
+  shrink(pendingBytes: number): void {
+    if (!this.#isAllocated) return;
+    const forPending = roundedReserve(this.#sizes, pendingBytes / WRITERS_RATIO);
+    const bytes = Math.max(this.#sizeFrom(this.#bytes), forPending);
+    if (bytes < this.#bytes && this.#disk.resize(RESERVE_FILE, bytes)) this.#bytes = bytes;
+  }
+
+  /**
+   * Call this after `grow`. Returns whether there is space for these writes, if necessary by
+   * releasing the reserve. Beyond its largest size, only the free space can show that.
+   */
+  covers(writtenBytes: number, movedBytes: number): boolean {
     const beyond = Math.max(
-      written - this.#bytes * WRITERS_RATIO,
-      written + movedBytes - this.#bytes * BURST_RATIO,
+      writtenBytes - this.#bytes * WRITERS_RATIO,
+      writtenBytes + movedBytes - this.#bytes * BURST_RATIO,
     );
     return beyond <= 0 || beyond <= (this.#disk.freeBytes?.() ?? Infinity);
   }
@@ -122,15 +145,6 @@ export class DiskReserve {
     if (this.#isAllocated) [this.#bytes, this.#spentBytes] = [bytes, 0];
     else if (result === "full") result = yield* this.#measure(found, bytes);
     this.#isFilling = false;
-    return result;
-  }
-
-  /** Call this if `needsResize` is true. A reserve that cannot grow is released. */
-  *resize(): DiskTask<AppendResult> {
-    const bytes = this.#sizeFrom(this.#bytes);
-    const result = yield* this.#setLength(this.#bytes, bytes);
-    if (result === "full") return yield* this.#releaseAnd(undefined);
-    if (this.#isAllocated) this.#bytes = bytes;
     return result;
   }
 

@@ -106,6 +106,7 @@ test("address file: writes one file at a time and tolerates a full disk", async 
   const disk: Disk = {
     list: () => [],
     read: () => new Uint8Array(0),
+    resize: () => assert.fail("the file is never resized"),
     append: (file, _pieces, result) => later(`append ${file}`, result),
     sync: (file, result) => later(`sync ${file}`, result as (result: AppendResult) => void),
     remove: (file, _from, result) =>

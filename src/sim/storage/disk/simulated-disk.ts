@@ -95,6 +95,15 @@ export class SimulatedDisk implements Disk {
     this.#queues.add({ kind: "sync", name, unlinks, callback }, this.#syncMs());
   }
 
+  resize(name: string, bytes: number): boolean {
+    const file = this.#directory.open(name);
+    const added = bytes - file.cached.length;
+    if (added > 0 && !this.#hasSpaceFor(added)) return false;
+    if (added > 0) file.append(new Uint8Array(added));
+    else file.cut(bytes);
+    return true;
+  }
+
   remove(name: string, from: number, callback: (result: SyncResult) => void): void {
     this.#queues.add({ kind: "remove", name, from, callback }, this.#appendMs());
   }
