@@ -86,6 +86,8 @@ class AtomicBatchesChecker extends BaseChecker {
         readonly isHint: boolean;
       }
     | undefined;
+  /** The keys of the messages in the last frame, which all arrive before any is handled. */
+  #frame: { readonly node: NodeId; readonly at: Instant; readonly keys: Set<Key> } | undefined;
   /** By coordinator and ID. The writes of a range read are repairs, and not batches. */
   readonly #rangeReads: Set<string> = new Set();
   #crashes = 0;
@@ -111,8 +113,9 @@ class AtomicBatchesChecker extends BaseChecker {
       onReceive: (_from, node, message, at) => {
         const [rows, isHint] = [rowsIn(message), message.kind === "hint"];
         this.#handling = undefined;
+        const unshared = this.#newInFrame(node, at, rows);
         if (rows.length <= 1) return;
-        const lacked = rows.flatMap((row) => {
+        const lacked = unshared.flatMap((row) => {
           if (this.#has(node, row, isHint)) return [];
           const before = this.#stored(node, row, isHint) ?? EMPTY_RECORD;
           return { ...row, merged: before.join(row.delta) };
@@ -139,6 +142,17 @@ class AtomicBatchesChecker extends BaseChecker {
       }
       this.#report(items, `ends with ${reached.length} of its ${rows.length} rows`);
     }
+  }
+
+  /** Two deletes of a key have the same delta, so its row cannot show which of them was stored. */
+  #newInFrame(node: NodeId, at: Instant, rows: readonly Row[]): readonly Row[] {
+    if (this.#frame?.node !== node || this.#frame.at !== at) {
+      this.#frame = { node, at, keys: new Set() };
+    }
+    const { keys } = this.#frame;
+    const unshared = rows.filter(({ key, delta }) => !delta.isTombstone || !keys.has(key));
+    for (const { key } of rows) keys.add(key);
+    return unshared;
   }
 
   #onSend(from: NodeId, rows: readonly Row[]): void {
