@@ -9,8 +9,11 @@ import { FAST_LATENCY } from "./disk/disk-latency.ts";
 import type { SimulatedDisk } from "./disk/simulated-disk.ts";
 import type { Corruption, StorageFaults } from "./simulated-storage.ts";
 
-/** A longer read is a fault, because it can use up the timeout of its request. */
-const HEALTHY_READ_MS_MAX = 80;
+/**
+ * A longer read is a fault. A request can wait for the reads of three nodes in a row, and must
+ * still end before its coordinator asks a fallback.
+ */
+const HEALTHY_READ_MS_MAX = 20;
 
 /** A name that matches no file. */
 const NO_FILE = "";

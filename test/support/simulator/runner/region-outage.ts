@@ -29,8 +29,6 @@ const VERIFY_WITHIN_MS = 180_000;
 const REPLY_WITHIN_MS = 10_000;
 const BOOT_WITHIN_MS = 60_000;
 const KEYS = 4;
-/** On a slow disk, a request waits for the reads of two nodes, which can take this many means. */
-const SLOW_READS = 10;
 
 export interface OutageFinding {
   readonly verdict: "safety" | "liveness";
@@ -183,8 +181,7 @@ export class RegionOutage {
         this.#keys.add(key);
         const elapsedMs = sim.now - invokedAt;
         if (this.#excused.has(key)) continue;
-        const readsMs = SLOW_READS * sim.settings.disk.readMsMean;
-        if (status === "ok" && elapsedMs < sim.config.fallbackDelayMs + readsMs) continue;
+        if (status === "ok" && elapsedMs < sim.config.fallbackDelayMs) continue;
         const request = `the local ${operation.entry.operation} of ${key} through ${node}`;
         this.#fail(`${request} ended with ${code ?? status} after ${Math.round(elapsedMs)} ms`);
       }
