@@ -131,6 +131,12 @@ test("a scan of one node gets only the values that its listing cannot carry", as
     assert.deepEqual(Object.fromEntries(entries), { plain: "a", empty: "", expiring: "b", large });
     assert.equal((await reads()) - before, 1);
   }
+  // A listed value says nothing about a level or a session, so such a scan gets every key.
+  for (const options of [{ r: "all" }, { session: true }] as const) {
+    const before = (await db.status())[0]!.requests.reads;
+    await db.bucket("default", text).scan(options).toArray();
+    assert.equal((await db.status())[0]!.requests.reads - before, 4);
+  }
 });
 
 test("a put that needs no sync takes one turn of the event loop", async (t) => {

@@ -98,3 +98,15 @@ test("scan: losing one node mid-scan loses no key, and losing two of three fails
   const result = await textsOf(db).keys({ r: "one" }).toArray();
   assert.deepEqual(result.map(String).toSorted(), keys.toSorted());
 });
+
+test("scan: a replica lists no values, even if a get would read only that replica", async (t) => {
+  const cluster = await LocalCluster.start({ count: 3, settings: { request: { r: 1 } } });
+  t.after(() => cluster.stop());
+  await using db = await open({ cluster: cluster.addresses });
+  await db.put("k", "v", { w: "all" });
+  const reads = async (): Promise<number> =>
+    (await db.status()).reduce((sum, { requests }) => sum + requests.reads, 0);
+  const before = await reads();
+  assert.deepEqual(await db.bucket("default").scan().toArray(), [{ key: "k", value: "v" }]);
+  assert.ok((await reads()) > before, "the scan has used a listed value");
+});
