@@ -1,12 +1,15 @@
 /**
- * Compares BullMQ on three in-memory nodes with BullMQ on a Redis primary that has two replicas.
- * One producer adds empty jobs, and then one worker completes them. Redis replicates
- * asynchronously here, because BullMQ does not send `WAIT`.
+ * Compares queues on three in-memory nodes with BullMQ on those nodes, and on a Redis primary that
+ * has two replicas. One producer adds empty jobs, and then the workers complete them. Redis
+ * replicates asynchronously here, because BullMQ does not send `WAIT`.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Queue, Worker } from "bullmq";
+import { connect, type Queue as GrammeQueue, type Store } from "#src/client/index.ts";
+import { mapConcurrent } from "#src/client/request/map-concurrent.ts";
 import { table, measuredOf } from "./report.ts";
 import { startGrammeRedis } from "./stores/gramme.ts";
 import { cpuMicroseconds } from "./stores/processes.ts";
@@ -21,61 +24,154 @@ export interface JobsCell {
   readonly cpuUs: number;
 }
 
+type Result = Omit<JobsCell, "name">;
+
+export interface JobsReport {
+  readonly cells: readonly JobsCell[];
+  /** By how many milliseconds each delayed job has started after its time, in ascending order. */
+  readonly latenessMs: ReadonlyMap<string, readonly number[]>;
+}
+
 const JOBS = 3_000;
 const CONCURRENCY = 64;
+const WAITING_JOBS = 1_000_000;
+const JOBS_PER_TRANSACTION = 500;
+const TIMED = { jobs: 500, withinMs: 10_000 };
+const DAY_MS = 86_400_000;
 
 /**
- * With `profileDir`, one more round runs under the profiler and is not counted. `baseline` is
- * another built checkout, which is measured in the same rounds.
+ * With `profileDir`, one more round of each kind runs under the profiler and is not counted.
+ * `baseline` is another built checkout, on which BullMQ is measured in the same rounds.
  */
 export async function benchJobs(
   rounds: number,
   profileDir?: string,
   baseline?: string,
-): Promise<readonly JobsCell[]> {
+): Promise<JobsReport> {
   const dir = mkdtempSync(join(tmpdir(), "gramme-jobs-"));
-  const gramme = await startGrammeRedis({ profileDir });
-  const others = baseline === undefined ? [] : [await startGrammeRedis({ checkout: baseline })];
-  const stores = [gramme, ...others, await startRedis(dir, false)];
-  const results = stores.map((): Omit<JobsCell, "name">[] => []);
+  const [gramme, full] = [await startGrammeRedis({ profileDir }), await startGrammeRedis()];
+  const old = baseline === undefined ? undefined : await startGrammeRedis({ checkout: baseline });
+  const redis = await startRedis(dir, false);
+  const [db, fullDb] = [await connect(gramme.addresses), await connect(full.addresses)];
+  const grouped = db.group("jobs").queue("grouped");
+  const [sharded, ordered] = [
+    db.queue("sharded"),
+    db.group("jobs").queue("ordered", undefined, { ordered: true }),
+  ];
+  const crowded = fullDb.group("jobs").queue("crowded");
+  const bullOn = (store: RedisStore) => (round: number) => runBull(store, `{jobs${round}}`, round);
+  const contenders = new Map<string, (round: number) => Promise<Result>>([
+    ["Queue in a group", () => runQueue(gramme, grouped)],
+    ["The same, with four workers", () => runQueue(gramme, grouped, 4)],
+    ["The same, with 1,000,000 delayed jobs", () => runQueue(full, crowded)],
+    ["The same, ordered", () => runQueue(gramme, ordered)],
+    ["Sharded queue", () => runQueue(gramme, sharded)],
+    ["BullMQ on Gramme", bullOn(gramme)],
+    ...(old ? [["BullMQ on the baseline", bullOn(old)] as const] : []),
+    ["BullMQ on Redis", bullOn(redis)],
+  ]);
+  const results = new Map([...contenders.keys()].map((name): [string, Result[]] => [name, []]));
   try {
-    // The first round is the warm-up. The clients use another node in each round.
+    const latenessMs = new Map([
+      ["In a group", await latenessOf(grouped)],
+      ["Sharded", await latenessOf(sharded)],
+    ]);
+    await addDelayedJobs(fullDb, crowded);
+    // The first round is the warm-up. The clients of BullMQ use another node in each round.
     for (let round = 0; round <= rounds; round++) {
-      const order = [...stores.entries()];
-      for (const [at, store] of round % 2 === 0 ? order : order.toReversed()) {
-        const result = await runJobs(store, `{jobs${round}}`, round);
-        if (round > 0) results[at]!.push(result);
+      for (const [name, run] of round % 2 === 0 ? contenders : [...contenders].toReversed()) {
+        const result = await run(round);
+        if (round > 0) results.get(name)!.push(result);
       }
     }
     if (profileDir !== undefined) {
-      await gramme.profile("jobs", () => runJobs(gramme, "{profile}", 0));
+      await gramme.profile("queue", () => runQueue(gramme, grouped));
+      await gramme.profile("bullmq", () => runBull(gramme, "{profile}", 0));
     }
+    const cells = [...results].map(([name, all]) => ({
+      name,
+      rate: measuredOf(all.map(({ rate }) => rate)).median,
+      cpuUs: measuredOf(all.map(({ cpuUs }) => cpuUs)).median,
+    }));
+    return { cells, latenessMs };
   } finally {
-    await Promise.all(stores.map((store) => store.stop()));
+    await Promise.all([db.close(), fullDb.close()]);
+    await Promise.all([gramme, full, old, redis].map(async (store) => store?.stop()));
     rmSync(dir, { recursive: true });
   }
-  return ["Gramme", ...others.map(() => "Baseline"), "Redis"].map((name, at) => ({
-    name,
-    rate: measuredOf(results[at]!.map(({ rate }) => rate)).median,
-    cpuUs: measuredOf(results[at]!.map(({ cpuUs }) => cpuUs)).median,
-  }));
 }
 
-export function formatJobs(cells: readonly JobsCell[]): string {
-  const others = cells.slice(1);
-  const rows = cells.map(({ name, rate, cpuUs }) => {
+export function formatJobs({ cells, latenessMs }: JobsReport): string {
+  const others = cells.filter(({ name }) => name.startsWith("BullMQ"));
+  const rates = cells.map(({ name, rate, cpuUs }) => {
     const ratios = others.map((other) => (rate / other.rate).toFixed(2));
     return [name, rate.toFixed(0), ...ratios, cpuUs.toFixed(0)];
   });
   const titles = others.map(({ name }) => `÷ ${name}`);
-  return table(["Store", "Jobs/s", ...titles, "Server CPU per job, µs"], rows, 1);
+  const lateness = [...latenessMs].map(([name, all]) => {
+    return [
+      name,
+      ...[0, 0.5, 0.99, 1].map((share) => `${all[Math.ceil(share * (all.length - 1))]}`),
+    ];
+  });
+  return [
+    table(["Queue", "Jobs/s", ...titles, "Server CPU per job, µs"], rates, 1),
+    table(
+      ["Start after the job's time, ms", "Earliest", "Median", "99th percentile", "Latest"],
+      lateness,
+      1,
+    ),
+  ].join("\n\n");
 }
 
-async function runJobs(
-  { ports, pids }: RedisStore,
-  name: string,
-  round: number,
-): Promise<Omit<JobsCell, "name">> {
+/** The jobs have 100 tenants. The time ends when the last completion is stored. */
+async function runQueue(
+  { pids }: RedisStore,
+  queue: GrammeQueue<unknown>,
+  workers = 1,
+): Promise<Result> {
+  const [startedAt, cpuBefore] = [performance.now(), cpuMicroseconds(pids)];
+  const numbers = [...Array(JOBS).keys()];
+  await mapConcurrent(numbers, (job) => queue.enqueue([job % 100, job], {}), CONCURRENCY);
+  const stop = new AbortController();
+  let count = 0;
+  const options = { concurrency: CONCURRENCY / workers, signal: stop.signal };
+  const handler = (): unknown => ++count === JOBS && stop.abort();
+  await Promise.all(Array.from({ length: workers }, () => queue.work(handler, options)));
+  const rate = (JOBS * 1_000) / (performance.now() - startedAt);
+  return { rate, cpuUs: (cpuMicroseconds(pids) - cpuBefore) / JOBS };
+}
+
+async function addDelayedJobs(db: Store, queue: GrammeQueue<unknown>): Promise<void> {
+  const batches = [...Array(WAITING_JOBS / JOBS_PER_TRANSACTION).keys()];
+  const add = (batch: number): Promise<void> =>
+    db.transaction((tx) => {
+      for (let job = 0; job < JOBS_PER_TRANSACTION; job++) {
+        tx.in(queue).enqueue([`tenant ${batch}/${job}`], {}, { delayMs: DAY_MS });
+      }
+    });
+  await mapConcurrent(batches, add, 2);
+}
+
+/** The jobs are enqueued while the worker is idle, each up to a second before its time. */
+async function latenessOf(queue: GrammeQueue<unknown>): Promise<number[]> {
+  const stop = new AbortController();
+  const latenessMs: number[] = [];
+  const worker = queue.work(
+    ({ value }) => latenessMs.push(Date.now() - Number(value)) === TIMED.jobs && stop.abort(),
+    { signal: stop.signal },
+  );
+  await queue.get("declared");
+  for (let job = 0; job < TIMED.jobs; job++) {
+    await sleep((2 * Math.random() * TIMED.withinMs) / TIMED.jobs);
+    const at = Date.now() + Math.floor(1_000 * Math.random() ** 3);
+    await queue.enqueue([job], at, { at });
+  }
+  await worker;
+  return latenessMs.sort((one, other) => one - other);
+}
+
+async function runBull({ ports, pids }: RedisStore, name: string, round: number): Promise<Result> {
   const connection = { host: "127.0.0.1", port: ports[round % ports.length]! };
   const queue = new Queue(name, { connection });
   const options = { connection, concurrency: CONCURRENCY, autorun: false };

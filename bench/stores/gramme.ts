@@ -18,6 +18,8 @@ export interface GrammeOptions {
 }
 
 export interface GrammeRedisStore extends RedisStore {
+  /** The addresses of the native ports. */
+  readonly addresses: readonly string[];
   /** Writes a CPU profile of each node during `run`. It requires the option `profileDir`. */
   readonly profile: (name: string, run: () => Promise<unknown>) => Promise<void>;
 }
@@ -46,6 +48,7 @@ export async function startGrammeRedis(options: GrammeOptions = {}): Promise<Gra
   return {
     ...store,
     ports,
+    addresses: nodes.addresses,
     profile: (name, run) => profile(nodes, profileDir!, name, run),
   };
 }

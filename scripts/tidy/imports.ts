@@ -74,6 +74,7 @@ const PACKAGES: readonly (readonly [folder: string, packages: RegExp])[] = [
   ["src/gateway/grpc/", /^(@bufbuild\/protobuf|@connectrpc\/connect)/],
   ["src/net/", /^@opentelemetry\/api$/],
   ["src/rich-json/", /^superjson$/],
+  ["src/client/api/queues/", /^croner$/],
   ["src/server/config/", /^yaml$/],
   ["src/server/disk/", /^(lmdb|@harperfast\/rocksdb-js)$/],
 ];

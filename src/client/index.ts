@@ -54,6 +54,7 @@ export type {
   DynamoOptions,
   MergeOptions,
   OpenBucket,
+  OpenQueue,
   QuorumOptions,
 } from "./api/buckets/bucket-group.ts";
 export type {
@@ -106,6 +107,19 @@ export type {
   ConsumeOptions,
   HandledChange,
 } from "./api/handlers/handler-contract.ts";
+export type { Queue } from "./api/queues/queue.ts";
+export type {
+  EnqueueOptions,
+  Job,
+  JobFailure,
+  JobInfo,
+  JobState,
+  JobTime,
+  QueueOptions,
+  ScheduleOptions,
+  TransactionQueue,
+  WorkOptions,
+} from "./api/queues/queue-contract.ts";
 export type { Changes } from "./api/changes.ts";
 export type { ChangeBatch, ChangesOptions, WatchOptions } from "./api/feed-contract.ts";
 export type { JournalSettings } from "../core/model/ring/catalogue.ts";

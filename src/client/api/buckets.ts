@@ -13,7 +13,12 @@ import { CallQueue } from "../request/call-queue.ts";
 import { CallRuns } from "../request/call-runs.ts";
 import { JSON_OR_TEXT } from "../request/json-codec.ts";
 import { BucketAccess } from "./buckets/bucket-access.ts";
-import { type BucketGroup, BucketOpener, type OpenBucket } from "./buckets/bucket-group.ts";
+import {
+  type BucketGroup,
+  BucketOpener,
+  type OpenBucket,
+  type OpenQueue,
+} from "./buckets/bucket-group.ts";
 import { type Confirm, confirmInCatalogue, Declarations } from "./buckets/declaration.ts";
 import { DynamoBucket } from "./buckets/dynamo-bucket.ts";
 import { KeyQueue } from "./key-queue.ts";
@@ -50,6 +55,20 @@ export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
    * ```
    */
   readonly bucket: OpenBucket;
+  /**
+   * Returns a handle to the named queue. The codec defaults to JSON. The call sends no request. The
+   * queue is sharded by the first part of its keys, unless you open it in a {@link Buckets.group}.
+   *
+   * @example
+   * ```ts
+   * const mails = db.queue("mails", json<Mail>());
+   * await db.transaction((tx) => {
+   *   tx.in(orders).put(["ada", 17], order);
+   *   tx.in(mails).enqueue(["ada", 17], mail, { delayMs: 60_000 });
+   * });
+   * ```
+   */
+  readonly queue: OpenQueue;
   readonly #scope: OpenStoreScope;
   readonly #access: BucketAccess<unknown>;
   readonly #declarations: Declarations;
@@ -78,7 +97,7 @@ export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
     };
     this.#declarations = new Declarations(backend, confirm);
     this.#opener = new BucketOpener(scope, this.#declarations);
-    this.bucket = this.#opener.in(undefined);
+    ({ bucket: this.bucket, queue: this.queue } = this.#opener.in(undefined));
   }
 
   /**
@@ -96,7 +115,7 @@ export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
     if (typeof name !== "string" || checkKey(name, "any") !== undefined) {
       throw invalidOption("the name of a group", "1 to 64 characters from A-Z a-z 0-9 . _ -", name);
     }
-    return { name, bucket: this.#opener.in(name) };
+    return { name, ...this.#opener.in(name) };
   }
 
   /**

@@ -76,6 +76,7 @@ export class TransactionAttempt {
   /** A key that was read in two versions has two checks, of which one must fail. */
   readonly #checks: Map<string, AtomicCheck> = new Map();
   readonly #writes: Map<Key, KeyWrites> = new Map();
+  readonly #appended: (readonly AtomicItem[])[] = [];
   readonly #deferred: Promise<unknown>[] = [];
   #failure: { readonly error: unknown } | undefined = undefined;
   #hasEnded = false;
@@ -94,7 +95,7 @@ export class TransactionAttempt {
   }
 
   get hasWrites(): boolean {
-    return this.#writes.size > 0;
+    return this.#writes.size > 0 || this.#appended.some((items) => items.length > 0);
   }
 
   /** Runs the application's callback, and refuses the calls that it makes without the attempt. */
@@ -243,6 +244,12 @@ export class TransactionAttempt {
     this.#deferred.push(write().catch((error: unknown) => (this.#failure ??= { error })));
   }
 
+  /** Adds writes that the attempt never reads, and that may take time to prepare. */
+  append(prepare: () => Promise<readonly AtomicItem[]>): void {
+    const at = this.#appended.push([]) - 1;
+    this.defer(async () => (this.#appended[at] = await prepare()));
+  }
+
   /**
    * Rejects further reads and writes. Returns the first failure of a read or a deferred write,
    * which counts even if the callback has caught it, because no check stands for a read that has
@@ -257,7 +264,7 @@ export class TransactionAttempt {
   /** The checks of everything that the attempt has read, and its writes. */
   get batch(): AtomicBatch {
     const items = [...this.#writes.values()].flatMap((writes) => writes.items);
-    return { checks: [...this.#checks.values()], items };
+    return { checks: [...this.#checks.values()], items: items.concat(...this.#appended) };
   }
 
   #itemsOf(key: Key): readonly AtomicItem[] {

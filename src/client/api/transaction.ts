@@ -65,7 +65,7 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
   }
 
   /**
-   * Returns this transaction for another bucket, with that bucket's types, or the queries of an
+   * Returns this transaction for another bucket or a queue, with its types, or the queries of an
    * index. The buckets must be linearizable. They must also be in one group, or else all keys must
    * have the same first part.
    *
@@ -79,7 +79,7 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
     if (typeof bucketOrIndex?.["~join"] === "function") {
       return bucketOrIndex["~join"](this.#attempt);
     }
-    throw invalidOption("the argument of tx.in", "a bucket or an index", bucketOrIndex);
+    throw invalidOption("the argument of tx.in", "a bucket, a queue or an index", bucketOrIndex);
   }
 
   /**

@@ -3,8 +3,11 @@ import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
+import type { ClientClock } from "../request/clock.ts";
 
 export interface RowBackend {
+  /** Set by a backend that runs in virtual time. */
+  readonly clock?: ClientClock;
   /** The region to which the local levels refer. */
   readonly region?: string;
   layout(): Layout;

@@ -555,6 +555,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
     {
       kind: "index-response",
       id: 1,
+      wallMs: 4,
       epoch: 2,
       r: "quorum",
       progress: 1_000,

@@ -39,6 +39,8 @@ export interface IndexRequest extends IndexQuery {
 export interface IndexResponse extends IndexResult {
   readonly kind: "index-response";
   readonly id: number;
+  /** The member's wall time, with which a client compares the times in the index. */
+  readonly wallMs: number;
 }
 
 const paths = where(list(u8, utf8Text(3 * INDEX_PATH_LENGTH_MAX)), (each) => {
@@ -84,6 +86,7 @@ export const INDEX_RESPONSE: MessageSchema<IndexResponse, FrameKind> = {
   code: FRAME_KIND.indexResponse,
   fields: {
     id: u64,
+    wallMs: u64,
     epoch: varint,
     r: level,
     progress: inRange(varint, 0, COMPLETE),

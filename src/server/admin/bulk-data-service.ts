@@ -164,7 +164,8 @@ export class BulkDataService {
     if (request.kind === "index-request") {
       const result = this.#host.readIndex(request);
       if (result === undefined) return this.#reject(request, requester, "busy");
-      const response = { kind: "index-response", id: request.id, ...result } as const;
+      const wallMs = Math.floor(this.#host.wallMs());
+      const response = { kind: "index-response", id: request.id, wallMs, ...result } as const;
       return this.#respondToRead(request, requester, request.bucket, response);
     }
     if (request.kind === "journal-request") {

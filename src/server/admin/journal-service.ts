@@ -4,6 +4,8 @@
  *     journal-request            a slice of the journal, at once
  *     journal-request, waiting   no entries, once a matching one exists or a second has passed
  *
+ * The response to a waiting request has `hasMore` if there is such an entry, or a hole.
+ *
  * The number of waiting requests is limited. At the limit, the client with the most loses one, so
  * that it cannot lock out the others.
  */
@@ -85,11 +87,13 @@ export class JournalService {
     const bytesMax = request.prefix === "" ? 1 : SLICE_BYTES_MAX;
     // A late report of the consumer would undo a newer one, or the consumer's removal.
     const result = this.#host.readJournal({ ...request, after, bytesMax, consumer: "" });
-    if (result !== undefined && result.entries.length === 0 && !result.hasMore && !isDue) {
+    const hasMore =
+      !!result && (result.entries.length > 0 || result.hasMore || result.from > after);
+    if (result !== undefined && !hasMore && !isDue) {
       waiting.after = result.upTo;
       return false;
     }
-    const nothing = { from: request.after, upTo: request.after, entries: EMPTY_BYTES };
+    const nothing = { from: request.after, upTo: request.after, entries: EMPTY_BYTES, hasMore };
     respond(result && this.#response(request, { ...result, ...nothing }));
     return true;
   }

@@ -112,6 +112,12 @@ export class BucketAccess<V> {
     return new BucketAccess({ scope, name, codec, merge, records });
   }
 
+  /** Returns this handle for the last requests of a worker, which a closing store still sends. */
+  whileClosing(): BucketAccess<V> {
+    const scope = { ...this.scope, isClosed: false };
+    return new BucketAccess({ ...(this as AccessParts<V>), scope, declaration: this.#declaration });
+  }
+
   ref(key: UserKey): KeyRef {
     return { scope: this.scope, declaration: this.#declaration, key: toFullKey(this.name, key) };
   }

@@ -8,7 +8,7 @@ import {
 } from "../../../core/model/ring/catalogue.ts";
 import { checkNames, invalidOption } from "../../request/call-options.ts";
 import { type Codec, withReadBack } from "../../request/codec.ts";
-import { GrammeError } from "../../request/gramme-error.ts";
+import { GrammeError, kindMismatch } from "../../request/gramme-error.ts";
 import { json, JSON_OR_TEXT } from "../../request/json-codec.ts";
 import type { Resolver } from "../../request/resolver.ts";
 import { toFullKey, type UserKey } from "../../request/user-key.ts";
@@ -16,6 +16,8 @@ import { BucketAccess } from "./bucket-access.ts";
 import { Declaration, type Declarations, type StatedSettings } from "./declaration.ts";
 import { DynamoBucket, MergingBucket } from "./dynamo-bucket.ts";
 import { consumerRecords, LinearizableBucket } from "./linearizable-bucket.ts";
+import { Queue } from "../queues/queue.ts";
+import type { QueueOptions } from "../queues/queue-contract.ts";
 import type { StoreScope } from "../store-scope.ts";
 
 /** The settings that both {@link DynamoOptions} and {@link MergeOptions} can declare. */
@@ -76,12 +78,23 @@ export interface OpenBucket {
   ): DynamoBucket<V, K, Input>;
 }
 
+/** The method `queue` of a store and of a group. */
+export type OpenQueue = <V = unknown, K extends UserKey = UserKey, Input = V>(
+  name: string,
+  codec?: Codec<V, Input>,
+  options?: QueueOptions,
+) => Queue<V, K, Input>;
+
 /** Buckets that share one partition. Get one from {@link Buckets.group}. */
 export interface BucketGroup {
   /** The name of the group. */
   readonly name: string;
   /** Like {@link Buckets.bucket}. The first call of the handle puts the bucket into the group. */
   readonly bucket: OpenBucket;
+  /**
+   * Like {@link Buckets.queue}. A transaction can then use the queue with any bucket of the group.
+   */
+  readonly queue: OpenQueue;
 }
 
 type AnyBucketOptions = QuorumOptions &
@@ -111,11 +124,25 @@ export class BucketOpener {
     this.#declarations = declarations;
   }
 
-  in(group: string | undefined): OpenBucket {
-    const open = (name: string, codec?: Codec<unknown>, options: AnyBucketOptions = {}): object => {
-      return this.#open(group, name, codec, options);
+  in(group: string | undefined): Omit<BucketGroup, "name"> {
+    const bucket = (
+      name: string,
+      codec?: Codec<unknown>,
+      options: AnyBucketOptions = {},
+    ): object => {
+      const access = this.#open(group, name, codec, options);
+      if (access.kind === "linearizable") return new LinearizableBucket(access);
+      return access.merge === undefined ? new DynamoBucket(access) : new MergingBucket(access);
     };
-    return open as OpenBucket;
+    const queue = (name: string, codec?: Codec<unknown>, options: QueueOptions = {}): object => {
+      const access = this.#open(group, name, codec, {});
+      if (access.kind === "dynamo") throw kindMismatch(name, "a queue");
+      checkNames("a queue", options, new Set(["ordered"]));
+      const { ordered = false } = options;
+      if (typeof ordered !== "boolean") throw invalidOption("ordered", "true or false", ordered);
+      return new Queue(access, ordered);
+    };
+    return { bucket: bucket as OpenBucket, queue: queue as OpenQueue };
   }
 
   #open(
@@ -123,7 +150,7 @@ export class BucketOpener {
     name: string,
     codec: Codec<unknown> = name === DEFAULT_BUCKET ? JSON_OR_TEXT : json(),
     options: AnyBucketOptions,
-  ): object {
+  ): BucketAccess<unknown> {
     if (typeof name !== "string") throw invalidOption("the name of a bucket", "a string", name);
     toFullKey(name, "any");
     if (typeof codec?.encode !== "function" || typeof codec.decode !== "function") {
@@ -135,7 +162,7 @@ export class BucketOpener {
     const stated = statedSettings(name, group, options);
     const { merge } = options;
     if (merge !== undefined) this.#registerResolver(name, merge.name);
-    const access = new BucketAccess({
+    return new BucketAccess({
       scope: this.#scope,
       name,
       codec: withReadBack(codec),
@@ -143,8 +170,6 @@ export class BucketOpener {
       declaration: new Declaration(this.#declarations, name, stated),
       records: consumerRecords,
     });
-    if (stated.kind === "linearizable") return new LinearizableBucket(access);
-    return merge === undefined ? new DynamoBucket(access) : new MergingBucket(access);
   }
 
   #registerResolver(bucket: string, name: string): void {

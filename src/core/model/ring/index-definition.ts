@@ -24,6 +24,11 @@ export type IndexDefinitions = Readonly<Record<string, IndexDefinition>>;
 export type IndexChanges = Readonly<Record<string, IndexDefinition | null>>;
 
 export const PARTITION_KEY_PATH = "@partitionKey";
+/** A bucket that has this index is a queue. See docs/internals/queues.md. */
+export const QUEUE_INDEX = "queue";
+export const QUEUE_INDEXES: IndexDefinitions = {
+  [QUEUE_INDEX]: { paths: ["state", "lane", "at"] },
+};
 const INDEX_PATHS_MAX = 4;
 export const INDEX_PATH_LENGTH_MAX = 100;
 const BUCKET_INDEXES_MAX = 16;
@@ -39,6 +44,12 @@ export const UNIQUE_STAGES: readonly Omit<IndexDefinition, "paths">[] = [
   { unique: true, isUnverified: true },
   { unique: true },
 ];
+
+export function isQueue(settings: { readonly indexes?: IndexDefinitions } | undefined): boolean {
+  return (
+    settings?.indexes?.[QUEUE_INDEX]?.paths.join() === QUEUE_INDEXES[QUEUE_INDEX]!.paths.join()
+  );
+}
 
 /** Returns a position in `UNIQUE_STAGES`. */
 export function stageOf(index: IndexDefinition | undefined): number {

@@ -1,0 +1,485 @@
+/**
+ * Implements `Queue.work`. See docs/internals/queues.md.
+ *
+ *     scheduled ─▶ enqueues a job
+ *     delayed ──── its time ──▶ ready ── claim ──▶ running ── returns ──▶ removed
+ *        ▲        waiting ──── its turn ─────────▶    │
+ *        └──────── throws, or the lease expires ──────┴── no retry left ──▶ dead
+ *
+ * One loop claims ready jobs. One loop for each state with a time moves the jobs whose time has
+ * come. Every step is a conditional write, so workers need to know nothing of each other.
+ */
+import { callOf } from "../../../core/commands/command.ts";
+import { READ_RANGE_SIGNATURE, REMOVE_PARTS_SIGNATURE } from "../../../core/commands/signatures.ts";
+import { TTL_MS_MAX } from "../../../core/model/ring/catalogue.ts";
+import { AFTER_ALL, entryAt } from "../../../core/model/ring/index-entry.ts";
+import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
+import { encodePart } from "../../../core/model/ring/tuple.ts";
+import { commandItem } from "../../../core/protocol/atomic-batch.ts";
+import { INDEX_PAGE_MAX } from "../../../core/protocol/index-page.ts";
+import { closed } from "../../request/call.ts";
+import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";
+import type { ClientClock } from "../../request/clock.ts";
+import { GrammeError } from "../../request/gramme-error.ts";
+import { toUserKey } from "../../request/user-key.ts";
+import type { BucketAccess } from "../buckets/bucket-access.ts";
+import { sendCommand } from "../key-request.ts";
+import { pause } from "../named-consumer.ts";
+import {
+  addItems,
+  deleteItem,
+  inState,
+  internalKey,
+  isInternal,
+  newId,
+  orderEntryOf,
+  putItem,
+  tenantOf,
+} from "./job-record.ts";
+import { afterLane, isOutage, JobStore, type Listed, type StoredJob } from "./job-store.ts";
+import type { Job, JobFailure, WorkOptions } from "./queue-contract.ts";
+import { QueueSignal } from "./queue-signal.ts";
+import {
+  afterFailure,
+  BACKOFF_MS_MAX,
+  type JobContext,
+  messageOf,
+  OUTAGE_PAUSE_MS,
+  RunningJob,
+  type WorkSettings,
+} from "./running-job.ts";
+import { nextTimeOf } from "./schedules.ts";
+
+/** A timer of Node.js cannot be longer than 24 days. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
+const SETTINGS: Record<keyof WorkSettings, readonly [initial: number, min: number, max: number]> = {
+  concurrency: [16, 1, 10_000],
+  retries: [5, 0, Infinity],
+  backoffMs: [1_000, 0, BACKOFF_MS_MAX],
+  timeoutMs: [15 * 60_000, 1, TIMER_MS_MAX],
+  leaseMs: [30_000, 1_000, TIMER_MS_MAX],
+  deadLetterTtlMs: [14 * 86_400_000, 1, TTL_MS_MAX],
+};
+const OPTIONS: ReadonlySet<string> = new Set([...Object.keys(SETTINGS), "signal", "onError"]);
+
+/** The states with a time. While the queue is busy, each is listed at this interval. */
+const LIST_GAP_MS = { delayed: 50, scheduled: 200, running: 500 } as const;
+type TimedState = keyof typeof LIST_GAP_MS;
+
+/**
+ * Nothing sleeps longer, so a jump of the time or a deleted record delays a job by at most this.
+ */
+const SLEEP_MS_MAX = 60_000;
+const TIMED_PAGE = { first: 16, backlog: 256 };
+const SPREAD_MAX = 16;
+/** A job whose lease has expired this often may be what ends its workers. */
+const SUSPECT_EXPIRIES = 2;
+
+/** Lets one loop sleep until it may have work. A call of `set` is never lost. */
+class Wakeup {
+  #isSet = false;
+  #resolve: () => void = () => {};
+
+  set(): void {
+    this.#isSet = true;
+    this.#resolve();
+  }
+
+  clear(): void {
+    this.#isSet = false;
+  }
+
+  async wait(clock: ClientClock, ms: number): Promise<void> {
+    if (this.#isSet || ms <= 0) return;
+    const cancel = clock.after(Math.min(ms, SLEEP_MS_MAX), () => this.#resolve());
+    await new Promise<void>((resolve) => (this.#resolve = resolve));
+    cancel();
+  }
+}
+
+export class Worker implements JobContext {
+  readonly jobs: JobStore;
+  readonly settings: WorkSettings;
+  readonly #access: BucketAccess<unknown>;
+  readonly #handler: (job: Job<unknown>) => unknown;
+  readonly #options: WorkOptions;
+  readonly #stopping: AbortController = new AbortController();
+  readonly #signal: QueueSignal;
+  readonly #wakeups = {
+    ready: new Wakeup(),
+    delayed: new Wakeup(),
+    scheduled: new Wakeup(),
+    running: new Wakeup(),
+  };
+  /** The keys that are being claimed or run, and how many of them each tenant has. */
+  readonly #taken: Set<Key> = new Set();
+  readonly #tenants: Map<Key, number> = new Map();
+  readonly #running: Map<RunningJob, Promise<void>> = new Map();
+  /** The ready jobs before this position have had their turn in the current cycle. */
+  #after: string | undefined = undefined;
+  /** Whether the current cycle may have left jobs that this worker could take. */
+  #needsAnotherCycle = false;
+  /** The number of places in the index among which this worker chooses, to avoid other workers. */
+  #spread = 1;
+  #hasLostClaim = false;
+  #runsSuspect = false;
+  #failure: { readonly error: unknown } | undefined = undefined;
+
+  constructor(
+    access: BucketAccess<unknown>,
+    handler: (job: Job<unknown>) => unknown,
+    options: WorkOptions,
+  ) {
+    if (typeof handler !== "function") throw invalidOption("the handler", "a function", handler);
+    this.settings = settingsOf(options);
+    this.#access = access;
+    this.#handler = handler;
+    this.#options = options;
+    this.jobs = new JobStore(access.whileClosing());
+    this.#signal = new QueueSignal(this.jobs, this.#stopping.signal, () => this.#wakeAll());
+  }
+
+  async run(): Promise<void> {
+    const { signal } = this.#options;
+    const { feeds } = this.#access.journals();
+    const end = async (): Promise<void> => {
+      this.#stop();
+      for (const job of this.#running.keys()) job.interrupt(closed());
+      await ended;
+    };
+    const entry = { prefix: `${this.#access.name}/`, end };
+    feeds.add(entry);
+    signal?.addEventListener("abort", this.#stop);
+    if (signal?.aborted === true) this.#stop();
+    const timed = (Object.keys(LIST_GAP_MS) as TimedState[]).map(
+      (state) => () => this.#moveDue(state),
+    );
+    const loops = [() => this.#claimPage(), ...timed].map((step) => this.#repeat(step));
+    const ended = Promise.all(loops).then(() => Promise.all(this.#running.values()));
+    await ended;
+    signal?.removeEventListener("abort", this.#stop);
+    feeds.delete(entry);
+    if (this.#failure !== undefined) throw this.#failure.error;
+  }
+
+  report(type: JobFailure["type"], error: unknown, key?: Key): void {
+    const { onError = (failure: JobFailure) => warn(this.#access.name, failure) } = this.#options;
+    const failure = { type, error, key: key && toUserKey(key) };
+    new Promise((resolve) => resolve(onError(failure))).catch((thrown: unknown) =>
+      this.#fail(thrown),
+    );
+  }
+
+  get #isStopping(): boolean {
+    return this.#stopping.signal.aborted;
+  }
+
+  readonly #stop = (): void => {
+    this.#stopping.abort();
+    this.#wakeAll();
+  };
+
+  #fail(error: unknown): void {
+    this.#failure ??= { error };
+    this.#stop();
+  }
+
+  #wakeAll(): void {
+    for (const wakeup of Object.values(this.#wakeups)) wakeup.set();
+  }
+
+  async #repeat(step: () => Promise<void>): Promise<void> {
+    while (!this.#isStopping) {
+      try {
+        await this.jobs.ready();
+        if (!this.#isStopping) await step();
+      } catch (error) {
+        if (!isOutage(error)) return this.#fail(error);
+        this.report("outage", error);
+        await pause(this.jobs.clock, OUTAGE_PAUSE_MS, this.#stopping.signal);
+      }
+    }
+  }
+
+  /** Runs a step for each job. A job that the nodes refuse must not stop the others. */
+  async #forEach(
+    listed: readonly Listed[],
+    step: (key: Key) => Promise<boolean>,
+  ): Promise<boolean[]> {
+    const results = await Promise.allSettled(listed.map(({ key }) => step(key)));
+    return results.map((result, at) => {
+      if (result.status === "fulfilled") return result.value;
+      if (!GrammeError.is(result.reason, "VALUE_TOO_LARGE")) throw result.reason;
+      this.report("outage", result.reason, listed[at]!.key);
+      return false;
+    });
+  }
+
+  // Ready jobs
+
+  get #freeCount(): number {
+    return this.settings.concurrency - this.#taken.size;
+  }
+
+  /** A tenant leaves as many places free as it has, so its slow jobs never fill the worker. */
+  #hasRoom(key: Key): boolean {
+    return (this.#tenants.get(tenantOf(key)) ?? 0) < this.#freeCount;
+  }
+
+  #count(key: Key, change: 1 | -1): void {
+    const tenant = tenantOf(key);
+    const count = (this.#tenants.get(tenant) ?? 0) + change;
+    if (count === 0) this.#tenants.delete(tenant);
+    else this.#tenants.set(tenant, count);
+    if (change > 0) this.#taken.add(key);
+    else this.#taken.delete(key);
+  }
+
+  /**
+   * Claims jobs from the next page of a cycle through all lanes. The cycle leaves a lane as soon as
+   * that has had a turn, so the length of one tenant's backlog does not matter to the others.
+   */
+  async #claimPage(): Promise<void> {
+    const { ready, ...timed } = this.#wakeups;
+    if (this.#after === undefined || this.#freeCount === 0) ready.clear();
+    if (this.#freeCount === 0) {
+      this.#needsAnotherCycle = true;
+      return ready.wait(this.jobs.clock, Infinity);
+    }
+    if (this.#after === undefined) this.#needsAnotherCycle = false;
+    const share = this.#freeCount + TIMED_PAGE.first;
+    const limit = Math.min(share * this.#spread, INDEX_PAGE_MAX);
+    const { listed, hasMore } = await this.jobs.list("ready", { limit, after: this.#after });
+    if (this.#isStopping) return;
+    const place = Math.floor(
+      this.jobs.clock.random() * Math.min(this.#spread, listed.length / share),
+    );
+    const chosen: Listed[] = [];
+    let last: Listed | undefined;
+    for (const each of listed.slice(place * share)) {
+      if (this.#freeCount === 0) break;
+      last = each;
+      if (this.#taken.has(each.key) || !this.#hasRoom(each.key)) continue;
+      this.#count(each.key, 1);
+      chosen.push(each);
+    }
+    const hadRoom = last !== undefined && this.#hasRoom(last.key);
+    const isTaken = await this.#forEach(chosen, (key) => this.#take(key));
+    this.#spread = this.#hasLostClaim
+      ? Math.min(2 * this.#spread, SPREAD_MAX)
+      : Math.max(1, this.#spread - 1);
+    this.#hasLostClaim = false;
+    this.#needsAnotherCycle ||= place > 0 || isTaken.includes(true);
+    // A busy worker asks for no signal, so it has to look for new times by itself.
+    if (this.#needsAnotherCycle) for (const wakeup of Object.values(timed)) wakeup.set();
+    if (last !== undefined) {
+      const lane = afterLane(last);
+      const ofLane = isTaken.filter((_, at) => afterLane(chosen[at]!) === lane);
+      // The listed jobs may all be taken already, and hide the ready ones behind them.
+      const staysInLane = !ofLane.includes(true) && (hadRoom || ofLane.length > 0);
+      this.#after = staysInLane ? last.position : lane;
+      if (hasMore || listed.at(-1)!.position > this.#after) return;
+    }
+    this.#after = undefined;
+    if (this.#needsAnotherCycle) return;
+    this.#signal.request();
+    await ready.wait(this.jobs.clock, Infinity);
+  }
+
+  /** Starts the job for which a key stands, or frees its place. Returns whether it did anything. */
+  async #take(key: Key): Promise<boolean> {
+    let ended: Promise<void> | undefined;
+    const start = async (job: StoredJob): Promise<boolean> => {
+      ended = (await this.#claim(job))?.ended;
+      return ended !== undefined;
+    };
+    try {
+      const job = await this.jobs.read(key);
+      if (job?.record.state !== "ready") return false;
+      return await (isInternal(key) ? this.#advanceOrder(job, start) : start(job));
+    } finally {
+      if (ended === undefined) this.#count(key, -1);
+      void ended?.then(() => {
+        this.#count(key, -1);
+        this.#wakeups.ready.set();
+      });
+    }
+  }
+
+  async #claim(job: StoredJob): Promise<{ readonly ended: Promise<void> } | undefined> {
+    const { clock, nowMs } = this.jobs;
+    const {
+      key,
+      record: { id = newId(clock), expiries = 0 },
+    } = job;
+    // Suspects run one at a time, so one job that ends its worker makes no other a dead letter.
+    const isSuspect = expiries >= SUSPECT_EXPIRIES;
+    if (isSuspect && this.#runsSuspect) return undefined;
+    const leased = inState(key, job.record, "running", nowMs + this.settings.leaseMs);
+    const [record, sentAt] = [{ ...leased, id, claim: newId(clock) }, clock.now()];
+    this.#runsSuspect ||= isSuspect;
+    const version = await this.jobs.write(job, [putItem(key, record)]).finally(() => {
+      if (isSuspect) this.#runsSuspect = false;
+    });
+    this.#hasLostClaim ||= version === undefined;
+    if (version === undefined) return undefined;
+    this.#runsSuspect ||= isSuspect;
+    const running = new RunningJob(this, { key, record, version }, sentAt);
+    if (this.#access.scope.isClosed) running.interrupt(closed());
+    const ended = running.run(this.#handler).finally(() => {
+      this.#running.delete(running);
+      if (isSuspect) this.#runsSuspect = false;
+    });
+    this.#running.set(running, ended);
+    return { ended };
+  }
+
+  /**
+   * Handles the trigger of a tenant: removes the entries of ended jobs from the start of its list,
+   * and starts the first other job. That job stays the first until it ends, because entries are
+   * only appended, so its claim needs no further check.
+   */
+  async #advanceOrder(
+    trigger: StoredJob,
+    start: (job: StoredJob) => Promise<boolean>,
+  ): Promise<boolean> {
+    const { jobs } = this;
+    const key = internalKey(trigger.key, "order");
+    const range = { by: "rank", start: 0, stop: TIMED_PAGE.backlog } as const;
+    const names: string[] = [];
+    let head: StoredJob | undefined;
+    let isEnd = false;
+    // Usually the first entry is that of the job which has just ended, and the second is the head.
+    for (let limit = 2; head === undefined && !isEnd && limit < range.stop; limit *= 8) {
+      const query = callOf(READ_RANGE_SIGNATURE, { dataType: "list", range: { ...range, limit } });
+      const { parts } = await sendCommand({ ...jobs.access.bucket, key }, query, {});
+      const entries = parts.map(([, value]) => orderEntryOf(key, value));
+      const found = await Promise.all(entries.map((entry) => jobs.read(entry.key)));
+      const at = found.findIndex(
+        (job, each) => job?.record.turn === entries[each]!.turn && job.record.state !== "dead",
+      );
+      names.splice(0, Infinity, ...parts.slice(0, at < 0 ? Infinity : at).map(([name]) => name));
+      [head, isEnd] = [found[at], parts.length < limit];
+    }
+    const steps: Promise<unknown>[] = [];
+    if (names.length > 0) {
+      const removal = callOf(REMOVE_PARTS_SIGNATURE, { dataType: "list", names });
+      steps.push(jobs.write(undefined, [commandItem(key, removal)]));
+    }
+    // These writes fail if a job has been added or has ended since the trigger was read.
+    if (head !== undefined) {
+      const { state, at } = head.record;
+      const isEarly = state === "waiting" && at > jobs.reachedMs;
+      const wakesAt = isEarly ? at : Math.max(at, jobs.nowMs) + SLEEP_MS_MAX;
+      steps.push(jobs.write(trigger, [putItem(trigger.key, inState(key, {}, "delayed", wakesAt))]));
+      if (state === "waiting" && !isEarly) steps.push(start(head));
+    } else if (isEnd) steps.push(jobs.write(trigger, [deleteItem(trigger.key)]));
+    await Promise.allSettled(steps);
+    await Promise.all(steps);
+    return true;
+  }
+
+  // Jobs with a time
+
+  /** Moves all jobs of a state whose time has come, and then sleeps until the next time. */
+  async #moveDue(state: TimedState): Promise<void> {
+    const { jobs } = this;
+    const wakeup = this.#wakeups[state];
+    const move = async (listed: readonly Listed[]): Promise<boolean> => {
+      const hasMoved = (await this.#forEach(listed, (key) => this.#move(key, state))).includes(
+        true,
+      );
+      if (hasMoved) this.#wakeAll();
+      return hasMoved;
+    };
+    wakeup.clear();
+    let [limit, hasSkipped] = [TIMED_PAGE.first, false];
+    let after: string | undefined;
+    while (!this.#isStopping) {
+      const { listed, hasMore } = await jobs.list(state, { limit, after });
+      const { reachedMs } = jobs;
+      const due = listed.filter(({ at }) => at <= reachedMs);
+      const hasMoved = await move(due);
+      if (hasMore && due.length === listed.length) {
+        // A backlog must not delay other tenants. Their jobs are either the latest ones, or follow
+        // those that one tenant has for the same time.
+        limit = TIMED_PAGE.backlog;
+        if (hasMoved) await move((await jobs.list(state, { limit, backFrom: reachedMs })).listed);
+        after = hasMoved ? afterTenant(due.at(-1)!) : due.at(-1)!.position;
+        hasSkipped ||= hasMoved;
+      } else if (hasSkipped) [after, hasSkipped] = [undefined, false];
+      else {
+        const leftMs = (): number => (listed[due.length]?.at ?? Infinity) - jobs.reachedMs;
+        await pause(
+          jobs.clock,
+          Math.max(1, Math.min(leftMs(), LIST_GAP_MS[state])),
+          this.#stopping.signal,
+        );
+        return wakeup.wait(jobs.clock, leftMs());
+      }
+    }
+  }
+
+  async #move(key: Key, state: TimedState): Promise<boolean> {
+    const { jobs } = this;
+    const job = await jobs.read(key);
+    if (job?.record.state !== state || job.record.at > jobs.reachedMs) return false;
+    const { record } = job;
+    if (state === "delayed") {
+      return !!(await jobs.write(job, [putItem(key, inState(key, record, "ready", record.at))]));
+    }
+    if (state === "scheduled") return this.#enqueueOccurrence(job);
+    const problem = "the lease has expired, because the worker has ended, paused or been cut off";
+    const error = new GrammeError("TIMED_OUT", problem, { hint: "", key });
+    const expired = { key, record: { ...record, expiries: (record.expiries ?? 0) + 1 } };
+    const { type, items } = afterFailure(this, expired, error, true);
+    if ((await jobs.write(job, items)) === undefined) return false;
+    this.report(type, error, key);
+    return true;
+  }
+
+  /** One write enqueues the job and advances the schedule, so each time has one job. */
+  async #enqueueOccurrence(schedule: StoredJob): Promise<boolean> {
+    const { jobs } = this;
+    const { at, cron, timeZone, turn, value, base64 } = schedule.record;
+    const key = (tenantOf(schedule.key) + encodePart(at)) as Key;
+    const job = { id: newId(jobs.clock), turn: turn && newId(jobs.clock), value, base64 };
+    const next = await nextTimeOf(cron!, timeZone!, Math.max(at, jobs.reachedMs));
+    const advance =
+      next === undefined
+        ? deleteItem(schedule.key)
+        : putItem(schedule.key, { ...schedule.record, at: next });
+    const items = addItems(key, inState(key, job, turn ? "waiting" : "ready", at));
+    return !!(await jobs.write(schedule, [advance, ...items]));
+  }
+}
+
+/** Returns a position after all jobs that have the time and the tenant of this one. */
+function afterTenant({ key, position }: Listed): string {
+  return entryAt(position) + tenantOf(key).slice(bucketOf(key).length) + AFTER_ALL;
+}
+
+function settingsOf(options: WorkOptions): WorkSettings {
+  checkNames("work", options, OPTIONS);
+  const { signal, onError = warn } = options;
+  checkOptions("get", { signal });
+  if (typeof onError !== "function") throw invalidOption("onError", "a function", onError);
+  const entries = Object.entries(SETTINGS).map(([name, [initial, min, max]]) => {
+    const value = options[name as keyof WorkSettings] ?? initial;
+    if (value >= min && value <= max && Math.floor(value) === value) return [name, value];
+    throw invalidOption(name, `an integer from ${min} to ${max}`, value);
+  });
+  return Object.fromEntries(entries) as WorkSettings;
+}
+
+/** A warning has no key, because warnings end up in logs. */
+function warn(queue: string, { type, error }: JobFailure): void {
+  const events: Record<JobFailure["type"], string> = {
+    retry: "will retry a job",
+    "dead-letter": `has a new dead letter (see gramme queue list ${queue} --state dead)`,
+    "lease-lost": "has given up a job",
+    "after-completion": "has completed a job whose handler then failed",
+    outage: "will try again",
+  };
+  process.emitWarning(`queue ${queue} ${events[type]}: ${messageOf(error)}`);
+}
