@@ -328,6 +328,37 @@ describe("a worker", { concurrency: 8 }, () => {
     await emptied(db, queue);
   });
 
+  test("does not commit a completion that has outlasted the timeout", async (t) => {
+    const [queue, counts] = [db.queue<null>(newName()), db.bucket(newName())];
+    const [slow, results] = [gate(), [] as unknown[]];
+    const handler = async (job: Job<null>): Promise<void> => {
+      const completed = job.complete((tx) => (tx.in(counts).counter("k").add(), slow.opened));
+      results.push(await completed.catch((error: GrammeError) => error.code));
+    };
+    const worker = work(t, queue, handler, { timeoutMs: 100, retries: 0 });
+    await queue.enqueue("k", null);
+    await until("the failure", () => worker.failures.length > 0);
+    slow.open();
+    assert.deepEqual([results, worker.types()], [["TIMED_OUT"], ["dead-letter"]]);
+    assert.equal(await counts.counter("k").value(), 0);
+  });
+
+  test("ends at any moment at which its store closes, and leaves no job running", async () => {
+    const name = newName();
+    await remote.queue(name).enqueue("k", null);
+    for (let ms = 0; ms < 20; ms++) {
+      const own = await connect(cluster.addresses);
+      const done = own.queue(name).work(() => gate().opened);
+      if (ms > 0) await sleep(ms);
+      await Promise.all([own.close(), done]);
+      assert.equal((await remote.queue(name).get("k"))!.state, "ready");
+      await assert.rejects(
+        own.queue(name).work(() => {}),
+        { code: "CLOSED" },
+      );
+    }
+  });
+
   test("makes a value that fails its schema a dead letter at once", async (t) => {
     const name = newName();
     await db.queue(name).enqueue("old", { to: 7 });

@@ -179,9 +179,9 @@ export class QueueClient {
     return this.#change(key, (schedule) => (schedule ? [deleteItem(key)] : []));
   }
 
-  work(handler: (job: Job<unknown>) => unknown, options: WorkOptions): Promise<void> {
+  async work(handler: (job: Job<unknown>) => unknown, options: WorkOptions): Promise<void> {
     refuseInCallback(this.#access.name);
-    return new Worker(this.#access, handler, options).run();
+    if (!this.#access.scope.isClosed) await new Worker(this.#access, handler, options).run();
   }
 
   /** A plain key is its own tenant, so it needs no list. */

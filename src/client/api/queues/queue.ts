@@ -1,4 +1,5 @@
 /** The `Queue` class. Most programs have no queue, so its implementation loads on first use. */
+import { closed } from "../../request/call.ts";
 import { encodeWith } from "../../request/codec.ts";
 import type { UserKey } from "../../request/user-key.ts";
 import type { BucketAccess } from "../buckets/bucket-access.ts";
@@ -104,6 +105,7 @@ export class Queue<V, K extends UserKey = UserKey, Input = V> {
    * The handler runs at least once, and the writes of {@link Job.complete} take effect once.
    */
   async work(handler: (job: Job<V, K>) => unknown, options: WorkOptions<K> = {}): Promise<void> {
+    if (this.#access.scope.isClosed) throw closed();
     return (await this.#client).work(
       handler as (job: Job<unknown>) => unknown,
       options as WorkOptions,

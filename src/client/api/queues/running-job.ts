@@ -85,6 +85,7 @@ export class RunningJob {
   #completion: "done" | { readonly error: unknown } | undefined = undefined;
   #outcome: Outcome | undefined = undefined;
   #onOutcome: () => void = () => {};
+  readonly #ended: Promise<void> = new Promise((resolve) => (this.#onOutcome = resolve));
   /** It is created on first use, because that costs more than the rest of a short job. */
   #abort: AbortController | undefined = undefined;
 
@@ -98,7 +99,6 @@ export class RunningJob {
   /** Runs the handler, and records the outcome. It does not wait for a handler that is aborted. */
   async run(handler: (job: Job<unknown>) => unknown): Promise<void> {
     const { jobs, settings } = this.#context;
-    const ended = new Promise<void>((resolve) => (this.#onOutcome = resolve));
     const cancelTimeout = jobs.clock.after(settings.timeoutMs, () => {
       const problem = `the attempt has taken longer than ${settings.timeoutMs} ms`;
       const hint = "Raise the option timeoutMs of work, or split the job";
@@ -106,7 +106,7 @@ export class RunningJob {
     });
     this.#startLeaseTimers();
     const isDecoded = this.#start(handler);
-    await ended;
+    await this.#ended;
     cancelTimeout();
     await this.#inTurn(() => this.#record(isDecoded));
     this.#release();
@@ -143,7 +143,7 @@ export class RunningJob {
         return completed;
       },
     };
-    if (this.#checkLease()) {
+    if (this.#outcome === undefined && this.#checkLease()) {
       new Promise((resolve) => resolve(handler(job))).then(
         () => this.#end({ kind: "returned" }),
         (error: unknown) => this.#end({ kind: "failed", error }),
@@ -157,6 +157,10 @@ export class RunningJob {
     this.#outcome = outcome;
     if (aborts && "error" in outcome) (this.#abort ??= new AbortController()).abort(outcome.error);
     this.#onOutcome();
+  }
+
+  #throwIfAborted(): void {
+    this.#abort?.signal.throwIfAborted();
   }
 
   #inTurn<Result>(write: () => Promise<Result>): Promise<Result> {
@@ -175,7 +179,7 @@ export class RunningJob {
     try {
       if (typeof body !== "function") throw invalidOption("the callback", "a function", body);
       if (!this.#checkLease()) throw leaseLost(this.#key);
-      this.#abort?.signal.throwIfAborted();
+      this.#throwIfAborted();
       const { record } = this.#held!;
       const result = await startTransaction(
         access,
@@ -189,7 +193,12 @@ export class RunningJob {
           }
           // These come first, so that `body` can enqueue a job with the same key.
           attempt.append(async () => endItems(this.#key, record));
-          return body(new Transaction(attempt, access));
+          // An attempt that is aborted must neither commit, nor wait for `body` to return.
+          const returned = Promise.resolve(body(new Transaction(attempt, access)));
+          return Promise.race([
+            returned,
+            this.#ended.then(() => this.#throwIfAborted()).then(() => returned),
+          ]);
         },
         undefined,
       );
