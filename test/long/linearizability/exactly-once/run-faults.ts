@@ -225,7 +225,7 @@ async function typeScriptCallers(
 }
 
 /** Gives the first node another weight, which moves partitions to it or away from it. */
-async function changeLayout(cluster: GrowingCluster, index: number): Promise<void> {
+export async function changeLayout(cluster: GrowingCluster, index: number): Promise<void> {
   const first = membersOf(cluster)[0]!;
   const args = [
     "layout",
@@ -252,7 +252,7 @@ function membersOf(cluster: GrowingCluster): number[] {
   return cluster.indices.filter((node) => cluster.isRunning(node));
 }
 
-async function recovered({ cluster, httpPorts }: DefaultNodes): Promise<void> {
+export async function recovered({ cluster, httpPorts }: DefaultNodes): Promise<void> {
   await Promise.all(membersOf(cluster).map((node) => safeToStop(httpPorts, node)));
 }
 

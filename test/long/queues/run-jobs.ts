@@ -1,0 +1,218 @@
+/**
+ * Enqueues jobs in transactions while real nodes and worker processes fail, and then compares the
+ * writes of the completions with the transactions that have committed.
+ */
+import assert from "node:assert/strict";
+import { type ChildProcess, spawn } from "node:child_process";
+import { randomInt, randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { connect, GrammeError, type Store } from "gramme/client";
+import { eventually } from "../../support/eventually.ts";
+import {
+  changeLayout,
+  NODE_FAULTS,
+  recovered,
+} from "../linearizability/exactly-once/run-faults.ts";
+import { startDefaultNodes } from "../linearizability/nodes.ts";
+import { completedKey, type JobKey, LEASE_MS, queuesOf, type QueueUnderTest } from "./workload.ts";
+
+export interface JobRunPlan {
+  readonly nodes: number;
+  /** The run commits at least this many jobs. */
+  readonly jobs: number;
+  /** The `kind` is one of `FAULT_KINDS`. */
+  readonly faults: readonly { readonly kind: string; readonly ms: number }[];
+  readonly isControl: boolean;
+  readonly print: (line: string) => void;
+}
+
+export interface JobRunReport {
+  readonly committed: number;
+  /** How often the workers have reported each type of failure. */
+  readonly failures: ReadonlyMap<string, number>;
+  readonly wrong: readonly string[];
+}
+
+const WORKER_FAULTS: Record<string, (worker: WorkerProcess, ms: number) => Promise<void>> = {
+  "kill-worker": (worker, ms) => worker.restart("SIGKILL", ms),
+  "stop-worker": (worker, ms) => worker.restart("SIGTERM", ms),
+  "pause-worker": (worker, ms) => worker.pause(LEASE_MS + 2_000 + ms),
+};
+
+export const FAULT_KINDS: readonly string[] = [
+  "kill",
+  "pause-worker",
+  "pause",
+  "kill-worker",
+  "partition",
+  "stop-worker",
+  "restart",
+  "pause-worker",
+  "cut-inbound",
+  "kill-worker",
+];
+
+const WORKERS = 3;
+const TENANTS = 25;
+/** With all tenants of all queues, this allows about 400 jobs a second. */
+const THINK_MS_MAX = 500;
+const LAYOUT_CHANGE_EVERY = 13;
+const DRAIN_WITHIN_MS = 300_000;
+
+class WorkerProcess {
+  readonly #args: readonly string[];
+  readonly #onLine: (line: string) => void;
+  #child: ChildProcess;
+
+  constructor(args: readonly string[], onLine: (line: string) => void) {
+    this.#args = args;
+    this.#onLine = onLine;
+    this.#child = this.#start();
+  }
+
+  async pause(ms: number): Promise<void> {
+    this.#child.kill("SIGSTOP");
+    await sleep(ms);
+    this.#child.kill("SIGCONT");
+  }
+
+  async restart(signal: NodeJS.Signals, ms: number): Promise<void> {
+    await this.end(signal);
+    await sleep(ms);
+    this.#child = this.#start();
+  }
+
+  async end(signal: NodeJS.Signals): Promise<void> {
+    if (this.#child.kill(signal)) await once(this.#child, "close");
+  }
+
+  #start(): ChildProcess {
+    const child = spawn(process.execPath, this.#args, { stdio: ["pipe", "pipe", "inherit"] });
+    createInterface({ input: child.stdout }).on("line", this.#onLine);
+    return child.on(
+      "exit",
+      (code) => code && this.#onLine(`wrong: a worker has exited with ${code}`),
+    );
+  }
+}
+
+/** Enqueues the jobs of one tenant, one after the other. */
+class Producer {
+  readonly target: QueueUnderTest;
+  readonly tenant: string;
+  committed = 0;
+
+  constructor(target: QueueUnderTest, tenant: string) {
+    this.target = target;
+    this.tenant = tenant;
+  }
+
+  async enqueue(db: Store): Promise<void> {
+    const { queue, data, isOrdered } = this.target;
+    const key: JobKey = [this.tenant, randomUUID()];
+    const isAborted = Math.random() < 0.05;
+    const delayMs = Math.random() < (isOrdered ? 0.02 : 0.2) ? randomInt(3_000) : 0;
+    const job = { number: isAborted ? -1 : this.committed, notBeforeMs: Date.now() + delayMs };
+    for (;;) {
+      try {
+        await db.transaction(async (tx) => {
+          // An attempt with an unknown outcome may have committed.
+          if (await tx.in(data).has(key)) return;
+          tx.in(data).put(key, job.number);
+          tx.in(queue).enqueue(key, job, { delayMs });
+          assert.ok(!isAborted);
+        });
+        return void this.committed++;
+      } catch (error) {
+        if (error instanceof assert.AssertionError) return;
+        if (!GrammeError.is(error) || !(error.retryable || error.code === "OUTCOME_UNKNOWN")) {
+          throw error;
+        }
+      }
+    }
+  }
+
+  async problems(): Promise<string[]> {
+    const { queue, data, isOrdered } = this.target;
+    const completed = await data.valueList(completedKey(this.tenant)).values();
+    const distinct = new Set(completed);
+    const counts = {
+      "completed twice": completed.length - distinct.size,
+      "did not complete": [...Array(this.committed).keys()].filter((each) => !distinct.has(each))
+        .length,
+      "were never committed": completed.filter((each) => each < 0 || each >= this.committed).length,
+      "are out of order": isOrdered
+        ? completed.filter((each, at) => each < completed[at - 1]!).length
+        : 0,
+    };
+    return Object.entries(counts).flatMap(([problem, count]) => {
+      return count === 0 ? [] : [`wrong ${queue.name} ${this.tenant}: ${count} jobs ${problem}`];
+    });
+  }
+}
+
+export async function runJobs(plan: JobRunPlan): Promise<JobRunReport> {
+  const nodes = await startDefaultNodes(plan.nodes, plan.nodes);
+  const { cluster } = nodes;
+  const [wrong, failures] = [[] as string[], new Map<string, number>()];
+  const onLine = (line: string): void => {
+    if (line.startsWith("wrong")) wrong.push(line);
+    else failures.set(line, (failures.get(line) ?? 0) + 1);
+  };
+  const main = new URL(plan.isControl ? "unchecked-claim.js" : "worker-main.js", import.meta.url);
+  const args = [fileURLToPath(main), ...cluster.addresses];
+  const workers = Array.from({ length: WORKERS }, () => new WorkerProcess(args, onLine));
+  const db = await connect(cluster.addresses);
+  const queues = queuesOf(db);
+  const producers = queues.flatMap((target) => {
+    return Array.from({ length: TENANTS }, (_, at) => new Producer(target, `tenant ${at}`));
+  });
+  const committed = (): number => producers.reduce((sum, each) => sum + each.committed, 0);
+  let isProducing = true;
+  const produce = async (producer: Producer): Promise<void> => {
+    while (isProducing) await Promise.all([producer.enqueue(db), sleep(randomInt(THINK_MS_MAX))]);
+  };
+  const reach = (count: number): Promise<void> =>
+    eventually(`${count} jobs`, async () => assert.ok(committed() >= count), DRAIN_WITHIN_MS);
+  try {
+    await recovered(nodes);
+    const producing = Promise.all(producers.map(produce)).catch((error: unknown) => {
+      onLine(`wrong: a producer has failed with ${String(error)}`);
+    });
+    for (const [index, { kind, ms }] of plan.faults.entries()) {
+      await reach((plan.jobs * (index + 1)) / (plan.faults.length + 1));
+      if ((index + 1) % LAYOUT_CHANGE_EVERY === 0) await changeLayout(cluster, index);
+      plan.print(`${committed()} jobs, ${wrong.length} wrong; next: ${kind} for ${ms} ms`);
+      const leader = Number(queues[0]!.data.ownersOf(["any", "key"])[0]!.slice(1));
+      const node = Math.random() < 0.7 ? leader : randomInt(plan.nodes);
+      await (WORKER_FAULTS[kind]?.(workers[randomInt(WORKERS)]!, ms) ??
+        NODE_FAULTS[kind]!(cluster, node, ms));
+      await recovered(nodes);
+    }
+    await reach(plan.jobs);
+    isProducing = false;
+    await producing;
+    const isEmpty = async (): Promise<void> => {
+      for (const {
+        queue: { name },
+      } of queues) {
+        for await (const key of db.bucket(name).keys()) {
+          assert.fail(`${name} has ${JSON.stringify(key)}`);
+        }
+      }
+    };
+    // The control can leave jobs behind, because its late completions end the wrong ones.
+    await eventually("empty queues", isEmpty, plan.isControl ? 15_000 : DRAIN_WITHIN_MS, 500).catch(
+      (error: Error) => onLine(`wrong: ${String(error.cause)}`),
+    );
+    for (const producer of producers) wrong.push(...(await producer.problems()));
+    return { committed: committed(), failures, wrong };
+  } finally {
+    isProducing = false;
+    await Promise.all([...workers.map((worker) => worker.end("SIGKILL")), db.close()]);
+    await cluster.end();
+  }
+}
