@@ -9,13 +9,14 @@ export const Status = v.picklist(["paid", "shipped"]);
 const Count = v.pipe(v.number(), v.integer(), v.minValue(0));
 const User = v.object({ name: Name, email: Email });
 const Product = v.object({ name: Name, note: Name, category: Name, cents: Count, supply: Count });
-const Reservation = v.object({ userId: v.string(), item: Name, cents: Count, until: Count });
+const Reservation = v.object({ item: Name, cents: Count, until: Count });
 const Order = v.object({ item: Name, cents: Count, status: Status, createdAt: Count });
 
 type User = v.InferOutput<typeof User>;
+type Order = v.InferOutput<typeof Order>;
 type Status = v.InferOutput<typeof Status>;
 type OrderKey = [userId: string, orderId: string];
-type ReservationKey = [sku: string, userId: string];
+type CartKey = [userId: string, sku: string];
 export type Shop = Awaited<ReturnType<typeof openShop>>;
 
 const RESERVATION_MS = 2 * 60_000;
@@ -55,28 +56,26 @@ export async function openShop(db: Store) {
   });
 
   const shop = db.group("shop");
-  const sold = shop.bucket("sold").withKeys<string>();
-
-  const reservations = shop.bucket("reservations", json(Reservation)).withKeys<ReservationKey>();
-  await reservations.configure({ ttlMs: RESERVATION_MS });
-  const { byHolder } = await reservations.configureIndexes({ byHolder: { paths: ["userId"] } });
-
+  const taken = shop.bucket("taken").withKeys<string>();
+  const reservations = shop.bucket("reservations", json(Reservation)).withKeys<CartKey>();
+  const expiries = shop.queue("expiries", json<null>()).withKeys<CartKey>();
+  const mails = shop.queue("mails", text, { ordered: true }).withKeys<[string, string]>();
+  const messages = shop.bucket("messages", text).withKeys<string>();
   const orders = shop.bucket("orders", json(Order)).withKeys<OrderKey>();
-  await orders.configure({ journal: { retentionMs: 7 * 86_400_000 } });
   const { byStatus, byUser } = await orders.configureIndexes({
     byStatus: { paths: ["status", "createdAt"] },
     byUser: { paths: ["@partitionKey", "createdAt"] },
   });
 
-  const messages = db.bucket("messages", text).withKeys<string>();
+  async function release(tx: StoreTransaction, key: CartKey) {
+    if (await tx.in(reservations).has(key)) tx.in(taken).counter(key[1]).add(-1);
+    tx.in(reservations).delete(key);
+    tx.in(expiries).cancel(key);
+  }
 
-  /** An expired reservation is not in the range, so its item is available again. */
-  async function stockOf(tx: StoreTransaction, sku: string, supply: number) {
-    const held = await tx
-      .in(reservations)
-      .range({ prefix: [sku] })
-      .toArray();
-    return supply - held.length - (await tx.in(sold).counter(sku).value());
+  function saveOrder(tx: StoreTransaction, key: OrderKey, order: Order) {
+    tx.in(orders).put(key, order);
+    tx.in(mails).enqueue([key[0], randomUUID()], `Your order of ${order.item} is ${order.status}.`);
   }
 
   return {
@@ -84,9 +83,9 @@ export async function openShop(db: Store) {
     productsIn: (category: string) => byCategory.range({ prefix: [category] }).toArray(),
     ordersOf: (userId: string) => byUser.range({ prefix: [userId], ...NEWEST }).toArray(),
     ordersIn: (status: Status) => byStatus.range({ prefix: [status], ...NEWEST }).toArray(),
-    cartOf: (userId: string) => byHolder.range({ prefix: [userId] }).toArray(),
+    cartOf: (userId: string) => reservations.range({ prefix: [userId] }).toArray(),
     messagesOf: (userId: string) => messages.valueList(userId).values(NEWEST),
-    stockOf: (sku: string, supply: number) => db.transaction((tx) => stockOf(tx, sku, supply)),
+    stockOf: async (sku: string, supply: number) => supply - (await taken.counter(sku).value()),
 
     /** Holds one item for the user. Returns false if none is available. */
     async reserve(userId: string, sku: string) {
@@ -94,46 +93,43 @@ export async function openShop(db: Store) {
       if (product === undefined) return false;
       const { name: item, cents, supply } = product;
       return db.transaction(async (tx) => {
-        if (await tx.in(reservations).has([sku, userId])) return true;
-        if ((await stockOf(tx, sku, supply)) <= 0) return false;
+        if (await tx.in(reservations).has([userId, sku])) return true;
+        if ((await tx.in(taken).counter(sku).value()) >= supply) return false;
         const until = Date.now() + RESERVATION_MS;
-        tx.in(reservations).put([sku, userId], { userId, item, cents, until });
+        tx.in(taken).counter(sku).add(1);
+        tx.in(reservations).put([userId, sku], { item, cents, until });
+        tx.in(expiries).enqueue([userId, sku], null, { at: until });
         return true;
       });
     },
-    release: (userId: string, sku: string) => reservations.delete([sku, userId]),
+    release: (userId: string, sku: string) => db.transaction((tx) => release(tx, [userId, sku])),
 
     /** Turns a reservation into an order. Returns its ID, or undefined without a reservation. */
     pay: (userId: string, sku: string) =>
       db.transaction(async (tx) => {
-        const reservation = await tx.in(reservations).get([sku, userId]);
+        const reservation = await tx.in(reservations).get([userId, sku]);
         if (reservation === undefined) return undefined;
-        const { item, cents } = reservation;
-        const key: OrderKey = [userId, randomUUID()];
-        tx.in(reservations).delete([sku, userId]);
-        tx.in(sold).counter(sku).add(1);
-        tx.in(orders).put(key, { item, cents, status: "paid", createdAt: Date.now() });
-        return key[1];
+        const [{ item, cents }, orderId] = [reservation, randomUUID()];
+        tx.in(reservations).delete([userId, sku]);
+        tx.in(expiries).cancel([userId, sku]);
+        saveOrder(tx, [userId, orderId], { item, cents, status: "paid", createdAt: Date.now() });
+        return orderId;
       }),
 
     /** Returns false if there is no such order. */
     ship: (key: OrderKey) =>
       orders.transaction(async (tx) => {
         const order = await tx.get(key);
-        if (order?.status === "paid") tx.put(key, { ...order, status: "shipped" });
+        if (order?.status === "paid") saveOrder(tx, key, { ...order, status: "shipped" });
         return order !== undefined;
       }),
 
-    /** Tells customers about their orders. Of all processes that call this, one does the work. */
-    runWorker: () =>
-      orders.consume(
-        "messages",
-        ({ key: [userId], value: order }, tx) => {
-          const inbox = tx.in(messages).valueList(userId);
-          if (order !== undefined) inbox.push(`Your order of ${order.item} is ${order.status}.`);
-        },
-        { snapshot: true },
+    runWorkers: () => [
+      expiries.work((job) => job.complete((tx) => release(tx, job.key))),
+      mails.work((job) =>
+        job.complete((tx) => tx.in(messages).valueList(job.key[0]).push(job.value)),
       ),
+    ],
     watch: () => Promise.all([reservations.watch(), orders.watch(), messages.watch()]),
   };
 }

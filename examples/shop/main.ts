@@ -1,5 +1,5 @@
 /**
- * Runs the shop's web server and its worker. Start it with `npm run shop`. To run several of these
+ * Runs the shop's web server and its workers. Start it with `npm run shop`. To run several of these
  * processes, give each its own PORT.
  */
 import { once } from "node:events";
@@ -22,11 +22,11 @@ async function notifyPages(feed: (typeof feeds)[number]) {
   }
 }
 
-// Closing the store releases the worker's lease, so another process can take over at once.
+// Closing the store gives the running jobs back, so another process can take them at once.
 for (const signal of ["SIGINT", "SIGTERM"]) {
   process.once(signal, () => void db.close().then(() => process.exit()));
 }
 
 await once(createApp(shop, listeners).listen(Number(PORT), "127.0.0.1"), "listening");
 console.log(`Open the shop: http://127.0.0.1:${PORT}/`);
-await Promise.all([shop.runWorker(), ...feeds.map(notifyPages)]);
+await Promise.all([...shop.runWorkers(), ...feeds.map(notifyPages)]);

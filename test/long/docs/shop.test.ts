@@ -23,7 +23,7 @@ test("shop: it has no casts, and its data layer has under 150 lines and no loop"
   // An index, a lock or an outbox would need another bucket, or more keys than later tests count.
   const data = readFileSync(`${SOURCES}data.ts`, "utf8");
   const buckets = [...data.matchAll(/\.bucket\(("\w+")?/g)].map(([, name]) => name).join();
-  assert.equal(buckets, '"users","sessions","products","sold","reservations","orders","messages"');
+  assert.equal(buckets, '"users","sessions","products","taken","reservations","messages","orders"');
 });
 
 test("shop: the code samples of its guide are part of its data layer", () => {

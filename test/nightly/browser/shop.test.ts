@@ -4,7 +4,6 @@
  */
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
-import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { after, test } from "node:test";
@@ -33,7 +32,7 @@ after(async () => {
 
 const users = db.bucket("users").withKeys<string>();
 const orders = db.bucket("orders", json<typeof PAID>()).withKeys<[string, string]>();
-const reservations = db.bucket("reservations");
+const [expiries, mails] = [db.queue("expiries"), db.queue("mails", text, { ordered: true })];
 const PAID = { item: "Teapot", cents: 3_400, status: "paid", createdAt: 0 };
 
 const shops = [await startShop(), await startShop()] as const;
@@ -88,16 +87,12 @@ function messagesOf(userId: string): Promise<string[]> {
   return db.bucket("messages", text).valueList(userId).values();
 }
 
-/** Returns the user's messages once the worker has processed all earlier orders. */
+/** Returns the user's messages once the workers have sent all earlier ones. */
 async function finalMessagesOf(userId: string): Promise<string[]> {
-  const last = randomUUID();
-  await orders.put([last, "order"], PAID);
-  await eventually(
-    "the worker",
-    async () => assert.equal((await messagesOf(last)).length, 1),
-    WITHIN_MS,
-  );
-  await orders.delete([last, "order"]);
+  const isEmpty = async (): Promise<void> => {
+    for await (const key of db.bucket("mails").keys()) assert.fail(JSON.stringify(key));
+  };
+  await eventually("the workers", isEmpty, WITHIN_MS);
   return messagesOf(userId);
 }
 
@@ -121,8 +116,6 @@ async function leaderPid(): Promise<number> {
 }
 
 test("shop: concurrent requests make each change once, while a node is killed", async () => {
-  // An order that is in the worker's snapshot gets only one message.
-  await finalMessagesOf("nobody");
   const signUps = await Promise.all(
     [...shops, ...shops, ...shops].map((shop) => {
       return send(`${shop}/users`, "POST", { name: "Eve", email: "eve@example.com" });
@@ -154,7 +147,7 @@ test("shop: concurrent requests make each change once, while a node is killed", 
   await Promise.all(
     skus.map(async (sku) => {
       for (let round = 0; round < rounds; round++) await buy(sku);
-      assert.equal(await db.bucket("sold").counter(sku).value(), rounds);
+      assert.equal(await db.bucket("taken").counter(sku).value(), rounds);
     }),
   );
 
@@ -203,8 +196,11 @@ browserTest(
 
     await add.click();
     await untilStock(2);
-    assert.ok((await reservations.ttl(["earl-grey", adaId]))! <= 2 * 60_000);
-    await reservations.touch(["earl-grey", adaId], 1);
+    assert.ok((await expiries.get([adaId, "earl-grey"]))!.at <= Date.now() + 2 * 60_000);
+    await db.transaction((tx) => {
+      tx.in(expiries).cancel([adaId, "earl-grey"]);
+      tx.in(expiries).enqueue([adaId, "earl-grey"], null);
+    });
     await untilStock(3);
     await untilRows(ada, "cart", []);
     const late = await ada.request.post(`${shops[0]}/orders`, { data: { sku: "earl-grey" } });
@@ -268,32 +264,24 @@ browserTest(
       await productOf(page, "Teapot").getByText("Sold out").waitFor();
       if (page !== winner) await page.getByText("no longer available").waitFor();
     }
-    assert.equal(await db.bucket("sold").counter("teapot").value(), 1);
+    assert.equal(await db.bucket("taken").counter("teapot").value(), 1);
     for (const page of others) await page.close();
   },
   { expectedFailures: /^401 .*\/view\?|^409 .*\/cart\/teapot$/ },
 );
 
-test("shop: after a crash, the worker resumes, and passes an order with an invalid status", async () => {
+test("shop: after a crash, the workers resume, and the pages list an order with an invalid status", async () => {
   const eve = await idOf("eve@example.com");
   const before = await finalMessagesOf(eve);
   await stopShops();
   await orders.put([eve, "edited"], { ...PAID, status: "payed", createdAt: Date.now() });
-  await orders.put([eve, "late"], PAID);
+  await mails.enqueue([eve, "late"], "Your order of Teapot is paid.");
   const shop = await startShop();
   assert.deepEqual(await finalMessagesOf(eve), [...before, "Your order of Teapot is paid."]);
-  const letters = await orders.deadLetters("messages").toArray();
-  assert.deepEqual(
-    letters.map(({ key }) => key),
-    [[eve, "edited"]],
-  );
 
   const session = await send(`${shop}/session`, "POST", { email: "eve@example.com" });
   const headers = { cookie: session.headers.get("set-cookie")! };
   const view = await fetch(`${shop}/view?category=tea&status=paid`, { headers });
   const { mine } = (await view.json()) as { mine: unknown[] };
   assert.deepEqual(mine[0], { key: [eve, "edited"] });
-
-  await orders.put([eve, "edited"], PAID);
-  assert.equal((await finalMessagesOf(eve)).length, before.length + 2);
 });
