@@ -23,6 +23,7 @@ import { type Confirm, confirmInCatalogue, Declarations } from "./buckets/declar
 import { DynamoBucket } from "./buckets/dynamo-bucket.ts";
 import { KeyQueue } from "./key-queue.ts";
 import { consumerRecords } from "./buckets/linearizable-bucket.ts";
+import { CallHolds } from "../request/call-holds.ts";
 import { OpenFeeds } from "./open-feeds.ts";
 import { startTransaction } from "./run-transaction.ts";
 import type { StoreScope } from "./store-scope.ts";
@@ -71,7 +72,6 @@ export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
   readonly queue: OpenQueue;
   readonly #scope: OpenStoreScope;
   readonly #access: BucketAccess<unknown>;
-  readonly #declarations: Declarations;
   readonly #opener: BucketOpener;
   #closing: Promise<void> | undefined = undefined;
 
@@ -95,8 +95,7 @@ export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
       if ("confirm" in cluster) return cluster.confirm(bucket, stated);
       return confirmInCatalogue(backend, scope.catalogue!, bucket, stated);
     };
-    this.#declarations = new Declarations(backend, confirm);
-    this.#opener = new BucketOpener(scope, this.#declarations);
+    this.#opener = new BucketOpener(scope, new Declarations(backend, confirm));
     ({ bucket: this.bucket, queue: this.queue } = this.#opener.in(undefined));
   }
 
@@ -143,9 +142,11 @@ export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
    */
   close(): Promise<void> {
     this.#scope.isClosed = true;
-    const { journals, backend, queue } = this.#scope;
+    const { journals, backend, queue, holds } = this.#scope;
     const close = (): Promise<void> => queue.close(() => backend.close());
-    const drain = (): Promise<void> => this.#declarations.whenStarted()?.then(close) ?? close();
+    const drain = (): Promise<void> => {
+      return holds.pending.size > 0 ? Promise.all(holds.pending.values()).then(close) : close();
+    };
     // Named consumers commit their cursors first.
     this.#closing ??= journals?.feeds.close().then(drain) ?? drain();
     return this.#closing;
@@ -166,6 +167,7 @@ export class OpenStoreScope implements StoreScope {
   readonly backend: RequestBackend;
   readonly ownersOf: (key: Key) => readonly string[];
   readonly retryBudget: RatioBudget = retryBudget();
+  readonly holds: CallHolds = new CallHolds();
   readonly queue: CallQueue;
   readonly runs: CallRuns | undefined;
   readonly updates: KeyQueue;

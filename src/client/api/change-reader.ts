@@ -18,6 +18,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
 import { type Change, toChange } from "./change.ts";
 import type { ChangeBatch, ChangesOptions, ChangesSource } from "./feed-contract.ts";
+import type { Lease, NamedConsumer } from "./named-consumer.ts";
 import type { OpenFeed } from "./open-feeds.ts";
 
 type ReaderOptions = ChangesOptions & { readonly signal: AbortSignal };
@@ -25,6 +26,8 @@ type ReaderOptions = ChangesOptions & { readonly signal: AbortSignal };
 const SNAPSHOT_MARK = "s.";
 const SNAPSHOT_BATCH = { changes: 256, bytes: 256 * 1024 };
 const RETRY_MS = 250;
+/** A start that has held calls for this long lets them go, and fails if it needs a position. */
+const HOLD_MS_MAX = 2_000;
 const CONCURRENT_READS = 32;
 
 /** Returns the cluster time of a cursor. Throws unless it belongs to a feed of this bucket. */
@@ -52,8 +55,37 @@ export class ChangeReader<V> {
     this.#entry = entry;
   }
 
+  /**
+   * Returns the cursor at which the feed starts. `release` ends the hold on the calls of the bucket.
+   * The hold includes the creation of a consumer, because the position of another process may win.
+   * `heldCount` is that of `CallHolds` when the hold began.
+   */
+  async start(release: () => void, heldCount: number | undefined): Promise<string> {
+    const { bucket, consumer, holds } = this.#source;
+    this.#assertJournaled();
+    let isLate = false;
+    const timer = setInterval(() => {
+      isLate = holds?.heldCount !== heldCount;
+      if (isLate) release();
+    }, HOLD_MS_MAX);
+    const firstCursor = async (): Promise<string> => {
+      const cursor = await this.#firstCursor();
+      if (!isLate) return cursor;
+      const problem = `the feed of ${bucket} took too long to start, and may have missed writes`;
+      const hint = "Check gramme status, and start the feed again";
+      throw new GrammeError("UNAVAILABLE", problem, { hint, retryable: true });
+    };
+    try {
+      const cursor = await (consumer?.register(this.#prefix, firstCursor) ?? firstCursor());
+      this.#source.verify();
+      return cursor;
+    } finally {
+      clearInterval(timer);
+    }
+  }
+
   /** Checks the cursor of the options, or returns one for now. */
-  async firstCursor(): Promise<string> {
+  async #firstCursor(): Promise<string> {
     const { cursor, snapshot = false } = this.#options;
     const reader = await this.#open(cursor, true);
     reader.close();
@@ -73,7 +105,7 @@ export class ChangeReader<V> {
   }
 
   /** The text with which the keys of the selected rows start. */
-  get prefix(): string {
+  get #prefix(): string {
     return this.#options.prefix === undefined ? "" : this.#entry.prefix;
   }
 
@@ -82,7 +114,7 @@ export class ChangeReader<V> {
     return JournalReader.open(rows, {
       journal: bucket,
       leaseMs,
-      prefix: this.prefix,
+      prefix: this.#prefix,
       cursor: cursor && withoutMark(cursor),
       needsQuorum,
       signal: this.#options.signal,
@@ -99,7 +131,7 @@ export class ChangeReader<V> {
       if (isSnapshotCursor(cursor)) yield* this.#snapshot(cursor);
       const filter = new FeedFilter(reader.start);
       for (;;) {
-        this.assertJournaled();
+        this.#assertJournaled();
         yield* this.#filter(reader, await reader.next(), filter);
       }
     } finally {
@@ -108,7 +140,38 @@ export class ChangeReader<V> {
     }
   }
 
-  assertJournaled(): void {
+  /** Alternates between waiting for the lease and delivering under it. */
+  async *consume(
+    consumer: NamedConsumer,
+    onLease: (lease: Lease | undefined) => void,
+  ): AsyncGenerator<ChangeBatch<V>, void> {
+    for (const { autoCommit = true } = this.#options; ;) {
+      const attempts = consumer.acquire(this.#options.signal, autoCommit);
+      let attempt = await attempts.next();
+      for (; attempt.done !== true; attempt = await attempts.next()) {
+        yield { changes: [], cursor: attempt.value, waitsFor: [] };
+      }
+      const lease = attempt.value;
+      onLease(lease);
+      const reportLag = (reader: JournalReader): void => {
+        lease.onRenewed = (cursor) => {
+          reader.report(consumer.name, this.timeOf(cursor));
+        };
+        lease.onRenewed(lease.cursor);
+      };
+      try {
+        for await (const batch of this.follow(lease.cursor, reportLag)) {
+          if (!(await lease.confirm())) break;
+          yield { ...batch, lease: lease.id };
+        }
+      } finally {
+        await lease.release();
+        onLease(undefined);
+      }
+    }
+  }
+
+  #assertJournaled(): void {
     const { bucket, rows, leaseMs } = this.#source;
     if (leaseMs > 0 || rows.layout().catalogue.get(bucket)?.journal !== undefined) return;
     throw new GrammeError("INVALID_ARGUMENT", `bucket ${bucket} keeps no journal`, {

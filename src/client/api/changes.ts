@@ -1,10 +1,9 @@
 /** Implements `Bucket.changes` and `Bucket.watch`: the life of a feed, and its consumer's lease. */
-import type { JournalReader } from "../journal/journal-reader.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { toFullPrefix, type UserKey } from "../request/user-key.ts";
 import type { ChangeReader } from "./change-reader.ts";
 import type { Change } from "./change.ts";
-import type { Lease, NamedConsumer } from "./named-consumer.ts";
+import type { Lease } from "./named-consumer.ts";
 import type { ChangeBatch, ChangesOptions, ChangesSource } from "./feed-contract.ts";
 import type { OpenFeed } from "./open-feeds.ts";
 
@@ -37,8 +36,9 @@ export class Changes<V, K extends UserKey = UserKey>
 
   /**
    * Fixes the start of the feed, and returns its cursor. The feed has every write that begins after
-   * this resolves. Without this call, the start is the first step of the iteration. A named
-   * consumer that exists returns its committed cursor, and takes the lease only in the loop.
+   * this resolves, and every write that this store begins after the call. Without this call, the
+   * start is the first step of the iteration. A named consumer that exists returns its committed
+   * cursor, and takes the lease only in the loop.
    */
   start(): Promise<string> {
     this.#start ??= this.#begin().catch((error: unknown) => {
@@ -60,7 +60,9 @@ export class Changes<V, K extends UserKey = UserKey>
       const { consumer } = this.#source;
       const changes = await this.#reader();
       const batches =
-        consumer === undefined ? changes.follow(cursor) : this.#consume(consumer, changes);
+        consumer === undefined
+          ? changes.follow(cursor)
+          : changes.consume(consumer, (lease) => (this.#lease = lease));
       const isCaughtUp = this.#options.untilCaughtUp ? await changes.caughtUpTest() : undefined;
       for await (const batch of batches) {
         yield batch as ChangeBatch<V, K>;
@@ -110,18 +112,21 @@ export class Changes<V, K extends UserKey = UserKey>
   }
 
   async #begin(): Promise<string> {
-    const { feeds, consumer } = this.#source;
-    const { signal } = this.#options;
+    const { feeds, holds, bucket } = this.#source;
+    const { signal, cursor } = this.#options;
     feeds.add(this.#entry);
+    const heldCount = holds?.heldCount;
+    let release = (): void => {};
+    if (cursor === undefined) holds?.add(bucket, new Promise((resolve) => (release = resolve)));
+    this.#stop.signal.addEventListener("abort", () => release());
     signal?.addEventListener("abort", this.close);
     if (signal?.aborted === true) this.close();
-    await this.#source.ready();
-    const changes = await this.#reader();
-    changes.assertJournaled();
-    const firstCursor = (): Promise<string> => changes.firstCursor();
-    const cursor = await (consumer?.register(changes.prefix, firstCursor) ?? firstCursor());
-    this.#source.verify();
-    return cursor;
+    try {
+      await this.#source.ready();
+      return await (await this.#reader()).start(release, heldCount);
+    } finally {
+      release();
+    }
   }
 
   /** Most applications read no feed, so this code loads on first use. */
@@ -129,35 +134,5 @@ export class Changes<V, K extends UserKey = UserKey>
     const { ChangeReader } = await import("./change-reader.ts");
     const options = { ...this.#options, signal: this.#stop.signal };
     return new ChangeReader(this.#source, options, this.#entry);
-  }
-
-  /** Alternates between waiting for the lease and delivering under it. */
-  async *#consume(
-    consumer: NamedConsumer,
-    changes: ChangeReader<V>,
-  ): AsyncGenerator<ChangeBatch<V>, void> {
-    for (const { autoCommit = true } = this.#options; ;) {
-      const attempts = consumer.acquire(this.#stop.signal, autoCommit);
-      let attempt = await attempts.next();
-      for (; attempt.done !== true; attempt = await attempts.next()) {
-        yield { changes: [], cursor: attempt.value, waitsFor: [] };
-      }
-      const lease = (this.#lease = attempt.value);
-      const reportLag = (reader: JournalReader): void => {
-        lease.onRenewed = (cursor) => {
-          reader.report(consumer.name, changes.timeOf(cursor));
-        };
-        lease.onRenewed(lease.cursor);
-      };
-      try {
-        for await (const batch of changes.follow(lease.cursor, reportLag)) {
-          if (!(await lease.confirm())) break;
-          yield { ...batch, lease: lease.id };
-        }
-      } finally {
-        await lease.release();
-        this.#lease = undefined;
-      }
-    }
   }
 }

@@ -1,6 +1,7 @@
 /** The options, the source and the results of a change feed. */
 import type { KeyChange } from "../../core/feed/key-changes.ts";
 import type { FeedRead } from "../../core/feed/feed-filter.ts";
+import type { CallHolds } from "../request/call-holds.ts";
 import type { UserKey } from "../request/user-key.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import type { Change, ValueDecoding } from "./change.ts";
@@ -66,6 +67,7 @@ export interface ChangesSource<V> {
   readonly leaseMs: number;
   /** The open feeds of the store, which closes them. */
   readonly feeds: FeedRegistry;
+  readonly holds: CallHolds | undefined;
   readonly consumer: NamedConsumer | undefined;
   /** Yields the selected keys as changes, a few at a time. */
   contents(options: ChangesOptions): AsyncIterable<readonly KeyChange[]>;

@@ -1,5 +1,5 @@
 /** Builds and sends a request for one key. */
-import type { Key } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import {
   type ClientRequest,
   clientRequest,
@@ -16,9 +16,15 @@ import {
   requestTimeoutMs,
   writeLevel,
 } from "../request/call-options.ts";
-import { Call, type CallScope, type ResultHandler, type SuccessOutcome } from "../request/call.ts";
+import {
+  Call,
+  type CallScope,
+  clockOf,
+  type ResultHandler,
+  type SuccessOutcome,
+} from "../request/call.ts";
 import { contextBytes } from "../request/context.ts";
-import type { Declaration } from "./buckets/declaration.ts";
+import { type Declaration, waitToStart } from "./buckets/declaration.ts";
 
 export interface BucketRef {
   readonly scope: CallScope;
@@ -53,17 +59,36 @@ export function keyRequest(
   });
 }
 
-export function startCall<T>(
+/** Returns what a call must wait for: the starting feeds of its bucket, and its declaration. */
+export function readyFor(
   { scope, declaration }: BucketRef,
+  held: Promise<void> | undefined,
+  options: AnyOptions,
+): Promise<void> | undefined {
+  if (held === undefined) return declaration?.ready(options);
+  scope.holds!.heldCount++;
+  return waitToStart(() => Promise.all([held, declaration?.ready({})]), options, clockOf(scope));
+}
+
+function heldFor({ holds }: CallScope, key: Key): Promise<void> | undefined {
+  return holds?.pending.size ? holds.pending.get(bucketOf(key)) : undefined;
+}
+
+export function startCall<T>(
+  ref: BucketRef,
   request: ClientRequest,
   options: AnyOptions,
   caller: ResultHandler<T>,
 ): void {
+  const { scope } = ref;
   const call = new Call(scope, request, options, caller);
-  call.kindCheck = declaration;
-  const ready = scope.isClosed ? undefined : declaration?.ready(options);
-  if (ready === undefined) call.start();
-  else declaration!.store.hold(ready.then(() => call.start(true)).catch(caller.reject));
+  call.kindCheck = ref.declaration;
+  const held = heldFor(scope, request.key);
+  const ready = scope.isClosed ? undefined : readyFor(ref, held, options);
+  if (ready === undefined) return call.start();
+  const started = ready.then(() => call.start(true)).catch(caller.reject);
+  // The bucket stays held until this call has started, so that no later call overtakes it.
+  scope.holds?.add(held ? bucketOf(request.key) : call, started);
 }
 
 /** Runs a get at once, if a node in this process can. Returns undefined if it needs a request. */
@@ -73,6 +98,7 @@ export function readLocally({ scope, declaration, key }: KeyRef, options: AnyOpt
   if (scope.isClosed || signal?.aborted === true || declaration?.holds === false) return undefined;
   // The get must not overtake a write that the store has not sent yet.
   if (scope.queue?.hasWaiting === true || scope.runs?.hasUnsent === true) return undefined;
+  if (heldFor(scope, key)) return undefined;
   const found = scope.backend.readLocal?.(key);
   if (found !== undefined) declaration?.verify();
   return found;

@@ -35,7 +35,7 @@ import { outsideCallback, runCallback } from "../request/running-callback.ts";
 import type { TimeBudget } from "../request/time-budget.ts";
 import { sendAtomicBatch } from "./atomic-batch.ts";
 import type { IndexPageRequest, MatchPage } from "./indexes/index-contract.ts";
-import { type BucketRef, readLocally, sendRequest } from "./key-request.ts";
+import { type BucketRef, readLocally, readyFor, sendRequest } from "./key-request.ts";
 import { readRangePage } from "./range.ts";
 import {
   REPLACE_SIGNATURE,
@@ -111,7 +111,9 @@ export class TransactionAttempt {
     }
     if (declaration?.kind === "dynamo") this.refuse(bucket);
     this.#joined.set(bucket, { scope: this.bucket.scope, declaration });
-    const ready = declaration?.ready(this.#budget.withRemaining(this.#options));
+    // The commit is a call of only one of the buckets, so it does not wait for the others by itself.
+    const held = scope.holds?.pending.get(bucket);
+    const ready = readyFor({ scope, declaration }, held, this.#budget.withRemaining(this.#options));
     if (ready === undefined) return;
     this.#declarations.push(ready);
     this.#deferred.push(ready.catch((error: unknown) => (this.#failure ??= { error })));

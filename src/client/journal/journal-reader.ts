@@ -24,9 +24,10 @@ import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { US_PER_MS } from "../../core/replication/journal/cluster-clock.ts";
 import type { Copyset } from "../../core/model/ring/copysets.ts";
 import { ALL_BUCKETS, FROM_NOW } from "../../core/replication/journal/reads.ts";
+import { SILENCE_MS } from "../../core/retry/retries.ts";
 import type { JournalResponse } from "../../core/wire/journal-codec.ts";
 import { aborted, closed } from "../request/call.ts";
-import { CallRetries } from "../request/call-retries.ts";
+import { awaitNodes, CallRetries } from "../request/call-retries.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 
@@ -189,17 +190,24 @@ export class JournalReader {
   async #positionNow(): Promise<FeedPosition> {
     for (const retries = new CallRetries(this.#backend, this.#options); ;) {
       const members = this.#members();
-      const responses = await Promise.all(
-        members.map((node) => {
-          const read = { node, author: "", after: FROM_NOW, bytesMax: 0, knownStep: 0 } as const;
-          return this.#send(read, false);
-        }),
-      );
-      const results = new Map(members.map((node, at) => [node, responses[at]]));
+      const results = new Map<NodeId, JournalResponse | undefined>();
+      const reads = members.map(async (node) => {
+        const read = { node, author: "", after: FROM_NOW, bytesMax: 0, knownStep: 0 } as const;
+        results.set(node, undefined);
+        results.set(node, await this.#send(read, false));
+      });
       const { journal, needsQuorum = false } = this.#options;
       const { catalogue } = this.#backend.layout();
       const isLinearizable = journal !== ALL_BUCKETS && catalogue.rules(journal).isLinearizable;
-      const position = JournalMerge.positionNow(journal, results, isLinearizable);
+      const positionOf = (): FeedPosition | undefined =>
+        JournalMerge.positionNow(journal, results, isLinearizable);
+      // The calls of a store may be waiting, so a slow member is left behind if it is not needed.
+      await awaitNodes(reads, () => {
+        return needsQuorum && JournalMerge.hasQuorum(results) && positionOf()
+          ? SILENCE_MS
+          : Infinity;
+      });
+      const position = positionOf();
       const canStart = !needsQuorum || JournalMerge.hasQuorum(results);
       if (position !== undefined && canStart) return position;
       if (this.#error !== undefined) throw this.#error;

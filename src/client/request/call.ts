@@ -24,6 +24,7 @@ import {
   withEnvelope,
 } from "../../core/protocol/requests.ts";
 import { callTimeOf, onStaleCall, wallMsOf } from "./call-ids.ts";
+import type { CallHolds } from "./call-holds.ts";
 import type { AnyOptions } from "./call-options.ts";
 import type { CallQueue, QueuedCall, QueuePlace } from "./call-queue.ts";
 import type { RequestBackend } from "./backend.ts";
@@ -42,6 +43,8 @@ export interface CallScope {
   readonly retryBudget: RatioBudget;
   /** A gateway has no queue, because it limits the open requests of each connection. */
   readonly queue?: CallQueue;
+  /** A gateway has none, because its clients wait for the start of their feeds. */
+  readonly holds?: CallHolds | undefined;
   /** Set if the calls in the queue may share runs. */
   readonly runs?:
     | { readonly hasUnsent: boolean; add(call: RunMember, isSpecial: boolean): void }

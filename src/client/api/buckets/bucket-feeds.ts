@@ -43,8 +43,9 @@ export class BucketFeeds<V> {
 
   consumer(name: string): NamedConsumer {
     const { rows } = this.#access.journals();
-    // A store that is closing still commits the cursors of its consumers.
-    const scope = { ...this.#access.scope, isClosed: false };
+    // A store that is closing still commits the cursors of its consumers. A feed that
+    // holds the calls of `_consumers` must not hold its own.
+    const scope = { ...this.#access.scope, isClosed: false, holds: undefined };
     const states = this.#access.records<ConsumerState>(scope);
     return new NamedConsumer({ states, rows, clock: clockOf(scope) }, this.#access.name, name);
   }
@@ -75,7 +76,13 @@ export class BucketFeeds<V> {
     const source = { ...journals, bucket: this.#access.name, rules, leaseMs, consumer, contents };
     const ready = (): Promise<void> | undefined => this.#access.ready({ signal: options.signal });
     return new Changes<V, Keys>(
-      { ...source, ready, verify: () => this.#access.verify(), read },
+      {
+        ...source,
+        ready,
+        verify: () => this.#access.verify(),
+        read,
+        holds: this.#access.scope.holds,
+      },
       options,
     );
   }

@@ -801,8 +801,9 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   }
 
   /**
-   * Returns a change feed that has every write that begins after the promise resolves. The bucket
-   * needs no setting: its journal is on while the feed is read, with a retention of a minute.
+   * Returns a change feed that has every write that begins after the promise resolves, or in this
+   * store after the call. The bucket needs no setting: its journal is on while the feed is read,
+   * with a retention of a minute.
    *
    * @example
    * ```ts

@@ -19,7 +19,7 @@ import { lastStartMs } from "../../../core/retry/retries.ts";
 import type { RequestBackend } from "../../request/backend.ts";
 import { aborted, type KindCheck } from "../../request/call.ts";
 import type { CallOptions } from "../../request/call-options.ts";
-import { SYSTEM_CLOCK } from "../../request/clock.ts";
+import { type ClientClock, SYSTEM_CLOCK } from "../../request/clock.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { outsideCallback } from "../../request/running-callback.ts";
 import { timedOut } from "../../request/time-budget.ts";
@@ -43,7 +43,6 @@ export class Declarations {
   readonly backend: RequestBackend;
   readonly #confirm: Confirm;
   readonly #running: Map<string, Promise<void>> = new Map();
-  readonly #waitingCalls: Set<Promise<void>> = new Set();
 
   constructor(backend: RequestBackend, confirm: Confirm) {
     this.backend = backend;
@@ -60,29 +59,18 @@ export class Declarations {
     this.#running.set(id, running);
     return running;
   }
-
-  /** Records a call that waits for a declaration. `started` must not reject. */
-  hold(started: Promise<void>): void {
-    this.#waitingCalls.add(started);
-    void started.then(() => this.#waitingCalls.delete(started));
-  }
-
-  /** Resolves once the waiting calls have started, or returns undefined if there are none. */
-  whenStarted(): Promise<unknown> | undefined {
-    return this.#waitingCalls.size === 0 ? undefined : Promise.all(this.#waitingCalls);
-  }
 }
 
 /** What one handle states about its bucket. */
 export class Declaration implements KindCheck {
-  readonly store: Declarations;
+  readonly #store: Declarations;
   readonly #bucket: string;
   readonly stated: StatedSettings;
   #isConfirmed = false;
   #isVerified: boolean;
 
   constructor(store: Declarations, bucket: string, stated: StatedSettings) {
-    this.store = store;
+    this.#store = store;
     this.#bucket = bucket;
     this.stated = stated;
     this.#isVerified = stated.kind === "dynamo";
@@ -99,7 +87,7 @@ export class Declaration implements KindCheck {
   /** Whether a call can start at once. */
   get holds(): boolean {
     if (this.#isConfirmed) return true;
-    const catalogue = this.store.backend.layout?.()?.catalogue;
+    const catalogue = this.#store.backend.layout?.()?.catalogue;
     this.#isConfirmed = catalogue !== undefined && agrees(catalogue, this.#bucket, this.stated);
     return this.#isConfirmed;
   }
@@ -114,37 +102,45 @@ export class Declaration implements KindCheck {
    */
   verify(provenKind?: BucketKind): void {
     if (this.#isVerified) return;
-    const kind = provenKind ?? this.store.backend.layout?.()?.catalogue.kindOf(this.#bucket);
+    const kind = provenKind ?? this.#store.backend.layout?.()?.catalogue.kindOf(this.#bucket);
     this.#isVerified = this.#isConfirmed = kind !== "dynamo";
     if (!this.#isVerified) throw otherKind(this.#bucket, this.stated);
   }
 
   /** Returns undefined if a call can start at once, and otherwise what it must wait for. */
-  ready({ signal, timeoutMs }: CallOptions): Promise<void> | undefined {
+  ready(options: CallOptions): Promise<void> | undefined {
     if (this.holds) return undefined;
-    if (signal?.aborted === true) return Promise.reject(aborted(signal));
-    const clock = this.store.backend.clock ?? SYSTEM_CLOCK;
-    return new Promise((resolve, reject) => {
-      const onAbort = (): void => reject(aborted(signal!));
-      // A write that started with too little time left could end with an unknown outcome.
-      const cancelTimeout =
-        timeoutMs === undefined
-          ? undefined
-          : clock.after(lastStartMs(timeoutMs), () => reject(timedOut()));
-      signal?.addEventListener("abort", onAbort, { once: true });
-      void this.#confirm()
-        .then(resolve, reject)
-        .finally(() => {
-          cancelTimeout?.();
-          signal?.removeEventListener("abort", onAbort);
-        });
-    });
+    return waitToStart(() => this.#confirm(), options, this.#store.backend.clock ?? SYSTEM_CLOCK);
   }
 
   async #confirm(): Promise<void> {
-    await this.store.confirm(this.#bucket, this.stated);
+    await this.#store.confirm(this.#bucket, this.stated);
     this.#isConfirmed = true;
   }
+}
+
+/** Waits within the timeout and the signal of a call. */
+export function waitToStart(
+  begin: () => Promise<unknown>,
+  { signal, timeoutMs }: CallOptions,
+  clock: ClientClock,
+): Promise<void> {
+  if (signal?.aborted === true) return Promise.reject(aborted(signal));
+  return new Promise((resolve, reject) => {
+    const onAbort = (): void => reject(aborted(signal!));
+    // A write that started with too little time left could end with an unknown outcome.
+    const cancelTimeout =
+      timeoutMs === undefined
+        ? undefined
+        : clock.after(lastStartMs(timeoutMs), () => reject(timedOut()));
+    signal?.addEventListener("abort", onAbort, { once: true });
+    void begin()
+      .then(() => resolve(), reject)
+      .finally(() => {
+        cancelTimeout?.();
+        signal?.removeEventListener("abort", onAbort);
+      });
+  });
 }
 
 /** Implements {@link Confirm} for a backend that has a layout. */
