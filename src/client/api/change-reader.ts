@@ -3,17 +3,17 @@
  *
  *     journals ─▶ JournalReader ─▶ FeedFilter ─▶ changes of keys ─▶ codec
  *
+ * A watch has a `Subscription` to a shared reader in place of a reader of its own.
+ *
  * A feed with `snapshot` takes its position first, and then reads the bucket. Its cursors carry a
  * mark until that is done, so that a consumer that resumes from one reads the bucket again.
  */
 import { FeedFilter, type FeedWrite, type FeedRead } from "../../core/feed/feed-filter.ts";
+import type { MergedEntries } from "../../core/feed/journal-merge.ts";
 import type { KeyChange } from "../../core/feed/key-changes.ts";
-import {
-  formatCursor,
-  type JournalBatch,
-  JournalReader,
-  parseCursor,
-} from "../journal/journal-reader.ts";
+import { formatCursor, JournalReader, parseCursor } from "../journal/journal-reader.ts";
+import { SharedJournal } from "../journal/shared-journal.ts";
+import { Subscription } from "../journal/subscription.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
 import { type Change, toChange } from "./change.ts";
@@ -56,7 +56,7 @@ export class ChangeReader<V> {
   }
 
   /**
-   * Returns the cursor at which the feed starts. `release` ends the hold on the calls of the bucket.
+   * Returns the cursor at which the feed starts. `release` ends the hold on the bucket's calls.
    * The hold includes the creation of a consumer, because the position of another process may win.
    * `heldCount` is that of `CallHolds` when the hold began.
    */
@@ -86,7 +86,10 @@ export class ChangeReader<V> {
 
   /** Checks the cursor of the options, or returns one for now. */
   async #firstCursor(): Promise<string> {
-    const { cursor, snapshot = false } = this.#options;
+    const { cursor, snapshot = false, signal } = this.#options;
+    if (cursor === undefined && this.#entry.isWatch) {
+      return formatCursor(await this.#shared().positionNow(this.#prefix, signal));
+    }
     const reader = await this.#open(cursor, true);
     reader.close();
     return cursor ?? (snapshot ? SNAPSHOT_MARK : "") + formatCursor(reader.start);
@@ -121,13 +124,36 @@ export class ChangeReader<V> {
     });
   }
 
+  #shared(): SharedJournal {
+    const { bucket, rows, sharing } = this.#source;
+    return SharedJournal.of(sharing?.rows ?? rows, bucket);
+  }
+
+  #subscribe(cursor: string): Subscription {
+    const { bucket, sharing } = this.#source;
+    const { feeds } = sharing ?? this.#source;
+    const { prefix } = this.#entry;
+    const start = parseCursor(withoutMark(cursor), bucket);
+    return this.#shared().subscribe({
+      start,
+      prefix: this.#prefix,
+      signal: this.#options.signal,
+      assertReadable: () => sharing?.assertReadable(prefix),
+      countReader: (onEvicted) => {
+        const reader = { prefix, end: async () => onEvicted() };
+        feeds.add(reader, sharing?.tokenName);
+        return () => feeds.delete(reader);
+      },
+    });
+  }
+
   async *follow(
     cursor: string,
     onOpened?: (reader: JournalReader) => void,
   ): AsyncGenerator<ChangeBatch<V>, void> {
-    const reader = await this.#open(cursor);
+    const reader = this.#entry.isWatch ? this.#subscribe(cursor) : await this.#open(cursor);
     try {
-      onOpened?.(reader);
+      if (reader instanceof JournalReader) onOpened?.(reader);
       if (isSnapshotCursor(cursor)) yield* this.#snapshot(cursor);
       const filter = new FeedFilter(reader.start);
       for (;;) {
@@ -199,14 +225,15 @@ export class ChangeReader<V> {
   }
 
   async *#filter(
-    reader: JournalReader,
-    batch: JournalBatch,
+    reader: JournalReader | Subscription,
+    batch: MergedEntries,
     filter: FeedFilter,
   ): AsyncGenerator<ChangeBatch<V>, void> {
     const { rows, feeds } = this.#source;
     const before = batch.positionAt(0, filter.state);
     const round = filter.begin(batch);
-    filter.delivered.limit(feeds.resize(this.#entry, filter.bytes));
+    const sharerCount = reader instanceof Subscription ? reader.sharerCount : 1;
+    filter.delivered.limit(feeds.resize(this.#entry, Math.ceil(filter.bytes / sharerCount)));
     const results = new Map<FeedRead, KeyChange>();
     for (let left = round.reads; left.length > 0;) {
       await this.#read(left, results);

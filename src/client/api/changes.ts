@@ -26,6 +26,7 @@ export class Changes<V, K extends UserKey = UserKey>
     this.#options = options;
     this.#entry = {
       prefix: toFullPrefix(source.bucket, options.prefix),
+      isWatch: source.leaseMs > 0,
       end: async (error) => {
         this.#error = error;
         this.close();

@@ -54,6 +54,16 @@ export interface ChangeBatch<V, K extends UserKey = UserKey> {
   readonly lease?: string;
 }
 
+/** Lets the watches of different tokens share their requests. */
+export interface WatchSharing {
+  /** These two check no grant. */
+  readonly rows: RowBackend;
+  readonly feeds: FeedRegistry;
+  readonly tokenName: string;
+  /** Throws unless the token may still read the keys with this prefix. */
+  assertReadable(prefix: string): void;
+}
+
 /** What a feed needs of its bucket and its store. */
 export interface ChangesSource<V> {
   readonly bucket: string;
@@ -67,6 +77,8 @@ export interface ChangesSource<V> {
   readonly leaseMs: number;
   /** The open feeds of the store, which closes them. */
   readonly feeds: FeedRegistry;
+  /** Set in a gateway, whose `rows` and `feeds` check the token of one request. */
+  readonly sharing?: WatchSharing;
   readonly holds: CallHolds | undefined;
   readonly consumer: NamedConsumer | undefined;
   /** Yields the selected keys as changes, a few at a time. */

@@ -6,6 +6,8 @@ import { GrammeError } from "../request/gramme-error.ts";
 export interface OpenFeed {
   /** Covers the keys of the feed, as for `isSelected`. */
   readonly prefix: string;
+  /** A watch sends no requests of its own. Its shared reader counts as a feed instead. */
+  readonly isWatch?: boolean;
   /** Ends the feed. With an error, its loop throws. It resolves once its lease is released. */
   end(error?: GrammeError): Promise<void>;
 }
@@ -23,9 +25,12 @@ export interface FeedRegistry {
 
 /** Each feed has a request pending at every member, on the connection that others also use. */
 const FEEDS_MAX = 512;
+const WATCHES_MAX = 65_536;
 /** Each feed remembers its writes of the last seconds, to recognize their copies. */
 const MIB_MAX = 64;
-/** The feeds have equal shares of this for their `DeliveredStates`. */
+/** Feeds are closed until this much is left, so that one sort serves many small ones. */
+const MIB_AFTER_CLOSING = 60;
+/** The watches have equal shares of this for their `DeliveredStates`, and so do the others. */
 const DIGEST_BYTES_MAX = 16 * 2 ** 20;
 
 interface Usage {
@@ -34,19 +39,17 @@ interface Usage {
 }
 
 export class OpenFeeds implements FeedRegistry {
-  readonly #feeds: FairLimit<OpenFeed> = new FairLimit(
-    FEEDS_MAX,
-    (evicted) =>
-      void evicted.end(tooManyFeeds("this one was closed because its token holds the most")),
-  );
+  readonly #feeds: FairLimit<OpenFeed> = new FairLimit(FEEDS_MAX, evict);
+  readonly #watches: FairLimit<OpenFeed> = new FairLimit(WATCHES_MAX, evict);
   readonly #usage: Map<OpenFeed, Usage> = new Map();
   #bytes = 0;
   #isClosed = false;
 
   add(feed: OpenFeed, tokenName?: string): void {
     if (this.#isClosed) throw closed();
-    if (!this.#feeds.tryReserve(tokenName)) throw tooManyFeeds("no more can be opened");
-    this.#feeds.add(tokenName, feed);
+    const limit = this.#limitOf(feed);
+    if (!limit.tryReserve(tokenName)) throw tooMany(feed, "no more can be opened");
+    limit.add(tokenName, feed);
     this.#usage.set(feed, { tokenName, bytes: 0 });
   }
 
@@ -55,8 +58,8 @@ export class OpenFeeds implements FeedRegistry {
     if (usage === undefined) return 0;
     this.#bytes += bytes - usage.bytes;
     usage.bytes = bytes;
-    while (this.#bytes > MIB_MAX * 2 ** 20) {
-      const largest = this.#largestOfLargestToken();
+    for (const [largest] of this.#bytes > MIB_MAX * 2 ** 20 ? this.#largestFirst() : []) {
+      if (this.#bytes <= MIB_AFTER_CLOSING * 2 ** 20) break;
       this.#forgetUsage(largest);
       const problem = `the open change feeds hold ${MIB_MAX} MiB of recent writes`;
       const hint = "Resume from the last cursor, with fewer feeds per store or gateway";
@@ -64,29 +67,34 @@ export class OpenFeeds implements FeedRegistry {
         new GrammeError("OVERLOADED", `${problem}, so this one was closed`, { hint }),
       );
     }
-    return DIGEST_BYTES_MAX / Math.max(1, this.#usage.size);
+    return DIGEST_BYTES_MAX / Math.max(1, this.#limitOf(feed).size);
   }
 
   delete(feed: OpenFeed): void {
     this.#forgetUsage(feed);
-    this.#feeds.delete(feed);
+    this.#limitOf(feed).delete(feed);
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.all([...this.#feeds].map((feed) => feed.end()));
+    await Promise.all([...this.#watches, ...this.#feeds].map((feed) => feed.end()));
   }
 
-  #largestOfLargestToken(): OpenFeed {
+  #limitOf(feed: OpenFeed): FairLimit<OpenFeed> {
+    return feed.isWatch ? this.#watches : this.#feeds;
+  }
+
+  /** The feeds of the token that holds the most come first. */
+  #largestFirst(): readonly [OpenFeed, Usage][] {
     const totals = new Map<string | undefined, number>();
     for (const { tokenName, bytes } of this.#usage.values()) {
       totals.set(tokenName, (totals.get(tokenName) ?? 0) + bytes);
     }
     const totalOf = ({ tokenName }: Usage): number => totals.get(tokenName)!;
-    const sorted = [...this.#usage].sort(([, left], [, right]) => {
+    const holding = [...this.#usage].filter(([, { bytes }]) => bytes > 0);
+    return holding.sort(([, left], [, right]) => {
       return totalOf(right) - totalOf(left) || right.bytes - left.bytes;
     });
-    return sorted[0]![0];
   }
 
   #forgetUsage(feed: OpenFeed): void {
@@ -95,9 +103,12 @@ export class OpenFeeds implements FeedRegistry {
   }
 }
 
-function tooManyFeeds(effect: string): GrammeError {
-  const problem = `${FEEDS_MAX} change feeds are open, which is the limit per store or gateway`;
-  return new GrammeError("OVERLOADED", `${problem}; ${effect}`, {
-    hint: "Close a feed, or use one feed for a common prefix",
-  });
+function evict(feed: OpenFeed): void {
+  void feed.end(tooMany(feed, "this one was closed because its token holds the most"));
+}
+
+function tooMany({ isWatch }: OpenFeed, effect: string): GrammeError {
+  const open = isWatch ? `${WATCHES_MAX} watches` : `${FEEDS_MAX} change feeds`;
+  const problem = `${open} are open, which is the limit per store or gateway; ${effect}`;
+  return new GrammeError("OVERLOADED", problem, { hint: "Close one, or use another store" });
 }

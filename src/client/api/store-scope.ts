@@ -11,7 +11,7 @@ export interface StoreScope extends CallScope {
   /** Undefined in a Kademlia client or a simulation, which cannot list keys. */
   readonly pages: ScanPages | undefined;
   /** Absent in a Kademlia client or a simulation, which cannot read journals. */
-  readonly journals?: Pick<ChangesSource<unknown>, "rows" | "feeds"> | undefined;
+  readonly journals?: Pick<ChangesSource<unknown>, "rows" | "feeds" | "sharing"> | undefined;
   /** Absent in a Kademlia client or a simulation, which cannot change bucket settings. */
   readonly catalogue?: Pick<CatalogueClient, "change"> | undefined;
   /** Receives the reports for the audit log. It is absent where `catalogue` is. */

@@ -17,8 +17,8 @@ import {
 } from "../../core/feed/cursor.ts";
 import {
   JournalMerge,
-  type MergedEntries,
   type PlannedRead,
+  type TakenEntries,
 } from "../../core/feed/journal-merge.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { US_PER_MS } from "../../core/replication/journal/cluster-clock.ts";
@@ -42,10 +42,12 @@ export interface JournalReaderOptions {
   readonly cursor?: string | undefined;
   /** Whether a start at the present moment needs `JournalMerge.hasQuorum`, to rule out a gap. */
   readonly needsQuorum?: boolean;
+  /** Receives the `grantedPrefix` of each response. */
+  readonly onGranted?: (prefix: string) => void;
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface JournalBatch extends MergedEntries {
+export interface JournalBatch extends TakenEntries {
   /** Up to this cluster time, every acknowledged write has been returned, or a gap. */
   readonly time: number;
   /** Resumes after these entries. */
@@ -55,7 +57,7 @@ export interface JournalBatch extends MergedEntries {
 }
 
 /** `next` returns after this time even if it has nothing to report. */
-const HEARTBEAT_MS = 1_000;
+export const HEARTBEAT_MS = 1_000;
 /** No round depends on a waiting request, so its member is not probed meanwhile. */
 const WAITING_TIMEOUT_MS = 10_000;
 /** A member whose last read has failed is read at this interval. */
@@ -302,6 +304,7 @@ export class JournalReader {
         this.#problem = response.kind === "failed" ? response.detail : `${node} is busy`;
         return undefined;
       }
+      if (this.#error === undefined) this.#options.onGranted?.(response.grantedPrefix);
       if (!response.isKept) this.#problem = `${node} has too many journals, or an older layout`;
       if (response.hasLostLogs) this.#problem = `${node} is recovering its commit logs`;
       this.#epoch = Math.max(this.#epoch, response.epoch);

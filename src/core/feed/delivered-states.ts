@@ -9,6 +9,7 @@ import type { KeyChange, KeyRemoval, ValueChange } from "./key-changes.ts";
 
 const SEEDS = { high: 0x243f_6a88, low: 0x1319_8a2e };
 const SLOTS_MIN = 64;
+const TABLE_BYTES_MIN = 16 * SLOTS_MIN;
 const LOAD_MAX = 0.75;
 
 export class DeliveredStates {
@@ -18,9 +19,9 @@ export class DeliveredStates {
   #tableBytesMax = Infinity;
   readonly #writer: ByteWriter = new ByteWriter();
 
-  /** The digests take at most `bytesMax` from now on. */
+  /** The digests take at most `bytesMax` from now on, or two tables of the smallest size. */
   limit(bytesMax: number): void {
-    this.#tableBytesMax = bytesMax / 2;
+    this.#tableBytesMax = Math.max(bytesMax / 2, TABLE_BYTES_MIN);
     if (this.#newer.bytes > this.#tableBytesMax) this.#rotate();
     if (this.#older.bytes > this.#tableBytesMax) this.#older = new DigestTable(SLOTS_MIN);
   }

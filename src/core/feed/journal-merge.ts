@@ -45,6 +45,11 @@ export interface MergedEntries {
   positionAt(time: number, state: FilterState): FeedPosition;
 }
 
+export interface TakenEntries extends MergedEntries {
+  /** Returns the member from whose journal each entry is. */
+  membersOfEntries(): ReadonlyMap<JournalEntry, NodeId>;
+}
+
 type Hole = readonly [from: number, to: number];
 
 /** The journal of one member. */
@@ -209,7 +214,7 @@ export class JournalMerge {
   }
 
   /** Returns the entries whose place in the order is now certain, if all members are known. */
-  take(knowsAllMembers: boolean): MergedEntries {
+  take(knowsAllMembers: boolean): TakenEntries {
     const sources = [...this.#sources.values()];
     const latest = Math.max(...sources.map(({ fetched }) => fetched));
     const isSkipped = ({ hasMore, known }: Source): boolean => {
@@ -223,7 +228,10 @@ export class JournalMerge {
     const timeBefore = this.#time;
     const before = new Map(sources.map(({ member, done }) => [member, done]));
     this.#time = Math.max(this.#time, upTo);
-    const entries = sources.flatMap((source) => this.#takeFrom(source, upTo));
+    const taken = sources.map((source) => this.#takeFrom(source, upTo));
+    const membersOfEntries = (): ReadonlyMap<JournalEntry, NodeId> =>
+      new Map(taken.flatMap((own, at) => own.map((entry) => [entry, sources[at]!.member])));
+    const entries = taken.flat();
     entries.sort((left, right) => left.time - right.time);
     const [journal, timeAfter] = [this.#journal, this.#time];
     const after = new Map(sources.map(({ member, done }) => [member, done]));
@@ -232,7 +240,7 @@ export class JournalMerge {
       const members = new Map([...before].map(([id, done]) => [id, within(done, after.get(id)!)]));
       return { ...state, journal, time: within(timeBefore, timeAfter), members };
     };
-    return { entries, hasGap, waitsFor, positionAt };
+    return { entries, hasGap, waitsFor, positionAt, membersOfEntries };
   }
 
   /** Returns how far the time can advance. It stops at the end of a gap, which must be reported. */

@@ -591,6 +591,7 @@ const BULK_FRAMES: readonly (readonly [name: string, frame: BulkRequest | BulkRe
       isKept: true,
       hasMore: false,
       time: 5,
+      grantedPrefix: "a/",
       history: BYTES,
       inherited: [{ author: nodeId("n1"), end: 3 }],
       logs: [{ partition: 7, sequence: 9, isActive: true }],

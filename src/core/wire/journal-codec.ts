@@ -47,6 +47,8 @@ export interface JournalResponse extends JournalResult {
   readonly id: number;
   /** The member's layout epoch. A newer layout may have other members to read. */
   readonly epoch: number;
+  /** The prefix of the widest grant that covers the request. Without a token, it is empty. */
+  readonly grantedPrefix: string;
 }
 
 const journal = where(binary(BUCKET_LENGTH_MAX), (name) => {
@@ -102,6 +104,7 @@ export const JOURNAL_RESPONSE: MessageSchema<JournalResponse, FrameKind> = {
     hasMore: nextFlag(1),
     hasLostLogs: nextFlag(2),
     time,
+    grantedPrefix: binary(KEY_BYTES_MAX),
     history: blob,
     inherited: list(varint, struct<InheritedJournal>({ author: nodeName, end: time })),
     logs: list(

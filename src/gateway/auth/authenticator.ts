@@ -19,6 +19,7 @@ import {
   assertAdmin,
   assertReadable,
   assertWithinRate,
+  throwRejection,
 } from "./authorized-backend.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 import type { TokenFile } from "../../net/auth/token-file.ts";
@@ -150,6 +151,12 @@ function guardFor(access: TokenAccess): ScopeGuard {
         },
         resize: (feed, bytes) => scope.journals!.feeds.resize(feed, bytes),
         delete: (feed) => scope.journals!.feeds.delete(feed),
+      },
+      sharing: {
+        rows: scope.journals.rows,
+        feeds: scope.journals.feeds,
+        tokenName: access.tokenName,
+        assertReadable: (prefix) => throwRejection(access.checkPermission("read", prefix)),
       },
     },
   });

@@ -121,7 +121,7 @@ export function assertWithinRate(access: TokenAccess): void {
   throwRejection(access.checkRate());
 }
 
-function throwRejection(rejection: Failed | undefined): void {
+export function throwRejection(rejection: Failed | undefined): void {
   if (rejection === undefined) return;
   const { code, detail, retryAfterMs } = rejection;
   throw new GrammeError(

@@ -99,6 +99,7 @@ export class JournalService {
   }
 
   #response({ id }: JournalRequest, result: JournalResult): JournalResponse {
-    return { kind: "journal-response", id, epoch: this.#host.layout().epoch, ...result };
+    const { epoch } = this.#host.layout();
+    return { kind: "journal-response", id, epoch, grantedPrefix: "", ...result };
   }
 }

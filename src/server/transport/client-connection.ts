@@ -60,6 +60,7 @@ import type { ServerLimits } from "../config/server-limits.ts";
 import type { Requester } from "../runtime/host.ts";
 import { encodeAuth, type ForbiddenResponse, UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
 import { FairLimit } from "../../net/auth/fair-limit.ts";
+import { allows } from "../../net/auth/grant.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
 import { checkBulkPermission } from "../admin/bulk-permissions.ts";
 import type { BufferAccount, BufferBudget } from "../runtime/buffer-budget.ts";
@@ -453,18 +454,21 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     if (this.#isPaused || (!continuesRead(request) && access?.checkRate() !== undefined)) {
       return this.respond(this.#busy(request.id));
     }
-    const isRechecked = access !== undefined && isLongPoll(request);
+    const isRechecked = access !== undefined && hasLongPolls(request);
     const requester = isRechecked ? this.#rechecking(access, request) : this;
     this.#delegate.handleBulkRequest(request, requester);
   }
 
-  /** A long poll can outlast its token, so its response is checked again. */
+  /**
+   * A long poll can outlast its token, so its response is checked again. The response of a journal
+   * also names the grant, within which the client's watches can share their requests.
+   */
   #rechecking(access: TokenAccess, request: BulkRequest): BulkRequester {
     return {
       tokenName: access.tokenName,
       respond: (response) => {
         const denial = checkBulkPermission(access, request);
-        if (denial === undefined) return this.respond(response);
+        if (denial === undefined) return this.respond(withGrant(access, request, response));
         this.#inFlightCount--;
         this.#forbid("bulk", request.id, denial);
       },
@@ -530,8 +534,16 @@ function continuesRead(request: BulkRequest): boolean {
   return request.kind === "journal-request" && request.after !== FROM_NOW;
 }
 
-function isLongPoll(request: BulkRequest): boolean {
-  return request.kind === "journal-request" ? request.waits : request.kind === "pubsub-request";
+function hasLongPolls({ kind }: BulkRequest): boolean {
+  return kind === "journal-request" || kind === "pubsub-request";
+}
+
+function withGrant(access: TokenAccess, request: BulkRequest, answer: BulkResponse): BulkResponse {
+  if (request.kind !== "journal-request" || answer.kind !== "journal-response") return answer;
+  const prefix = request.prefix || `${request.journal}/`;
+  const covering = access.grants.filter((grant) => allows([grant], "read", prefix));
+  const [widest] = covering.sort((left, right) => left.prefix.length - right.prefix.length);
+  return { ...answer, grantedPrefix: widest?.prefix ?? prefix };
 }
 
 /** Returns a positive size for every outcome that has data. */

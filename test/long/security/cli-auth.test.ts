@@ -30,6 +30,7 @@ const reader = addToken("reader", ["read indexed/*"]);
 const operator = addToken("operator", ["admin"]);
 const monitor = addToken("monitor", ["monitor"]);
 const revoked = addToken("revoked", ["read *"]);
+const watcher = addToken("watcher", ["read seen/a*", "read seen/b*"]);
 const slow = addToken("slow", ["read *"], { rate: 1 });
 const counter = addToken("counter", ["read *"], { rate: 1 });
 const expired = addToken("expired", ["read *"], { expiresMs: 1 });
@@ -222,6 +223,33 @@ test("auth: rate limits and revocation apply to open connections", async () => {
   writeTokens(file, tokens.values());
   await assert.rejects(collect(watch), isForbidden);
   await eventually("the revocation", () => assert.rejects(db.get("a"), isForbidden));
+});
+
+test("auth: watches share requests within each grant, and end when theirs is gone", async () => {
+  await using db = await connect(cluster, { token: watcher });
+  await using writer = await connect(cluster, { token: root });
+  const [seen, written] = [db.bucket("seen"), writer.bucket("seen")];
+  const keys = Array.from({ length: 600 }, (_, index) => `${index % 2 ? "b" : "a"}${index}:`);
+  const refused = assert.rejects(seen.watch({ prefix: "c" }), isForbidden);
+  const feeds = await Promise.all(keys.map((prefix) => seen.watch({ prefix })));
+  await refused;
+  const iterators = feeds.map((feed) => feed[Symbol.asyncIterator]());
+  const nextKey = async (index: number): Promise<unknown> => {
+    const { value: change } = await iterators[index]!.next();
+    return change?.type === "put" && change.key;
+  };
+  const first = Promise.all(keys.map((_, index) => nextKey(index)));
+  await Promise.all(keys.map((key) => written.put(key, 1)));
+  assert.deepEqual(await first, keys);
+
+  const grants = ["read seen/a0:*", "read seen/b*"].map((line) => parseGrant(line) as Grant);
+  tokens.set("watcher", { ...tokens.get("watcher")!, grants });
+  writeTokens(file, tokens.values());
+  await assert.rejects(nextKey(2), isForbidden);
+  for (const index of [0, 1]) {
+    await written.put(keys[index]!, 2);
+    assert.equal(await nextKey(index), keys[index]);
+  }
 });
 
 test("auth: client commands take a token from --token-file or GRAMME_TOKEN", async () => {

@@ -2,6 +2,8 @@
 import assert from "node:assert/strict";
 import { connect, type Socket } from "node:net";
 import { test } from "node:test";
+import { connect as connectStore } from "gramme";
+import { at } from "../../support/ports.ts";
 import { encodeAuth } from "#src/core/wire/auth-codec.ts";
 import { LAYOUT_REQUEST } from "#src/core/cluster/rebalance/messages.ts";
 import { encodeMessage } from "#src/core/wire/message-codec.ts";
@@ -12,7 +14,7 @@ import { CLIENT, encodeFrame } from "../../support/raw-connection.ts";
 /** These tests check memory and not latency, so no request may fail because the CPU is busy. */
 const LONG_TIMEOUT = ["--set", "request.timeoutMs=60s"];
 
-test("limits: a token that holds every connection or watch cannot lock out another", async (t) => {
+test("limits: a token that holds every connection or feed cannot lock out another", async (t) => {
   await using cluster = await startAttackedCluster("512MiB", [
     ...LONG_TIMEOUT,
     "--set",
@@ -40,6 +42,9 @@ test("limits: a token that holds every connection or watch cannot lock out anoth
       });
     });
   const { native, redis, http } = cluster.ports;
+  const root = await connectStore([at(native)], { token: cluster.rootToken });
+  await root.configure({ journal: { retentionMs: 60_000 } });
+  await root.close();
   const get = (path: string, token: string): string =>
     `GET ${path} HTTP/1.1\r\nhost: 127.0.0.1\r\nauthorization: Bearer ${token}\r\n\r\n`;
   const requestLayout = (token: string): Uint8Array =>
@@ -51,8 +56,8 @@ test("limits: a token that holds every connection or watch cannot lock out anoth
   const clients: Record<string, (token: string) => Promise<boolean>> = {
     native: (token) => isServed(native, requestLayout(token), "n2\x0f127.0.0.1"),
     redis: (token) => isServed(redis, `AUTH ${token}\r\nPING\r\n`, "+PONG"),
-    watches: (token) =>
-      isServed(http, get("/v1/watch/default", token), "event: ready", /OVERLOADED/),
+    feeds: (token) =>
+      isServed(http, get("/v1/changes/default", token), "event: ready", /OVERLOADED/),
   };
   for (const [name, open] of Object.entries(clients)) {
     let count = 0;

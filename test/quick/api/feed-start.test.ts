@@ -50,7 +50,7 @@ for (const [name, db] of Object.entries(stores)) {
       void feed.start();
       const writes = Promise.all([orders.put("a", 1), orders.update("b", () => 2)]);
       const keys = await keysOf(feed, () => writes.then(() => orders.put("end", 0)));
-      assert.deepEqual(keys.sort(), ["a", "b"]);
+      assert.deepEqual(keys.map(String).sort(), ["a", "b"]);
     }
   });
 

@@ -74,13 +74,15 @@ test("watch: it has every value of a key, and a signal ends it", async () => {
   await assert.rejects(db.watch({ signal: stop.signal }), { code: "ABORTED" });
 });
 
-test("watch: a store has at most 512 open feeds, and one that failed to start is not open", async () => {
+test("feeds: a store has at most 512 with own requests, and one that failed is not open", async () => {
   await using db = await open({ memory: true });
-  await assert.rejects(db.watch({ cursor: "none" }), { code: "INVALID_ARGUMENT" });
-  const watches = await Promise.all(Array.from({ length: 512 }, () => db.watch()));
-  await assert.rejects(db.watch(), /512 change feeds are open/);
-  watches[0]!.close();
-  await db.watch();
+  await db.configure({ journal: { retentionMs: 60_000 } });
+  await assert.rejects(db.changes({ cursor: "none" }).start(), { code: "INVALID_ARGUMENT" });
+  const feeds = Array.from({ length: 512 }, () => db.changes());
+  await Promise.all(feeds.map((feed) => feed.start()));
+  await assert.rejects(db.changes().start(), /512 change feeds are open/);
+  feeds[0]!.close();
+  await db.changes().start();
 });
 
 test("watch: members that use TLS can watch and list each other's keys", async (t) => {

@@ -20,6 +20,7 @@ const GRANTS = {
   root: ["read *", "write *", "admin"],
   narrow: ["read orders/a*"],
   revoked: ["read orders/*"],
+  leaving: ["read shared/a*"],
   worker: ["read jobs/*", "read _consumers/jobs/worker/*", "write _consumers/jobs/worker/*"],
 };
 type Caller = keyof typeof GRANTS;
@@ -161,6 +162,24 @@ test("http: a feed needs read for its prefix, ignores the rate, and ends with it
     tokens.filter(({ name }) => name !== "revoked"),
   );
   assert.match(JSON.stringify((await revoked.next("failure")).data), /FORBIDDEN.*revoked/);
+});
+
+test("http: hundreds of watches share a reader, and each ends with its own token", async () => {
+  await using leaving = new EventStream(await send("watch/shared?prefix=a", as("leaving")));
+  const streams: EventStream[] = [];
+  while (streams.length < 600) streams.push(new EventStream(await send("watch/shared")));
+  for (const key of ["b", "a"]) await put(`shared/${key}`, "1");
+  assert.equal((await leaving.next("change")).data["key"], "a");
+  writeTokens(
+    file,
+    tokens.filter(({ name }) => name !== "leaving"),
+  );
+  assert.match(JSON.stringify((await leaving.next("failure")).data), /FORBIDDEN.*revoked/);
+  await put("shared/c", "1");
+  for (const each of streams) {
+    await using stream = each;
+    for (const key of "bac") assert.equal((await stream.next("change")).data["key"], key);
+  }
 });
 
 test("grpc: a feed has a snapshot and collections, and resumes from a cursor", async (t) => {
