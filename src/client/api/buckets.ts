@@ -5,7 +5,7 @@ import { DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
 import { checkKey, type Key } from "../../core/model/ring/key.ts";
 import type { ScanPages } from "./scan.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
-import { type AdminBackend, CatalogueClient } from "./catalogue-client.ts";
+import type { AdminBackend, CatalogueClient } from "./catalogue-client.ts";
 import { closed } from "../request/call.ts";
 import { invalidOption, type TransactionOptions } from "../request/call-options.ts";
 import type { RequestBackend } from "../request/backend.ts";
@@ -173,7 +173,7 @@ export class OpenStoreScope implements StoreScope {
   readonly updates: KeyQueue;
   readonly pages: ScanPages | undefined;
   readonly journals: { readonly rows: RowBackend; readonly feeds: OpenFeeds } | undefined;
-  readonly catalogue: CatalogueClient | undefined;
+  readonly catalogue: CatalogueChanges | undefined;
   readonly admin: AdminBackend | undefined;
   isClosed = false;
 
@@ -189,9 +189,22 @@ export class OpenStoreScope implements StoreScope {
     this.updates = new KeyQueue(backend.clock);
     this.pages = rows && keyPagesOf(rows);
     this.journals = rows && { rows, feeds: new OpenFeeds() };
-    this.catalogue = rows === undefined ? undefined : new CatalogueClient(rows);
+    this.catalogue = rows && catalogueChangesOf(rows);
     this.admin = rows;
   }
+}
+
+type CatalogueChanges = Pick<CatalogueClient, "change" | "declare">;
+
+/** The code that changes settings loads on first use, because most programs find them in place. */
+function catalogueChangesOf(admin: AdminBackend): CatalogueChanges {
+  let loaded: Promise<CatalogueClient> | undefined;
+  const client = (): Promise<CatalogueClient> =>
+    (loaded ??= import("./catalogue-client.ts").then((code) => new code.CatalogueClient(admin)));
+  return {
+    change: async (...change) => (await client()).change(...change),
+    declare: async (bucket, settings) => (await client()).declare(bucket, settings),
+  };
 }
 
 /** The code that lists keys loads on the first scan, because many programs never run one. */
