@@ -19,6 +19,7 @@ import {
   type OutputOf,
   type StandardSchema,
 } from "../client/request/json-codec.ts";
+import { without } from "../client/request/unknown-fields.ts";
 
 /**
  * Returns a codec like `json()` that also keeps `Date`, `Map`, `Set`, `bigint`, `Uint8Array`,
@@ -66,6 +67,9 @@ const FORMAT: JsonFormat = {
   },
   checkReadBack: (value, read) => {
     if (isDeepStrictEqual(read, value)) return;
+    // The elements of an array that a transaction has read may have a symbol property.
+    const plain = without(value, () => false);
+    if (isDeepStrictEqual(read, plain)) return;
     throw new CodecRejection(
       "it would be read back as another value",
       "Replace class instances and functions with plain data, and make sure that a schema or an " +

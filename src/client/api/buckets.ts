@@ -175,6 +175,7 @@ export class OpenStoreScope implements StoreScope {
   readonly journals: { readonly rows: RowBackend; readonly feeds: OpenFeeds } | undefined;
   readonly catalogue: CatalogueChanges | undefined;
   readonly admin: AdminBackend | undefined;
+  readonly bucketsWithUnknownFields: Set<string> = new Set();
   isClosed = false;
 
   constructor(

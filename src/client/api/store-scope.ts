@@ -16,5 +16,7 @@ export interface StoreScope extends CallScope {
   readonly catalogue?: Pick<CatalogueClient, "change"> | undefined;
   /** Receives the reports for the audit log. It is absent where `catalogue` is. */
   readonly admin?: AdminBackend | undefined;
+  /** The buckets in which a read has returned a version, and a value with unknown fields. */
+  readonly bucketsWithUnknownFields?: Set<string>;
   ownersOf(key: Key): readonly string[];
 }

@@ -33,6 +33,7 @@ import { GrammeError, kindMismatch } from "../request/gramme-error.ts";
 import { parseVersion } from "../request/key-version.ts";
 import { outsideCallback, runCallback } from "../request/running-callback.ts";
 import type { TimeBudget } from "../request/time-budget.ts";
+import { ValueReads } from "../request/unknown-fields.ts";
 import { sendAtomicBatch } from "./atomic-batch.ts";
 import type { IndexPageRequest, MatchPage } from "./indexes/index-contract.ts";
 import { type BucketRef, readLocally, readyFor, sendRequest } from "./key-request.ts";
@@ -77,6 +78,7 @@ export class TransactionAttempt {
   readonly #checks: Map<string, AtomicCheck> = new Map();
   readonly #writes: Map<Key, KeyWrites> = new Map();
   readonly #appended: (readonly AtomicItem[])[] = [];
+  readonly #valueReads: Map<Key, ValueReads> = new Map();
   readonly #deferred: Promise<unknown>[] = [];
   #failure: { readonly error: unknown } | undefined = undefined;
   #hasEnded = false;
@@ -144,6 +146,12 @@ export class TransactionAttempt {
     if (writes.values !== undefined) return writes.values;
     const values = valuesOf((await this.query(key, TEXT_QUERY, {})).parts[0]);
     return values.slice(0, 1);
+  }
+
+  /** Returns what decodes and encodes the values of a key, so that unknown fields are kept. */
+  valueReads(key: Key): ValueReads {
+    if (!this.#valueReads.has(key)) this.#valueReads.set(key, new ValueReads());
+    return this.#valueReads.get(key)!;
   }
 
   /** Runs a command that only reads, after the writes that this attempt has made so far. */
@@ -233,6 +241,7 @@ export class TransactionAttempt {
   }
 
   delete(key: Key): void {
+    this.#valueReads.get(key)?.unknown.clear();
     this.#write(key, { items: [commandItem(key, callOf(CLEAR_SIGNATURE, undefined))], values: [] });
   }
 

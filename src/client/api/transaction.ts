@@ -2,7 +2,7 @@
 import type { DataType } from "../../core/model/crdt/data-type.ts";
 import type { Key } from "../../core/model/ring/key.ts";
 import { checkNames, checkTtl, invalidOption } from "../request/call-options.ts";
-import { type Codec, decodeWith, encodeWith } from "../request/codec.ts";
+import type { Codec } from "../request/codec.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
 import { outsideCallback } from "../request/running-callback.ts";
 import { toFullKey, type UserKey } from "../request/user-key.ts";
@@ -157,7 +157,10 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
     );
   }
 
-  /** Replaces whatever the key holds with a value. */
+  /**
+   * Replaces whatever the key holds with a value. If the transaction has read the key, the stored
+   * fields that the codec does not know are kept.
+   */
   put(key: K, value: Input, options: TransactionPutOptions = {}): void {
     checkNames("a put in a transaction", options, PUT_OPTIONS);
     const { ttlMs, keepTtl = false } = options;
@@ -166,7 +169,7 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
       throw invalidOption("keepTtl", "true or false, and used without ttlMs", keepTtl);
     }
     const at = this.#key(key);
-    const encoded = encodeWith(this.#rules.codec, value, at);
+    const encoded = this.#attempt.valueReads(at).encode(this.#rules.codec, value, at);
     this.#attempt.put(at, encoded, keepTtl ? undefined : (ttlMs ?? Infinity));
   }
 
@@ -187,7 +190,8 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
 
   /** Returns a handle to the map at this key. */
   fieldMap(key: K): TransactionMap<V, Input> {
-    return deferredMap<V, Input>(this.#collection("hash", key), this.#rules.codec);
+    const reads = this.#attempt.valueReads(this.#key(key));
+    return deferredMap<V, Input>(this.#collection("hash", key), this.#rules.codec, reads);
   }
 
   /** Returns a handle to the sorted set at this key. */
@@ -205,8 +209,8 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
     return deferredStream<V, Input>(this.#collection("stream", key), this.#rules.codec);
   }
 
-  #decode([value]: readonly Uint8Array[], key: Key): V | undefined {
-    return value && decodeWith(this.#rules.codec, value, key);
+  #decode(values: readonly Uint8Array[], key: Key): V | undefined {
+    return this.#attempt.valueReads(key).decode(this.#rules.codec, values.slice(0, 1), key)[0];
   }
 
   #key(key: UserKey): Key {

@@ -13,13 +13,14 @@ import {
   type ReadWriteOptions,
   type UpdateOptions,
 } from "../request/call-options.ts";
-import { decodeWith, encodeWith, isDiscardedPromise } from "../request/codec.ts";
+import { decodeWith, isDiscardedPromise } from "../request/codec.ts";
 import { wallMsOf } from "../request/call-ids.ts";
 import { Context } from "../request/context.ts";
 import { declaredSettings } from "../request/declared-settings.ts";
 import { GrammeError, kindMismatch } from "../request/gramme-error.ts";
 import { refuseInCallback, runUpdateCallback } from "../request/running-callback.ts";
 import { TimeBudget } from "../request/time-budget.ts";
+import { ValueReads } from "../request/unknown-fields.ts";
 import type { UserKey } from "../request/user-key.ts";
 import { type BucketAccess, unexpectedOutcome } from "./buckets/bucket-access.ts";
 import { type KeyRef, sendRequest } from "./key-request.ts";
@@ -138,14 +139,16 @@ function changedValue<V>(
   siblings: readonly Uint8Array[],
 ): Uint8Array | typeof DELETE | undefined {
   const exists = siblings.length > 0;
+  const reads = new ValueReads();
+  const used = access.merge === undefined ? siblings.slice(0, 1) : siblings;
   const changed = runUpdateCallback(() =>
-    change(exists ? access.resolve(siblings, key) : undefined),
+    change(access.fold(reads.decode(access.codec, used, key), key)),
   );
   if (isDiscardedPromise(changed)) {
     const hint = "Do asynchronous work before the call, or in the callback of a transaction";
     throw new GrammeError("INVALID_ARGUMENT", "the update callback returned a promise", { hint });
   }
-  if (changed !== undefined && changed !== DELETE) return encodeWith(access.codec, changed, key);
+  if (changed !== undefined && changed !== DELETE) return reads.encode(access.codec, changed, key);
   if (!exists) return undefined;
   // A forgotten `return` must not delete the key.
   if (changed === undefined) throw returnedNothing(key);

@@ -10,6 +10,7 @@ import {
   textOf,
 } from "./codec.ts";
 import { GrammeError, type SchemaIssue } from "./gramme-error.ts";
+import { JSON_STEPS } from "./unknown-fields.ts";
 
 /**
  * The subset of Standard Schema version 1 (https://standardschema.dev) that {@link json} uses. Zod,
@@ -81,7 +82,7 @@ export function json<V = unknown>(options?: JsonOptions<V>): Codec<V>;
  *
  * A write stores the schema's output, with defaults filled in. A read validates the stored value,
  * which another program may have written. A write fails if that read would fail or return another
- * value. The schema must be synchronous.
+ * value. The schema must be synchronous. An update keeps the stored fields that the schema drops.
  *
  * @example
  * ```ts
@@ -115,13 +116,13 @@ export function jsonCodec(
   }
   if (options !== undefined) checkNames(format.name, options, OPTIONS);
   const validate = (value: unknown): unknown => (hasSchema ? checked(standard, value) : value);
-  const decode = (stored: Uint8Array): unknown => {
-    const value = format.fromJson(parseStored(stored));
-    return validate(options === undefined ? value : upgraded(options, value));
-  };
+  const parse = (stored: Uint8Array): unknown => format.fromJson(parseStored(stored));
+  const upgrade = (value: unknown): unknown => (options ? upgraded(options, value) : value);
+  const write = (value: unknown): Uint8Array => stringify(format.toJson(value));
+  const decode = (stored: Uint8Array): unknown => validate(upgrade(parse(stored)));
   const encode = (input: unknown): Uint8Array => {
     const value = validate(input);
-    const encoded = stringify(format.toJson(value));
+    const encoded = write(value);
     format.checkReadBack(value, readBack(decode, encoded));
     return encoded;
   };
@@ -131,6 +132,8 @@ export function jsonCodec(
     decode,
   };
   SELF_CHECKING.add(codec);
+  const text = (value: unknown): string => JSON.stringify(format.toJson([value]));
+  if (hasSchema || options) JSON_STEPS.set(codec, { parse, upgrade, write, text });
   return codec;
 }
 
@@ -227,19 +230,19 @@ export const JSON_OR_TEXT: Codec<unknown> = {
   name: "json",
   encode: (value) => {
     const isText =
-      typeof value === "string" && !LONE_SURROGATE.test(value) && parse(value) === NOT_JSON;
+      typeof value === "string" && !LONE_SURROGATE.test(value) && tryParse(value) === NOT_JSON;
     return isText ? ENCODER.encode(value) : PLAIN.encode(value);
   },
   decode: (stored) => {
     const written = textOf(stored);
-    const value = parse(written);
+    const value = tryParse(written);
     return value === NOT_JSON ? written : value;
   },
 };
 
 SELF_CHECKING.add(PLAIN).add(JSON_OR_TEXT);
 
-function parse(written: string): unknown {
+function tryParse(written: string): unknown {
   try {
     return JSON_START.test(written) ? JSON.parse(written) : NOT_JSON;
   } catch {

@@ -9,7 +9,7 @@ import { type BucketKind } from "../../../core/model/ring/catalogue.ts";
 import { catalogueOf } from "../../request/declared-settings.ts";
 import type { SuccessOutcome } from "../../request/call.ts";
 import { closed } from "../../request/call.ts";
-import type { CallOptions, GetOptions } from "../../request/call-options.ts";
+import type { CallOptions, GetOptions, PutOptions } from "../../request/call-options.ts";
 import { checkOptions } from "../../request/call-options.ts";
 import type { Codec } from "../../request/codec.ts";
 import { decodeWith, encodeWith } from "../../request/codec.ts";
@@ -36,6 +36,7 @@ import {
   sendRequest,
   startCall,
 } from "../key-request.ts";
+import { ValueReads } from "../../request/unknown-fields.ts";
 import type { UserKey } from "../../request/user-key.ts";
 import { toFullKey } from "../../request/user-key.ts";
 import type { IndexSource } from "../indexes/index-contract.ts";
@@ -57,6 +58,9 @@ export interface AccessParts<V> {
   /** Opens the bucket `_consumers`. It is passed in, because its class depends on this one. */
   readonly records: <Value>(scope: StoreScope) => ConsumerRecords<Value>;
 }
+
+/** The reads that have found unknown fields, by the context that they have returned. */
+const READS_BY_CONTEXT = new WeakMap<Context, ValueReads>();
 
 export class BucketAccess<V> {
   readonly scope: StoreScope;
@@ -146,6 +150,7 @@ export class BucketAccess<V> {
           return undefined;
         });
       },
+      codec: this.codec,
       decode,
       encoded: (siblings, key) => {
         if (siblings.length === 1 || this.merge === undefined) return siblings[0]!;
@@ -265,20 +270,47 @@ export class BucketAccess<V> {
     if (siblings.length === 1 || this.merge === undefined) {
       return decodeWith(this.codec, siblings[0]!.value, key);
     }
-    return this.fold(this.#decodeAll(done.siblings, key), key);
+    return this.resolve(
+      siblings.map(({ value }) => value),
+      key,
+    );
   };
 
   readonly readSiblings = (done: SuccessOutcome, { key }: ClientRequest): Siblings<V> => {
     if (done.kind !== "found" && done.kind !== "not-found") return unexpectedOutcome(done);
-    const values = done.kind === "found" ? this.#decodeAll(done.siblings, key) : [];
+    const siblings = done.kind === "found" ? done.siblings.map(({ value }) => value) : [];
+    const reads = new ValueReads();
+    const values = reads.decode(this.codec, siblings, key);
     const [context, receipt] = [new Context(done.context), receiptOf(done.receipt)];
+    if (reads.unknown.size > 0) {
+      READS_BY_CONTEXT.set(context, reads);
+      this.scope.bucketsWithUnknownFields?.add(this.name);
+    }
     const fencingToken = fencingTokenOf(done);
     const read = { values, context, version: versionIn(done)!, receipt };
     return fencingToken === undefined ? read : { ...read, fencingToken };
   };
 
-  #decodeAll(siblings: readonly { readonly value: Uint8Array }[], key: Key): V[] {
-    return siblings.map(({ value }) => decodeWith(this.codec, value, key));
+  /**
+   * Encodes the value of a put, with the unknown fields of the value that its context or version
+   * names. A version is only a text, so that value must be read again.
+   */
+  encodePut(key: Key, value: unknown, options: PutOptions): Uint8Array | Promise<Uint8Array> {
+    const { codec, scope } = this;
+    const { context, ifVersion, signal, timeoutMs } = options;
+    const read = context && READS_BY_CONTEXT.get(context);
+    if (read) return read.encode(codec, value, key);
+    const encoded = encodeWith(codec, value, key);
+    if (ifVersion === undefined || !scope.bucketsWithUnknownFields?.has(this.name)) return encoded;
+    const reads = new ValueReads();
+    return this.indexSource()
+      .read(key, { signal, timeoutMs })
+      .then((stored) => stored?.version === ifVersion && reads.decode(codec, stored.siblings, key))
+      .catch((error: unknown) => {
+        // A put may replace a value that the codec rejects.
+        if (!GrammeError.is(error, "CODEC_FAILED")) throw error;
+      })
+      .then(() => reads.addTo(encoded, codec, value, key));
   }
 
   fold(siblings: readonly V[], key: Key): V | undefined {

@@ -41,7 +41,7 @@ import type {
   PutOptions,
 } from "../../request/call-options.ts";
 import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";
-import { counterTotalOf, decodeWith, encodeWith } from "../../request/codec.ts";
+import { counterTotalOf, decodeWith } from "../../request/codec.ts";
 import { Counter } from "../collections/counter.ts";
 import { FieldMap } from "../collections/field-map.ts";
 import { MemberSet } from "../collections/member-set.ts";
@@ -383,13 +383,15 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     return new Promise((resolve, reject) => {
       const checked = checkOptions("put", options);
       const at = toFullKey(this.name, key);
-      const put = { operation: "put", value: encodeWith(this.#access.codec, value, at) } as const;
-      const request = keyRequest(at, put, checked);
-      startCall(this.#access.bucket, withCondition(request, checked), checked, {
-        read: readStored,
-        resolve,
-        reject,
-      });
+      const send = (encoded: Uint8Array, sent: PutOptions): void => {
+        const request = keyRequest(at, { operation: "put", value: encoded }, sent);
+        const caller = { read: readStored, resolve, reject };
+        startCall(this.#access.bucket, withCondition(request, sent), sent, caller);
+      };
+      const encoded = this.#access.encodePut(at, value, checked);
+      if (encoded instanceof Uint8Array) return send(encoded, checked);
+      const budget = new TimeBudget(checked.timeoutMs, clockOf(this.#access.scope));
+      encoded.then((bytes) => send(bytes, budget.withRemaining(checked))).catch(reject);
     });
   }
 

@@ -3,6 +3,7 @@ import { fromBinary } from "../../../core/base/utf8.ts";
 import type { Part } from "../../../core/model/crdt/part.ts";
 import type { ChangeOptions, GetOptions } from "../../request/call-options.ts";
 import { type Codec, decodeWith, encodeWith } from "../../request/codec.ts";
+import type { ValueReads } from "../../request/unknown-fields.ts";
 import { type CollectionHandle, operandOf } from "./collection-handle.ts";
 import type { CollectionPage, OrderOptions, PageOptions } from "./page-options.ts";
 import {
@@ -26,22 +27,27 @@ import {
 export class FieldMap<V, Input = V, Limits = unknown> {
   readonly #collection: CollectionHandle;
   readonly #codec: Codec<V, Input>;
+  /** Set in a transaction. */
+  readonly #reads: ValueReads | undefined;
 
-  constructor(collection: CollectionHandle, codec: Codec<V, Input>) {
+  constructor(collection: CollectionHandle, codec: Codec<V, Input>, reads?: ValueReads) {
     this.#collection = collection;
     this.#codec = codec;
+    this.#reads = reads;
   }
 
   /** Sets a field. Of concurrent writes to one field, the newest by the nodes' clocks wins. */
   async set(field: string, value: Input, options?: ChangeOptions & Limits): Promise<void> {
-    const encoded = encodeWith(this.#codec, value, field).slice();
-    await this.#collection.mutate(HSET_SIGNATURE, [operandOf(field), encoded], options);
+    const encoded =
+      this.#reads?.encode(this.#codec, value, field, field) ??
+      encodeWith(this.#codec, value, field);
+    await this.#collection.mutate(HSET_SIGNATURE, [operandOf(field), encoded.slice()], options);
   }
 
   /** Returns the value of a field, or undefined if it does not exist. */
   async get(field: string, options?: GetOptions & Limits): Promise<V | undefined> {
     const value = await this.#collection.query(HGET_SIGNATURE, [operandOf(field)], options);
-    return value === null ? undefined : decodeWith(this.#codec, value, field);
+    return value === null ? undefined : this.#decode(field, value);
   }
 
   /** Adds to a numeric field and returns the new total, like {@link Counter.add}. */
@@ -51,6 +57,7 @@ export class FieldMap<V, Input = V, Limits = unknown> {
 
   /** Deletes a field and returns whether it existed. */
   async delete(field: string, options?: ChangeOptions & Limits): Promise<boolean> {
+    this.#reads?.unknown.delete(field);
     return (await this.#collection.mutate(HDEL_SIGNATURE, [operandOf(field)], options)) > 0;
   }
 
@@ -87,6 +94,11 @@ export class FieldMap<V, Input = V, Limits = unknown> {
 
   #entry([name, value]: Part): [field: string, value: V] {
     const field = fromBinary(name);
-    return [field, decodeWith(this.#codec, value, field)];
+    return [field, this.#decode(field, value)];
+  }
+
+  #decode(field: string, value: Uint8Array): V {
+    if (this.#reads === undefined) return decodeWith(this.#codec, value, field);
+    return this.#reads.decode(this.#codec, [value], field, field)[0]!;
   }
 }

@@ -5,6 +5,7 @@
  */
 import { checkNames } from "../../request/call-options.ts";
 import type { Codec } from "../../request/codec.ts";
+import type { ValueReads } from "../../request/unknown-fields.ts";
 import type { CollectionHandle } from "./collection-handle.ts";
 import { Counter, type CounterAddOptions } from "./counter.ts";
 import { FieldMap } from "./field-map.ts";
@@ -135,8 +136,9 @@ export function deferredSet({ handle, defer }: DeferredHandle): TransactionSet {
 export function deferredMap<V, Input>(
   { handle, defer }: DeferredHandle,
   codec: Codec<V, Input>,
+  reads: ValueReads,
 ): TransactionMap<V, Input> {
-  const map = new FieldMap(handle, codec);
+  const map = new FieldMap(handle, codec, reads);
   return {
     ...bound(map, ["size", "scan", "page", "get", "entries"]),
     set: (field, value) => defer(() => map.set(field, value)),

@@ -7,6 +7,7 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import type { IndexPage, IndexSelection } from "../../../core/protocol/index-page.ts";
 import type { BucketRef } from "../key-request.ts";
 import type { GetOptions } from "../../request/call-options.ts";
+import type { Codec } from "../../request/codec.ts";
 import type { UserKey } from "../../request/user-key.ts";
 import type { RowBackend } from "../../scan/row-backend.ts";
 
@@ -157,6 +158,7 @@ export interface IndexSource<V> {
   readonly rows: () => RowBackend;
   /** Returns undefined if the key has no value. */
   readonly read: (key: Key, options: GetOptions) => Promise<StoredValues | undefined>;
+  readonly codec: Codec<V, unknown>;
   /** Returns the value that `get` returns for these siblings. */
   readonly decode: (siblings: readonly Uint8Array[], key: Key) => V;
   /** Returns the same value in its stored form. */

@@ -45,7 +45,9 @@ export class SecondaryIndex<
   /** Used by {@link Transaction.in}. Call that method instead. */
   "~join"(attempt: IfLinearizable<Limits, TransactionAttempt>): TransactionIndex<V, K, Values> {
     attempt.join(this.#source.ref, this.#source.bucket);
-    return new SecondaryIndex<V, K, Values>({ ...this.#source, attempt }, this.name);
+    const decode: IndexSource<V>["decode"] = (siblings, key) =>
+      attempt.valueReads(key).decode(this.#source.codec, siblings.slice(0, 1), key)[0]!;
+    return new SecondaryIndex<V, K, Values>({ ...this.#source, attempt, decode }, this.name);
   }
 
   /**
