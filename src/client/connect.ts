@@ -4,7 +4,6 @@ import { UNAUTHENTICATED } from "../core/wire/auth-codec.ts";
 import { loadTelemetry } from "../net/telemetry.ts";
 import { Store } from "./api/store.ts";
 import { ConnectError } from "./remote/connect-error.ts";
-import { queryStatuses } from "./remote/query-all-nodes.ts";
 import { RemoteClient } from "./remote/remote-client.ts";
 import { checkRemoteOptions, type RemoteOptions } from "./remote/remote-options.ts";
 import { GrammeError } from "./request/gramme-error.ts";
@@ -79,6 +78,7 @@ export function connectFailure(cause: ConnectError): GrammeError {
 
 /** Returns the status of each member that responds. The others appear in their peers' status. */
 export async function statuses(client: RemoteClient): Promise<readonly NodeStatus[]> {
+  const { queryStatuses } = await import("./remote/query-all-nodes.ts");
   const replies = await queryStatuses(client.layout(), (id) => client.status(id));
   const known = replies.flatMap(({ report }) => report ?? []);
   if (known.length > 0) return known;
