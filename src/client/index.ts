@@ -81,6 +81,8 @@ export type {
 } from "./api/change.ts";
 export type {
   IndexDefinitionsOf,
+  BackfillOptions,
+  BackfillResult,
   IndexMatch,
   IndexPath,
   IndexRangeOptions,

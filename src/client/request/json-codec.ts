@@ -200,7 +200,7 @@ function readBack(decode: (stored: Uint8Array) => unknown, encoded: Uint8Array):
 }
 
 /** Ignores the order of fields, and fields that are undefined. */
-function isSameJson(one: unknown, other: unknown): boolean {
+export function isSameJson(one: unknown, other: unknown): boolean {
   if (!isObject(one) || !isObject(other)) return one === other;
   if (hasToJson(one)) return JSON.stringify(one) === JSON.stringify(other);
   const names = [...Object.keys(one), ...Object.keys(other).filter((name) => !(name in one))];

@@ -260,7 +260,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
       catalogue.change(this.name, each, client, onMoveProgress);
     if (!change?.indexes) return apply(change);
     const { configureIndexes } = await import("../indexes/configure-indexes.ts");
-    return configureIndexes(this.#access.indexSource(), change, apply, options);
+    return configureIndexes(this.#access, change, apply, options);
   }
 
   /**

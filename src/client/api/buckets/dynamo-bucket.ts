@@ -42,6 +42,9 @@ const REFUSALS = {
   update(this: Bucket<unknown>): Promise<never> {
     return Promise.reject(kindMismatch(this.name, "an update without a resolver"));
   },
+  backfill(this: Bucket<unknown>): Promise<never> {
+    return Promise.reject(kindMismatch(this.name, "a backfill"));
+  },
   consume(this: Bucket<unknown>): Promise<never> {
     return Promise.reject(kindMismatch(this.name, "a feed handler"));
   },

@@ -9,6 +9,7 @@ import type { UserKey } from "../../request/user-key.ts";
 import type { ConsumerRecords } from "../consumer-records.ts";
 import type { DeadLetters } from "../handlers/dead-letters.ts";
 import type { ConsumeOptions, HandledChange } from "../handlers/handler-contract.ts";
+import type { BackfillOptions, BackfillResult } from "../indexes/index-contract.ts";
 import { json } from "../../request/json-codec.ts";
 import type { TransactionOptions } from "../../request/call-options.ts";
 import { startTransaction } from "../run-transaction.ts";
@@ -104,6 +105,20 @@ export class LinearizableBucket<V, K extends UserKey = UserKey, Input = V> exten
     options?: TransactionOptions,
   ): Promise<Result> {
     return startTransaction(this.#access, (attempt) => this["~join"](attempt), body, options);
+  }
+
+  /**
+   * Writes each value again whose stored form differs from what the codec now makes of it, so that
+   * indexes see the defaults of a schema and the results of `upgrade`. It keeps expiries and
+   * concurrent writes. If it fails or is aborted, call it again.
+   *
+   * @example
+   * ```ts
+   * const { rewritten } = await users.backfill();
+   * ```
+   */
+  async backfill(options: BackfillOptions = {}): Promise<BackfillResult> {
+    return (await import("../indexes/backfill.ts")).backfill(this.#access, options);
   }
 
   /** Used by {@link Transaction.in}. Call that method instead. */

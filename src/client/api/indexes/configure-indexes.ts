@@ -22,8 +22,11 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import { INDEX_PAGE_MAX } from "../../../core/protocol/index-page.ts";
 import { checkAdminParams } from "../../../net/admin-methods.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
+import { isSameJson } from "../../request/json-codec.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { toUserKey } from "../../request/user-key.ts";
+import type { BucketAccess } from "../buckets/bucket-access.ts";
+import { warnOfOldValues } from "./backfill.ts";
 import type { IndexReadyOptions, IndexSource } from "./index-contract.ts";
 import { awaitReady, readPage, selectionOf } from "./index-reader.ts";
 
@@ -37,11 +40,12 @@ interface Holders {
 const REPORTED_KEYS = 10_000;
 
 export async function configureIndexes<V>(
-  source: IndexSource<V>,
+  access: BucketAccess<V>,
   change: BucketSettingsChange,
   apply: (change: BucketSettingsChange) => Promise<BucketSettings>,
   options: IndexReadyOptions,
 ): Promise<BucketSettings> {
+  const source = access.indexSource();
   const { bucket } = source;
   const isInvalid =
     "problem" in checkAdminParams("bucket.change", { bucket, change }) ||
@@ -52,7 +56,14 @@ export async function configureIndexes<V>(
     return index?.unique === true ? [[name, { paths: index.paths }] as const] : [];
   });
   const indexes = { ...change.indexes, ...Object.fromEntries(unique) };
+  const before = source.rows().layout().catalogue.get(bucket)?.indexes;
+  const added = Object.entries(indexes).flatMap(([name, index]) => {
+    return index && !isSameJson(index.paths, before?.[name]?.paths)
+      ? [[name, index.paths] as const]
+      : [];
+  });
   let settings = await apply({ ...change, indexes });
+  await warnOfOldValues(access, added, options.signal);
   for (const [name, { paths }] of unique) {
     const stages: readonly IndexDefinition[] = [
       { paths, unique: true, isUnverified: true },

@@ -68,6 +68,22 @@ export interface IndexReadyOptions extends Pick<GetOptions, "signal"> {
   readonly onProgress?: ((progress: number, index: string) => void) | undefined;
 }
 
+/** Options for {@link LinearizableBucket.backfill}. */
+export interface BackfillOptions extends Pick<GetOptions, "signal"> {
+  /** Called with the counts so far, after every 100 values and after the last one. */
+  readonly onProgress?: ((counts: BackfillResult) => void) | undefined;
+}
+
+/** The numbers of values that {@link LinearizableBucket.backfill} has handled. */
+export interface BackfillResult {
+  /** All plain values that it has read. */
+  readonly checked: number;
+  /** The values that it has written in their current form. */
+  readonly rewritten: number;
+  /** The values that the codec rejects, which are unchanged. */
+  readonly rejected: number;
+}
+
 /** The paths into a value of type `V`, up to four fields deep. Any string for bytes. */
 export type IndexPath<V, Depth extends readonly unknown[] = []> = Uint8Array extends V
   ? string
