@@ -62,7 +62,7 @@ test("memory budget: a full replica accepts only the log entries that can use th
   assert.ok(budget.allows([entryOf(10, true)]));
 });
 
-test("memory budget: a backfill stops while there is still space for the writes of clients", () => {
+test("memory budget: an index build stops while there is still space for the writes of clients", () => {
   const engine = new MemoryEngine(EVENTS, HASH_SECRET);
   const budget = new MemoryBudget(2.5 * MIB, MIB, engine);
   const indexRow = { ...writeOf("1/a", 1), partition: INDEX_PARTITION };

@@ -117,9 +117,9 @@ export class MemoryBudget {
 
   /** Returns whether the engine may store the writes. `isCopy` marks those of a bucket move. */
   allows(writes: readonly RowWrite[], isCopy = false): boolean {
-    // Only a backfill writes index rows on their own. It must leave space for clients.
-    const isBackfill = writes[0]?.partition === INDEX_PARTITION;
-    const share = isBackfill || isCopy ? CLIENT_WRITES_SHARE * LOW.from : ROWS_SHARE;
+    // Only an index build writes index rows on their own. It must leave space for clients.
+    const isIndexBuild = writes[0]?.partition === INDEX_PARTITION;
+    const share = isIndexBuild || isCopy ? CLIENT_WRITES_SHARE * LOW.from : ROWS_SHARE;
     return !this.#exceeds(share) || writes.every((write) => this.#isExempt(write));
   }
 

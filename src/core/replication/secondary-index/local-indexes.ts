@@ -62,8 +62,8 @@ export interface LocalIndexesDeps {
   readonly loggedRows: (bucket: string) => readonly RowDelta[];
 }
 
-/** The place in the partition that a backfill is reading. A restart repeats that partition. */
-interface Backfill {
+/** The place in the partition that a build is reading. A restart repeats that partition. */
+interface BuildPlace {
   readonly index: LocalIndex;
   readonly kind: "plain" | "tuple";
   readonly from: ScanPosition | undefined;
@@ -83,7 +83,7 @@ const RETRY_MS = 1_000;
 const NO_OBJECTS: RowObjects = [];
 
 /** Few rows, because a scan reads them in full however large they are. */
-const BACKFILL_ROWS = 8;
+const BUILD_ROWS = 8;
 
 export class LocalIndexes implements Subsystem, DeadlineTarget {
   readonly #deps: LocalIndexesDeps;
@@ -95,7 +95,7 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
   #lastNumber = 0;
   /** Set while a full disk keeps the states from following the catalogue. */
   #isOutdated = false;
-  #backfill: Backfill | undefined = undefined;
+  #place: BuildPlace | undefined = undefined;
 
   constructor(deps: LocalIndexesDeps) {
     const { rows, actor } = (this.#deps = deps);
@@ -287,9 +287,9 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
     const { rows, actor } = this.#deps;
     const { bucket, nextPartition: partition } = index;
     const start = { index, kind: "plain", from: undefined, rows: 0 } as const;
-    const backfill = this.#backfill?.index === index ? this.#backfill : start;
-    const { kind, from } = backfill;
-    const slice = rows.scan(partition, from, BACKFILL_ROWS, keyspace(bucket, kind));
+    const place = this.#place?.index === index ? this.#place : start;
+    const { kind, from } = place;
+    const slice = rows.scan(partition, from, BUILD_ROWS, keyspace(bucket, kind));
     // The engine has failed, and the node is stopping.
     if (slice.hasGap) return "full";
     const writes: RowWrite[] = [];
@@ -303,9 +303,9 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
     if (isDone) writes.push(index.stateWrite(actor, next));
     if (writes.length > 0 && !this.#write(writes)) return "full";
     index.nextPartition = next;
-    const read = { index, from: slice.next, rows: backfill.rows + slice.entries.length };
+    const read = { index, from: slice.next, rows: place.rows + slice.entries.length };
     const rest = { ...read, kind: slice.next === undefined ? "tuple" : kind } as const;
-    this.#backfill = isDone ? undefined : rest;
+    this.#place = isDone ? undefined : rest;
     const bytes = slice.entries.reduce((sum, { row }) => sum + row.length, 0);
     return 1 + slice.entries.length + (bytes * SLICE_ROWS) / SLICE_BYTES;
   }
@@ -351,7 +351,7 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
 
   #progressOf(index: LocalIndex): number {
     if (index.isComplete) return COMPLETE;
-    let [done, all] = [this.#backfill?.index === index ? this.#backfill.rows : 0, 1];
+    let [done, all] = [this.#place?.index === index ? this.#place.rows : 0, 1];
     for (let partition = 0; partition < this.#deps.layout().partitionCount; partition++) {
       const count = this.#rowCount(partition, index.bucket);
       all += count;
@@ -362,7 +362,7 @@ export class LocalIndexes implements Subsystem, DeadlineTarget {
 
   #rowCount(partition: number, bucket: string): number {
     const totals = this.#deps.rows.keyspaces(partition);
-    const countOf = (kind: Backfill["kind"]): number =>
+    const countOf = (kind: BuildPlace["kind"]): number =>
       totals.get(keyspace(bucket, kind))?.keys ?? 0;
     return countOf("plain") + countOf("tuple");
   }
