@@ -1,12 +1,13 @@
 /** The items of a change feed, and how they are built from the changes of keys. */
 import { binaryToBytes, fromBinary, toBinary } from "../../core/base/utf8.ts";
 import type { PartsChange, KeyChange } from "../../core/feed/key-changes.ts";
+import { parseNumber } from "../../core/model/causality/counter.ts";
 import { TYPE_NAMES } from "../../core/model/crdt/data-type.ts";
 import type { Part } from "../../core/model/crdt/part.ts";
 import { ENTRIES } from "../../core/model/crdt/stream-entries.ts";
 import { decodeFields, entryIdOf, readableEntries } from "./collections/entry-fields.ts";
 import { scoreOf } from "../../core/model/crdt/score.ts";
-import { type Codec, counterTotalOf, decodeWith } from "../request/codec.ts";
+import { type Codec, counterTotalOf, decodeWith, UNTYPED } from "../request/codec.ts";
 import { type Resolver, resolveWith } from "../request/resolver.ts";
 import { toUserKey, type UserKey } from "../request/user-key.ts";
 import type { CollectionType } from "./collections/collection-reader.ts";
@@ -38,7 +39,7 @@ export interface ChangeOfKey<K extends UserKey = UserKey> {
   readonly position?: ChangePosition | undefined;
 }
 
-/** A key has a new value. A counter has its total, if the codec accepts that number. */
+/** A key has a new value. A counter has its total, if that is a value of the codec. */
 export interface PutChange<V, K extends UserKey = UserKey> extends ChangeOfKey<K> {
   /** The kind of change. */
   readonly type: "put";
@@ -187,7 +188,9 @@ export function toChange<V>(
     };
   });
   const put = Object.assign(common as ChangeOfKey, fields);
-  const total = siblings.length === 1 ? counterTotalOf(decoded) : undefined;
+  const isUntyped = change.isCounter === true && UNTYPED.has(rules.codec);
+  const rejected = siblings.length === 1 ? counterTotalOf(decoded) : undefined;
+  const total = isUntyped ? parseNumber(siblings[0]!.value) : rejected;
   if (total === undefined) return withValue(put, () => ({ ...decoded }));
   return Object.assign(put as Omit<typeof put, "type">, { type: "counter", total } as const);
 }

@@ -16,12 +16,14 @@ import {
   type GetOptions,
   invalidOption,
 } from "../request/call-options.ts";
-import { counterTotalOf } from "../request/codec.ts";
+import { type Codec, counterTotalOf, UNTYPED } from "../request/codec.ts";
+import { hasNumber, refuseTuplePart, warnOfCounters } from "../request/listing-mistakes.ts";
 import { GrammeError } from "../request/gramme-error.ts";
+import { outsideCallback } from "../request/running-callback.ts";
 import { isTupleKey, toFullPrefix, toUserKey, type UserKey } from "../request/user-key.ts";
 import type { KeyPrefix, RangePrefix } from "./type-parameters.ts";
 import { formatKeyCursor, parseKeyCursor } from "./key-cursor.ts";
-import { type KeyRef, sendRequest } from "./key-request.ts";
+import { type BucketRef, type KeyRef, sendRequest } from "./key-request.ts";
 import { withValue } from "./listed-entry.ts";
 import { GONE } from "./scan.ts";
 import { formatVersion } from "../../core/model/crdt/key-version.ts";
@@ -72,6 +74,9 @@ interface RangeSection {
 
 interface RangeDeps<V> {
   readonly bucket: string;
+  readonly codec: Codec<V, never>;
+  /** Sends the requests that are not part of the range, nor of its transaction. */
+  readonly ref: BucketRef;
   /** `needed` is the number of entries that the caller can use, which may be below the limit. */
   readonly page: (
     prefix: Key,
@@ -105,6 +110,8 @@ const OPTIONS: ReadonlySet<string> = new Set<keyof RangeOptions>([
   "traceparent",
 ]);
 const PAGE_KEYS = 256;
+/** More than one, because deleted keys can make a page shorter than its limit. */
+const PROBE_KEYS = 16;
 
 /**
  * A lazy, resumable iterator over keys in order. Get one from {@link Bucket.range}.
@@ -123,6 +130,8 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
   readonly #sections: RangeSection[];
   readonly #reverse: boolean;
   readonly #getOptions: GetOptions;
+  /** The prefix, unless the range also has bounds. */
+  readonly #onlyPrefix: UserKey | undefined;
   #remaining: number;
   /** The last key that was returned or skipped. */
   #after: Key | undefined;
@@ -147,6 +156,7 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
     this.#hasVersions = versions;
     this.#sections = sections.slice(first);
     this.#reverse = reverse;
+    this.#onlyPrefix = (start ?? end) === undefined ? prefix : undefined;
     this.#remaining = limit;
     this.#after = resumed.after;
   }
@@ -161,7 +171,10 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
 
   /** Yields the remaining entries. Iterating again continues from the current position. */
   async *[Symbol.asyncIterator](): AsyncGenerator<RangeEntry<V, K>, void> {
-    const { resolve } = this.#deps;
+    const { resolve, codec, bucket, ref } = this.#deps;
+    let isEmpty = this.#after === undefined;
+    // A later page may have only the counters that follow the records.
+    let [hasCounters, hasRecords] = [false, !isEmpty];
     // After a short page, request more than is missing, because a stale replica may have a long
     // run of keys that were deleted.
     for (let atLeast = 1; this.#sections.length > 0 && this.#remaining > 0; atLeast *= 4) {
@@ -172,8 +185,11 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
         if (this.#remaining === 0) return;
         const { suffix, values } = entry;
         const key = (section.key + suffix) as Key;
-        const read =
-          values.length > 0
+        const isSkipped = entry.isCounter === true && UNTYPED.has(codec);
+        hasCounters ||= isSkipped;
+        const read = isSkipped
+          ? GONE
+          : values.length > 0
             ? this.#entryOf(key, this.#hasVersions ? formatVersion(entry.version) : "", () =>
                 resolve(values, key),
               )
@@ -182,11 +198,21 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
         if (next === undefined && entry === entries.at(-1)) this.#sections.shift();
         if (read === GONE || counterTotalOf(read) !== undefined) continue;
         this.#remaining--;
+        isEmpty = false;
+        hasRecords ||= !hasNumber(read);
         yield read;
       }
       if (next === undefined && entries.length === 0) this.#sections.shift();
       if (next !== undefined && this.#remaining > 0) this.#after = (section.key + next) as Key;
     }
+    if (hasCounters && !hasRecords) warnOfCounters(bucket);
+    if (!isEmpty || hasCounters) return;
+    await refuseTuplePart(this.#onlyPrefix, async (prefix) => {
+      const { key, bounds } = rangeBoundsOf(bucket, { prefix });
+      const query = { ...bounds, reverse: false, limit: PROBE_KEYS };
+      const page = outsideCallback(() => readRangePage({ ...ref, key }, query, this.#getOptions));
+      return (await page).entries.length > 0;
+    });
   }
 
   /** Collects the remaining entries, up to the `limit`, in an array. */

@@ -10,6 +10,7 @@ import type { KeyPage, KeyPageQuery, KeyPages, LastKeys } from "../scan/key-page
 import { ScanFailure } from "../scan/scan-failure.ts";
 import { aborted } from "../request/call.ts";
 import { checkNames, checkOptions, type ConsistencyLevel } from "../request/call-options.ts";
+import { hasNumber, refuseTuplePart, warnOfCounters } from "../request/listing-mistakes.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { isTupleKey, toFullPrefix, type UserKey } from "../request/user-key.ts";
 import type { KeyPrefix } from "./type-parameters.ts";
@@ -41,6 +42,8 @@ export interface ScanDeps<Item> {
   readonly ready?: () => Promise<void> | undefined;
   /** What `read` needs from the listing, apart from the keys. */
   readonly listed?: Pick<KeyPageQuery, "withTypes" | "withValues">;
+  /** Omits the counters. It needs `withTypes`. */
+  readonly skipsCounters?: boolean | undefined;
   /** Returns the item for a listed key, or `GONE` if the key no longer exists. */
   readonly read: (
     key: Key,
@@ -77,6 +80,7 @@ const READ_CONCURRENCY = 16;
  */
 export class Scan<Item> implements AsyncIterable<Item> {
   readonly #deps: ScanDeps<Item>;
+  readonly #userPrefix: UserKey | undefined;
   readonly #prefix: string;
   readonly #withTuples: boolean;
   readonly #signal: AbortSignal | undefined;
@@ -87,6 +91,7 @@ export class Scan<Item> implements AsyncIterable<Item> {
   constructor(deps: ScanDeps<Item>, options: ScanOptions) {
     const { prefix, limit = Number.POSITIVE_INFINITY, cursor, signal, r } = options;
     this.#deps = deps;
+    this.#userPrefix = prefix;
     this.#prefix = toFullPrefix(deps.bucket, prefix);
     this.#withTuples = prefix === undefined || isTupleKey(prefix);
     this.#signal = signal;
@@ -105,16 +110,24 @@ export class Scan<Item> implements AsyncIterable<Item> {
 
   /** Yields the remaining items. Iterating again continues from the current position. */
   async *[Symbol.asyncIterator](): AsyncGenerator<Item, void> {
-    const { read } = this.#deps;
+    const { read, skipsCounters, bucket, pages } = this.#deps;
+    let isEmpty =
+      this.#cursor !== undefined && (this.#cursor.sharded ?? this.#cursor.grouped) === undefined;
+    // A later page may have only the counters that follow the records.
+    let [hasCounters, hasRecords] = [false, !isEmpty];
     while (this.#cursor !== undefined && this.#remaining > 0) {
       const page = await this.#fetchPage(this.#cursor);
       const { keys, order, types, values } = page;
+      isEmpty &&= keys.length === 0;
       for (let at = 0; at < keys.length; at += READ_CONCURRENCY) {
         this.#assertRunning();
         const chunk = keys.slice(at, at + READ_CONCURRENCY);
-        const reads = chunk.map((key, index) =>
-          read(key, values?.[at + index], types?.[at + index]),
-        );
+        const reads = chunk.map((key, index) => {
+          const type = types?.[at + index];
+          if (type !== "counter" || !skipsCounters) return read(key, values?.[at + index], type);
+          hasCounters = true;
+          return GONE;
+        });
         const isPending = reads.some((each) => each instanceof Promise);
         const items = isPending
           ? await Promise.all(reads.map((each) => Promise.resolve(each)))
@@ -125,11 +138,19 @@ export class Scan<Item> implements AsyncIterable<Item> {
           this.#cursor = cursorAfter(this.#cursor, order, chunk[index]!);
           if (item === GONE) continue;
           this.#remaining--;
+          hasRecords ||= !hasNumber(item);
           yield item;
         }
       }
       if (page.next === undefined) this.#cursor = undefined;
     }
+    if (hasCounters && !hasRecords) warnOfCounters(bucket);
+    if (!isEmpty) return;
+    await refuseTuplePart(this.#userPrefix, async (tuple) => {
+      const query = { bucket, prefix: toFullPrefix(bucket, tuple), withTuples: true, count: 1 };
+      const page = await pages.page({ ...query, r: this.#r, signal: this.#signal }).catch(rethrow);
+      return page.keys.length > 0;
+    });
   }
 
   /** Collects the remaining items, up to the `limit`, in an array. */
@@ -158,10 +179,12 @@ export class Scan<Item> implements AsyncIterable<Item> {
       count,
       signal: this.#signal,
     };
-    return pages.page({ ...request, ...listed }).catch((error: unknown) => {
-      throw error instanceof ScanFailure ? scanError(error) : error;
-    });
+    return pages.page({ ...request, ...listed }).catch(rethrow);
   }
+}
+
+function rethrow(error: unknown): never {
+  throw error instanceof ScanFailure ? scanError(error) : error;
 }
 
 function cursorAfter({ sharded, grouped }: LastKeys, order: KeyPage["order"], key: Key): LastKeys {

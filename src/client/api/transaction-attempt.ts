@@ -190,11 +190,13 @@ export class TransactionAttempt {
         bySuffix.set(entry.suffix, entry);
       }
       this.#addCheck({ key: prefix, bounds: { from, to }, version });
-      for (const [key, { dataType = "text" }] of this.#writes) {
+      for (const [key, { dataType }] of this.#writes) {
         if (key < prefix + from || key >= prefix + to) continue;
         const suffix = key.slice(prefix.length);
-        if (dataType !== "text") bySuffix.delete(suffix);
-        else bySuffix.set(suffix, { suffix, values: [], version: ABSENT_VERSION });
+        // Only the handle of a counter writes the type text.
+        const isCounter = dataType === "text";
+        if (dataType !== undefined && !isCounter) bySuffix.delete(suffix);
+        else bySuffix.set(suffix, { suffix, values: [], version: ABSENT_VERSION, isCounter });
       }
       const ascending = [...bySuffix.keys()].sort().map((suffix) => bySuffix.get(suffix)!);
       return { entries: query.reverse ? ascending.reverse() : ascending, next };

@@ -145,6 +145,8 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
     return new KeyRange(
       {
         bucket: this.#rules.name,
+        codec: this.#rules.codec,
+        ref: attempt.bucket,
         page: (...request) => attempt.page(...request),
         resolve: (siblings, key) => this.#decode(siblings, key) as V,
         get: async (key) => {

@@ -95,6 +95,9 @@ export class CodecRejection extends Error {
 /** The built-in codecs, which reject by themselves what they could not read back. */
 export const SELF_CHECKING: WeakSet<Codec<unknown, never>> = new WeakSet([bytes, text]);
 
+/** The JSON codecs without a schema. They accept any number, so listings skip their counters. */
+export const UNTYPED: WeakSet<Codec<unknown, never>> = new WeakSet();
+
 /** Returns a codec that encodes only what it can also decode. */
 export function withReadBack<V, Input>(codec: Codec<V, Input>): Codec<V, Input> {
   if (SELF_CHECKING.has(codec)) return codec;

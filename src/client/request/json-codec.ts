@@ -8,6 +8,7 @@ import {
   LONE_SURROGATE,
   SELF_CHECKING,
   textOf,
+  UNTYPED,
 } from "./codec.ts";
 import { GrammeError, type SchemaIssue } from "./gramme-error.ts";
 import { JSON_STEPS } from "./unknown-fields.ts";
@@ -132,6 +133,7 @@ export function jsonCodec(
     decode,
   };
   SELF_CHECKING.add(codec);
+  if (!hasSchema) UNTYPED.add(codec);
   const text = (value: unknown): string => JSON.stringify(format.toJson([value]));
   if (hasSchema || options) JSON_STEPS.set(codec, { parse, upgrade, write, text });
   return codec;
@@ -241,6 +243,7 @@ export const JSON_OR_TEXT: Codec<unknown> = {
 };
 
 SELF_CHECKING.add(PLAIN).add(JSON_OR_TEXT);
+UNTYPED.add(PLAIN);
 
 function tryParse(written: string): unknown {
   try {

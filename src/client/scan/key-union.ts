@@ -81,6 +81,7 @@ export class KeyUnion {
 
   /** Returns the type of a key that `present` returned, or undefined if it is unreadable. */
   typeOf(key: Key): KeyType | undefined {
+    if (this.#values.has(key)) return "value";
     const record = decodeRecord(this.#metadataByKey.get(key)!);
     if (record === undefined) return undefined;
     // Metadata has no expiry times. The nodes have already replaced expired records.

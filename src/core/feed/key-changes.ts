@@ -6,6 +6,7 @@ import {
   type DataType,
   dataTypeOf,
   dataTypeOfPath,
+  isCounter,
   isMarker,
   isPartPath,
   partName,
@@ -29,6 +30,7 @@ interface OfKey {
 export interface ValueChange extends OfKey {
   readonly kind: "value";
   readonly siblings: readonly Sibling[];
+  readonly isCounter?: boolean;
   /** Infinity if the key does not expire. */
   readonly expiresMs: number;
 }
@@ -91,7 +93,14 @@ export function valueOf(row: Omit<FeedRow, "paths">): ValueChange | KeyRemoval {
   const siblings = siblingsOf(record, NO_EXPIRY_CHECK);
   if (siblings.length === 0) return { kind: "removal", key, id, ...(isExpiry && { isExpiry }) };
   const expiresMs = effectiveExpiryOf(record, NO_EXPIRY_CHECK);
-  return { kind: "value", key, id, siblings, expiresMs };
+  return {
+    kind: "value",
+    key,
+    id,
+    siblings,
+    expiresMs,
+    ...(isCounter(record) && { isCounter: true }),
+  };
 }
 
 function isExpiryPath(path: string): boolean {

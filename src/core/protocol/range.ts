@@ -6,7 +6,8 @@
  * a tuple key. In a grouped bucket, it can also be a plain key, or the keyspace of either kind.
  *
  *     query    │ reverse u8 │ limit │ from │ hasTo u8 │ to │
- *     result   │ hasNext u8 │ next │ count │ count × ( suffix · version · valueCount · values ) │
+ *     result   │ hasNext u8 │ next │ count │ count × entry │
+ *     entry    │ suffix │ version │ 2 × valueCount + isCounter │ values │
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import {
@@ -47,6 +48,7 @@ export interface RangeResultEntry {
    */
   readonly values: readonly Uint8Array[];
   readonly version: KeyVersion;
+  readonly isCounter?: boolean;
 }
 
 export interface RangeResult {
@@ -121,10 +123,10 @@ export function encodeRangeResult({ entries, next }: RangeResult): Uint8Array {
   writer.u8(next === undefined ? 0 : 1);
   if (next !== undefined) writer.binary(next);
   writer.varint(entries.length);
-  for (const { suffix, values, version } of entries) {
+  for (const { suffix, values, version, isCounter } of entries) {
     writer.binary(suffix);
     writeVersion(writer, version);
-    writer.varint(values.length);
+    writer.varint(2 * values.length + (isCounter === true ? 1 : 0));
     for (const value of values) writer.blob(value);
   }
   return writer.finish();
@@ -138,8 +140,11 @@ export function decodeRangeResult(bytes: Uint8Array): RangeResult | undefined {
   for (let count = reader.varint(); count > 0 && !reader.failed; count--) {
     const [suffix, version] = [reader.binary(), readVersion(reader)];
     const values: Uint8Array[] = [];
-    for (let left = reader.varint(); left > 0 && !reader.failed; left--) values.push(reader.blob());
-    entries.push({ suffix, values, version });
+    const head = reader.varint();
+    for (let left = Math.floor(head / 2); left > 0 && !reader.failed; left--) {
+      values.push(reader.blob());
+    }
+    entries.push({ suffix, values, version, ...(head % 2 === 1 && { isCounter: true }) });
   }
   return reader.finished ? { entries, next } : undefined;
 }

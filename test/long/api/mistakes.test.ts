@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bytes, connect, connectKademlia, json, open, resolver } from "gramme";
 import * as v from "valibot";
+import { at, freePorts } from "../../support/ports.ts";
 
 test("mistakes: a missing argument fails with INVALID_ARGUMENT", async () => {
   await using db = await open({ memory: true });
@@ -123,4 +124,34 @@ test("mistakes: a call inside the callback of an update fails, and so does the u
     await inner;
   }
   assert.deepEqual([await own.has("k"), await other.has("k")], [false, false]);
+});
+
+test("mistakes: a string prefix that is the first part of tuple keys is refused", async () => {
+  const [port = 0] = await freePorts(1);
+  const node = { id: "n1", listen: "127.0.0.1:0" };
+  await using db = await open({ node, http: { listen: at(port) } });
+  const [sharded, grouped] = [db.bucket("sharded"), db.group("main").bucket("grouped")];
+  const refused = { code: "INVALID_ARGUMENT", message: /first part of tuple keys.*an array/ };
+  for (const bucket of [sharded, grouped]) {
+    for (const key of [["acme", 1], [17, 1], ["both", 1], "both:1"]) await bucket.put(key, 1);
+    for (const prefix of ["acme", "17"]) {
+      await assert.rejects(bucket.clear({ prefix }), refused);
+      await assert.rejects(bucket.count({ prefix }), refused);
+      await assert.rejects(bucket.scan({ prefix }).toArray(), refused);
+      await assert.rejects(bucket.entries({ prefix }).toArray(), refused);
+    }
+    assert.equal(await bucket.clear({ prefix: "other" }), 0);
+    assert.equal(await bucket.clear({ prefix: new TextEncoder().encode("acme") }), 0);
+    assert.equal(await bucket.clear({ prefix: "both" }), 1);
+    assert.equal(await bucket.count(), 3);
+  }
+  await assert.rejects(grouped.range({ prefix: "acme" }).toArray(), refused);
+  await assert.rejects(
+    grouped.transaction((tx) => tx.range({ prefix: "acme" }).toArray()),
+    refused,
+  );
+  assert.deepEqual(await grouped.range({ prefix: "other" }).toArray(), []);
+  const response = await fetch(`http://${at(port)}/v1/kv/sharded?prefix=acme`);
+  assert.equal(response.status, 400);
+  assert.match(await response.text(), refused.message);
 });

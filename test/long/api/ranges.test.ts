@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import * as v from "valibot";
 import { json, type NoLevels, type RangeOptions, resolver, text, type TupleKey } from "gramme";
 import { connect } from "gramme/client";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
@@ -69,7 +70,7 @@ test("ranges: a cursor pages through more keys than one request returns", async 
 
 test("ranges: tuple keys work with resolvers, updates, counters and watches", async () => {
   const merge = resolver<number>("sum", (siblings) => siblings.reduce((sum, one) => sum + one));
-  const bucket = db.bucket("merged", json<number>(), { merge });
+  const bucket = db.bucket("merged", json(v.number()), { merge });
   using watch = await bucket.watch({ prefix: ["ada"] });
   await bucket.put(["bob", 1], 1);
   for (const value of [1, 2]) await bucket.put(["ada", 1], value);

@@ -1,6 +1,7 @@
 /** Transactions and conditional writes, through three nodes in this process and a remote client. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import * as v from "valibot";
 import { type GrammeError, json, type LinearizableBucket, type Transaction } from "gramme";
 import { connect } from "gramme/client";
 import { Random } from "#src/core/base/random.ts";
@@ -329,7 +330,7 @@ test("conditional writes: ifAbsent and ifVersion admit one writer, through any n
 });
 
 test("transaction: concurrent random transactions see what they would see one at a time on a Map", async (t) => {
-  const clients = bucketsOf<number>("model");
+  const clients = stores.map((store) => store.bucket("model", json(v.number())));
   const random = new Random(1);
   const drawStep = (): Step => [random.pick(STEP_KINDS), random.integer(12), random.integer(1_000)];
   const programs = times(400, () => times(random.between(1, 6), drawStep));
@@ -348,7 +349,7 @@ test("transaction: concurrent random transactions see what they would see one at
       }
     }),
   );
-  const order = await clients[0].valueList("{m}order").values();
+  const order = await clients[0]!.valueList("{m}order").values();
   assert.deepEqual(
     order.toSorted((one, other) => one - other),
     times(400, (id) => id),
@@ -357,7 +358,7 @@ test("transaction: concurrent random transactions see what they would see one at
   for (const id of order) {
     assert.deepEqual(results[id], runOnMap(map, programs[id]!), `program ${id}`);
   }
-  const stored = await clients[1].range({ prefix: ["m"] }).toArray();
+  const stored = await clients[1]!.range({ prefix: ["m"] }).toArray();
   assert.deepEqual(new Map(stored.map(({ key, value }) => [key[1], value])), map);
   assert.ok(runs > programs.length, "no transaction had a conflict");
   t.diagnostic(`${runs} runs for ${programs.length} transactions`);

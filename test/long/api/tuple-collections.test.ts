@@ -3,6 +3,7 @@ import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import * as v from "valibot";
 import type { Change, UserKey } from "gramme";
 import { connect, json } from "gramme/client";
 import { Counters, Sets } from "#src/gateway/grpc/generated/gramme/v1/collections_pb.ts";
@@ -40,7 +41,7 @@ for (const [name, kind, from] of [
   ["grouped", "linearizable", db.group("main")],
 ] as const) {
   test(`tuple collections: large ones are separate, and are listed once (${name})`, async () => {
-    const bucket = bucketOfKind(from, kind, `separate-${name}`, json());
+    const bucket = bucketOfKind(from, kind, `separate-${name}`, json(v.unknown()));
     for (const key of KEYS) await bucket.memberSet(key).add(membersOf(key));
     assert.deepEqual(sorted(await bucket.keys().toArray()), sorted(KEYS));
     assert.ok((await bucket.entries().toArray()).every(({ type }) => type === "set"));
@@ -63,7 +64,7 @@ for (const [name, kind, from] of [
   if (kind === "dynamo") continue;
 
   test(`tuple collections: a transaction uses them with a range (${name})`, async () => {
-    const bucket = from.bucket(`transactions-${name}`);
+    const bucket = from.bucket(`transactions-${name}`, json(v.unknown()));
     await bucket.memberSet(["ada", "seen"]).add(membersOf("seen"));
     await bucket.fieldMap(["ada", "cart"]).set("tea", 2);
     await bucket.put(["ada", "name"], "Ada");

@@ -48,6 +48,7 @@ async function changesOf<V>(
 
 function lineOf(change: Change<unknown>): string {
   if (change.type === "gap") return "gap";
+  if (change.type === "counter") return `counter ${String(change.key)} ${change.total}`;
   const { type, key, endsWrite } = change;
   const more = endsWrite ? "" : " …";
   if (type !== "collection") return `${type} ${String(key)} ${String(change.value)}${more}`;
@@ -92,8 +93,8 @@ for (const kind of ["dynamo", "linearizable"] as const) {
       "put o1 paid",
       "put o1 shipped",
       "delete o1 undefined",
-      "put n 2",
-      "put n 5",
+      "counter n 2",
+      "counter n 5",
       "map m +f=v",
       "map m +g=w",
       "map m -f",

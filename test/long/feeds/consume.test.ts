@@ -36,7 +36,7 @@ const records = db.bucket("_consumers", json());
 /** A bucket with the consumer "worker", and a bucket for the writes of its handler. */
 class Fixture {
   readonly source: LinearizableBucket<number> = db.bucket(randomUUID(), json(v.number()));
-  readonly target: LinearizableBucket<number> = db.bucket<number>(randomUUID());
+  readonly target: LinearizableBucket<number> = db.bucket(randomUUID(), json(v.number()));
   readonly failures: string[] = [];
   readonly #key: string = `${this.source.name}/worker/state/{${this.source.name}/worker}`;
   #firstState: unknown;

@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import * as v from "valibot";
 import { type Change, connect, type Gap, json } from "gramme";
 import { parseCursor } from "#src/client/journal/journal-reader.ts";
 import { LocalCluster, until } from "../../support/clusters/local-cluster.ts";
@@ -24,8 +25,8 @@ test("changes: a clean restart of a node repeats no commit, and leaves a copy ri
   const follow = async (kind: "dynamo" | "linearizable") => {
     const bucket =
       kind === "dynamo"
-        ? db.bucket(kind, json<number>(), { conflicts: "newest" })
-        : db.bucket<number>(kind);
+        ? db.bucket(kind, json(v.number()), { conflicts: "newest" })
+        : db.bucket(kind, json(v.number()));
     await bucket.configure({ journal: { retentionMs: 600_000 } });
     const feed = bucket.changes();
     const state = { bucket, cursor: await feed.start(), changes: [] as KeyChange[] };

@@ -183,6 +183,7 @@ export class BucketAccess<V> {
     options: ScanOptions,
     read: ScanDeps<Item>["read"],
     listed: ScanDeps<Item>["listed"] = {},
+    skipsCounters?: boolean,
   ): Scan<Item> {
     const { pages } = this.scope;
     checkScanOptions(options);
@@ -199,7 +200,7 @@ export class BucketAccess<V> {
       return found;
     };
     return new Scan(
-      { pages: { page }, bucket: this.name, listed, read, assertOpen, ready },
+      { pages: { page }, bucket: this.name, listed, skipsCounters, read, assertOpen, ready },
       options,
     );
   }

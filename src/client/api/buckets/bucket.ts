@@ -2,6 +2,7 @@
  * The `Bucket` class, which has the operations that both kinds of bucket share. Each method
  * validates its options, builds a request, runs it as a `Call`, and decodes the outcome.
  */
+import { parseNumber } from "../../../core/model/causality/counter.ts";
 import type { DataType, KeyType } from "../../../core/model/crdt/data-type.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import {
@@ -41,7 +42,7 @@ import type {
   PutOptions,
 } from "../../request/call-options.ts";
 import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";
-import { counterTotalOf, decodeWith } from "../../request/codec.ts";
+import { counterTotalOf, decodeWith, UNTYPED } from "../../request/codec.ts";
 import { Counter } from "../collections/counter.ts";
 import { FieldMap } from "../collections/field-map.ts";
 import { MemberSet } from "../collections/member-set.ts";
@@ -94,7 +95,7 @@ export interface TypedEntry<V, K extends UserKey = UserKey> {
   readonly type: KeyType;
   /** The value of a plain value or counter, if `values` was set. */
   readonly value?: V;
-  /** Replaces `value` for a counter whose number the codec rejects. */
+  /** Replaces `value` for a counter that is not a value of the codec. */
   readonly total?: number;
 }
 
@@ -559,7 +560,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
    *
    * Each key is returned at most once, with a value that a `get` with the same `r` could return.
    * The range is not a snapshot: keys that are written or deleted meanwhile may or may not appear.
-   * Like `scan`, it skips collections, and the counters whose number the codec rejects.
+   * Like `scan`, it skips collections, and counters unless the codec is known to accept them.
    *
    * @example
    * ```ts
@@ -577,6 +578,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     return new KeyRange(
       {
         bucket: this.name,
+        codec: this.#access.codec,
+        ref: this.#access.bucket,
         page: (key, query, getOptions) => {
           return readRangePage({ ...this.#access.bucket, key }, query, getOptions);
         },
@@ -624,7 +627,9 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     };
     // A listing has only the values that a get without a level or a session would return.
     const withValues = (r ?? getOptions.pr) === undefined && getOptions.session !== true;
-    return this.#access.scan({ prefix, limit, cursor, signal, r }, read, { withValues });
+    const skipsCounters = UNTYPED.has(this.#access.codec);
+    const listed = { withValues, withTypes: skipsCounters };
+    return this.#access.scan({ prefix, limit, cursor, signal, r }, read, listed, skipsCounters);
   }
 
   /** Iterates over the keys of the bucket, including collections, with the guarantees of `scan`. */
@@ -653,6 +658,16 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
       const entry = { key: toUserKey(listed) as SelectedKey<K, Prefix>, type };
       const hasValue = type === "value" || type === "counter";
       if (!hasValue || !values) return entry;
+      if (type === "counter" && UNTYPED.has(this.#access.codec)) {
+        return this.#access.listed(listed, getOptions, (done, request) => {
+          const total = done.kind === "found" ? parseNumber(done.siblings[0]!.value) : undefined;
+          if (total !== undefined) return { ...entry, total };
+          // A put has replaced the counter since the listing.
+          return withValue({ key: entry.key, type: "value" as const }, () => ({
+            value: this.#access.readValue(done, request) as V,
+          }));
+        });
+      }
       const whole = await this.#entryOf(listed, getOptions, entry);
       const total = whole === GONE ? undefined : counterTotalOf(whole);
       return total === undefined ? whole : { key: entry.key, type: "counter" as const, total };

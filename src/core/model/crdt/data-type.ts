@@ -118,9 +118,14 @@ export function typeMismatch(
   return `the key holds a ${TYPE_NAMES[actual]}, not a ${TYPE_NAMES[expected]}`;
 }
 
+/** Returns true if the value of the key has increments. */
+export function isCounter({ dots }: CausalRecord): boolean {
+  return dots.some(({ kind, path }) => kind === COUNT && path === "");
+}
+
 /** Returns the type of a key as users know it, or undefined if it has no live parts. */
 export function keyTypeOf(record: CausalRecord, wallMs: number): KeyType | undefined {
   const dataType = dataTypeOf(record, wallMs);
-  if (dataType === "text" && record.dots.some(({ kind }) => kind === COUNT)) return "counter";
+  if (dataType === "text" && isCounter(record)) return "counter";
   return dataType && TYPE_NAMES[dataType];
 }

@@ -3,6 +3,7 @@ import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { ABSENT_DIGEST, encodeRecord } from "../../../model/causality/record-codec.ts";
 import { siblingsOf } from "../../../model/causality/register.ts";
+import { isCounter } from "../../../model/crdt/data-type.ts";
 import { valueVersionOf } from "../../../model/crdt/key-version.ts";
 import type { Key } from "../../../model/ring/key.ts";
 import type { NodeId } from "../../../model/ring/node-id.ts";
@@ -52,7 +53,7 @@ function entryOf(
   const all = isDamaged ? [] : siblingsOf(record, wallMs);
   if (all.length === 0 && !isDamaged) return undefined;
   const values = (onlyNewest ? all.slice(0, 1) : all).map(({ value }) => value);
-  return { suffix, values, version: valueVersionOf(record, wallMs) };
+  return { suffix, values, version: valueVersionOf(record, wallMs), isCounter: isCounter(record) };
 }
 
 export function rangeOutcome(
