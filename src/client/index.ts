@@ -103,12 +103,7 @@ export type {
   IndexDefinition,
   IndexDefinitions,
 } from "../core/model/ring/index-definition.ts";
-export type { DeadLetter, DeadLetters } from "./api/handlers/dead-letters.ts";
-export type {
-  ConsumeFailure,
-  ConsumeOptions,
-  HandledChange,
-} from "./api/handlers/handler-contract.ts";
+export type { ChangeJob, ConsumeOptions, HandledChange } from "./api/handlers/handler-contract.ts";
 export type { Queue } from "./api/queues/queue.ts";
 export type {
   EnqueueOptions,

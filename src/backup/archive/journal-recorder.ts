@@ -12,13 +12,11 @@ import {
 import type { RowBackend } from "../../client/scan/row-backend.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { digestOf } from "../../core/model/causality/record-codec.ts";
+import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
+import { bucketOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
 import type { Copyset } from "../../core/model/ring/copysets.ts";
-import {
-  ALL_BUCKETS,
-  BACKUP_CONSUMER,
-  isConsumerProgress,
-} from "../../core/replication/journal/reads.ts";
+import { ALL_BUCKETS, BACKUP_CONSUMER } from "../../core/replication/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import type { Archive } from "./archive.ts";
 import { bucketsIn } from "./base-scan.ts";
@@ -177,7 +175,7 @@ export class JournalRecorder implements AsyncDisposable {
     for (const { time, rows } of entries) {
       for (const { key, record } of rows) {
         // A restore leaves the cursors of consumers alone, and they change every second.
-        if (isConsumerProgress(key)) continue;
+        if (bucketOf(key) === CONSUMERS_BUCKET) continue;
         const { high, low } = digestOf(record);
         let id = `${high} ${low} ${key}`;
         // A digest covers only the dots of a record, so the bytes are compared too.

@@ -10,7 +10,7 @@ import { isDead } from "../../core/model/causality/register.ts";
 import { hasMarker } from "../../core/model/crdt/data-type.ts";
 import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
 import { bucketOf, type Key, kindOf, headerKeyOf } from "../../core/model/ring/key.ts";
-import { isConsumerProgress } from "../../core/replication/journal/reads.ts";
+import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
 import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type Archive, formatSource } from "./archive.ts";
@@ -168,7 +168,7 @@ export class Snapshot implements AsyncDisposable {
     for (const { key, record, time = 0 } of rows) {
       if (time > this.#point.time) continue;
       // A consumer whose cursor was restored would skip or repeat changes.
-      if (bucket === undefined && isConsumerProgress(key)) continue;
+      if (bucket === undefined && bucketOf(key) === CONSUMERS_BUCKET) continue;
       if (bucket !== undefined && bucketOf(key) !== bucket) continue;
       if (!isSelected(key, this.prefixIn(bucketOf(key)))) continue;
       const renamed = as === undefined ? key : ((as + key.slice(bucketOf(key).length)) as Key);

@@ -11,8 +11,6 @@ import type { Changes } from "../../client/api/changes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { changeDocument } from "../../gateway/http/change-document.ts";
 import { stringify } from "../../gateway/http/json-text.ts";
-import { keyFields } from "../../gateway/http/response.ts";
-import { GrammeError } from "../../client/request/gramme-error.ts";
 import { tupleToJson } from "../../client/request/tuple-json.ts";
 import type { TupleKey } from "../../client/request/user-key.ts";
 import { withCluster } from "../shared/cluster.ts";
@@ -31,9 +29,6 @@ interface FeedFlags extends ClusterFlags {
   readonly consumer?: string;
   readonly untilCaughtUp?: true;
   readonly removeConsumer?: string;
-  readonly deadLetters?: string;
-  readonly replay?: string;
-  readonly discard?: string;
 }
 
 type Feed = Changes<Uint8Array>;
@@ -53,16 +48,6 @@ export function defineChanges(command: Command): void {
       new Option("--remove-consumer <name>", "remove a named consumer, and exit").conflicts(
         FOLLOWING_FLAGS,
       ),
-    )
-    .addOption(
-      new Option(
-        "--dead-letters <name>",
-        "list the dead letters of a consumer, and exit",
-      ).conflicts([...FOLLOWING_FLAGS, "removeConsumer"]),
-    )
-    .option("--replay <id>", "with --dead-letters, queue this one for the consumer's handler")
-    .addOption(
-      new Option("--discard <id>", "with --dead-letters, remove this one").conflicts("replay"),
     );
   addExamples(command, [
     ["gramme changes -b orders --snapshot --json", "print all keys, and then their changes"],
@@ -71,10 +56,6 @@ export function defineChanges(command: Command): void {
   ]);
   command.action((flags: FeedFlags) => {
     const { prefix, cursor, snapshot, consumer, untilCaughtUp, removeConsumer: removed } = flags;
-    if (flags.deadLetters !== undefined) return manageDeadLetters(flags, flags.deadLetters);
-    if ((flags.replay ?? flags.discard) !== undefined) {
-      throw new GrammeError("INVALID_ARGUMENT", "--replay and --discard need --dead-letters NAME");
-    }
     if (removed !== undefined) return removeConsumer(flags, removed);
     return follow(flags, async (bucket) =>
       bucket.changes({ prefix, cursor, snapshot, consumer, untilCaughtUp }),
@@ -107,29 +88,6 @@ async function removeConsumer(flags: FeedFlags, name: string): Promise<void> {
     ? `removed consumer ${name}`
     : `bucket ${flags.bucket} has no consumer ${name}`;
   await write(`${flags.json ? JSON.stringify({ existed }) : text}\n`);
-}
-
-function manageDeadLetters(flags: FeedFlags, name: string): Promise<void> {
-  return withCluster(flags, async (client) => {
-    const letters = bucketOf(client, flags).deadLetters(name);
-    const chosen = flags.replay ?? flags.discard;
-    if (chosen !== undefined) {
-      const isReplay = flags.replay !== undefined;
-      const existed = await (isReplay ? letters.replay(chosen) : letters.discard(chosen));
-      const action = isReplay ? "queued" : "discarded";
-      const text = `${existed ? action : `consumer ${name} has no`} dead letter ${chosen}`;
-      return write(`${flags.json ? JSON.stringify({ existed }) : text}\n`);
-    }
-    for await (const { key, change, ...letter } of letters) {
-      if (flags.json) {
-        const keyed = { ...letter, ...(key && keyFields(key)) };
-        await write(`${stringify({ ...keyed, change: change && changeDocument(change) })}\n`);
-      } else {
-        await write(`${letter.id}\t${new Date(letter.failedAt).toISOString()}\t`);
-        await write(lineOf(key ?? "", utf8Encode(JSON.stringify(letter.error))));
-      }
-    }
-  });
 }
 
 async function follow(flags: FeedFlags, open: (bucket: AnyBucket) => Promise<Feed>): Promise<void> {

@@ -22,7 +22,6 @@ import {
 import { type Confirm, confirmInCatalogue, Declarations } from "./buckets/declaration.ts";
 import { DynamoBucket } from "./buckets/dynamo-bucket.ts";
 import { KeyQueue } from "./key-queue.ts";
-import { consumerRecords } from "./buckets/linearizable-bucket.ts";
 import { CallHolds } from "../request/call-holds.ts";
 import { OpenFeeds } from "./open-feeds.ts";
 import { startTransaction } from "./run-transaction.ts";
@@ -86,7 +85,7 @@ export class Buckets extends DynamoBucket<unknown> implements AsyncDisposable {
       ownersOf,
       "rows" in cluster ? cluster.rows : undefined,
     );
-    const parts = { scope, name: DEFAULT_BUCKET, codec: JSON_OR_TEXT, records: consumerRecords };
+    const parts = { scope, name: DEFAULT_BUCKET, codec: JSON_OR_TEXT };
     const access = new BucketAccess<unknown>(parts);
     super(access);
     this.#scope = scope;

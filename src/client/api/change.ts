@@ -140,7 +140,7 @@ export type EncodedChange = KeyChange & { readonly read?: SnapshotRead | undefin
 export interface ValueDecoding<V> {
   readonly codec: Codec<V>;
   readonly merge: Resolver<V> | undefined;
-  /** Receives the origin of each change, for the markers and dead letters of a handler. */
+  /** Receives the origin of each change, from which `consume` makes its job. */
   readonly encodings?: WeakMap<object, EncodedChange>;
 }
 

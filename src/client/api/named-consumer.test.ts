@@ -43,7 +43,7 @@ class World {
       has: async () => this.now < this.heldUntil,
       atomicBatch: async ([state, held], options) => {
         reach();
-        const check = options!.checks![0]!;
+        const check = options.checks![0]!;
         assert.ok(state?.type === "put" && "ifVersion" in check);
         if (check.ifVersion !== `${this.#version}`) throw new GrammeError("CONFLICT", "");
         this.state = state.value as ConsumerState;
@@ -52,8 +52,6 @@ class World {
         if (faultOf() === "no-response") throw new GrammeError("OUTCOME_UNKNOWN", "");
         return [{ type: "put", version: `${this.#version}` } as AtomicBatchResult];
       },
-      keys: () => assert.fail("the consumer was removed"),
-      clear: () => assert.fail("the consumer was removed"),
       delete: () => assert.fail("the consumer was removed"),
     };
     const clock: Pick<ClientClock, "now" | "after"> = {

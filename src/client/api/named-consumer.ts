@@ -10,18 +10,13 @@
  * The owner counts from before it sent that renewal, so it stops delivering first.
  */
 import { checkNodeName } from "../../core/model/ring/node-id.ts";
-import {
-  BACKUP_CONSUMER,
-  DEAD_LETTERS_TAG,
-  FROM_NOW,
-} from "../../core/replication/journal/reads.ts";
+import { BACKUP_CONSUMER, FROM_NOW } from "../../core/replication/journal/reads.ts";
 import type { ClientClock } from "../request/clock.ts";
 import { invalidOption } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";
-import type { UserKey } from "../request/user-key.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
-import type { AtomicBatchItem } from "./atomic-batch.ts";
-import type { ConsumerRecords } from "./consumer-records.ts";
+import type { AtomicBatchItem, AtomicBatchOptions, AtomicBatchResult } from "./atomic-batch.ts";
+import type { Versioned } from "./single-key.ts";
 
 export interface ConsumerState {
   /** The prefix of the feed with the bucket, or empty. The cursor is valid only for it. */
@@ -29,18 +24,21 @@ export interface ConsumerState {
   readonly cursor: string;
   /** The ID of the latest lease. It stays after a release, so that a last commit still works. */
   readonly lease: string;
-  /** Tells the markers from those of a removed consumer with the same name. */
+  /** Tells the markers of `consume` from those of an earlier consumer with the same name. */
   readonly generation: string;
-  /** True until the latest lease is released, even if it has expired. */
-  readonly isHeld?: boolean;
 }
 
 export interface ConsumerDeps {
   /** The bucket `CONSUMERS_BUCKET`. */
-  readonly states: Pick<
-    ConsumerRecords<ConsumerState>,
-    "atomicBatch" | "clear" | "delete" | "getVersioned" | "has" | "keys"
-  >;
+  readonly states: {
+    getVersioned(key: string): Promise<Versioned<ConsumerState>>;
+    has(key: string): Promise<boolean>;
+    delete(key: string, options: { readonly ifVersion: string }): Promise<unknown>;
+    atomicBatch(
+      items: readonly AtomicBatchItem<unknown>[],
+      options: AtomicBatchOptions,
+    ): Promise<AtomicBatchResult[]>;
+  };
   readonly rows: RowBackend;
   readonly clock: ClientClock;
 }
@@ -62,13 +60,8 @@ export class NamedConsumer {
   readonly clock: ClientClock;
   /** The lease that this object has acquired last. */
   lease: Lease | undefined = undefined;
-  /** See `handlers/dead-letters.ts` for these two. */
-  readonly lettersPrefix: string;
-  readonly replaysKey: string;
   readonly #deps: ConsumerDeps;
   readonly #bucket: string;
-  /** All keys start with this. Its last slash keeps a grant from covering a longer name. */
-  readonly #prefix: string;
   readonly #key: string;
   /** It exists while the lease is held. It has the hash tag, and so the partition, of `#key`. */
   readonly #heldKey: string;
@@ -84,16 +77,9 @@ export class NamedConsumer {
     this.clock = deps.clock;
     this.#deps = deps;
     this.#bucket = bucket;
-    this.#prefix = `${bucket}/${name}/`;
-    this.#key = `${this.#prefix}state/{${bucket}/${name}}`;
-    this.#heldKey = `${this.#prefix}held/{${bucket}/${name}}`;
-    this.lettersPrefix = this.#prefix + DEAD_LETTERS_TAG;
-    this.replaysKey = `${this.#prefix}replays/${DEAD_LETTERS_TAG}`;
-  }
-
-  /** Returns the text with which the keys of the markers start. */
-  prefixOf({ generation }: ConsumerState): string {
-    return `${this.#prefix}${generation}/`;
+    // The slash after the name keeps a grant from covering a longer name.
+    this.#key = `${bucket}/${name}/state/{${bucket}/${name}}`;
+    this.#heldKey = `${bucket}/${name}/held/{${bucket}/${name}}`;
   }
 
   /** Creates the consumer unless it exists, and returns its cursor. */
@@ -125,9 +111,7 @@ export class NamedConsumer {
           const sentAt = this.clock.now();
           const taken = await this.write(stored, { lease: id }, true);
           if (taken !== undefined) {
-            const followsCrash = stored.state.isHeld === true;
-            const options = { sentAt, signal, commitsItself, followsCrash };
-            return (this.lease = new Lease(this, taken, options));
+            return (this.lease = new Lease(this, taken, { sentAt, signal, commitsItself }));
           }
         }
       } catch (error) {
@@ -150,17 +134,16 @@ export class NamedConsumer {
   }
 
   /** Returns false if the consumer did not exist. It waits for the lease of a dead owner. */
-  async remove(): Promise<boolean> {
+  async remove(removeQueue: () => Promise<void>): Promise<boolean> {
     const { states } = this.#deps;
     let first: Stored | undefined;
-    const letters: UserKey[] = [this.replaysKey];
     for (;;) {
       const { value, version } = await states.getVersioned(this.#key);
       if (value === undefined) break;
       first ??= { state: value, version };
       if (!(await states.has(this.#heldKey))) {
-        // A later listing could have the dead letters of a new consumer with this name.
-        for await (const key of states.keys({ prefix: this.lettersPrefix })) letters.push(key);
+        // After the delete, the queue could have the jobs of a new consumer with this name.
+        await removeQueue();
         await states.delete(this.#key, { ifVersion: version }).catch(ignoreConflict);
       } else if (version === first.version) await pause(this.clock, RENEW_MS);
       else {
@@ -169,9 +152,8 @@ export class NamedConsumer {
         });
       }
     }
-    for (const key of letters) await states.delete(key);
-    // Without a state, this finishes a removal that has failed.
-    await states.clear({ prefix: first ? this.prefixOf(first.state) : this.#prefix });
+    // A restore brings back the queue, but not the state.
+    if (first === undefined) await removeQueue();
     await removeLag(this.#deps.rows, this.#bucket, this.name);
     return first !== undefined;
   }
@@ -194,7 +176,7 @@ export class NamedConsumer {
     change: Partial<ConsumerState>,
     isHeld?: boolean,
   ): Promise<Stored | undefined> {
-    const state = { ...before.state, ...change, ...(isHeld !== undefined && { isHeld }) };
+    const state = { ...before.state, ...change };
     const items: AtomicBatchItem<unknown, string>[] = [
       { type: "put", key: this.#key, value: state },
     ];
@@ -228,8 +210,6 @@ export async function removeLag(rows: RowBackend, journal: string, name: string)
 
 interface LeaseOptions {
   readonly sentAt: number;
-  /** Whether the previous lease has expired without a release. */
-  readonly followsCrash: boolean;
   /** Ends the renewals. */
   readonly signal: AbortSignal;
   /** If false, the cursor changes only by `NamedConsumer.commit`. */
@@ -239,8 +219,8 @@ interface LeaseOptions {
 /** The right to deliver the changes of a consumer. It renews itself until it ends. */
 export class Lease {
   readonly id: string;
-  /** See `NamedConsumer.prefixOf`. */
-  readonly prefix: string;
+  /** See {@link ConsumerState.generation}. */
+  readonly generation: string;
   /** Called after each renewal, with the committed cursor. */
   onRenewed: (cursor: string) => void = () => {};
   readonly #consumer: NamedConsumer;
@@ -257,7 +237,7 @@ export class Lease {
 
   constructor(consumer: NamedConsumer, stored: Stored, options: LeaseOptions) {
     this.id = stored.state.lease;
-    this.prefix = consumer.prefixOf(stored.state);
+    this.generation = stored.state.generation;
     this.#consumer = consumer;
     this.#options = options;
     this.#stored = stored;
@@ -273,10 +253,6 @@ export class Lease {
     return this.#stored.state.cursor;
   }
 
-  get followsCrash(): boolean {
-    return this.#options.followsCrash;
-  }
-
   get isValid(): boolean {
     return !this.#ended.signal.aborted && this.#consumer.clock.now() < this.#validUntil;
   }
@@ -289,11 +265,6 @@ export class Lease {
       await new Promise<void>((resolve) => (this.#wake = resolve));
     }
     return true;
-  }
-
-  /** Resolves early if the lease ends. */
-  pause(ms: number): Promise<void> {
-    return pause(this.#consumer.clock, ms, this.#ended.signal);
   }
 
   /** The next renewal commits the cursor of this change or batch. */

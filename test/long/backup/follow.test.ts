@@ -156,9 +156,17 @@ test("follow: a new cluster gets the dead letters, but not the cursor, of a cons
 
   await using other = await connect(spare.addresses);
   const restored = other.bucket("jobs");
-  const letters = restored.deadLetters("worker");
-  for await (const { id } of letters) await letters.replay(id);
-  const lengths = new Set<number>();
-  await restored.consume("worker", ({ value }) => lengths.add((value as string).length), options);
-  assert.deepEqual([lengths, await letters.toArray()], [new Set([1, 300_000]), []]);
+  const queue = await restored.consumerQueue("worker");
+  for await (const { key } of queue.list("dead")) await queue.replay(key);
+  // The restored markers are those of the old consumer, so they hide no key from the new one.
+  const seen: number[] = [];
+  await restored.consume("worker", ({ value }) => seen.push((value as string).length), {
+    ...options,
+    snapshot: true,
+  });
+  assert.deepEqual(
+    seen.toSorted((a, b) => a - b),
+    [1, 1, 300_000, 300_000],
+  );
+  for await (const { key } of queue.list("dead")) assert.fail(String(key));
 });

@@ -1,4 +1,4 @@
-/** Tests change feeds and handlers while the bucket that they read or write moves. */
+/** Tests change feeds and handlers while their bucket or their queue moves. */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { after, test } from "node:test";
@@ -25,6 +25,7 @@ class Fixture {
   readonly source: LinearizableBucket<number> = db.bucket<number>(randomUUID());
   readonly target: LinearizableBucket<number> = db.bucket<number>(randomUUID());
   readonly written: number[] = [];
+  readonly handled: number[] = [];
   /** Leaves the consumer as if its process had died before it committed a cursor. */
   rewind!: () => Promise<unknown>;
 
@@ -57,9 +58,10 @@ class Fixture {
   async expectCopies(during?: (value: number) => Promise<unknown>): Promise<void> {
     await this.source.consume(
       "worker",
-      async ({ value }, tx) => {
-        await tx.outside(async () => during?.(value!));
-        tx.in(this.target).put(randomUUID(), value!);
+      async ({ key, value }, job) => {
+        await during?.(value!);
+        await job.complete((tx) => tx.in(this.target).put([key as string, randomUUID()], value!));
+        this.handled.push(value!);
       },
       {
         untilCaughtUp: true,
@@ -71,6 +73,7 @@ class Fixture {
       copies.sort((left, right) => left - right),
       this.written,
     );
+    assert.deepEqual(this.handled.toSorted(byKey), this.written.toSorted(byKey));
   }
 }
 
@@ -146,17 +149,18 @@ test("bucket move: a handler skips exactly the writes that its snapshot includes
   await it.expectCopies();
 });
 
-test("bucket move: a handler writes once while the written bucket moves", async () => {
+test("bucket move: each change is enqueued and handled once while the queue moves", async () => {
   const it = await Fixture.create();
+  await it.expectCopies();
+  const queue = { name: `${it.source.name}.worker` };
   await it.write();
-  let first: Promise<unknown> | undefined;
-  await it.expectCopies(async (value) => value === 3 && (first ??= move(it.target, false)));
+  // In its own group, the queue cannot commit with the target, so it returns before the handler
+  // ends.
+  let moved: Promise<unknown> | undefined;
+  const thereAndBack = (): Promise<unknown> => move(queue, false).then(() => move(queue, true));
+  await it.expectCopies(() => (moved ??= thereAndBack()));
   await it.write();
   await it.rewind();
-  let second: Promise<unknown> | undefined;
-  // This handler does not wait for the move, so it writes while the bucket is closed.
-  await it.expectCopies(async (value) => {
-    second ??= move(it.target, true);
-    if (value === it.written.at(-1)) await second;
-  });
+  const moving = thereAndBack();
+  await it.expectCopies(() => moving);
 });

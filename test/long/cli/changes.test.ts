@@ -1,7 +1,6 @@
 /** Tests `gramme changes` and `gramme watch`. */
 import assert from "node:assert/strict";
 import { after, before, test, type TestContext } from "node:test";
-import { connect } from "gramme/client";
 import type { ClusterView } from "#src/core/node/reports/cluster-view.ts";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { Dev, RunningProcess } from "../../support/clusters/cli.ts";
@@ -117,25 +116,4 @@ test("status: shows the journals, the lag of their consumers and the age of the 
   await dev.run(["backup", "--forget"]);
   assert.deepEqual(await problems(), ["consumer-lagging lagging/indexer"]);
   assert.equal((await status()).cluster.backupAgeMs, null);
-});
-
-test("changes: lists, replays and discards dead letters", async () => {
-  await using db = await connect(dev.addresses);
-  const tasks = db.bucket("tasks");
-  await tasks.configure({ journal: { retentionMs: 600_000 } });
-  for (const key of "ab") await tasks.put(key, 1);
-  const options = { snapshot: true, untilCaughtUp: true, retries: 0, onError: () => {} };
-  await tasks.consume("worker", () => assert.fail("no luck"), options);
-
-  const command = ["changes", "-b", "tasks", "--dead-letters", "worker"];
-  const [, id] = /^(\w+)\t\S+Z\ta\t"no luck"$/m.exec((await dev.run(command)).stdout)!;
-  assert.deepEqual(await dev.json([...command, "--discard", id!]), { existed: true });
-  const other = String((await dev.json(command))["id"]);
-  assert.equal((await dev.run(["changes", "--replay", other])).code, 2);
-  assert.match((await dev.run([...command, "--replay", other])).stdout, /^queued dead letter/);
-  const keys: unknown[] = [];
-  await tasks.consume("worker", ({ key }) => keys.push(key), options);
-  assert.deepEqual(keys, ["b"]);
-  const refused = await dev.run(["changes", "--dead-letters", "worker"]);
-  assert.match(refused.stderr, /needs a linearizable bucket, but default is a Dynamo bucket/);
 });

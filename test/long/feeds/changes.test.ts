@@ -376,7 +376,8 @@ test("changes: a restore into a linearizable bucket arrives once, with positions
   const cluster = await startCluster({ partitions: 16 });
   t.after(() => cluster.close());
   await using db = await connect(cluster.addresses);
-  const [seats, totals] = [db.bucket("seats"), db.bucket("totals")];
+  const [seats, totals] = [db.bucket("seats"), db.group("totals").bucket("totals")];
+  await totals.get("changes");
   await seats.configure(JOURNAL);
   await seats.put("17", "ada");
   await seats.memberSet("free").add(Array.from({ length: 3_000 }, (_, at) => `${at}`));
@@ -387,11 +388,12 @@ test("changes: a restore into a linearizable bucket arrives once, with positions
   const count = (): Promise<void> =>
     seats.consume(
       "counter",
-      (change, tx) => {
+      (change, job) => {
         const amount = change.type === "collection" ? change.members.length : 1;
-        if (change.key !== "end") tx.in(totals).counter("changes").add(amount);
+        if (change.key === "end") return;
+        return job.complete((tx) => tx.in(totals).counter("changes").add(amount));
       },
-      { untilCaughtUp: true },
+      { untilCaughtUp: true, group: "totals" },
     );
   await count();
   const changes = await changesOf(seats, () => grammeJson(["restore", ...target, "--overwrite"]));

@@ -1,4 +1,4 @@
-/** Tests the handlers of named consumers: their retries, dead letters and markers. */
+/** Tests `consume`: what it enqueues, and how its jobs reach the handler. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
@@ -8,24 +8,24 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import {
+  type ChangeJob,
   connect,
   type ConsumeOptions,
   type HandledChange,
   json,
   type LinearizableBucket,
   open,
-  type Transaction,
+  text,
 } from "gramme";
 import * as v from "valibot";
-import { type Marker, MarkerConflict, Markers } from "#src/client/api/handlers/markers.ts";
-import { PARTITION_COUNT_DEFAULT, Partitioner } from "#src/core/model/ring/slot.ts";
 import { type Grant, parseGrant } from "#src/net/auth/grant.ts";
 import { writeTokens } from "#src/net/auth/token-file.ts";
 import { generateToken, hashToken } from "#src/net/auth/token.ts";
+import { Lease } from "#src/client/api/named-consumer.ts";
 import { eventually } from "../../support/eventually.ts";
 import { at, freePorts } from "../../support/ports.ts";
 
-type Handler = (change: HandledChange<number>, tx: Transaction<number>) => unknown;
+type Handler = (change: HandledChange<number>, job: ChangeJob) => unknown;
 
 const JOURNAL = { journal: { retentionMs: 600_000 } };
 
@@ -33,10 +33,13 @@ const db = await open({ memory: true });
 after(() => db.close());
 const records = db.bucket("_consumers", json());
 
-/** A bucket with the consumer "worker", and a bucket for the writes of its handler. */
+/** A sharded bucket with the consumer "worker", and a bucket in a group for its handler. */
 class Fixture {
   readonly source: LinearizableBucket<number> = db.bucket(randomUUID(), json(v.number()));
-  readonly target: LinearizableBucket<number> = db.bucket(randomUUID(), json(v.number()));
+  readonly target: LinearizableBucket<number> = db
+    .group("out")
+    .bucket(randomUUID(), json(v.number()));
+  readonly queueKeys: LinearizableBucket<unknown> = db.bucket(`${this.source.name}.worker`);
   readonly failures: string[] = [];
   readonly #key: string = `${this.source.name}/worker/state/{${this.source.name}/worker}`;
   #firstState: unknown;
@@ -50,12 +53,14 @@ class Fixture {
     return fixture;
   }
 
-  /** Each run writes a new key, and so nearly always another partition. */
-  readonly copy: Handler = ({ value }, tx) => tx.in(this.target).put(randomUUID(), value!);
+  /** Each run writes a new key. */
+  readonly copy: Handler = ({ value = 0 }, job) =>
+    job.complete((tx) => tx.in(this.target).put(randomUUID(), value));
 
   run(handler: Handler = this.copy, options: ConsumeOptions = {}): Promise<void> {
     return this.source.consume("worker", handler, {
       untilCaughtUp: true,
+      group: "out",
       backoffMs: 1,
       onError: ({ type }) => this.failures.push(type),
       ...options,
@@ -77,6 +82,14 @@ function fail(): never {
   throw new Error("the mail server is down");
 }
 
+async function lettersOf<V>(bucket: LinearizableBucket<V>) {
+  const letters = [];
+  for await (const letter of (await bucket.consumerQueue("worker")).list("dead")) {
+    letters.push(letter);
+  }
+  return letters;
+}
+
 test("consume: writes happen once when changes arrive again", async () => {
   const it = await Fixture.create();
   for (const value of [1, 1, 2]) await it.source.put("a", value);
@@ -90,174 +103,210 @@ test("consume: writes happen once when changes arrive again", async () => {
   assert.deepEqual([await it.copies(), it.failures], [[1, 1, 2, 3, 3, 4], []]);
 });
 
+test("consume: a first consume gets the 20 writes that follow its call", async () => {
+  const source = db.bucket<number>(randomUUID());
+  await source.configure(JOURNAL);
+  const [stop, seen] = [new AbortController(), new Set<unknown>()];
+  const consuming = source.consume("worker", ({ key }) => seen.add(key), { signal: stop.signal });
+  await Promise.all(Array.from({ length: 20 }, (_, key) => source.put(`${key}`, key)));
+  await eventually("all writes", async () => assert.equal(seen.size, 20)).finally(() =>
+    stop.abort(),
+  );
+  await consuming;
+});
+
+test("consume: a tenant's failing handler holds up its own changes, and no others", async () => {
+  const it = await Fixture.create();
+  const numbers = [...Array(150).keys()];
+  for (const tenant of ["broken", "healthy"]) {
+    await it.source.transaction((tx) => {
+      for (const value of numbers) tx.put([tenant, value], value);
+    });
+  }
+  const [stop, seen] = [
+    new AbortController(),
+    { broken: [] as unknown[], healthy: [] as unknown[] },
+  ];
+  const handler: Handler = ({ key: [tenant], value }) => {
+    seen[tenant as keyof typeof seen].push(value);
+    if (tenant === "broken") fail();
+    if (value === numbers.at(-1)) stop.abort();
+  };
+  await it.run(handler, { backoffMs: 600_000, signal: stop.signal });
+  assert.deepEqual(seen, { broken: [0], healthy: numbers });
+});
+
+test("consume: a handler that reads a busy key runs once", async () => {
+  const it = await Fixture.create();
+  await it.source.put("a", 1);
+  const runs = { handler: 0, transaction: 0 };
+  await it.run(async (_, job) => {
+    runs.handler++;
+    await job.complete(async (tx) => {
+      const busy = (await tx.in(it.target).get("busy")) ?? 0;
+      if (++runs.transaction === 1) await tx.outside(() => it.target.put("busy", 7));
+      tx.in(it.target).put("copy", busy);
+    });
+  });
+  assert.deepEqual([runs, await it.copies()], [{ handler: 1, transaction: 2 }, [7, 7]]);
+});
+
+test("consume: the queue is placed like its bucket, and then stays", async () => {
+  // The last keys are too long for a job, or have its reserved second part.
+  const long = "k".repeat(4_000);
+  const keys = ["a", ["b", 1], [7], long, `{a}${long}`, ["c", "k".repeat(1_000)], ["d", "~gramme"]];
+  for (const place of [db, db.group("own")]) {
+    const source = place.bucket<number>(randomUUID());
+    const target = place.bucket<number>(randomUUID());
+    await source.configure(JOURNAL);
+    const handler: Handler = ({ key }, job) =>
+      job.complete((tx) => tx.in(target).counter(key).add());
+    for (const group of [undefined, "other"]) {
+      for (const key of keys) await source.put(key, 1);
+      const options = { snapshot: true, untilCaughtUp: true, group };
+      await source.consume("worker", handler, {
+        ...options,
+        onError: ({ error }) => assert.ifError(error),
+      });
+    }
+    for (const key of keys) assert.equal(await target.counter(key).value(), 2);
+    assert.equal(db.bucket(`${source.name}.worker`).settings()?.group, source.settings()?.group);
+  }
+});
+
 test("consume: a key that is deleted again counts once", async () => {
   const it = await Fixture.create();
   await it.source.put("a", 1);
   await it.source.delete("a");
   await it.source.delete("a");
   await it.source.transaction((tx) => tx.delete("a"));
-  await it.run(({ value = 0 }, tx) => tx.in(it.target).put(randomUUID(), value));
+  await it.run();
   assert.deepEqual(await it.copies(), [0, 1]);
 });
 
-test("consume: a write that replaces a set with a map has two changes", async () => {
+test("consume: a handler gets every kind of change as a feed does", async () => {
   const it = await Fixture.create();
-  await it.source.memberSet("a").add("member");
+  using feed = it.source.changes({ untilCaughtUp: true });
+  await feed.start();
+  const key = Uint8Array.of(0xff);
+  await it.source.put(key, 1, { ttlMs: 20 });
+  await eventually("the expiry", async () => assert.equal(await it.source.get(key), undefined));
+  await it.source.put(key, 1);
+  await it.source.delete(key);
+  await it.source.memberSet(key).add("member");
+  // This write has two changes.
   await it.source.transaction((tx) => {
-    tx.delete("a");
-    tx.fieldMap("a").set("field", 1);
+    tx.delete(key);
+    tx.fieldMap(key).set("bytes", 1);
   });
-  await it.run((change, tx) => {
-    if (change.type === "collection") tx.in(it.target).put(randomUUID(), change.members.length);
-  });
-  assert.deepEqual(await it.copies(), [0, 1, 1]);
-});
-
-test("consume: an expiry that a read has found does not arrive as a delete", async () => {
-  const it = await Fixture.create();
-  await it.source.put("a", 1, { ttlMs: 20 });
-  await eventually("the expiry", async () => assert.equal(await it.source.get("a"), undefined));
-  const types: string[] = [];
-  await it.run(({ type }) => types.push(type));
-  assert.deepEqual(types, ["put", "expire"]);
-});
-
-test("consume: an owner that has been replaced commits nothing", async () => {
-  const cases = ["same partition", "other partition", "dead letter"].map(async (kind) => {
-    const it = await Fixture.create();
-    await it.source.put("a", 1);
-    const write: Handler =
-      kind === "same partition" ? (_, tx) => tx.in(it.target).counter("a").add(1) : it.copy;
-    let takeover: Promise<void> | undefined;
-    await it.run(async (change, tx) => {
-      write(change, tx);
-      await (takeover ??= tx.outside(async () => {
-        await it.rewind();
-        await it.run(kind === "dead letter" ? fail : write);
-      }));
-    });
-    const letters = await it.source.deadLetters("worker").toArray();
-    assert.deepEqual(
-      [await it.copies(), letters.length],
-      kind === "dead letter" ? [[], 1] : [[1], 0],
-    );
-  });
-  await Promise.all(cases);
-});
-
-test("consume: a run that stalls before its commit loses to a later run in any partition", async () => {
-  const bucket = db.bucket("_consumers", json<Marker>());
-  const partitioner = new Partitioner(PARTITION_COUNT_DEFAULT);
-  const markers = new Markers(bucket, "stalled/", partitioner);
-  for (let index = 0; index < 9; index++) {
-    const change = { name: "any", partition: 0, position: [1, index] } as const;
-    const stalled = db.transaction(async (tx) => {
-      await markers.add(tx, change, index % 3);
-      assert.equal(await tx.outside(() => markers.find(change)), undefined);
-      await tx.outside(() =>
-        db.transaction((later) => markers.add(later, change, Math.floor(index / 3))),
-      );
-    });
-    await assert.rejects(stalled, MarkerConflict);
-    assert.ok(await markers.find(change));
+  await it.source.fieldMap(key).delete("bytes");
+  await it.source.sortedSet(key).set("member", 0.5);
+  await it.source.delete(key);
+  await it.source.valueList(key).push(1);
+  const [expected, seen] = [[] as unknown[], [] as HandledChange<number>[]];
+  for await (const change of feed) {
+    assert.ok(change.type !== "gap");
+    const { cursor: _, endsWrite: __, ...rest } = change;
+    expected.push(rest);
   }
+  await it.run((change) => seen.push(change));
+  assert.deepEqual(seen, expected);
+  assert.deepEqual(
+    seen.slice(0, 4).map(({ type }) => type),
+    ["put", "expire", "put", "delete"],
+  );
 });
 
-test("consume: a failed change is retried, stored, and replayed once", async () => {
-  const it = await Fixture.create();
-  const letters = it.source.deadLetters("worker");
-  for (const value of [1, 2]) await it.source.put(["a", value], value);
-  await it.run((change, tx) => {
-    it.copy(change, tx);
-    if (change.value === 1) fail();
-  });
-  assert.equal(it.failures.join(), `${"retry,".repeat(5)}dead-letter`);
-  const { id, key, change, error } = (await letters.toArray())[0]!;
-  assert.deepEqual([key, change?.value, error], [["a", 1], 1, "the mail server is down"]);
-
-  await letters.replay(id);
-  await it.run(fail, { retries: 1 });
-  assert.deepEqual([await it.copies(), (await letters.toArray())[0]!.attempts], [[2], 8]);
-
-  const keys = await records.scan({ prefix: it.source.name }).toArray();
-  const stored = keys.find((entry) => String(entry.key).endsWith(`}/${id}`))!;
-  for (let round = 0; round < 2; round++) {
-    // The second round finds what a crash before the removal of the dead letter would leave.
-    await records.put(stored.key, stored.value);
+test("consume: two owners that overlap enqueue each change once", async (t) => {
+  // Each owner believes that it has the lease, as after a pause between its check and its commit.
+  t.mock.getter(Lease.prototype, "isValid", () => true);
+  const it = await Fixture.create(true);
+  const stop = new AbortController();
+  const options = { untilCaughtUp: false, signal: stop.signal };
+  const written: number[] = [];
+  const write = (): Promise<unknown> =>
+    it.source.put(["a", written.length], written.push(written.length) - 1);
+  const owners = [];
+  for (let owner = 0; owner < 3; owner++) {
+    await write();
     await it.rewind();
-    assert.equal(await letters.replay(id), true);
-    await it.run();
-    assert.deepEqual([await it.copies(), await letters.toArray()], [[1, 2], []]);
+    owners.push(it.run(it.copy, options));
+    for (let count = 0; count < 30; count++) await write();
   }
-  assert.equal(await letters.replay(id), false);
+  await eventually("all copies", async () => assert.deepEqual(await it.copies(), written)).finally(
+    () => stop.abort(),
+  );
+  await Promise.all(owners);
+  await it.run();
+  assert.deepEqual(await it.copies(), written);
+});
+
+test("consume: a failed change is retried, stored as readable JSON, and replayed once", async () => {
+  const it = await Fixture.create();
+  for (const value of [1, 2]) await it.source.put(["a", value], value);
+  await it.run((change, job) => (change.value === 1 ? fail() : it.copy(change, job)));
+  assert.equal(it.failures.join(), `${"retry,".repeat(5)}dead-letter`);
+  const { key, value: change, error } = (await lettersOf(it.source))[0]!;
+  assert.deepEqual(
+    [key.slice(0, -1), change.key, change.value, error],
+    [["a", 1], ["a", 1], 1, "the mail server is down"],
+  );
+  const stored = (await db.queue(it.queueKeys.name).get(key))!.value;
+  assert.match(JSON.stringify(stored), /"key":\["a",1\].*"value":1,/);
+
+  const queue = await it.source.consumerQueue("worker");
+  await it.rewind();
+  assert.equal(await queue.replay(key), true);
+  await it.run();
+  assert.deepEqual([await it.copies(), await queue.replay(key)], [[1, 2], false]);
 });
 
 test("consume: a value that fails the schema becomes a dead letter with a warning", async () => {
   const it = await Fixture.create();
   const unchecked = db.bucket(it.source.name);
   for (const value of ["one", 1]) await unchecked.put("a", value);
+  await unchecked.fieldMap("map").set("field", "one");
   const warned = once(process, "warning");
   await it.run(it.copy, { onError: undefined });
-  assert.match(String(await warned), /--dead-letters worker.*CODEC_FAILED/);
-  const letters = unchecked.deadLetters("worker");
-  const { id, change, attempts } = (await letters.toArray())[0]!;
-  assert.deepEqual([await it.copies(), change?.value, attempts], [[1], "one", 1]);
-  assert.deepEqual([await letters.discard(id), await letters.toArray()], [true, []]);
+  assert.match(String(await warned), /queue list \S+\.worker --state dead.*CODEC_FAILED/);
+  const letters = (await lettersOf(unchecked)).map(({ value, failures }) => [value.key, failures]);
+  assert.deepEqual([await it.copies(), Object.fromEntries(letters)], [[1], { a: 1, map: 1 }]);
 });
 
-test("consume: a dead letter keeps every kind of change", async () => {
-  const it = await Fixture.create();
-  await it.source.put(Uint8Array.of(0xff), 1, { ttlMs: 600_000 });
-  await it.source.put("value", 1);
-  await it.source.delete("value");
-  await it.source.fieldMap("map").set("bytes", 1);
-  await it.source.fieldMap("map").delete("bytes");
-  const seen = new Set<unknown>();
-  await it.run((change) => seen.add({ ...change, position: undefined }) && fail(), { retries: 0 });
-  const letters = await it.source.deadLetters("worker").toArray();
-  assert.equal(letters.length, 5);
-  assert.deepEqual(
-    new Set(letters.map(({ change }) => ({ ...change, position: undefined }))),
-    seen,
-  );
-});
-
-for (const valueBytesMax of [1_024, 2 ** 20]) {
-  test(`consume: a dead letter can exceed a value limit of ${valueBytesMax} bytes`, async () => {
+for (const valueBytesMax of [2_048, 2 ** 24]) {
+  test(`consume: a change that is too large for a job becomes a dead letter, at ${valueBytesMax}`, async () => {
     const listen = at((await freePorts(1))[0]!);
     await using node = await open({ node: { id: "n0", listen, request: { valueBytesMax } } });
     await using store = await connect([listen]);
-    const client = store.bucket("jobs");
-    await client.configure(JOURNAL);
-    const value = "x".repeat(valueBytesMax - 2);
-    for (const key of ["a", "b", "c"]) await client.put(key, value);
-    const options = { snapshot: true, untilCaughtUp: true, retries: 0, onError: () => {} };
-    await client.consume("worker", fail, options);
-    const count = (prefix: string): Promise<number> => node.bucket("_consumers").count({ prefix });
-    const stored = await count("jobs/worker/{dead-letters}");
-    const letters = client.deadLetters("worker");
-    const [first, second] = await letters.toArray();
-    await letters.replay(first!.id);
-    await letters.discard(second!.id);
-    const replayed: boolean[] = [];
-    await client.consume("worker", (change) => replayed.push(change.value === value), options);
-    assert.deepEqual([first!.change!.value === value, replayed], [true, [true]]);
-    assert.equal(await count("jobs/worker/{dead-letters}"), stored / 3);
-    await client.removeConsumer("worker");
-    assert.equal(await count("jobs/"), 0);
-    await assert.rejects(letters.toArray(), /has no consumer worker/);
+    const source = store.bucket("jobs", text);
+    await source.configure(JOURNAL);
+    const sizes = [1_000, Math.min(valueBytesMax, 2 ** 23), 1_000, 1_000];
+    for (const [key, size] of sizes.entries()) await source.put(["a", key], "x".repeat(size));
+    const [seen, errors] = [[] as unknown[], [] as unknown[]];
+    await source.consume("worker", ({ key }) => seen.push(key[1]), {
+      snapshot: true,
+      untilCaughtUp: true,
+      onError: ({ type, error }) => errors.push(type, (error as { code: string }).code),
+    });
+    assert.deepEqual(
+      [seen, errors],
+      [
+        [0, 2, 3],
+        ["dead-letter", "VALUE_TOO_LARGE"],
+      ],
+    );
+    const { key, error } = (await lettersOf(node.bucket("jobs")))[0]!;
+    assert.deepEqual(key.slice(0, -1), ["a", 1]);
+    assert.match(error!, /the change is too large for a job/);
   });
 }
 
-test("consume: the retries of processes that stop during the backoff add up", async () => {
+test("consume: JSON that is nested too deeply for a job does not stop the consumer", async () => {
   const it = await Fixture.create();
+  await db.bucket(it.source.name, text).put("a", "[".repeat(100_000) + "]".repeat(100_000));
   await it.source.put("a", 1);
-  for (const expected of [0, 0, 1]) {
-    const stop = new AbortController();
-    const onError = (): void => stop.abort();
-    await it.run(fail, { retries: 2, backoffMs: 600_000, signal: stop.signal, onError });
-    assert.equal((await it.source.deadLetters("worker").toArray()).length, expected);
-  }
+  await it.run();
+  assert.deepEqual([await it.copies(), it.failures], [[1], ["dead-letter"]]);
 });
 
 test("consume: a write counts once around a snapshot, until the consumer is removed", async () => {
@@ -268,42 +317,44 @@ test("consume: a write counts once around a snapshot, until the consumer is remo
   for (const value of [3, 4]) await it.source.put("a", value);
   await it.run();
   assert.deepEqual(await it.copies(), [2, 3, 4]);
+  const markers = await it.queueKeys.keys().toArray();
+  assert.deepEqual(
+    markers.map((key) => key[2]),
+    ["position", "read"],
+  );
+  for (const key of markers) assert.equal(Math.ceil((await it.queueKeys.ttl(key))! / 600_000), 7);
 
   await it.source.removeConsumer("worker");
   assert.equal(await records.count({ prefix: it.source.name }), 0);
+  assert.deepEqual(
+    [await it.queueKeys.count(), db.declaredBuckets().has(it.queueKeys.name)],
+    [0, false],
+  );
+  await assert.rejects(it.source.consumerQueue("worker"), /there is no queue/);
   await it.run(it.copy, { snapshot: true });
   assert.deepEqual(await it.copies(), [2, 3, 4, 4]);
+});
+
+test("consume: a new consumer ignores the markers of one whose cursor a restore has left out", async () => {
+  const it = await Fixture.create();
+  await it.source.put("a", 1);
+  await it.run();
+  await records.clear({ prefix: it.source.name });
+  await it.source.put("a", 2);
+  await it.run(it.copy, { snapshot: true });
+  assert.deepEqual(await it.copies(), [1, 2]);
 });
 
 test("consume: a snapshot that starts again skips a key that the journal has brought", async () => {
   const it = await Fixture.create(true);
   await it.source.put("a", 1);
-  const stop = new AbortController();
-  const handler: Handler = async (change, tx) => {
-    it.copy(change, tx);
-    if (change.key === "a") await tx.outside(() => it.source.put("b", 2));
-    else stop.abort();
-  };
-  await it.run(handler, { untilCaughtUp: false, signal: stop.signal });
-  await it.rewind();
   await it.run();
-  assert.deepEqual(await it.copies(), [1, 2]);
-});
-
-test("consume: a replaced owner commits no key that the next snapshot has lacked", async () => {
-  const it = await Fixture.create(true);
-  await it.source.put("a", 1);
-  const copy: Handler = (change, tx) => change.type === "put" && it.copy(change, tx);
-  let takeover: Promise<void> | undefined;
-  await it.run(async (change, tx) => {
-    copy(change, tx);
-    await (takeover ??= tx.outside(async () => {
-      await it.source.delete("a");
-      await it.rewind();
-      await it.run(copy);
-    }));
-  });
-  assert.deepEqual(await it.copies(), [1]);
+  await it.source.put("b", 2);
+  await it.run();
+  await it.rewind();
+  await it.source.put("c", 3);
+  await it.run();
+  assert.deepEqual(await it.copies(), [1, 2, 3]);
 });
 
 test("consume: each member of a large collection counts once, however its snapshot is cut", async () => {
@@ -311,21 +362,20 @@ test("consume: each member of a large collection counts once, however its snapsh
   const names = Array.from({ length: 2_500 }, (_, index) => `m${1_000 + index}`);
   const set = it.source.memberSet("large");
   await set.add(names);
-  const stop = new AbortController();
-  const count: Handler = (change, tx) => {
+  const count: Handler = (change, job) => {
     assert.ok(change.type === "collection");
-    const counts = tx.in(it.target).counter("members");
-    counts.add(change.members.length - change.removed.length);
+    const amount = change.members.length - change.removed.length;
+    return job.complete((tx) => tx.in(it.target).counter("members").add(amount));
   };
-  // The members change after the first page, and the handler stops at the second.
+  // This leaves what an owner has stored that has died after the first of three pages.
   let pages = 0;
-  const interrupt: Handler = async (change, tx) => {
-    count(change, tx);
-    if (++pages === 2) return stop.abort();
-    await tx.outside(() => set.add(["m0", "m2500 and more", "z"]));
-    await tx.outside(() => set.delete(["m1001", "m2001"]));
-  };
-  await it.run(interrupt, { signal: stop.signal });
+  await it.run((change, job) => pages++ === 0 && count(change, job));
+  const [marker] = await it.queueKeys.scan().toArray();
+  await it.queueKeys.put(marker!.key, (marker!.value as unknown[]).slice(0, 1));
+  await it.rewind();
+  await set.add(["m0", "m2500 and more", "z"]);
+  await set.delete(["m1001", "m2001"]);
+  await it.run(count);
   await set.add(["m1", "m2501 and more"]);
   await it.run(count);
   await it.rewind();
@@ -334,48 +384,38 @@ test("consume: each member of a large collection counts once, however its snapsh
   assert.deepEqual([await it.target.counter("members").value(), it.failures], [2_502, []]);
 });
 
-test("consume: the markers of a snapshot stay until an hour after its end", async () => {
-  const it = await Fixture.create(true);
-  await it.source.put("a", 1);
-  for (let run = 0; run < 3; run++) await it.run();
-  const keysWith = async (text: string): Promise<string[]> => {
-    const keys = await records.keys({ prefix: it.source.name }).toArray();
-    return keys.map(String).filter((key) => key.includes(text));
-  };
-  const [marker] = await keysWith("/snapshot/");
-  assert.equal(await records.ttl(marker!), Infinity);
-  const state = (await keysWith("/snapshot")).find((key) => key.endsWith("/snapshot"))!;
-  const { endedAt } = (await records.get(state)) as { endedAt: number };
-  await records.put(state, { endedAt: endedAt - 3_700_000 });
-  await it.run();
-  assert.deepEqual([await keysWith("/snapshot"), await it.copies()], [[], [1]]);
-});
-
-test("consume: a gap becomes a dead letter, unless onError stops the consumer", async () => {
+test("consume: a gap becomes a dead letter, and onError can stop the consumer", async () => {
   const it = await Fixture.create();
   await it.source.configure({ journal: null });
   await it.source.put("a", 1);
   await it.source.configure(JOURNAL);
   await it.source.put("a", 2);
-  await assert.rejects(it.run(it.copy, { onError: fail }), /mail server/);
+  const onError: ConsumeOptions["onError"] = ({ type, key }) => {
+    throw new Error(`${type} ${String(key![0])}`);
+  };
+  await assert.rejects(it.run(it.copy, { onError }), /dead-letter ~gap/);
   await it.run();
-  assert.deepEqual([await it.copies(), it.failures], [[2], ["gap"]]);
-  const letters = it.source.deadLetters("worker");
-  await assert.rejects(letters.replay((await letters.toArray())[0]!.id), /no change to replay/);
+  assert.deepEqual(await it.copies(), [2]);
+  assert.match((await lettersOf(it.source))[0]!.error!, /lost changes/);
 });
 
-test("consume: invalid options and writes that could repeat are refused", async () => {
+test("consume: invalid input is refused", async () => {
   const it = await Fixture.create(true);
-  await it.source.put("a", 1);
   // The compiler cannot know the kind of a bucket whose name is computed.
   const dynamo = db.bucket<number>(String("default"));
-  const toDynamo: Handler = (_, tx) => tx.in(dynamo).put("b", 1);
-  await assert.rejects(it.run(toDynamo), { code: "KIND_MISMATCH" });
   await assert.rejects(dynamo.consume("worker", fail), { code: "KIND_MISMATCH" });
-  for (const name of ["retries", "backoffMs", "onError", "untilCaughtUp", "cursor"]) {
+  for (const name of ["retries", "backoffMs", "onError", "untilCaughtUp", "group", "cursor"]) {
     await assert.rejects(it.run(it.copy, { [name]: -1 }), { code: "INVALID_ARGUMENT" });
   }
-  assert.deepEqual(it.failures, []);
+  for (const name of ["a.b", "n".repeat(28)]) {
+    await assert.rejects(it.source.consume(name, fail), /without a dot.*at most 64 characters/);
+  }
+  // @ts-expect-error The second argument of a handler is not a transaction.
+  await it.run((_, tx) => tx.in(it.target));
+  await db.bucket(`${it.source.name}.taken`).put("a", 1);
+  await assert.rejects(it.source.consume("taken", fail), { code: "KIND_MISMATCH" });
+  await it.source.removeConsumer("taken");
+  assert.equal(await db.bucket(`${it.source.name}.taken`).get("a"), 1);
 });
 
 test("consume: with the documented grants, it outlasts an outage without a dead letter", async (t) => {
@@ -385,6 +425,8 @@ test("consume: with the documented grants, it outlasts an outage without a dead 
     "read orders/*",
     "read totals/*",
     "write totals/*",
+    "read orders.worker/*",
+    "write orders.worker/*",
     "read _consumers/orders/worker/*",
     "write _consumers/orders/worker/*",
   ].map((line) => parseGrant(line) as Grant);
@@ -395,61 +437,61 @@ test("consume: with the documented grants, it outlasts an outage without a dead 
   t.after(() => node.close().then(() => rmSync(dir, { recursive: true })));
   await node.bucket("orders").configure(JOURNAL);
   await node.bucket("orders").put("a", 1);
+  await node.queue("orders.worker").get("declared");
 
   await using client = await connect([listen], { token });
   const [orders, totals] = [client.bucket("orders"), client.bucket("totals")];
-  const forbidden = orders.consume("worker", (_, tx) => tx.put("a", 2), { snapshot: true });
-  await assert.rejects(forbidden, { code: "FORBIDDEN" });
-
   const events = new EventEmitter();
   let stopped: Promise<void> | undefined;
   const consuming = orders.consume(
     "worker",
-    async (_, tx) => {
-      await (stopped ??= tx.outside(() => node.close()));
-      tx.in(totals).put(randomUUID(), 1);
+    async (_, job) => {
+      await (stopped ??= node.close());
+      await job.complete((tx) => tx.in(totals).put(["a", randomUUID()], 1));
     },
-    { retries: 0, untilCaughtUp: true, onError: ({ type }) => events.emit("failure", type) },
+    {
+      snapshot: true,
+      retries: 0,
+      untilCaughtUp: true,
+      onError: ({ type }) => events.emit("failure", type),
+    },
   );
   assert.deepEqual(await once(events, "failure"), ["outage"]);
   node = await open(options);
   await consuming;
-  assert.equal(await node.bucket("totals").count(), 1);
-  assert.deepEqual(await orders.deadLetters("worker").toArray(), []);
-  assert.equal(await orders.removeConsumer("worker"), true);
+  assert.deepEqual([await node.bucket("totals").count(), await lettersOf(orders)], [1, []]);
 });
 
-test("consume: a running handler gets a replay, and closing the store ends it", async () => {
+test("consume: a standby runs jobs too, and closing the store ends both", async () => {
   await using store = await open({ memory: true });
   const own = store.bucket("jobs");
   await own.configure(JOURNAL);
-  await own.put("a", 1);
-  let runs = 0;
-  const options = { snapshot: true, retries: 0, onError: () => {} };
-  const consuming = own.consume("worker", () => ++runs === 1 && fail(), options);
-  const letters = own.deadLetters("worker");
-  await eventually("the dead letter", async () => letters.replay((await letters.toArray())[0]!.id));
-  await eventually("the replay", async () => assert.deepEqual(await letters.toArray(), []));
-  await own.consume("worker", fail, { untilCaughtUp: true, onError: fail });
+  for (const key of ["a", "b"]) await own.put(key, 1);
+  const started = new Set<string>();
+  const consuming = ["first", "second"].map((name) => {
+    const handler = (_: unknown, { signal }: ChangeJob) =>
+      started.add(name) && once(signal, "abort");
+    return own.consume("worker", handler, { snapshot: true, concurrency: 1, onError: fail });
+  });
+  await eventually("both workers", async () => assert.equal(started.size, 2));
   await store.close();
-  await consuming;
-  assert.equal(runs, 2);
+  await Promise.all(consuming);
 });
 
-test("consume: a change that keeps ending the process becomes a dead letter", async (t) => {
+test("consume: a change that ends the process becomes a dead letter", async (t) => {
   const dataDir = mkdtempSync(join(tmpdir(), "gramme-consume-"));
   t.after(() => rmSync(dataDir, { recursive: true, force: true }));
   await using store = await open({ dataDir });
   const [jobs, done] = [store.bucket<string>("jobs"), store.bucket<string>("done")];
-  for (const bucket of [jobs, done]) await bucket.configure(JOURNAL);
+  await jobs.configure(JOURNAL);
   await jobs.consume("worker", () => {}, { untilCaughtUp: true });
   for (const job of ["first", "fatal", "last"]) await jobs.put("job", job);
   const program = `
     const db = await (await import("gramme")).open({ dataDir: process.argv[1] });
-    await db.bucket("jobs").consume("worker", ({ value }, tx) => {
+    await db.bucket("jobs").consume("worker", ({ key, value }, job) => {
       if (value === "fatal") process.exit(9);
-      tx.in(db.bucket("done")).valueList("all").push(value);
-    }, { untilCaughtUp: true, retries: 0, onError() {} });`;
+      return job.complete((tx) => tx.in(db.bucket("done")).valueList(key).push(value));
+    }, { untilCaughtUp: true, retries: 1, backoffMs: 1, leaseMs: 2000, onError() {} });`;
   for (const code of [9, 9, 0]) {
     const args = ["--input-type=module", "--eval", program, dataDir];
     const worker = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "inherit"] });
@@ -457,8 +499,35 @@ test("consume: a change that keeps ending the process becomes a dead letter", as
     // This saves the wait for the expiry of the lease.
     await store.bucket("_consumers", json()).clear({ prefix: "jobs/worker/held/" });
   }
-  assert.deepEqual(await done.valueList("all").values(), ["first", "last"]);
-  const errors = [];
-  for await (const { error } of jobs.deadLetters("worker")) errors.push(error);
-  assert.deepEqual(errors, ["the process has ended again and again while it handled this change"]);
+  assert.deepEqual(await done.valueList("job").values(), ["first", "last"]);
+  const [letter, ...others] = await lettersOf(jobs);
+  assert.deepEqual([letter!.value.value, others], ["fatal", []]);
+  assert.match(letter!.error!, /the lease has expired/);
+});
+
+test("a job from the writing transaction has the old value, and a backfill adds none", async () => {
+  type Issue = { readonly status: string; readonly priority?: number };
+  const issues = db.bucket<Issue>(randomUUID());
+  const webhooks = db.queue(randomUUID(), json(), { ordered: true });
+  // This is the example of docs/how-to/follow-changes.md.
+  const setStatus = (tenant: string, id: number, status: string) =>
+    db.transaction(async (tx) => {
+      const before = await tx.in(issues).get([tenant, id]);
+      if (before === undefined || before.status === status) return;
+      tx.in(issues).put([tenant, id], { ...before, status });
+      tx.in(webhooks).enqueue([tenant, randomUUID()], { id, from: before.status, to: status });
+    });
+  await issues.put(["acme", 1], { status: "open" });
+  await Promise.all([setStatus("acme", 1, "closed"), setStatus("acme", 1, "closed")]);
+  await issues.update(["acme", 1], (issue) => ({ ...issue!, priority: 0 }));
+  await setStatus("acme", 1, "open");
+  const [stop, sent] = [new AbortController(), [] as unknown[]];
+  await webhooks.work(({ value }) => sent.push(value) === 2 && stop.abort(), {
+    signal: stop.signal,
+  });
+  assert.deepEqual(sent, [
+    { id: 1, from: "open", to: "closed" },
+    { id: 1, from: "closed", to: "open" },
+  ]);
+  for await (const { key } of webhooks.list("waiting")) assert.fail(String(key));
 });

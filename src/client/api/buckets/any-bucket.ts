@@ -7,21 +7,10 @@ import type { Codec } from "../../request/codec.ts";
 import type { UserKey } from "../../request/user-key.ts";
 import { Bucket } from "./bucket.ts";
 import { BucketAccess } from "./bucket-access.ts";
-import { BucketFeeds } from "./bucket-feeds.ts";
-import type { DeadLetters } from "../handlers/dead-letters.ts";
-import { consumerRecords } from "./linearizable-bucket.ts";
 import type { StoreScope } from "../store-scope.ts";
 
 export class AnyBucket<V = Uint8Array> extends Bucket<V, UserKey, V, unknown> {
-  readonly #access: BucketAccess<V>;
-
   constructor(scope: StoreScope, name: string, codec: Codec<V>) {
-    const access = new BucketAccess({ scope, name, codec, records: consumerRecords });
-    super(access);
-    this.#access = access;
-  }
-
-  deadLetters(consumer: string): DeadLetters<V> {
-    return new BucketFeeds(this.#access).deadLetters(consumer);
+    super(new BucketAccess({ scope, name, codec }));
   }
 }

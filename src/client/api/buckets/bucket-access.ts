@@ -40,7 +40,6 @@ import { ValueReads } from "../../request/unknown-fields.ts";
 import type { UserKey } from "../../request/user-key.ts";
 import { toFullKey } from "../../request/user-key.ts";
 import type { IndexSource } from "../indexes/index-contract.ts";
-import type { ConsumerRecords } from "../consumer-records.ts";
 import { formatVersion } from "../../../core/model/crdt/key-version.ts";
 import { versionIn } from "../../request/key-version.ts";
 import { isInCallback, refuseInCallback } from "../../request/running-callback.ts";
@@ -55,8 +54,6 @@ export interface AccessParts<V> {
   readonly merge?: Resolver<V> | undefined;
   /** Without one, the handle follows the kind in the catalogue, and declares nothing. */
   readonly declaration?: Declaration | undefined;
-  /** Opens the bucket `_consumers`. It is passed in, because its class depends on this one. */
-  readonly records: <Value>(scope: StoreScope) => ConsumerRecords<Value>;
 }
 
 /** The reads that have found unknown fields, by the context that they have returned. */
@@ -67,16 +64,14 @@ export class BucketAccess<V> {
   readonly name: string;
   readonly codec: Codec<V, unknown>;
   readonly merge: Resolver<V> | undefined;
-  readonly records: AccessParts<V>["records"];
   readonly bucket: BucketRef;
   readonly #declaration: Declaration | undefined;
 
-  constructor({ scope, name, codec, merge, declaration, records }: AccessParts<V>) {
+  constructor({ scope, name, codec, merge, declaration }: AccessParts<V>) {
     this.scope = scope;
     this.name = name;
     this.codec = codec;
     this.merge = merge;
-    this.records = records;
     this.bucket = { scope, declaration };
     this.#declaration = declaration;
   }
@@ -112,8 +107,8 @@ export class BucketAccess<V> {
   }
 
   withoutDeclaration(): BucketAccess<V> {
-    const { scope, name, codec, merge, records } = this;
-    return new BucketAccess({ scope, name, codec, merge, records });
+    const { scope, name, codec, merge } = this;
+    return new BucketAccess({ scope, name, codec, merge });
   }
 
   /** Returns this handle for the last requests of a worker, which a closing store still sends. */

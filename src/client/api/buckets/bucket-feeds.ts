@@ -1,11 +1,8 @@
 /** Opens the change feeds and the named consumers of one bucket. */
-import { clockOf } from "../../request/call.ts";
 import type { CommandCall } from "../../../core/commands/command.ts";
-import { needsLinearizable } from "../../../core/model/ring/catalogue.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
 import { replyOf } from "../../../core/protocol/outcomes.ts";
 import { type GetOptions, invalidOption } from "../../request/call-options.ts";
-import { GrammeError } from "../../request/gramme-error.ts";
 import { RECORD_QUERY } from "../collections/collection-handle.ts";
 import type { SendQuery } from "../snapshot.ts";
 import { fencingTokenOf } from "../../request/receipt.ts";
@@ -15,10 +12,9 @@ import type { UserKey } from "../../request/user-key.ts";
 import { toUserKey } from "../../request/user-key.ts";
 import type { KeyChange } from "../../../core/feed/key-changes.ts";
 import type { ValueDecoding } from "../change.ts";
-import { DeadLetters } from "../handlers/dead-letters.ts";
 import { Changes } from "../changes.ts";
 import type { ChangesOptions, ChangesSource } from "../feed-contract.ts";
-import { type ConsumerState, NamedConsumer } from "../named-consumer.ts";
+import type { NamedConsumer } from "../named-consumer.ts";
 
 import type { BucketAccess } from "./bucket-access.ts";
 
@@ -29,32 +25,11 @@ export class BucketFeeds<V> {
     this.#access = access;
   }
 
-  get decoding(): ValueDecoding<V> {
-    return { codec: this.#access.codec, merge: this.#access.merge };
-  }
-
-  deadLetters<K extends UserKey>(consumer: string): DeadLetters<V, K> {
-    const { name, records, scope } = this.#access;
-    if (!this.#access.isLinearizable) {
-      throw new GrammeError("KIND_MISMATCH", needsLinearizable(name, "a dead letter"));
-    }
-    return new DeadLetters(() => records(scope), this.consumer(consumer), this.decoding);
-  }
-
-  consumer(name: string): NamedConsumer {
-    const { rows } = this.#access.journals();
-    // A store that is closing still commits the cursors of its consumers. A feed that
-    // holds the calls of `_consumers` must not hold its own.
-    const scope = { ...this.#access.scope, isClosed: false, holds: undefined };
-    const states = this.#access.records<ConsumerState>(scope);
-    return new NamedConsumer({ states, rows, clock: clockOf(scope) }, this.#access.name, name);
-  }
-
   changes<Keys extends UserKey>(
     options: ChangesOptions,
     leaseMs: number,
     consumer?: NamedConsumer,
-    rules: ValueDecoding<V> = this.decoding,
+    rules: ValueDecoding<V> = { codec: this.#access.codec, merge: this.#access.merge },
   ): Changes<V, Keys> {
     const { cursor = "", snapshot = false, untilCaughtUp = false } = options;
     if (typeof untilCaughtUp !== "boolean") {

@@ -15,7 +15,7 @@ import { toFullKey, type UserKey } from "../../request/user-key.ts";
 import { BucketAccess } from "./bucket-access.ts";
 import { Declaration, type Declarations, type StatedSettings } from "./declaration.ts";
 import { DynamoBucket, MergingBucket } from "./dynamo-bucket.ts";
-import { consumerRecords, LinearizableBucket } from "./linearizable-bucket.ts";
+import { LinearizableBucket } from "./linearizable-bucket.ts";
 import { Queue } from "../queues/queue.ts";
 import type { QueueOptions } from "../queues/queue-contract.ts";
 import type { StoreScope } from "../store-scope.ts";
@@ -168,7 +168,6 @@ export class BucketOpener {
       codec: withReadBack(codec),
       merge,
       declaration: new Declaration(this.#declarations, name, stated),
-      records: consumerRecords,
     });
   }
 

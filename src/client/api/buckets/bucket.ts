@@ -8,6 +8,7 @@ import type { Key } from "../../../core/model/ring/key.ts";
 import {
   type BucketSettings,
   type BucketSettingsChange,
+  CONSUMERS_BUCKET,
   removalOf,
   type BucketKind,
 } from "../../../core/model/ring/catalogue.ts";
@@ -76,8 +77,12 @@ import type { ChangesOptions, WatchOptions } from "../feed-contract.ts";
 import { WATCH_LEASE_MS } from "../../../core/replication/journal/reads.ts";
 import { singleOutcomeOf, versionIn, withCondition } from "../../request/key-version.ts";
 import { runAudited } from "../audited-operation.ts";
-import { type BucketAccess, unexpectedOutcome } from "./bucket-access.ts";
+import { BucketAccess, unexpectedOutcome } from "./bucket-access.ts";
 import { BucketFeeds } from "./bucket-feeds.ts";
+import { isQueue } from "../../../core/model/ring/index-definition.ts";
+import { json } from "../../request/json-codec.ts";
+import { queueNameOf } from "../handlers/handler-contract.ts";
+import { type ConsumerState, NamedConsumer } from "../named-consumer.ts";
 
 /** A key and its value, as returned by {@link Bucket.scan}. */
 export interface ScanEntry<V, K extends UserKey = UserKey> {
@@ -795,8 +800,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
         hint: "Pass either cursor or consumer",
       });
     }
-    const feeds = new BucketFeeds(this.#access);
-    return feeds.changes(options, 0, consumer === undefined ? undefined : feeds.consumer(consumer));
+    const named = consumer === undefined ? undefined : consumerOf(this.#access, consumer);
+    return new BucketFeeds(this.#access).changes(options, 0, named);
   }
 
   /**
@@ -806,15 +811,23 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   async commitCursor(consumer: string, lease: string, cursor: string): Promise<void> {
     if (typeof cursor !== "string") throw invalidOption("cursor", "a string", cursor);
     (await import("../change-reader.ts")).timeOfCursor(cursor, this.name);
-    return new BucketFeeds(this.#access).consumer(consumer).commit(lease, cursor);
+    return consumerOf(this.#access, consumer).commit(lease, cursor);
   }
 
   /**
-   * Removes a named consumer with its cursor, lag, markers and dead letters, and returns whether it
+   * Removes a named consumer with its cursor, its lag and its queue, and returns whether it
    * existed. It fails with `CONFLICT` while the consumer is running.
    */
   async removeConsumer(consumer: string): Promise<boolean> {
-    return new BucketFeeds(this.#access).consumer(consumer).remove();
+    const { scope, codec } = this.#access;
+    return consumerOf(this.#access, consumer).remove(async () => {
+      const name = queueNameOf(this.name, consumer);
+      await scope.backend.refreshLayout?.();
+      if (name === undefined || !isQueue(declaredSettings(scope.backend, name))) return;
+      const queue = new Bucket(new BucketAccess({ scope, name, codec }));
+      await queue.drop();
+      if (queue.settings()?.group !== undefined) await queue.configure({ group: null });
+    });
   }
 
   /**
@@ -886,4 +899,14 @@ function readStored(outcome: SuccessOutcome): PutResult {
 function readDeleted(outcome: SuccessOutcome): boolean {
   const done = singleOutcomeOf("delete", outcome);
   return done.kind === "deleted" ? done.existed : unexpectedOutcome(done);
+}
+
+export function consumerOf<V>(bucket: BucketAccess<V>, name: string): NamedConsumer {
+  const { rows } = bucket.journals();
+  // A store that is closing still commits the cursors of its consumers. A feed that
+  // holds the calls of `_consumers` must not hold its own.
+  const scope = { ...bucket.scope, isClosed: false, holds: undefined };
+  const access = new BucketAccess({ scope, name: CONSUMERS_BUCKET, codec: json<ConsumerState>() });
+  const states = new Bucket<ConsumerState, UserKey, ConsumerState, unknown>(access);
+  return new NamedConsumer({ states, rows, clock: clockOf(scope) }, bucket.name, name);
 }

@@ -48,8 +48,8 @@ const REFUSALS = {
   consume(this: Bucket<unknown>): Promise<never> {
     return Promise.reject(kindMismatch(this.name, "a feed handler"));
   },
-  deadLetters(this: Bucket<unknown>): never {
-    throw kindMismatch(this.name, "a feed handler");
+  consumerQueue(this: Bucket<unknown>): Promise<never> {
+    return Promise.reject(kindMismatch(this.name, "a feed handler"));
   },
 };
 for (const [name, value] of Object.entries(REFUSALS)) {

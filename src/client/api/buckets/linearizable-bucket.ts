@@ -1,25 +1,43 @@
 /** The `LinearizableBucket` class, which adds transactions and feed handlers to `Bucket`. */
-import { CONSUMERS_BUCKET } from "../../../core/model/ring/catalogue.ts";
+import { BUCKET_LENGTH_MAX, checkKey } from "../../../core/model/ring/key.ts";
 import type { NoLevels } from "../type-parameters.ts";
 import type { PutOptions, UpdateOptions } from "../../request/call-options.ts";
 import type { PutResult } from "../single-key.ts";
 import type { Updater } from "../update.ts";
 import { runUpdate } from "../update.ts";
-import type { UserKey } from "../../request/user-key.ts";
-import type { ConsumerRecords } from "../consumer-records.ts";
-import type { DeadLetters } from "../handlers/dead-letters.ts";
-import type { ConsumeOptions, HandledChange } from "../handlers/handler-contract.ts";
+import type { TupleKey, UserKey } from "../../request/user-key.ts";
+import {
+  type ChangeJob,
+  type ConsumeOptions,
+  type HandledChange,
+  queueNameOf,
+} from "../handlers/handler-contract.ts";
+import { checkNames, invalidOption, type TransactionOptions } from "../../request/call-options.ts";
+import { bytes } from "../../request/codec.ts";
 import type { BackfillOptions, BackfillResult } from "../indexes/index-contract.ts";
-import { json } from "../../request/json-codec.ts";
-import type { TransactionOptions } from "../../request/call-options.ts";
+import type { Queue } from "../queues/queue.ts";
 import { startTransaction } from "../run-transaction.ts";
 import type { TransactionAttempt } from "../transaction-attempt.ts";
 import { Transaction } from "../transaction.ts";
 
-import { Bucket } from "./bucket.ts";
-import { BucketAccess } from "./bucket-access.ts";
+import { Bucket, consumerOf } from "./bucket.ts";
+import type { BucketAccess } from "./bucket-access.ts";
 import { BucketFeeds } from "./bucket-feeds.ts";
-import type { StoreScope } from "../store-scope.ts";
+
+const CONSUME_OPTIONS: ReadonlySet<string> = new Set<keyof ConsumeOptions>([
+  "prefix",
+  "snapshot",
+  "untilCaughtUp",
+  "group",
+  "signal",
+  "onError",
+  "concurrency",
+  "retries",
+  "backoffMs",
+  "timeoutMs",
+  "leaseMs",
+  "deadLetterTtlMs",
+]);
 
 /**
  * A bucket that acts as one server: a majority of its replicas orders all requests, so a key never
@@ -128,48 +146,62 @@ export class LinearizableBucket<V, K extends UserKey = UserKey, Input = V> exten
   }
 
   /**
-   * Runs a named consumer that passes each change to `handler`, until the signal is aborted or the
-   * store is closed. The handler's writes through `tx` take effect once, and its other effects at
-   * least once. A change at which it keeps failing becomes a dead letter, and so does a gap.
+   * Runs a named consumer that enqueues each change once, and a worker that passes these jobs to
+   * `handler`, until the signal is aborted or the store is closed. The changes of one first key
+   * part are handled in commit order, and those of others in parallel. The handler runs at least
+   * once, and the writes of `job.complete` take effect once. See {@link Queue.work}.
    *
    * @example
    * ```ts
-   * await orders.consume("totals", (change, tx) => {
-   *   if (change.type === "put") tx.in(totals).counter(change.value.status).add(1);
+   * await orders.consume("totals", async ({ key: [userId], value: order }, job) => {
+   *   if (order?.status !== "paid") return;
+   *   await job.complete((tx) => tx.in(totals).counter([userId, "cents"]).add(order.cents));
    * });
    * ```
    */
   async consume(
     name: string,
-    handler: (change: HandledChange<V, K>, tx: Transaction<V, K, Input>) => unknown,
+    handler: (change: HandledChange<V, K>, job: ChangeJob) => unknown,
     options: ConsumeOptions<K> = {},
   ): Promise<void> {
-    const [access, feeds] = [this.#access, new BucketFeeds(this.#access)];
-    const [consumer, { rows }] = [feeds.consumer(name), access.journals()];
-    const rules = { ...feeds.decoding, encodings: new WeakMap() };
-    const { consume } = await import("../handlers/consume.ts");
-    return consume<V>(
-      {
-        bucket: this as unknown as LinearizableBucket<V>,
-        consumer,
-        rules,
-        handler: handler as never,
-        layout: () => rows.layout(),
-        isClosed: () => access.scope.isClosed,
-        records: () => consumerRecords(access.scope),
-        changes: (selected) => feeds.changes(selected, 0, consumer, rules),
-      },
-      options as ConsumeOptions,
-    );
+    // These checks come first, because the start of the feed creates the consumer.
+    checkNames("consume", options, CONSUME_OPTIONS);
+    const { prefix, snapshot, untilCaughtUp, signal, group = "any" } = options;
+    if (typeof handler !== "function") throw invalidOption("the handler", "a function", handler);
+    if (typeof group !== "string" || checkKey(group, "any") !== undefined) {
+      throw invalidOption("group", "the name of a group", group);
+    }
+    const bucket = this.#access as BucketAccess<unknown>;
+    const [consumer, queueName] = [consumerOf(bucket, name), this.#queueNameOf(name)];
+    const rules = { codec: bytes, merge: undefined, encodings: new WeakMap() };
+    const selected = { prefix, snapshot, untilCaughtUp, signal };
+    const openFeed = () => new BucketFeeds(bucket).changes(selected, 0, consumer, rules);
+    const firstFeed = openFeed();
+    // The feed must start before the caller's next write. `run` gets the error of this start.
+    firstFeed.start().catch(() => {});
+    try {
+      const { Consumption } = await import("../handlers/consume.ts");
+      const source = { bucket, queueName, consumer, firstFeed, openFeed, ...rules };
+      await new Consumption(source, handler, options).run();
+    } finally {
+      firstFeed.close();
+    }
   }
 
-  /** Returns a handle to the dead letters of a {@link consume}. It sends no request. */
-  deadLetters(consumer: string): DeadLetters<V, K> {
-    return new BucketFeeds(this.#access).deadLetters(consumer);
+  /**
+   * Returns the queue of a {@link consume}, for example to list and replay its dead letters. It
+   * fails if no `consume` with this name has created the queue yet.
+   */
+  async consumerQueue(name: string): Promise<Queue<HandledChange<V, K>, TupleKey, never>> {
+    const { existingQueue } = await import("../handlers/consume.ts");
+    const bucket = this.#access as BucketAccess<unknown>;
+    return existingQueue(bucket, this.#queueNameOf(name)) as Promise<never>;
   }
-}
 
-export function consumerRecords<Value>(scope: StoreScope): ConsumerRecords<Value> {
-  const parts = { scope, name: CONSUMERS_BUCKET, codec: json<Value>(), records: consumerRecords };
-  return new LinearizableBucket<Value>(new BucketAccess(parts));
+  #queueNameOf(consumer: string): string {
+    const name = typeof consumer === "string" ? queueNameOf(this.name, consumer) : undefined;
+    if (name !== undefined) return name;
+    const queue = `a queue ${this.name}.NAME of at most ${BUCKET_LENGTH_MAX} characters`;
+    throw invalidOption("consumer", `a name without a dot, for ${queue}`, consumer);
+  }
 }

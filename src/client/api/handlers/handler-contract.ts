@@ -1,33 +1,32 @@
-/** The options of a consumer's handler, and the failures that it reports. */
-import type { UserKey } from "../../request/user-key.ts";
+/** The arguments of a consumer's handler, the options of `consume`, and the name of its queue. */
+import { BUCKET_LENGTH_MAX } from "../../../core/model/ring/key.ts";
+import type { TupleKey, UserKey } from "../../request/user-key.ts";
 import type { Change, Gap } from "../change.ts";
 import type { ChangesOptions } from "../feed-contract.ts";
+import type { Job, WorkOptions } from "../queues/queue-contract.ts";
+
+type WithoutCursor<Each> = Each extends Gap ? never : Omit<Each, "cursor" | "endsWrite">;
 
 /** What the handler of `consume` receives. A gap becomes a dead letter instead. */
-export type HandledChange<V, K extends UserKey = UserKey> = Exclude<Change<V, K>, Gap>;
+export type HandledChange<V, K extends UserKey = UserKey> = WithoutCursor<Change<V, K>>;
 
-/** Options for `consume`. */
-export interface ConsumeOptions<K extends UserKey = UserKey> extends Pick<
-  ChangesOptions<K>,
-  "prefix" | "signal" | "snapshot" | "untilCaughtUp"
-> {
-  /** How often a failed change is tried again before it becomes a dead letter. The default is 5. */
-  readonly retries?: number | undefined;
-  /** The pause before the first retry. It doubles, up to 64 times this. The default is 500. */
-  readonly backoffMs?: number | undefined;
+/** One attempt at a change. It is the second argument of the handler of `consume`. */
+export type ChangeJob = Omit<Job<unknown>, "key" | "value">;
+
+/** Options for `consume`. The `key` of a failure is that of the job in the consumer's queue. */
+export interface ConsumeOptions<K extends UserKey = UserKey>
+  extends Pick<ChangesOptions<K>, "prefix" | "snapshot">, WorkOptions<TupleKey> {
+  /** Ends once the feed has caught up, and the queue has only dead letters. */
+  readonly untilCaughtUp?: boolean | undefined;
   /**
-   * Receives every failure. The default emits a process warning. If it throws, `consume` fails with
-   * that error, and the change arrives again at the next start.
+   * The group of the consumer's queue, and so of the buckets that `job.complete` can write. By
+   * default, a new queue is placed like the consumed bucket. An existing queue stays where it is.
    */
-  readonly onError?: ((failure: ConsumeFailure<K>) => unknown) | undefined;
+  readonly group?: string | undefined;
 }
 
-/** The argument of {@link ConsumeOptions.onError}. */
-export interface ConsumeFailure<K extends UserKey = UserKey> {
-  /** What the handler or the store has thrown. */
-  readonly error: unknown;
-  /** The key of the change. A gap and an outage have none. */
-  readonly key: K | undefined;
-  /** A `retry` counts toward `retries`, and an `outage` of the cluster does not. */
-  readonly type: "retry" | "dead-letter" | "gap" | "outage";
+/** Returns undefined if the consumer cannot have a queue. With a dot, two could share one. */
+export function queueNameOf(bucket: string, consumer: string): string | undefined {
+  const name = `${bucket}.${consumer}`;
+  return name.length > BUCKET_LENGTH_MAX || consumer.includes(".") ? undefined : name;
 }

@@ -1,147 +1,132 @@
 /**
- * The markers with which the writes of a handler take effect once. A marker is a key of
- * `_consumers` that the handler's transaction reads and writes, so it is in the partition that the
- * handler writes.
+ * Enqueues each change once. The transaction that adds the jobs of a tenant also reads and writes
+ * these keys of the queue's bucket. See docs/internals/journal.md#handlers.
  *
- * Two runs for one change can write different partitions: a key may be random, or one run may store
- * a dead letter. The marker in the change's own partition therefore names the only partition in
- * which a run may commit:
- *
- *     read the marker in the written partition, as part of the transaction
- *       ─▶ rewrite the marker in the partition that was named before, which fails runs there
- *       ─▶ name the written partition, with a conditional write ─▶ commit
+ *     [TENANT, "~gramme", "position", GENERATION]        the last [sequence, index] of the tenant
+ *     [TENANT, "~gramme", "read", GENERATION, DIGEST]    the enqueued snapshot reads of one key
  */
+import { partPath } from "../../../core/model/crdt/data-type.ts";
 import type { Key } from "../../../core/model/ring/key.ts";
-import { type Partitioner, slotOf } from "../../../core/model/ring/slot.ts";
+import { clockOf } from "../../request/call.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
-import { toFullKey } from "../../request/user-key.ts";
-import type { SnapshotRead } from "../change.ts";
-import type { ConsumerRecords } from "../consumer-records.ts";
-import type { Transaction } from "../transaction.ts";
-import { CONSUMERS_BUCKET } from "../../../core/model/ring/catalogue.ts";
+import { json } from "../../request/json-codec.ts";
+import { mapConcurrent } from "../../request/map-concurrent.ts";
+import { toFullKey, type TupleKey } from "../../request/user-key.ts";
+import type { BucketAccess } from "../buckets/bucket-access.ts";
+import type { EncodedChange, SnapshotRead } from "../change.ts";
+import type { Lease } from "../named-consumer.ts";
+import { newId, RESERVED_PART } from "../queues/job-record.ts";
+import type { Queue } from "../queues/queue.ts";
+import { startTransaction } from "../run-transaction.ts";
+import type { TransactionAttempt } from "../transaction-attempt.ts";
+import { digestOf, type FedChange, jobPartsOf, storedOf } from "./change-job.ts";
 
-/** Identifies a change among those that share a marker. */
-export interface MarkedChange {
-  readonly name: string;
-  /** The partition of the position, or else `Markers.partitionOf` the key. */
-  readonly partition: number;
-  /** It is absent if the change has a marker of its own. */
-  readonly position?: readonly [sequence: number, index: number] | undefined;
-  /** For a key of a snapshot, the reads that the handler has got, ending with this one. */
-  readonly reads?: readonly SnapshotRead[] | undefined;
+/** Where the changes of one batch go. */
+export interface Destination {
+  readonly access: BucketAccess<unknown>;
+  readonly queue: Queue<unknown>;
+  readonly lease: Lease;
+  readonly markerTtlMs: number;
 }
 
-/** All changes before `position` are done. So is the one at it, unless `commitsIn` is set. */
-export interface Marker extends Pick<MarkedChange, "position" | "reads"> {
-  /** The partition whose marker tells whether the change is done. */
-  readonly commitsIn?: number;
+interface Pending extends FedChange {
+  readonly parts: TupleKey;
 }
 
-/** Ends a transaction without its writes, because another run has changed a marker. */
-export class MarkerConflict extends Error {}
+const CHANGES_PER_TRANSACTION = 64;
+const CONCURRENT_TENANTS = 32;
+const MARKER = json<readonly unknown[]>();
 
-export class Markers {
-  readonly #bucket: ConsumerRecords<Marker>;
-  readonly #prefix: string;
-  readonly #partitioner: Partitioner;
-  /** A hash tag for each partition. Every process finds the same ones. */
-  readonly #tags: Map<number, number> = new Map();
-  #nextTag = 0;
-
-  constructor(bucket: ConsumerRecords<Marker>, prefix: string, partitioner: Partitioner) {
-    this.#bucket = bucket;
-    this.#prefix = prefix;
-    this.#partitioner = partitioner;
+/** It is safe to repeat this after any failure, and while another owner does the same. */
+export async function enqueueOnce(to: Destination, changes: readonly FedChange[]): Promise<void> {
+  const tenants = new Map<Key, Pending[]>();
+  for (const change of changes) {
+    const parts = jobPartsOf(change.encoded.key);
+    const tenant = toFullKey(to.queue.name, [parts[0]!]);
+    if (!tenants.has(tenant)) tenants.set(tenant, []);
+    tenants.get(tenant)!.push({ ...change, parts });
   }
+  const enqueueAll = async (all: readonly Pending[]): Promise<void> => {
+    for (let at = 0; at < all.length; at += CHANGES_PER_TRANSACTION) {
+      await enqueueChunk(to, all.slice(at, at + CHANGES_PER_TRANSACTION), true);
+    }
+  };
+  await mapConcurrent([...tenants.values()], enqueueAll, CONCURRENT_TENANTS);
+}
 
-  /** Returns the partition of a key's slot, which stays the same if its bucket moves. */
-  partitionOf(key: Key): number {
-    return Math.floor(slotOf(key) / this.#partitioner.slotsPerPartition);
+/** Only the nodes know their size limit, so a chunk that they refuse is halved. */
+async function enqueueChunk(to: Destination, chunk: Pending[], withValues: boolean): Promise<void> {
+  try {
+    const body = (attempt: TransactionAttempt) => addJobs(to, attempt, chunk, withValues);
+    await startTransaction(to.access, (attempt) => attempt, body, undefined);
+  } catch (error) {
+    // `JSON.stringify` throws a RangeError for a value that is nested too deeply.
+    const isTooDeep = [error, (error as Error).cause].some((each) => each instanceof RangeError);
+    if (!(isTooDeep || GrammeError.is(error, "VALUE_TOO_LARGE")) || !withValues) throw error;
+    if (chunk.length === 1) return enqueueChunk(to, chunk, false);
+    await enqueueChunk(to, chunk.slice(0, chunk.length >> 1), true);
+    await enqueueChunk(to, chunk.slice(chunk.length >> 1), true);
   }
+}
 
-  /** Returns the marker that shows that the change is done, if it is. */
-  async find(change: MarkedChange): Promise<Marker | undefined> {
-    let marker = await this.#bucket.get(this.#key(change, change.partition));
-    const named = namedPartition(marker, change);
-    if (named !== undefined) marker = await this.#bucket.get(this.#key(change, named));
-    return isDone(marker, change) ? marker : undefined;
+async function addJobs(
+  { access, queue, lease, markerTtlMs }: Destination,
+  attempt: TransactionAttempt,
+  chunk: readonly Pending[],
+  withValues: boolean,
+): Promise<void> {
+  const keyOf = (name: string, ...rest: string[]): Key =>
+    toFullKey(queue.name, [chunk[0]!.parts[0]!, RESERVED_PART, name, lease.generation, ...rest]);
+  const get = async (key: Key): Promise<readonly unknown[]> => {
+    const [stored] = await attempt.values(key);
+    return stored === undefined ? [] : MARKER.decode(stored);
+  };
+  const positionKey = keyOf("position");
+  const readKeys = chunk.map(({ encoded }) => keyOf("read", digestOf(encoded.key)));
+  const [last] = await Promise.all([positionKey, ...readKeys].map(get));
+  const [sequence = -1, index = 0] = last as readonly number[];
+  // An owner that has paused for long may find that the markers have expired.
+  if (!lease.isValid) {
+    throw new GrammeError("UNAVAILABLE", "the consumer's lease has lapsed", { retryable: true });
   }
-
-  /** Returns the reads of a snapshot that have been committed under this marker. */
-  async readsOf(change: MarkedChange): Promise<readonly SnapshotRead[]> {
-    const own = await this.#bucket.get(this.#key(change, change.partition));
-    if (own?.commitsIn === undefined) return own?.reads ?? [];
-    const named = await this.#bucket.get(this.#key(change, own.commitsIn));
-    const isCommitted = isDone(named, { ...change, position: own.position });
-    return (isCommitted ? named!.reads : undefined) ?? own.reads ?? [];
+  const jobs = queue["~join"](attempt);
+  for (const [at, { parts, ...change }] of chunk.entries()) {
+    const { position, encoded: whole } = change;
+    // A tenant has a position only once some owner has enqueued the whole snapshot.
+    if (position === undefined && sequence >= 0) return;
+    if (position && (position.sequence - sequence || position.index - index) <= 0) continue;
+    const reads = (await get(readKeys[at]!)) as readonly SnapshotRead[];
+    const encoded = withoutIncluded(whole, reads, position?.sequence ?? -1);
+    if (encoded === undefined) continue;
+    const id = newId(clockOf(access.scope));
+    jobs.enqueue([...parts, id], storedOf({ ...change, encoded }, withValues));
+    const marker = position ? [position.sequence, position.index] : [...reads, whole.read];
+    attempt.put(position ? positionKey : readKeys[at]!, MARKER.encode(marker), markerTtlMs);
   }
+}
 
-  /** Adds the marker to a transaction that writes this partition, or throws `MarkerConflict`. */
-  async add(
-    tx: Pick<Transaction<unknown>, "in" | "outside">,
-    change: MarkedChange,
-    partition: number,
-  ): Promise<void> {
-    const { position, reads } = change;
-    const [markers, key] = [tx.in(this.#bucket), this.#key(change, partition)];
-    const marker = await markers.get(key);
-    if (isDone(marker, change)) throw new MarkerConflict();
-    await tx.outside(async () => {
-      if (partition === change.partition) return this.#fence(marker, change, partition);
-      await this.#rewrite(change, change.partition, async (own) => {
-        await this.#fence(own, change, partition);
-        return { position, reads: reads?.slice(0, -1), commitsIn: partition };
-      });
+/**
+ * Returns the part of a commit that the reads have not included, or undefined if that is nothing.
+ * With the sequence -1, it returns the part of a later snapshot that no read has covered.
+ */
+function withoutIncluded(
+  change: EncodedChange,
+  all: readonly SnapshotRead[],
+  sequence: number,
+): EncodedChange | undefined {
+  const { after: start = "" } = change.read ?? {};
+  const reads = all.filter(({ upTo }) => upTo === undefined || upTo > start);
+  const isIncluded = (path: string): boolean => {
+    const first = reads.find(({ after, upTo = path }) => {
+      return (after === undefined || path > after) && path <= upTo;
     });
-    markers.put(key, { position, reads });
+    return first !== undefined && sequence <= first.readAt;
+  };
+  // The first page of a collection also shows its expiry, and that the key has no value.
+  if (change.kind !== "collection" || change.parts.size === 0) {
+    return isIncluded("") ? undefined : change;
   }
-
-  /** Keeps earlier runs from committing in any partition but `written`. */
-  async #fence(own: Marker | undefined, change: MarkedChange, written: number): Promise<void> {
-    const named = namedPartition(own, change);
-    if (named === undefined || named === written) return;
-    await this.#rewrite(change, named, () => ({ position: change.position, commitsIn: written }));
-  }
-
-  async #rewrite(
-    change: MarkedChange,
-    partition: number,
-    next: (marker: Marker | undefined) => Marker | Promise<Marker>,
-  ): Promise<void> {
-    const key = this.#key(change, partition);
-    const { value, version } = await this.#bucket.getVersioned(key);
-    if (isDone(value, change)) throw new MarkerConflict();
-    try {
-      await this.#bucket.put(key, await next(value), { ifVersion: version });
-    } catch (error) {
-      throw GrammeError.is(error, "CONFLICT") ? new MarkerConflict() : error;
-    }
-  }
-
-  #key({ name }: MarkedChange, partition: number): string {
-    for (; !this.#tags.has(partition); this.#nextTag++) {
-      const at = this.partitionOf(toFullKey(CONSUMERS_BUCKET, `${this.#nextTag}`));
-      if (!this.#tags.has(at)) this.#tags.set(at, this.#nextTag);
-    }
-    return `${markerPrefix(this.#prefix, name)}/{${this.#tags.get(partition)}}`;
-  }
-}
-
-/** Returns the start of the keys of a consumer's markers whose names start with `name`. */
-export function markerPrefix(prefix: string, name: string): string {
-  return `${prefix}markers/${name}`;
-}
-
-function isDone(marker: Marker | undefined, change: MarkedChange): boolean {
-  if (marker === undefined) return false;
-  const order = compare(marker, change);
-  return order > 0 || (order === 0 && marker.commitsIn === undefined);
-}
-
-function namedPartition(marker: Marker | undefined, change: MarkedChange): number | undefined {
-  return marker !== undefined && compare(marker, change) === 0 ? marker.commitsIn : undefined;
-}
-
-function compare({ position: left }: Marker, { position: right }: MarkedChange): number {
-  return left && right ? left[0] - right[0] || left[1] - right[1] : 0;
+  const parts = [...change.parts].filter(([name]) => !isIncluded(partPath(change.dataType, name)));
+  if (parts.length === change.parts.size) return change;
+  return parts.length === 0 ? undefined : { ...change, parts: new Map(parts) };
 }

@@ -54,7 +54,7 @@ export interface JobRecord extends Payload {
 
 type InternalName = "order" | "trigger" | "schedule";
 
-const RESERVED_PART = "~gramme";
+export const RESERVED_PART = "~gramme";
 const RESERVED = encodePart(RESERVED_PART);
 /** This leaves room for the internal keys of a tenant, which are tuples too. */
 const KEY_BYTES_MAX = 1_000;

@@ -473,7 +473,7 @@ function settingsOf(options: WorkOptions): WorkSettings {
 }
 
 /** A warning has no key, because warnings end up in logs. */
-function warn(queue: string, { type, error }: JobFailure): void {
+export function warn(queue: string, { type, error }: JobFailure): void {
   const events: Record<JobFailure["type"], string> = {
     retry: "will retry a job",
     "dead-letter": `has a new dead letter (see gramme queue list ${queue} --state dead)`,

@@ -1,8 +1,6 @@
 /** What a reader asks of one member's journal, and what it gets. */
-import { bucketOf } from "../../model/ring/key.ts";
 import type { NodeId } from "../../model/ring/node-id.ts";
 import type { JournalSlice } from "./journal.ts";
-import { CONSUMERS_BUCKET } from "../../model/ring/catalogue.ts";
 
 /** The name of the journal that covers every bucket. Any other is named after its bucket. */
 export const ALL_BUCKETS = "*";
@@ -12,15 +10,6 @@ export const FROM_NOW = 0;
 
 /** The lease of a watch. A longer one needs the `admin` grant. */
 export const WATCH_LEASE_MS = 60_000;
-
-/** The keys of a consumer's dead letters have this hash tag right after "bucket/name/". */
-export const DEAD_LETTERS_TAG = "{dead-letters}";
-
-/** Whether the key records how far a consumer has come. A restore leaves it alone. */
-export function isConsumerProgress(key: string): boolean {
-  if (bucketOf(key) !== CONSUMERS_BUCKET) return false;
-  return key.split("/")[3]?.startsWith(DEAD_LETTERS_TAG) !== true;
-}
 
 /** The continuous backup reports under this name how far it has archived its journal. */
 export const BACKUP_CONSUMER = "backup";

@@ -2,7 +2,7 @@
 import { EMPTY_BYTES } from "../../../base/bytes.ts";
 import { CONTEXT_ENTRIES_MAX, openContext } from "../../../model/causality/sealed-context.ts";
 import type { CommandCall } from "../../../commands/command.ts";
-import { CONSUMERS_BUCKET, needsLinearizable, TTL_MS_MAX } from "../../../model/ring/catalogue.ts";
+import { needsLinearizable, TTL_MS_MAX } from "../../../model/ring/catalogue.ts";
 import { ENTRY_BYTES_MAX } from "../../../model/ring/index-entry.ts";
 import { bucketOf, type Key, KEY_BYTES_MAX, kindOf } from "../../../model/ring/key.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
@@ -67,17 +67,9 @@ function checkKeys(
   const layout = env.layout();
   const { partitioner, catalogue } = layout;
   const keys = [...new Set(batchKeysOf(batch))];
-  // A consumer chooses the key of its position so that it is in the partition of the other keys.
-  const [first, ...others] = keys.filter((key) => bucketOf(key) !== CONSUMERS_BUCKET);
+  const [first, ...others] = keys;
   const problem = others.map((key) => checkTogether(layout, first!, key)).find(Boolean);
   if (problem !== undefined) return failed("CROSS_PARTITION", problem);
-  const marker = keys.find((key) => bucketOf(key) === CONSUMERS_BUCKET);
-  if (first && marker && partitioner.of(marker) !== partitioner.of(first)) {
-    const detail =
-      `bucket ${bucketOf(first)} is not in the partition of the consumer's marker, so it has ` +
-      "probably just moved; nothing was written";
-    return failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 50 });
-  }
   for (const key of keys) {
     if (kindOf(key) === "chunk") {
       return invalid("an atomic batch can use only plain keys and tuple keys");
