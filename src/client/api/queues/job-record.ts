@@ -48,6 +48,8 @@ export interface JobRecord extends Payload {
   readonly claim?: string | undefined;
   /** Identifies the entry of an ordered job in its tenant's list. A schedule has any text. */
   readonly turn?: string | undefined;
+  /** Whether an ordered job waits for `at`. Otherwise `at` may come from a wrong clock. */
+  readonly isDelayed?: true | undefined;
   readonly cron?: string | undefined;
   readonly timeZone?: string | undefined;
 }

@@ -190,7 +190,9 @@ export class QueueClient {
   }
 
   #withTurn(key: Key, record: JobRecord): JobRecord {
-    return inState(key, { ...record, turn: newId(this.#jobs.clock) }, "waiting", record.at);
+    const isDelayed = record.state === "delayed" || undefined;
+    const turn = newId(this.#jobs.clock);
+    return inState(key, { ...record, turn, isDelayed }, "waiting", record.at);
   }
 
   #scheduleKey(name: string): Key {

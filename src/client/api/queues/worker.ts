@@ -368,8 +368,8 @@ export class Worker implements JobContext {
     }
     // These writes fail if a job has been added or has ended since the trigger was read.
     if (head !== undefined) {
-      const { state, at } = head.record;
-      const isEarly = state === "waiting" && at > jobs.reachedMs;
+      const { state, at, isDelayed = false } = head.record;
+      const isEarly = state === "waiting" && isDelayed && at > jobs.reachedMs;
       const wakesAt = isEarly ? at : Math.max(at, jobs.nowMs) + SLEEP_MS_MAX;
       steps.push(jobs.write(trigger, [putItem(trigger.key, inState(key, {}, "delayed", wakesAt))]));
       if (state === "waiting" && !isEarly) steps.push(start(head));
