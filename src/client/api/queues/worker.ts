@@ -385,10 +385,9 @@ export class Worker implements JobContext {
   async #moveDue(state: TimedState): Promise<void> {
     const { jobs } = this;
     const wakeup = this.#wakeups[state];
-    const move = async (listed: readonly Listed[]): Promise<boolean> => {
-      const hasMoved = (await this.#forEach(listed, (key) => this.#move(key, state))).includes(
-        true,
-      );
+    const move = async (listed: readonly Listed[], dueMs: number): Promise<boolean> => {
+      const moved = await this.#forEach(listed, (key) => this.#move(key, state, dueMs));
+      const hasMoved = moved.includes(true);
       if (hasMoved) this.#wakeAll();
       return hasMoved;
     };
@@ -399,12 +398,13 @@ export class Worker implements JobContext {
       const { listed, hasMore } = await jobs.list(state, { limit, after });
       const { reachedMs } = jobs;
       const due = listed.filter(({ at }) => at <= reachedMs);
-      const hasMoved = await move(due);
+      const hasMoved = await move(due, reachedMs);
       if (hasMore && due.length === listed.length) {
         // A backlog must not delay other tenants. Their jobs are either the latest ones, or follow
         // those that one tenant has for the same time.
         limit = TIMED_PAGE.backlog;
-        if (hasMoved) await move((await jobs.list(state, { limit, backFrom: reachedMs })).listed);
+        const latest = hasMoved && (await jobs.list(state, { limit, backFrom: reachedMs }));
+        if (latest) await move(latest.listed, reachedMs);
         after = hasMoved ? afterTenant(due.at(-1)!) : due.at(-1)!.position;
         hasSkipped ||= hasMoved;
       } else if (hasSkipped) [after, hasSkipped] = [undefined, false];
@@ -420,10 +420,11 @@ export class Worker implements JobContext {
     }
   }
 
-  async #move(key: Key, state: TimedState): Promise<boolean> {
+  /** `dueMs` is the time of the listing, because the next node to respond may be behind it. */
+  async #move(key: Key, state: TimedState, dueMs: number): Promise<boolean> {
     const { jobs } = this;
     const job = await jobs.read(key);
-    if (job?.record.state !== state || job.record.at > jobs.reachedMs) return false;
+    if (job?.record.state !== state || job.record.at > dueMs) return false;
     const { record } = job;
     if (state === "delayed") {
       return !!(await jobs.write(job, [putItem(key, inState(key, record, "ready", record.at))]));
