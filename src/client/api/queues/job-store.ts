@@ -12,6 +12,7 @@ import {
 import { IndexPage } from "../../../core/protocol/index-page.ts";
 import { clockOf } from "../../request/call.ts";
 import { wallMsOf } from "../../request/call-ids.ts";
+import { CallRetries } from "../../request/call-retries.ts";
 import type { ClientClock } from "../../request/clock.ts";
 import { type ErrorCode, GrammeError } from "../../request/gramme-error.ts";
 import { parseVersion } from "../../request/key-version.ts";
@@ -150,7 +151,7 @@ export class JobStore {
   }
 
   /** Makes `nowMs` the cluster's time, even if the client's clock has jumped since it connected. */
-  async readTime(): Promise<void> {
+  async readTime(retries: CallRetries = new CallRetries(this.rows)): Promise<void> {
     const { receivedAt = -Infinity, skewMs = 0 } = this.#reading ?? {};
     const isRecent = this.clock.now() - receivedAt < READING.ageMsMax;
     if (isRecent && Math.abs(this.#skewMs - skewMs) < READING.jumpMs) return;
@@ -165,6 +166,10 @@ export class JobStore {
       Promise.all(asked).then(() => resolve(), reject);
     }).finally(() => (this.#readingTime = undefined));
     await this.#readingTime;
+    if (this.#reading !== undefined) return;
+    if (await retries.wait()) return this.readTime(retries);
+    const problem = "no node has reported the cluster's time, from which a delay counts";
+    throw new GrammeError("UNAVAILABLE", problem, { retryable: true });
   }
 
   get #skewMs(): number {
