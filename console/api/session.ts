@@ -19,7 +19,11 @@ function covers(grant: string, wanted: string): boolean {
   return grant.endsWith("*") && wanted.startsWith(grant.slice(0, -1));
 }
 
-export function grantsOf({ isTokenRequired, grants }: GrantsView): Grants {
+export function grantsOf({ isTokenRequired, grants: named }: GrantsView): Grants {
+  const grants = named.flatMap((grant) => {
+    const queue = /^queue (.+)/.exec(grant)?.[1];
+    return queue === undefined ? [grant] : [`read ${queue}/*`, `write ${queue}/*`];
+  });
   const isAdmin = !isTokenRequired || grants.includes("admin");
   return {
     isAdmin,

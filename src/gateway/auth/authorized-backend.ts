@@ -112,10 +112,6 @@ export function assertReadable(access: TokenAccess, prefix: string): void {
   throwRejection(access.checkPermission("read", prefix) ?? access.checkRate());
 }
 
-export function assertAdmin(access: TokenAccess): void {
-  throwRejection(access.checkPermission("admin"));
-}
-
 /** Counts one request toward the rate limit, and throws if the token exceeds it. */
 export function assertWithinRate(access: TokenAccess): void {
   throwRejection(access.checkRate());

@@ -12,7 +12,7 @@ import { formatVersion, valueVersionOf } from "../../core/model/crdt/key-version
 import { NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import { dataTypeOf } from "../../core/model/crdt/data-type.ts";
-import { parseGrant } from "../../net/auth/grant.ts";
+import { includes, parseGrant } from "../../net/auth/grant.ts";
 import { assertReadable, assertWithinRate } from "../auth/authorized-backend.ts";
 import { MEMBERS_MAX, PREVIEW_BYTES, pageContents, recordContents } from "./key-contents.ts";
 import type { BucketsDocument, CopyDocument, InspectedKey } from "./key-documents.ts";
@@ -99,7 +99,7 @@ async function listBuckets(ctx: RouteContext): Promise<BucketsDocument> {
   if (access !== undefined) assertWithinRate(access);
   const prefixes = ctx.grants().grants.flatMap((text) => {
     const grant = parseGrant(text);
-    return "permission" in grant && grant.permission === "read" ? [grant.prefix] : [];
+    return "permission" in grant && includes(grant, "read") ? [grant.prefix] : [];
   });
   const isReadable = (name: string): boolean =>
     prefixes.some((each) => `${name}/`.startsWith(each));

@@ -5,6 +5,7 @@
  *     write carts/user:7:*     put, delete and mutate plain keys with this prefix
  *     read orders/["ada"]      read the tuple keys that start with these whole parts
  *     read *                   read in every bucket
+ *     queue mails              read and write the bucket mails, and declare it as a queue
  *     monitor                  read status and metrics
  *     admin                    monitor, and manage the layout, hints and repair
  *
@@ -12,7 +13,12 @@
  * response reveals the stored value. There are no deny rules: anything not granted is forbidden.
  */
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
-import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
+import {
+  type BucketSettingsChange,
+  type Catalogue,
+  CONSUMERS_BUCKET,
+} from "../../core/model/ring/catalogue.ts";
+import { isQueue, QUEUE_INDEX, QUEUE_INDEXES } from "../../core/model/ring/index-definition.ts";
 import { bucketOf, type Key, kindOf } from "../../core/model/ring/key.ts";
 import {
   checkTuple,
@@ -24,7 +30,7 @@ import {
 import type { OperationKind } from "../../core/protocol/requests.ts";
 import { partFromJson, partToJson } from "./tuple-part.ts";
 
-export const PERMISSIONS = ["read", "write", "monitor", "admin"] as const;
+export const PERMISSIONS = ["read", "write", "monitor", "admin", "queue"] as const;
 export type Permission = (typeof PERMISSIONS)[number];
 
 export interface Grant {
@@ -45,11 +51,14 @@ const REQUIRED_PERMISSIONS: Readonly<Record<OperationKind, readonly Permission[]
   transaction: [],
 };
 const GRANT_PATTERN = /^(read|write) (?:\*|([A-Za-z0-9._-]{1,64}\/[^*]*)\*)$/;
+const QUEUE_GRANT_PATTERN = /^queue ([A-Za-z0-9._-]{1,64})$/;
 const TUPLE_GRANT_PATTERN = /^(read|write) ([A-Za-z0-9._-]{1,64})\/(\[.*\])$/s;
 
 /** Returns the grant, or a description of the syntax error. */
 export function parseGrant(scope: string): Grant | { readonly problem: string } {
   if (scope === "monitor" || scope === "admin") return { permission: scope, prefix: "" };
+  const queue = QUEUE_GRANT_PATTERN.exec(scope)?.[1];
+  if (queue !== undefined) return { permission: "queue", prefix: `${queue}/` };
   const match = GRANT_PATTERN.exec(scope);
   if (match !== null) {
     const [, permission, prefix = ""] = match;
@@ -64,7 +73,9 @@ export function parseGrant(scope: string): Grant | { readonly problem: string } 
   if (checkTuple(bucket, tuple) === undefined) {
     return { permission: permission as Permission, prefix: tupleKeyOf(bucket, tuple as Tuple) };
   }
-  const known = `"read *", "write carts/user:7:*", 'read orders/["ada"]', "monitor" or "admin"`;
+  const known =
+    `"read *", "write carts/user:7:*", 'read orders/["ada"]', ` +
+    `"queue mails", "monitor" or "admin"`;
   return { problem: `a grant must look like ${known}, got ${JSON.stringify(scope)}` };
 }
 
@@ -79,6 +90,7 @@ function parseParts(text: string): readonly unknown[] {
 
 export function formatGrant({ permission, prefix }: Grant): string {
   if (permission === "monitor" || permission === "admin") return permission;
+  if (permission === "queue") return `queue ${bucketOf(prefix)}`;
   if (kindOf(prefix) !== "tuple") return `${permission} ${fromBinary(prefix)}*`;
   const parts = JSON.stringify(tupleOf(prefix as Key).map(partToJson));
   return `${permission} ${bucketOf(prefix)}/${parts}`;
@@ -92,7 +104,30 @@ export function requiredPermissions(operation: OperationKind): readonly Permissi
 /** Returns whether a grant covers `prefix`, which is a full key or a key prefix. */
 export function allows(grants: readonly Grant[], permission: Permission, prefix: string): boolean {
   if (permission === "monitor" && allows(grants, "admin", prefix)) return true;
-  return grants.some(
-    (grant) => grant.permission === permission && isSelected(prefix, grant.prefix),
-  );
+  return grants.some((grant) => includes(grant, permission) && isSelected(prefix, grant.prefix));
+}
+
+/** Whether a grant has the permission for its own prefix. */
+export function includes({ permission: granted }: Grant, permission: Permission): boolean {
+  if (granted === permission) return true;
+  return granted === "queue" && (permission === "read" || permission === "write");
+}
+
+/** A request to change the settings of a bucket. See `withBucketSettings` for `ifEmpty`. */
+export interface BucketChange {
+  readonly bucket: string;
+  readonly change: BucketSettingsChange;
+  readonly ifEmpty?: boolean | undefined;
+}
+
+/** Whether the grant `queue` covers the change. Only `ifEmpty` keeps it from moving any keys. */
+export function isQueueChange(
+  { bucket, change, ifEmpty }: BucketChange,
+  catalogue: Catalogue,
+): boolean {
+  const isOnly = (allowed: BucketSettingsChange): boolean =>
+    JSON.stringify(change) === JSON.stringify(allowed);
+  if (typeof change.group === "string") return ifEmpty === true && isOnly({ group: change.group });
+  if (isOnly({ indexes: QUEUE_INDEXES })) return true;
+  return isQueue(catalogue.get(bucket)) && isOnly({ indexes: { [QUEUE_INDEX]: null } });
 }

@@ -3,6 +3,11 @@
  * revocation, expiry and changed grants apply to open connections. A check that refuses is recorded
  * in the audit log.
  */
+import {
+  type Catalogue,
+  CONSUMERS_BUCKET,
+  DEFAULT_BUCKET,
+} from "../../core/model/ring/catalogue.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
@@ -12,7 +17,15 @@ import {
   operationOf,
 } from "../../core/protocol/requests.ts";
 import { type AccessEvent, clientFields } from "./access-events.ts";
-import { allows, formatGrant, type Grant, type Permission, requiredPermissions } from "./grant.ts";
+import {
+  allows,
+  type BucketChange,
+  formatGrant,
+  type Grant,
+  isQueueChange,
+  type Permission,
+  requiredPermissions,
+} from "./grant.ts";
 import type { RateLimiter } from "./rate-limiter.ts";
 import type { Token } from "./token.ts";
 import type { CommandCall } from "../../core/commands/command.ts";
@@ -115,6 +128,20 @@ export class TokenAccess {
     return this.#refuse(`does not have the ${grant} grant`, advice, action, prefix);
   }
 
+  /** Checks a change of settings, which needs `admin` unless it declares or removes a queue. */
+  checkBucketChange(request: BucketChange, catalogue: Catalogue): Failed | undefined {
+    const action = "bucket.change";
+    if (this.allows("admin") || !isQueueChange(request, catalogue)) {
+      return this.checkPermission("admin", "", action);
+    }
+    const prefix = `${request.bucket}/`;
+    if (this.allows("queue", prefix)) return this.checkRate();
+    const advice = "use a token created with --allow admin";
+    return (
+      this.checkToken() ?? this.#refuse("does not have the admin grant", advice, action, prefix)
+    );
+  }
+
   /** Records a refusal. `problem` follows the token's name, and `path` starts with the bucket. */
   recordRefusal(problem: string, action = "a request", path = ""): void {
     const { client } = this.#owner;
@@ -122,7 +149,7 @@ export class TokenAccess {
       kind: "permission-refused",
       ...clientFields({ ...client, token: this.tokenName }),
       action: client.command ?? action,
-      bucket: /^[\w.-]{1,64}(?=[,#]?\/)/.exec(path)?.[0],
+      bucket: bucketIn(path),
       problem: `the token ${problem}`,
     });
   }
@@ -145,8 +172,16 @@ export class TokenAccess {
 
   #refuse(problem: string, advice: string, action: string | undefined, path: string): Failed {
     this.recordRefusal(problem, action, path);
-    return failed("FORBIDDEN", `token ${this.tokenName} ${problem}; ${advice}`);
+    // A queue's first requests come before its declaration, so the catalogue cannot tell.
+    const bucket = bucketIn(path) ?? DEFAULT_BUCKET;
+    const mayBeQueue = bucket !== DEFAULT_BUCKET && bucket !== CONSUMERS_BUCKET;
+    const forQueue = mayBeQueue ? ` (a queue needs "queue ${bucket}")` : "";
+    return failed("FORBIDDEN", `token ${this.tokenName} ${problem}; ${advice}${forQueue}`);
   }
+}
+
+function bucketIn(path: string): string | undefined {
+  return /^[\w.-]{1,64}(?=[,#]?\/)/.exec(path)?.[0];
 }
 
 /** A check needs the permission of a get, because a conflict returns the key's value. */

@@ -381,16 +381,14 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     const params = parseAdminParams(method, request);
     if (params === undefined) return false;
     const { id } = request;
-    const { access } = this.frames;
     const unchanged =
       method === "bucket.change"
         ? this.#unchangedResult(params as AdminParams<"bucket.change">)
         : undefined;
-    const permission = unchanged ? undefined : adminPermission(method, params);
-    const isCounted = permission !== "admin" && permission !== "monitor";
-    const denial =
-      (permission && access?.checkPermission(permission, "", method)) ??
-      (isCounted ? access?.checkRate() : undefined);
+    const { access } = this.frames;
+    const denial = unchanged
+      ? access?.checkRate()
+      : access && this.#checkAdmin(access, method, params);
     if (denial !== undefined) {
       this.#forbid("admin", id, denial);
       return true;
@@ -411,6 +409,24 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
     if (result instanceof Promise) void result.then(respond);
     else respond(result);
     return true;
+  }
+
+  #checkAdmin(access: TokenAccess, method: AdminMethod, params: object): Failed | undefined {
+    if (method === "bucket.change") {
+      const { catalogue } = this.#delegate.layout();
+      return access.checkBucketChange(params as AdminParams<typeof method>, catalogue);
+    }
+    // The declaration of a queue waits for its move, and until every node has the new layout.
+    const awaitsQueue =
+      method === "bucket.await"
+        ? access.allows("queue", `${(params as AdminParams<typeof method>).bucket}/`)
+        : method === "layout.await" && access.grants.some((each) => each.permission === "queue");
+    const permission = awaitsQueue ? undefined : adminPermission(method, params);
+    const isCounted = permission !== "admin" && permission !== "monitor";
+    return (
+      (permission && access.checkPermission(permission, "", method)) ??
+      (isCounted ? access.checkRate() : undefined)
+    );
   }
 
   /** A token without the admin grant may declare what a bucket has already. Nothing is proposed. */
