@@ -33,6 +33,7 @@ import { type BackupBackend, KeyClient } from "./key-client.ts";
 import { DAMAGED_LISTED_MAX, isIncomplete, lostRows, printableKey } from "./manifest.ts";
 import { RecordWriter, type WriteReport } from "./record-writer.ts";
 import { planCollectionRestore } from "./restore-collection.ts";
+import { JobOrderRestore } from "./restore-job-order.ts";
 import { replaceTogether, restoreThroughLog } from "./restore-linearizable.ts";
 import { planRestore, rewrite } from "./restore-plan.ts";
 import { type KeyRestoreResult, RestoreTally } from "./restore-tally.ts";
@@ -63,13 +64,14 @@ export async function restoreBackup(
 ): Promise<RestoreReport> {
   if (options.exact) await addClusterKeys(calls, snapshot);
   const restore = new KeyRestore(calls, snapshot, options);
-  await sendInBlocks(
-    snapshot.keys(),
-    ({ key, bytes, chunks }) => key.length + bytes.length + sizeOfRows(chunks),
-    (block) => restore.restoreBlock(block),
-  );
+  await sendInBlocks(snapshot.keys(), sizeOf, (block) => restore.restoreBlock(block));
+  await restore.restoreJobLists();
   await restore.retryViolations(calls.backend.layout());
   return restore.report;
+}
+
+function sizeOf({ key, bytes, chunks }: SavedKey): number {
+  return key.length + bytes.length + sizeOfRows(chunks);
 }
 
 /** Rejects a backup that may lack keys, because an exact restore would delete them. */
@@ -127,6 +129,8 @@ class KeyRestore {
   readonly #lost: ReadonlySet<string>;
   /** The keys whose values another key holds in a unique index. It may yet give them up. */
   #violating: SavedKey[] = [];
+  readonly #jobOrder: JobOrderRestore;
+  readonly #jobLists: SavedKey[] = [];
   /** Whether each journal is on, by its name. */
   readonly #isOn: Map<string, Promise<boolean>> = new Map();
   /** The actor of new writes. Each of them uses the next epoch. */
@@ -140,6 +144,7 @@ class KeyRestore {
     this.#options = options;
     this.#overwrite = options.overwrite === true || options.exact === true;
     this.#client = new KeyClient(calls.backend);
+    this.#jobOrder = new JobOrderRestore(this.#client, snapshot);
     this.#writer = new RecordWriter(calls);
     this.#lost = new Set(snapshot.lostRows.map(({ bucket, key }) => `${bucket}/${key}`));
   }
@@ -158,6 +163,17 @@ class KeyRestore {
       if (reason === undefined) this.#tally.add(key, result);
       else this.#tally.fail(key, reason);
     }
+  }
+
+  /** Call this after the last block, when the jobs of these lists exist. */
+  restoreJobLists(): Promise<void> {
+    const { exact = false, dryRun = false } = this.#options;
+    const restore = async (saved: SavedKey): Promise<void> => {
+      this.#tally.add(saved.key, await this.#jobOrder.restoreList(saved, exact, dryRun));
+    };
+    return sendInBlocks(this.#jobLists, sizeOf, async (block) => {
+      await Promise.all(block.map((saved) => this.#counting(saved, () => restore(saved))));
+    });
   }
 
   /** Call this after the last block, when the other keys have their restored values. */
@@ -221,8 +237,13 @@ class KeyRestore {
 
   async #restore(saved: SavedKey): Promise<KeyWrite | undefined> {
     if (!this.#client.isLinearizable(saved.key)) return this.#plan(saved);
+    if (this.#jobOrder.is("order", saved.key)) return void this.#jobLists.push(saved);
     const options = { overwrite: this.#overwrite, dryRun: this.#options.dryRun === true };
-    this.#tally.add(saved.key, await restoreThroughLog(this.#client, saved, options));
+    const result = await restoreThroughLog(this.#client, saved, options);
+    // The restore of its list writes a trigger again, so a trigger is never skipped.
+    const isSkipped = result === "changed" || result === "deleted";
+    const isRewritten = isSkipped && this.#jobOrder.is("trigger", saved.key);
+    this.#tally.add(saved.key, isRewritten ? "present" : result);
     return undefined;
   }
 

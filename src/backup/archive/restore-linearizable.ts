@@ -81,7 +81,7 @@ export function replaceTogether(client: KeyClient, all: readonly SavedKey[]): Pr
 }
 
 /** Returns what a read would show. Of the siblings of a Dynamo bucket, that is the newest. */
-function contentOf(
+export function contentOf(
   header: CausalRecord,
   chunks: SavedKey["chunks"],
   wallMs: number,

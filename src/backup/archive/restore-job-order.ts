@@ -1,0 +1,47 @@
+/**
+ * Restores the lists of ordered jobs, while workers and producers may use their queue. A job runs
+ * only if its tenant's list has an entry for it, and a worker removes each entry that has no job. A
+ * list is therefore restored after all jobs, keeps the entries of newer jobs, and gets a trigger.
+ */
+import { internalKey, isInternal, triggerItem } from "../../client/api/queues/job-record.ts";
+import { callOf } from "../../core/commands/command.ts";
+import { RPUSH_SIGNATURE } from "../../core/commands/signatures.ts";
+import { isQueue } from "../../core/model/ring/index-definition.ts";
+import { bucketOf, type Key } from "../../core/model/ring/key.ts";
+import type { KeyClient } from "./key-client.ts";
+import { contentOf, restoreThroughLog } from "./restore-linearizable.ts";
+import type { KeyRestoreResult } from "./restore-tally.ts";
+import type { SavedKey, Snapshot } from "./snapshot.ts";
+
+const PAGE_ENTRIES = 512;
+
+export class JobOrderRestore {
+  readonly #client: KeyClient;
+  readonly #queues: ReadonlySet<string>;
+
+  constructor(client: KeyClient, { buckets }: Snapshot) {
+    this.#client = client;
+    this.#queues = new Set(buckets.filter(([, each]) => isQueue(each)).map(([name]) => name));
+  }
+
+  is(name: "order" | "trigger", key: Key): boolean {
+    return this.#queues.has(bucketOf(key)) && isInternal(key) && key === internalKey(key, name);
+  }
+
+  /** Only an exact restore may replace a list, because only it removes the newer jobs. */
+  async restoreList(saved: SavedKey, exact: boolean, dryRun: boolean): Promise<KeyRestoreResult> {
+    const client = this.#client;
+    const result = await restoreThroughLog(client, saved, { overwrite: exact, dryRun });
+    const appends = result === "changed" || result === "deleted";
+    if (dryRun) return appends ? "replaced" : result;
+    // A repeated entry does no harm, because its job has ended by the time it is the first.
+    const parts = appends ? contentOf(saved.record, saved.chunks, Date.now())!.parts : [];
+    for (let at = 0; at < parts.length; at += PAGE_ENTRIES) {
+      const entries = parts.slice(at, at + PAGE_ENTRIES).map(([, entry]) => entry);
+      await client.run(saved.key, callOf(RPUSH_SIGNATURE, entries));
+    }
+    const trigger = triggerItem(saved.key);
+    if (trigger.operation === "mutate") await client.run(trigger.key, trigger.body);
+    return appends ? "replaced" : result;
+  }
+}
