@@ -378,6 +378,25 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gramme_queue_oldest_due_age_seconds{job="gramme", instance="db0", queue="mails"}
+        values: 0+60x30
+      - series: gramme_queue_oldest_due_age_seconds{job="gramme", instance="db1", queue="mails"}
+        values: 0+60x30
+      # A job that is enqueued with an old time is late only until a worker takes it.
+      - series: gramme_queue_oldest_due_age_seconds{job="gramme", instance="db0", queue="hooks"}
+        values: 0x9 86400x2 0x18
+    alert_rule_test:
+      - { alertname: GrammeQueueBehind, eval_time: 10m, exp_alerts: [] }
+      - alertname: GrammeQueueBehind
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gramme, queue: mails }
+            exp_annotations:
+              summary: A due job of queue mails has waited for more than 5 minutes.
+              runbook: docs/reference/alerts.md#grammequeuebehind
+
+  - interval: 1m
+    input_series:
       - series: gramme_anti_entropy_pairs{job="gramme", instance="db0", state="unverified"}
         values: 4x400
       - series: gramme_anti_entropy_pairs{job="gramme", instance="db1", state="unverified"}

@@ -289,6 +289,14 @@ groups:
           summary: "Consumer {{ $labels.consumer }} is behind the changes of {{ $labels.bucket }}."
           runbook: docs/reference/alerts.md#grammeconsumerlagging
 
+      - alert: GrammeQueueBehind
+        expr: max by (namespace, job, queue) (gramme_queue_oldest_due_age_seconds) > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A due job of queue {{ $labels.queue }} has waited for more than 5 minutes."
+          runbook: docs/reference/alerts.md#grammequeuebehind
+
       - alert: GrammeReplicasUnverified
         expr: gramme_anti_entropy_pairs{state="unverified"} > 0
         for: 6h

@@ -107,6 +107,11 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./kv/changes.ts")).defineWatch,
     },
     {
+      name: "queue",
+      summary: "Show queues and their jobs, and replay or cancel jobs",
+      load: async () => (await import("./kv/queue-commands.ts")).defineQueue,
+    },
+    {
       name: "bucket",
       summary: "List buckets, and show or change their settings",
       load: async () => (await import("./kv/bucket.ts")).defineBucket,

@@ -117,6 +117,7 @@ export type {
   TransactionQueue,
   WorkOptions,
 } from "./api/queues/queue-contract.ts";
+export type { QueueStats } from "./api/queues/queue-stats.ts";
 export type { Changes } from "./api/changes.ts";
 export type { ChangeBatch, ChangesOptions, WatchOptions } from "./api/feed-contract.ts";
 export type { JournalSettings } from "../core/model/ring/catalogue.ts";

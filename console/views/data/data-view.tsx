@@ -6,6 +6,7 @@ import { useGrants } from "../../api/session.ts";
 import { usePoll } from "../../api/use-poll.ts";
 import { Badge } from "../../components/badge.tsx";
 import { Button } from "../../components/button.tsx";
+import { QueueTable, useQueues } from "../../components/queues.tsx";
 import { EmptyState, ErrorState, Loading } from "../../components/states.tsx";
 import { hrefOf, navigate } from "../../route.ts";
 import { BucketList } from "./bucket-list.tsx";
@@ -93,6 +94,7 @@ function BucketPage({ bucket, settings, revision, onChange }: BucketPageProps) {
           )}
         </div>
       </div>
+      {Object.hasOwn(indexes, "queue") && <QueueSummary bucket={bucket} />}
       <QueryBar key={JSON.stringify(query)} indexes={indexes} />
       {query.index !== "" && !Object.hasOwn(indexes, query.index) ? (
         <EmptyState title={`This bucket has no index ${query.index}`}>
@@ -118,4 +120,9 @@ function BucketPage({ bucket, settings, revision, onChange }: BucketPageProps) {
       {panel === "settings" && <SettingsPanel {...{ bucket, settings, onChange, onDropped }} />}
     </>
   );
+}
+
+function QueueSummary({ bucket }: { readonly bucket: string }) {
+  const queues = useQueues().filter(({ name }) => name === bucket);
+  return queues.length === 0 ? null : <QueueTable queues={queues} />;
 }

@@ -1,10 +1,11 @@
 /** The Overview: the verdict, the problems, the totals, the traffic charts and the members. */
 import type { ClusterView } from "#src/core/node/reports/cluster-view.ts";
 import { useCluster } from "../../api/session.ts";
-import { Stat } from "../../components/card.tsx";
+import { Card, Stat } from "../../components/card.tsx";
 import { formatBytes, formatCount, formatDuration, plural } from "../../components/format.ts";
 import { HistoryCharts, TRAFFIC_CHARTS, useHistory } from "../../components/history.tsx";
 import { ProblemsCard } from "../../components/problems.tsx";
+import { QueueTable, useQueues } from "../../components/queues.tsx";
 import { Loading } from "../../components/states.tsx";
 import { JournalsCard } from "./journals-card.tsx";
 import { NodesCard } from "./nodes-card.tsx";
@@ -14,6 +15,7 @@ import { Verdict } from "./verdict.tsx";
 export function OverviewView() {
   const { data: cluster, error } = useCluster();
   const history = useHistory();
+  const queues = useQueues();
   if (cluster === undefined) return error ? null : <Loading />;
   return (
     <>
@@ -23,6 +25,11 @@ export function OverviewView() {
       {cluster.regions.length > 0 && <RegionsCard cluster={cluster} />}
       <HistoryCharts history={history} charts={TRAFFIC_CHARTS} />
       <NodesCard cluster={cluster} loads={history.data?.nodes ?? []} />
+      {queues.length > 0 && (
+        <Card title="Queues" description="Select a number to list its jobs.">
+          <QueueTable queues={queues} />
+        </Card>
+      )}
       {cluster.journals.length > 0 && <JournalsCard cluster={cluster} />}
     </>
   );

@@ -22,6 +22,7 @@ import { type BucketListing, listBuckets, nearestReplica } from "../../client/ap
 import { KeyPages } from "../../client/scan/key-pages.ts";
 import { ClusterMonitor } from "./cluster-monitor.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
+import { QueueMonitor } from "./queue-monitor.ts";
 import { Readiness } from "./readiness.ts";
 import { OpenFeeds } from "../../client/api/open-feeds.ts";
 import { LOCAL_CLIENT, type RequestClient } from "../../core/protocol/request-client.ts";
@@ -57,6 +58,7 @@ export class GatewayBackend {
   #node: ServedNode | undefined = undefined;
   #rows: MemberRows | undefined = undefined;
   #monitor: ClusterMonitor | undefined = undefined;
+  #queues: QueueMonitor | undefined = undefined;
   #buckets: Promise<BucketListing> | undefined = undefined;
   #scope: StoreScope | undefined = undefined;
 
@@ -86,6 +88,11 @@ export class GatewayBackend {
   get monitor(): ClusterMonitor {
     this.#monitor ??= new ClusterMonitor(this.node);
     return this.#monitor;
+  }
+
+  /** It bypasses grants, so the caller must check them. */
+  get queues(): QueueMonitor {
+    return (this.#queues ??= new QueueMonitor(this.#scope ?? this.#throwUnavailable()));
   }
 
   /** The node, or undefined until it is running. */

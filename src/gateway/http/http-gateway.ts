@@ -153,6 +153,7 @@ export class HttpGateway {
       hints,
       traffic: node.traffic,
       overlay: node.host.overlay?.stats(),
+      queues: this.#backend.queues.latest(),
     });
   }
 

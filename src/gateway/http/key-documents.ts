@@ -1,4 +1,5 @@
 /** The responses of the routes that inspect data. The console imports these types. */
+import type { QueueStats } from "../../client/api/queues/queue-stats.ts";
 import type { ReplicaCopy } from "../../client/scan/compare-copies.ts";
 
 /** A key or name in a JSON document: a string if it is valid UTF-8, otherwise base64. */
@@ -23,6 +24,13 @@ export interface BucketsDocument {
   }[];
   /** False if a partition was not reported, so that buckets without settings may be missing. */
   readonly isComplete: boolean;
+}
+
+/** An element of `queues` in the response of `GET /v1/queues`. */
+export interface QueueDocument extends Partial<Pick<QueueStats, "counts" | "capped">> {
+  readonly name: string;
+  /** It has the key only if the token may read the queue. */
+  readonly oldestDue?: Omit<NonNullable<QueueStats["oldestDue"]>, "key"> & Partial<KeyFields>;
 }
 
 /** A value, or its first bytes if the document limits its size. */

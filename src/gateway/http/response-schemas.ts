@@ -55,7 +55,7 @@ function described(schema: JsonSchema, description: string): JsonSchema {
 }
 
 const NAME = component("TextOrBytes");
-const KEY = { key: NAME, tuple: list(anyOf(NAME, NUMBER)) };
+export const KEY: Fields = { key: NAME, tuple: list(anyOf(NAME, NUMBER)) };
 const VALUE = {
   value: { description: "The value, if it is JSON" },
   text: described(STRING, "The value, if it is other UTF-8 text"),

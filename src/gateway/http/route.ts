@@ -15,6 +15,7 @@ import type { TokenAccess } from "../../net/auth/token-access.ts";
 import type { Authenticator, ScopeGuard, AuthRequirement } from "../auth/authenticator.ts";
 import type { ClusterMonitor } from "../backend/cluster-monitor.ts";
 import type { GatewayBackend, ServedNode } from "../backend/gateway-backend.ts";
+import type { QueueMonitor } from "../backend/queue-monitor.ts";
 import type { Readiness } from "../backend/readiness.ts";
 import type { HttpResponse } from "./response.ts";
 
@@ -144,6 +145,11 @@ export class RouteContext {
   /** Bypasses the caller's grants, like `rows`. */
   buckets(): Promise<BucketListing> {
     return this.#backend.buckets();
+  }
+
+  /** Bypasses the caller's grants, like `rows`. */
+  get queues(): QueueMonitor {
+    return this.#backend.queues;
   }
 
   grants(): GrantsView {

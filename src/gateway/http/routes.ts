@@ -11,6 +11,7 @@ import { INSPECT_ROUTES } from "./inspect-routes.ts";
 import { KV_ROUTES } from "./kv-routes.ts";
 import { NODE_ROUTES } from "./node-routes.ts";
 import { openApi } from "./openapi.ts";
+import { QUEUES_ROUTE } from "./queues-route.ts";
 import { RANGE_ROUTE } from "./range-route.ts";
 import type { Route } from "./route.ts";
 import { SCAN_ROUTE } from "./scan-route.ts";
@@ -21,6 +22,7 @@ export const ROUTES: readonly Route[] = [
   SCAN_ROUTE,
   RANGE_ROUTE,
   ...INDEX_ROUTES,
+  QUEUES_ROUTE,
   ...COLLECTION_ROUTES,
   ...INSPECT_ROUTES,
   ...BUCKET_CONTENTS_ROUTES,

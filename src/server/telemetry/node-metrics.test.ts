@@ -154,7 +154,16 @@ function report(n: number): MetricsSnapshot {
   } as unknown as ClusterHealth;
   const counts = { sent: n, received: n, elapsedMs: n };
   const rpcs = { ping: counts, "find-node": counts, "find-value": counts, store: counts };
-  return { status, layout, health, hints, traffic, overlay: { contacts: n, records: n, rpcs } };
+  const queues = new Map([["mails", { counts: { ready: n }, oldestDue: { ageMs: n } }]]);
+  return {
+    status,
+    layout,
+    health,
+    hints,
+    traffic,
+    queues,
+    overlay: { contacts: n, records: n, rpcs },
+  };
 }
 
 /** Returns the sample lines of one metric. */

@@ -25,6 +25,13 @@ export interface MetricsSnapshot {
   readonly traffic: TrafficStats | undefined;
   /** Set for a node with the setting `kademlia`. */
   readonly overlay?: OverlayStats | undefined;
+  readonly queues: ReadonlyMap<string, QueueSample>;
+}
+
+/** The part of the client's `QueueStats` that the metrics use. */
+interface QueueSample {
+  readonly counts: Readonly<Record<string, number>>;
+  readonly oldestDue: { readonly ageMs: number } | undefined;
 }
 
 /** A flag is exported as 0 or 1. A metric without a value has no sample. */
@@ -241,6 +248,19 @@ const METRICS: Readonly<Record<string, MetricSpec>> = {
         .flatMap(({ name, consumers }) =>
           consumers.map((each): Sample => [seconds(each.lagMs), name, each.name]),
         ),
+  },
+  gramme_queue_jobs: {
+    help: "Jobs of a queue in the whole cluster, up to 10,000 in each state",
+    labels: ["queue", "state"],
+    read: ({ queues }) =>
+      [...queues].flatMap(([queue, { counts }]) =>
+        Object.entries(counts).map(([state, count]): Sample => [count, queue, state]),
+      ),
+  },
+  gramme_queue_oldest_due_age_seconds: {
+    help: "Time for which the oldest due job of a queue has waited, or 0 if none is due",
+    labels: ["queue"],
+    read: ({ queues }) => byKey(queues, ({ oldestDue }) => seconds(oldestDue?.ageMs ?? 0)),
   },
   gramme_backup_age_seconds: {
     help: "Age of the newest moment that the continuous backup can restore",

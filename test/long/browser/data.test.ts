@@ -8,6 +8,7 @@ import type { InspectedKey } from "#src/gateway/http/key-documents.ts";
 import { Dev } from "../../support/clusters/cli.ts";
 import { eventually } from "../../support/eventually.ts";
 import { reportLags } from "../../support/journal-reports.ts";
+import { fillQueue } from "../../support/filled-queue.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
 import { assertAccessible, browserTest } from "./browser.ts";
 
@@ -411,4 +412,22 @@ browserTest("data: a bucket is dropped", async (page) => {
   await click(page, "Delete all keys");
   await page.getByRole("link", { name: /^old/ }).waitFor({ state: "detached" });
   assert.deepEqual(await (await fetch(`${base}/v1/buckets/old/count`)).json(), { count: 0 });
+});
+
+browserTest("data: the Overview leads to the dead letters of a queue", async (page) => {
+  await using db = await connect(dev.addresses);
+  await fillQueue(db, "mails");
+  await page.goto(base);
+  const row = page
+    .getByRole("table", { name: "Jobs by state" })
+    .getByRole("row", { name: "mails" });
+  await eventually("the counts", async () => {
+    assert.match((await row.getByRole("cell").allInnerTexts()).join(), /^mails,1,3,1,1,1,1,\d/);
+  });
+  await assertAccessible(page);
+  await row.getByRole("cell").nth(5).getByRole("link").click();
+  const letter = table(page).getByRole("row", { name: "no such mailbox" });
+  assert.match(await letter.innerText(), /^dead\s+1\s+20[^a-z]+\s1\s+no such mailbox/);
+  await row.waitFor();
+  await assertAccessible(page);
 });

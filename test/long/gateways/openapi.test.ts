@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import { Dev } from "../../support/clusters/cli.ts";
+import { QUEUE_INDEXES } from "#src/core/model/ring/index-definition.ts";
 import { eventually } from "../../support/eventually.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
 
@@ -189,6 +190,11 @@ async function callIndexRoutes(api: CheckedClient): Promise<void> {
   });
   assert.equal((await api.call("GET /v1/indexes/indexed/byN/range?prefix=[1]")).length, 2);
   await api.call("GET /v1/indexes/indexed/byN/count");
+  await api.call("PATCH /v1/buckets/mails/settings", { body: { indexes: QUEUE_INDEXES } });
+  await api.call("PUT /v1/kv/mails/a", { body: '{"state":"delayed","at":0,"value":1}' });
+  await eventually("the queue has been read", async () => {
+    assert.match(JSON.stringify(await api.call("GET /v1/queues")), /"oldestDue"/);
+  });
 }
 
 async function callFeedRoutes(api: CheckedClient, base: string): Promise<void> {

@@ -149,6 +149,7 @@ describe("prometheus", { skip: prometheus.skip || promtool.skip }, () => {
     // By default, the client could choose the region of the node that is killed below.
     store = await connect(addresses, { token, tls, region: "eu" });
     await sendRequests(store);
+    await store.queue("mails").enqueue("first", 1);
     await reportLags(addresses, { token, tls });
     // A rate needs a sample from before the next requests.
     await requireSeries("count(gramme_request_duration_seconds_count) > 1");

@@ -44,17 +44,9 @@ import type {
   ScheduleOptions,
   WorkOptions,
 } from "./queue-contract.ts";
+import { JOB_STATES, type QueueStats, readStats } from "./queue-stats.ts";
 import { nextTimeOf } from "./schedules.ts";
 import { Worker } from "./worker.ts";
-
-export const JOB_STATES: readonly JobState[] = [
-  "delayed",
-  "waiting",
-  "ready",
-  "running",
-  "dead",
-  "scheduled",
-];
 
 const TIME_OPTIONS: ReadonlySet<string> = new Set<keyof JobTime>(["delayMs", "at"]);
 const SCHEDULE_OPTIONS: ReadonlySet<string> = new Set<keyof ScheduleOptions>(["timeZone"]);
@@ -136,9 +128,18 @@ export class QueueClient {
     }
   }
 
-  cancel(userKey: UserKey): Promise<boolean> {
+  async stats(): Promise<QueueStats> {
+    refuseInCallback(this.#access.name);
+    await this.#jobs.ready();
+    return readStats(this.#jobs);
+  }
+
+  /** With `state`, it keeps a job that has another state by now. */
+  cancel(userKey: UserKey, state?: JobState): Promise<boolean> {
     const key = jobKeyOf(this.#access.name, userKey);
-    return this.#change(key, (job) => (job ? endItems(key, job) : []));
+    return this.#change(key, (job) => {
+      return job && job.state === (state ?? job.state) ? endItems(key, job) : [];
+    });
   }
 
   replay(userKey: UserKey): Promise<boolean> {

@@ -14,6 +14,7 @@ import type {
   TransactionQueue,
   WorkOptions,
 } from "./queue-contract.ts";
+import type { QueueStats } from "./queue-stats.ts";
 
 /**
  * A queue of jobs, which is stored in the linearizable bucket of the same name. Get one from
@@ -62,6 +63,15 @@ export class Queue<V, K extends UserKey = UserKey, Input = V> {
   /** Iterates over the jobs in a state, such as `"dead"`. Most states are in the order of `at`. */
   async *list(state: JobState): AsyncGenerator<JobInfo<V, K>, void> {
     yield* (await this.#client).list(state) as AsyncGenerator<JobInfo<V, K>, void>;
+  }
+
+  /**
+   * Counts the jobs in each state, and finds the oldest due one. It reads no values, and its cost
+   * has a bound. The counts include the dead letters that have expired but await tombstone GC, and
+   * the outdated states of a replica that is behind.
+   */
+  async stats(): Promise<QueueStats<K>> {
+    return (await this.#client).stats() as Promise<QueueStats<K>>;
   }
 
   /**

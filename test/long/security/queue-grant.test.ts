@@ -1,0 +1,133 @@
+/** Tests the grant `queue NAME` with real tokens, on the native port and over HTTP. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { connect, GrammeError } from "gramme";
+import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import type { BucketSettingsChange } from "#src/core/model/ring/catalogue.ts";
+import { QUEUE_INDEXES } from "#src/core/model/ring/index-definition.ts";
+import { gramme, grammeJson, RunningProcess, SMALL_RING } from "../../support/clusters/cli.ts";
+import { eventually } from "../../support/eventually.ts";
+import { FILLED_COUNTS, fillQueue } from "../../support/filled-queue.ts";
+import { at, freePorts } from "../../support/ports.ts";
+
+const dir = mkdtempSync(join(tmpdir(), "gramme-queue-grant-"));
+const file = join(dir, "tokens");
+
+async function createToken(name: string, ...grants: readonly string[]): Promise<string> {
+  const args = ["tokens", "create", name, "--file", file, "--allow", ...grants];
+  return String((await grammeJson(args))["token"]);
+}
+
+const root = await createToken("root", "admin", "read *", "write *");
+const names = ["mails", "sharded", "full", "other-index", "settings"];
+const worker = await createToken("worker", ...names.map((name) => `queue ${name}`));
+const monitor = await createToken("monitor", "monitor");
+const writer = await createToken("writer", "read new/*", "write new/*");
+const [http = 0, ...ports] = await freePorts(3);
+const cluster = ports.map(at);
+const nodes = await Promise.all(
+  cluster.map((listen, index) => {
+    const shared = ["--bootstrap-expect", "2", "--seeds", cluster.join(), ...SMALL_RING];
+    const own = ["--id", `n${index}`, "--listen", listen, ...(index ? [] : ["--http", at(http)])];
+    const env = { GRAMME_SECRET: "a secret that is long enough for a cluster" };
+    return RunningProcess.start(["start", ...own, ...shared, "--tokens", file], env);
+  }),
+);
+const [all, db] = [
+  await connect(cluster, { token: root }),
+  await connect(cluster, { token: worker }),
+];
+after(async () => {
+  await Promise.all([all.close(), db.close()]);
+  await Promise.all(nodes.map((node) => node.stop()));
+  rmSync(dir, { recursive: true });
+});
+
+function call(token: string, path: string, change?: object): Promise<Response> {
+  const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
+  const patch = change && { method: "PATCH", body: JSON.stringify(change) };
+  return fetch(`http://${at(http)}/v1/${path}`, { headers, ...patch });
+}
+
+test("queue grant: it declares a queue, enqueues and works without a refusal", async () => {
+  for (const [name, group] of [["mails", "main"], ["sharded"]]) {
+    const { counts } = await (await fillQueue(db, name!, group)).stats();
+    assert.deepEqual([counts, db.bucket(name!).settings().group], [FILLED_COUNTS, group]);
+  }
+  // A worker hides the refusal of a journal request, and a declaration that of a wait.
+  for (const node of nodes) assert.doesNotMatch(node.stderr, /was refused (?!status)/);
+  await db.bucket("sharded").removeIndex("queue");
+  assert.deepEqual(db.bucket("sharded").settings(), {});
+});
+
+test("queue grant: a token without it is told the grant", async () => {
+  await using narrow = await connect(cluster, { token: writer });
+  for (const [place, name] of [
+    [narrow, "mails"],
+    [narrow, "unknown"],
+    [narrow, "new"],
+    [narrow.group("main"), "new"],
+    [db, "mails2"],
+  ] as const) {
+    const queue = place.queue(name);
+    const refusal = { code: "FORBIDDEN", message: new RegExp(`"queue ${name}"`) };
+    await assert.rejects(queue.enqueue("a", 1), refusal);
+    await assert.rejects(
+      queue.work(() => {}),
+      refusal,
+    );
+  }
+});
+
+test("queue grant: it moves no keys, and changes nothing else", async () => {
+  await all.bucket("full").put("a", 1);
+  await assert.rejects(db.group("main").queue("full").enqueue("b", 1), { code: "KIND_MISMATCH" });
+  await assert.rejects(db.group("next").queue("mails").enqueue("b", 1), { code: "KIND_MISMATCH" });
+  await all.bucket("other-index").configureIndexes({ queue: { paths: ["n"] } });
+  const client = await RemoteClient.connect(cluster, { token: worker });
+  const refused: readonly [string, BucketSettingsChange, ifEmpty?: true][] = [
+    ["full", { group: "main" }],
+    ["mails", { group: false }, true],
+    ["settings", { group: "main", ttlMs: 1 }, true],
+    ["settings", { kind: "dynamo" }, true],
+    ["settings", { indexes: QUEUE_INDEXES, database: 1 }],
+    ["settings", { indexes: { ...QUEUE_INDEXES, byN: { paths: ["n"] } } }],
+    ["settings", { indexes: { queue: { paths: ["n"] } } }],
+    ["mails", { indexes: { queue: { ...QUEUE_INDEXES["queue"]!, unique: true } } }],
+    ["mails", { indexes: null }],
+    ["other-index", { indexes: { queue: null } }],
+    ["mails2", { indexes: QUEUE_INDEXES }],
+    ["mails2", { group: "main" }, true],
+  ];
+  const isForbidden = (error: unknown): boolean => GrammeError.is(error, "FORBIDDEN");
+  try {
+    for (const [bucket, change, ifEmpty] of refused) {
+      const sent = client.admin(undefined, "bucket.change", { bucket, change, ifEmpty });
+      await assert.rejects(sent, isForbidden, JSON.stringify([bucket, change]));
+      assert.equal((await call(worker, `buckets/${bucket}/settings`, change)).status, 403);
+    }
+    const awaited = client.admin(undefined, "bucket.await", { bucket: "mails2", epoch: 0 });
+    await assert.rejects(awaited, isForbidden);
+  } finally {
+    await client.close();
+  }
+  await assert.rejects(db.bucket("mails2").get("a"), isForbidden);
+  assert.deepEqual([all.bucket("full").settings(), await all.bucket("full").get("a")], [{}, 1]);
+  const declared = await call(worker, "buckets/settings/settings", { indexes: QUEUE_INDEXES });
+  assert.equal(declared.status, 200);
+});
+
+test("queue grant: only a token that may read a queue sees its keys", async () => {
+  const queuesOf = async (token: string): Promise<string> => (await call(token, "queues")).text();
+  await eventually("a reading", async () => assert.match(await queuesOf(worker), /"tuple"/));
+  assert.match(await queuesOf(monitor), /"oldestDue":{"state"/);
+  assert.equal(await queuesOf(writer), '{"queues":[]}\n');
+  assert.match(await (await call(worker, "buckets")).text(), /"mails"/);
+  const run = (...args: string[]) =>
+    gramme(["queue", ...args, "--node", cluster[0]!], { env: { GRAMME_TOKEN: writer } });
+  assert.match((await run()).stderr, /queue mails is omitted/);
+  assert.equal((await run("stats", "mails")).code, 2);
+});

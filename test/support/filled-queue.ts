@@ -1,0 +1,47 @@
+/** Fills a queue with jobs in every state. */
+import type { Queue, Store } from "gramme";
+import { eventually } from "./eventually.ts";
+import assert from "node:assert/strict";
+
+export const FILLED_COUNTS = {
+  delayed: 1,
+  waiting: 3,
+  ready: 1,
+  running: 1,
+  dead: 1,
+  scheduled: 1,
+};
+
+/**
+ * The value of each job is its first key part, or for the ordered ones `ada 3`, `ada 1`, `ada 2`.
+ */
+export async function fillQueue(db: Store, name: string, group?: string): Promise<Queue<string>> {
+  const place = group === undefined ? db : db.group(group);
+  const queue = place.queue<string>(name);
+  await queue.enqueue(["dead", 1], "dead");
+  await failJobs(queue, 1);
+  await queue.enqueue(["delayed", 1], "delayed", { delayMs: 3_600_000 });
+  await queue.enqueue(["ready", 1], "ready");
+  // This is what a worker leaves behind when its process ends.
+  const running = { state: "running", at: Date.now() + 1_000, claim: "c", value: "running" };
+  await db.bucket(name).put(["running", 1], running);
+  const ordered = place.queue<string>(name, undefined, { ordered: true });
+  for (const id of [3, 1, 2]) await ordered.enqueue(["ada", id], `ada ${id}`);
+  await queue.schedule("digest", "0 0 1 1 *", "digest");
+  return queue;
+}
+
+/** Runs a worker that fails every job, until the queue has this many dead letters. */
+export async function failJobs(queue: Queue<string>, count: number): Promise<void> {
+  const abort = new AbortController();
+  const fail = (): never => assert.fail("no such mailbox");
+  const done = queue.work(fail, { retries: 0, onError: () => {}, signal: abort.signal });
+  try {
+    await eventually("the dead letters", async () => {
+      assert.equal((await queue.stats()).counts.dead, count);
+    });
+  } finally {
+    abort.abort();
+    await done;
+  }
+}
