@@ -425,8 +425,7 @@ test("consume: with the documented grants, it outlasts an outage without a dead 
     "read orders/*",
     "read totals/*",
     "write totals/*",
-    "read orders.worker/*",
-    "write orders.worker/*",
+    "queue orders.worker",
     "read _consumers/orders/worker/*",
     "write _consumers/orders/worker/*",
   ].map((line) => parseGrant(line) as Grant);
@@ -437,7 +436,6 @@ test("consume: with the documented grants, it outlasts an outage without a dead 
   t.after(() => node.close().then(() => rmSync(dir, { recursive: true })));
   await node.bucket("orders").configure(JOURNAL);
   await node.bucket("orders").put("a", 1);
-  await node.queue("orders.worker").get("declared");
 
   await using client = await connect([listen], { token });
   const [orders, totals] = [client.bucket("orders"), client.bucket("totals")];

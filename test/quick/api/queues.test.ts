@@ -244,16 +244,18 @@ describe("a worker", { concurrency: 8 }, () => {
 
   test("moves the due jobs of other tenants before the end of a large backlog", async (t) => {
     const queue = db.queue<null>(newName());
+    await queue.get("declared");
+    const records = db.bucket(queue.name);
     for (let start = 0; start < 6_000; start += 1_000) {
-      await db.transaction((tx) => {
+      await records.transaction((tx) => {
         // One half of the jobs has the same time, and the other half has later times.
         for (let job = start; job < start + 1_000; job++) {
-          tx.in(queue).enqueue(["a", job], null, { at: job % 2 === 0 ? 1 : job });
+          tx.put(["a", job], { state: "delayed", at: job % 2 === 0 ? 1 : job });
         }
       });
     }
-    await queue.enqueue(["same time"], null, { at: 1 });
-    await queue.enqueue(["latest"], null, { at: 10_000 });
+    await records.put(["same time"], { state: "delayed", at: 1 });
+    await records.put(["latest"], { state: "delayed", at: 10_000 });
     const [stuck, states] = [gate(), [] as unknown[]];
     t.after(stuck.open);
     work(t, queue, async ({ key: [tenant] }) => {
@@ -427,6 +429,29 @@ describe("a worker", { concurrency: 8 }, () => {
     assert.deepEqual(seen, [{ to: "ada" }, 20]);
   });
 
+  test("reports a record that it cannot handle, and runs the other jobs", async (t) => {
+    const queue = db.queue(newName());
+    await queue.enqueue("good", 1, { at: 0 });
+    assert.ok((await queue.get("good"))!.at > 0);
+    await db.bucket(queue.name).put(["bad"], { state: "scheduled", at: 0, cron: "never" });
+    const seen: unknown[] = [];
+    const worker = work(t, queue, ({ key }) => seen.push(key));
+    await until("both", () => seen.length > 0 && worker.failures.length > 0);
+    await worker.stop();
+    assert.deepEqual([seen, worker.failures[0]!.key], [["good"], ["bad"]]);
+  });
+
+  test("can store the dead letter of the largest job that the nodes accept", async (t) => {
+    const own = await open({ memory: true, request: { valueBytesMax: 20_000 } });
+    t.after(() => own.close());
+    const queue = own.queue("large", text);
+    let size = 20_000;
+    while (!(await queue.enqueue("k", `"${"x".repeat(size)}"`).catch(() => false))) size -= 100;
+    const worker = work(t, queue, () => assert.fail("\u0001".repeat(5_000)), { retries: 0 });
+    await until("the failure", () => worker.failures.length > 0);
+    assert.deepEqual(worker.types(), ["dead-letter"]);
+  });
+
   test("fails with the error of onError", async () => {
     const queue = db.queue<null>(newName());
     await queue.enqueue("k", null);
@@ -484,6 +509,7 @@ describe("a worker", { concurrency: 8 }, () => {
 test("a queue returns the exact bytes of any codec", async () => {
   const queue = embedded.queue(newName(), bytes);
   const texts = ["", "1.0", "12345678901234567890", '{ "a": 1 }', '{"a":1}', "null", "\ufeff1"];
+  texts.push("[".repeat(100_000) + "]".repeat(100_000));
   for (const value of [Uint8Array.of(0xff, 0), ...texts.map((each) => text.encode(each))]) {
     await queue.enqueue("k", value);
     assert.deepEqual((await queue.get("k"))!.value, value);
@@ -518,6 +544,19 @@ test("a daily time occurs once on the days on which the clocks change", async ()
       assert.equal(Math.ceil((at - start) / 86_400_000), day);
     }
   }
+});
+
+test("an enqueue keeps to its timeout while it waits for the cluster's time", async () => {
+  const client = await RemoteClient.connect(cluster.addresses);
+  const rows = { copy: () => gate().opened, layout: () => client.layout(), close: async () => {} };
+  await remote.queue("silent").get("declared");
+  await using own = new StoreClass({
+    backend: client,
+    rows: rows as never,
+    status: async () => [],
+  });
+  const enqueued = own.queue("silent").enqueue("k", 1, { delayMs: 1, timeoutMs: 100 });
+  await assert.rejects(enqueued, { code: "TIMED_OUT" });
 });
 
 test("a queue refuses invalid input", async () => {

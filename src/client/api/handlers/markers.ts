@@ -60,9 +60,7 @@ async function enqueueChunk(to: Destination, chunk: Pending[], withValues: boole
     const body = (attempt: TransactionAttempt) => addJobs(to, attempt, chunk, withValues);
     await startTransaction(to.access, (attempt) => attempt, body, undefined);
   } catch (error) {
-    // `JSON.stringify` throws a RangeError for a value that is nested too deeply.
-    const isTooDeep = [error, (error as Error).cause].some((each) => each instanceof RangeError);
-    if (!(isTooDeep || GrammeError.is(error, "VALUE_TOO_LARGE")) || !withValues) throw error;
+    if (!GrammeError.is(error, "VALUE_TOO_LARGE") || !withValues) throw error;
     if (chunk.length === 1) return enqueueChunk(to, chunk, false);
     await enqueueChunk(to, chunk.slice(0, chunk.length >> 1), true);
     await enqueueChunk(to, chunk.slice(chunk.length >> 1), true);

@@ -2,7 +2,6 @@
 import { isQueue } from "../../../core/model/ring/index-definition.ts";
 import { bytes } from "../../request/codec.ts";
 import { BucketAccess } from "../buckets/bucket-access.ts";
-import { consumerRecords } from "../buckets/linearizable-bucket.ts";
 import type { StoreScope } from "../store-scope.ts";
 
 /** Returns the bucket of each queue in the catalogue, sorted by name. Its values are bytes. */
@@ -10,8 +9,5 @@ export function existingQueues(scope: StoreScope): readonly BucketAccess<unknown
   const { entries } = scope.journals!.rows.layout().catalogue;
   return entries
     .filter(([, settings]) => isQueue(settings))
-    .map(
-      ([name]) =>
-        new BucketAccess<unknown>({ scope, name, codec: bytes, records: consumerRecords }),
-    );
+    .map(([name]) => new BucketAccess<unknown>({ scope, name, codec: bytes }));
 }

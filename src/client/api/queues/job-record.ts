@@ -62,6 +62,12 @@ const RESERVED = encodePart(RESERVED_PART);
 const KEY_BYTES_MAX = 1_000;
 /** Every claim and renewal writes the value again, and adds fields to it. */
 const VALUE_BYTES_MAX = 8 * 2 ** 20;
+/** JSON with more arrays and objects may be nested too deeply for `JSON.stringify`. */
+const CONTAINERS_MAX = 1_000;
+/** Without the bit 0x20, this is the opening bracket. */
+const OPENING_BRACE = 0x7b;
+/** The fields that a worker adds, including the message of an error, fit into this. */
+const GROWTH = " ".repeat(4_096);
 const SET_IF_ABSENT = redisSignature<number>("setnx", "write");
 const ID_LENGTH = 20;
 
@@ -99,8 +105,10 @@ export function payloadOf(encoded: Uint8Array, key: Key): Payload {
     const hint = "Store the data in a bucket, and enqueue its key";
     throw new GrammeError("VALUE_TOO_LARGE", problem, { hint, key, needed: VALUE_BYTES_MAX, got });
   }
-  const text = utf8Decode(encoded);
-  const value = parseJson(text);
+  let containers = 0;
+  for (let at = 0; at < got; at++) if ((encoded[at]! | 0x20) === OPENING_BRACE) containers++;
+  const text = containers > CONTAINERS_MAX ? undefined : utf8Decode(encoded);
+  const value = text === undefined ? undefined : parseJson(text);
   // The codec must get its own bytes back, so JSON with other spacing or numbers is not kept so.
   if (value !== undefined && JSON.stringify(value) === text) return { value };
   return { base64: btoa(bytesToBinary(encoded)) };
@@ -133,7 +141,8 @@ export function inState(
 }
 
 export function putItem(key: Key, record: JobRecord, ttlMs = Infinity): AtomicItem {
-  return commandItem(key, callOf(REPLACE_SIGNATURE, { value: encodeJson(record), ttlMs }));
+  const value = utf8Encode(JSON.stringify(record));
+  return commandItem(key, callOf(REPLACE_SIGNATURE, { value, ttlMs }));
 }
 
 export function deleteItem(key: Key): AtomicItem {
@@ -145,7 +154,10 @@ export function deleteItem(key: Key): AtomicItem {
  * the key is taken, the new entry of the list matches no job, and a worker removes it.
  */
 export function addItems(key: Key, record: JobRecord): AtomicItem[] {
-  const add = commandItem(key, callOf(SET_IF_ABSENT, [encodeJson(record)]));
+  const text = JSON.stringify(record);
+  // A node with a low limit must refuse a large job now, and not its claim or its dead letter.
+  const padded = text.length > GROWTH.length ? text + GROWTH : text;
+  const add = commandItem(key, callOf(SET_IF_ABSENT, [utf8Encode(padded)]));
   if (record.turn === undefined) return [add];
   const entry = callOf(RPUSH_SIGNATURE, [
     binaryToBytes(record.turn + key.slice(tenantOf(key).length)),
@@ -176,10 +188,6 @@ export function newId(clock: ClientClock): string {
       .toString(32)
       .padStart(ID_LENGTH / 2, "0");
   return half() + half();
-}
-
-function encodeJson(record: JobRecord): Uint8Array {
-  return utf8Encode(JSON.stringify(record));
 }
 
 function parseJson(text: string | undefined): unknown {

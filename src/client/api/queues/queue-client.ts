@@ -12,8 +12,10 @@ import {
 import { decodeWith } from "../../request/codec.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { refuseInCallback } from "../../request/running-callback.ts";
+import { TimeBudget } from "../../request/time-budget.ts";
 import { toUserKey, type UserKey } from "../../request/user-key.ts";
 import type { BucketAccess } from "../buckets/bucket-access.ts";
+import { waitToStart } from "../buckets/declaration.ts";
 import { sendCommand } from "../key-request.ts";
 import { withValue } from "../listed-entry.ts";
 import { startTransaction } from "../run-transaction.ts";
@@ -70,11 +72,17 @@ export class QueueClient {
     const { delayMs, at, ...rest } = options;
     const callOptions = checkOptions("transaction", rest);
     refuseInCallback(this.#access.name);
-    const items = await this.enqueueItems(userKey, encoded, { delayMs, at });
+    const { clock } = this.#jobs;
+    const budget = new TimeBudget(callOptions.timeoutMs, clock);
+    let items: readonly AtomicItem[] = [];
+    const prepare = async () =>
+      (items = await this.enqueueItems(userKey, encoded, { delayMs, at }));
+    await waitToStart(prepare, callOptions, clock);
     const { key, body } = items[0] as { readonly key: Key; readonly body: CommandCall<number> };
-    if (items.length > 1) return this.#change(key, (job) => (job ? [] : items), callOptions);
+    const remaining = budget.withRemaining(callOptions);
+    if (items.length > 1) return this.#change(key, (job) => (job ? [] : items), remaining);
     // Unlike transactions, the commands of one tick share a request.
-    return (await sendCommand({ ...this.#access.bucket, key }, body, callOptions)) === 1;
+    return (await sendCommand({ ...this.#access.bucket, key }, body, remaining)) === 1;
   }
 
   async enqueueItems(userKey: UserKey, encoded: Uint8Array, time: JobTime): Promise<AtomicItem[]> {
@@ -83,14 +91,11 @@ export class QueueClient {
     const payload = payloadOf(encoded, key);
     const jobs = this.#jobs;
     await jobs.ready();
-    if (delayMs > 0) await jobs.readTime();
     const state = delayMs > 0 || at !== undefined ? "delayed" : "ready";
-    const record = inState(
-      key,
-      { id: newId(jobs.clock), ...payload },
-      state,
-      at ?? jobs.nowMs + delayMs,
-    );
+    if (state === "delayed") await jobs.readTime();
+    // A time in the past would make the job look late.
+    const dueAt = Math.max(at ?? 0, jobs.nowMs + delayMs);
+    const record = inState(key, { id: newId(jobs.clock), ...payload }, state, dueAt);
     return addItems(key, this.#keepsOrder(key) ? this.#withTurn(key, record) : record);
   }
 

@@ -44,7 +44,7 @@ type Outcome =
 export const BACKOFF_MS_MAX = 3_600_000;
 export const OUTAGE_PAUSE_MS = 1_000;
 const RENEWALS_PER_LEASE = 3;
-const MESSAGE_LENGTH_MAX = 1_000;
+const MESSAGE_LENGTH_MAX = 600;
 
 /** Returns the writes that record a failed attempt, and what they mean for the job. */
 export function afterFailure(

@@ -20,7 +20,7 @@ import { INDEX_PAGE_MAX } from "../../../core/protocol/index-page.ts";
 import { closed } from "../../request/call.ts";
 import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";
 import type { ClientClock } from "../../request/clock.ts";
-import { GrammeError } from "../../request/gramme-error.ts";
+import { type ErrorCode, GrammeError } from "../../request/gramme-error.ts";
 import { toUserKey } from "../../request/user-key.ts";
 import type { BucketAccess } from "../buckets/bucket-access.ts";
 import { sendCommand } from "../key-request.ts";
@@ -71,6 +71,12 @@ type TimedState = keyof typeof LIST_GAP_MS;
  */
 const SLEEP_MS_MAX = 60_000;
 const TIMED_PAGE = { first: 16, backlog: 256 };
+const JOB_ERRORS: readonly ErrorCode[] = [
+  "INVALID_ARGUMENT",
+  "VALUE_TOO_LARGE",
+  "WRONG_TYPE",
+  "DAMAGED",
+];
 const SPREAD_MAX = 16;
 /** A job whose lease has expired this often may be what ends its workers. */
 const SUSPECT_EXPIRIES = 2;
@@ -201,7 +207,7 @@ export class Worker implements JobContext {
     }
   }
 
-  /** Runs a step for each job. A job that the nodes refuse must not stop the others. */
+  /** Runs a step for each job. A record that is invalid or too large must not stop the others. */
   async #forEach(
     listed: readonly Listed[],
     step: (key: Key) => Promise<boolean>,
@@ -209,7 +215,8 @@ export class Worker implements JobContext {
     const results = await Promise.allSettled(listed.map(({ key }) => step(key)));
     return results.map((result, at) => {
       if (result.status === "fulfilled") return result.value;
-      if (!GrammeError.is(result.reason, "VALUE_TOO_LARGE")) throw result.reason;
+      const isOfJob = !GrammeError.is(result.reason) || JOB_ERRORS.includes(result.reason.code);
+      if (!isOfJob) throw result.reason;
       this.report("outage", result.reason, listed[at]!.key);
       return false;
     });
