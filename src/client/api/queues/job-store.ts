@@ -64,7 +64,7 @@ interface TimeReading {
 
 const NUMBER_LENGTH = encodeEntry([0]).length;
 const BATCH_MAX = { items: 256, bytes: 256 * 1024 };
-const READING = { ageMsMax: 60_000, jumpMs: 100 };
+const READING = { ageMsMax: 60_000, errorMsMax: 100 };
 /** These say nothing about a job, although a client does not retry them by itself. */
 const OUTAGE_CODES: readonly ErrorCode[] = [
   "TIMED_OUT",
@@ -139,22 +139,18 @@ export class JobStore {
     return wallMs + Math.floor(this.clock.now() - receivedAt);
   }
 
-  /** The client's wall time, corrected as far as the last reading of a node contradicts it. */
+  /** A time that the cluster has not passed. Without a reading, it is the client's wall time. */
   get nowMs(): number {
-    const own = wallMsOf(this.access.scope.backend);
-    if (this.#reading === undefined) return own;
+    if (this.#reading === undefined) return wallMsOf(this.access.scope.backend);
     const { wallMs, sentAt } = this.#reading;
-    return Math.min(
-      Math.max(own, this.reachedMs),
-      wallMs + 1 + Math.ceil(this.clock.now() - sentAt),
-    );
+    return wallMs + 1 + Math.ceil(this.clock.now() - sentAt);
   }
 
   /** Makes `nowMs` the cluster's time, even if the client's clock has jumped since it connected. */
   async readTime(retries: CallRetries = new CallRetries(this.rows)): Promise<void> {
-    const { receivedAt = -Infinity, skewMs = 0 } = this.#reading ?? {};
-    const isRecent = this.clock.now() - receivedAt < READING.ageMsMax;
-    if (isRecent && Math.abs(this.#skewMs - skewMs) < READING.jumpMs) return;
+    const { sentAt = -Infinity, receivedAt = 0, skewMs = 0 } = this.#reading ?? {};
+    const errorMs = receivedAt - sentAt + Math.abs(this.#skewMs - skewMs);
+    if (this.clock.now() - sentAt < READING.ageMsMax && errorMs < READING.errorMsMax) return;
     this.#reading = undefined;
     const selection = { ...selectionOf(this.#index, QUEUE_INDEX, {}), to: "" };
     const { members, query } = new IndexPage(this.rows.layout(), selection, undefined, 1);
