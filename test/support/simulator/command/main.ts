@@ -5,6 +5,7 @@
  *     --seeds 1..1000      many runs: their totals and the seeds that failed
  *     --elastic --ordered  kinds of run, which `run-kinds.ts` lists
  *     --mixed              each seed draws its kinds
+ *     --queues             runs of the queue API, which `queues/run.ts` describes
  *     --shrink             minimize the first failing run
  *     --inject-bug <name>  inject a known bug that the checkers must find
  *
@@ -15,6 +16,8 @@ import { randomInt } from "node:crypto";
 import { availableParallelism } from "node:os";
 import { CommanderError, InvalidArgumentError, Option, type Command } from "commander";
 import { INJECTED_BUGS } from "../bugs/index.ts";
+import { QUEUE_BUGS } from "../queues/bugs.ts";
+import type { QueueRunResult } from "../queues/run.ts";
 import { runSeed, type RunResult, type Verdict } from "../runner/run.ts";
 import { conflictsOf, RUN_KIND_NAMES, RUN_KINDS, type RunKind } from "../runner/run-kinds.ts";
 import { shrink } from "../runner/shrink.ts";
@@ -27,8 +30,9 @@ import { CliCommand, groupFlags } from "#src/cli/shared/help.ts";
 import { rejectFlags } from "#src/cli/shared/ignored-input.ts";
 import { print, printJson, printStderr, formatTable } from "#src/cli/shared/output.ts";
 import { Progress } from "#src/cli/shared/progress.ts";
-import { checkedRun, kindsOf, optionsOf, injectBug, type SimPlan } from "./plan.ts";
+import { checkedRun, kindsOf, optionsOf, injectBug, type QueuePlan, type SimPlan } from "./plan.ts";
 import { runSeeds, type SeedRange } from "./pool.ts";
+import { checkedQueueRun, printQueueRuns } from "./queue-runs.ts";
 import { printRun, printSweep, runDocument, sweepDocument } from "./report.ts";
 
 interface SimFlags {
@@ -38,6 +42,7 @@ interface SimFlags {
   readonly seeds?: SeedRange;
   readonly jobs: number;
   readonly mixed?: true;
+  readonly queues?: true;
   readonly nodes?: number;
   readonly duration?: number;
   readonly injectBug?: string;
@@ -63,7 +68,7 @@ function defineSim(command: Command): void {
     "--inject-bug <name>",
     "inject a known bug that the checkers must find",
   ).argParser((name) => {
-    if (INJECTED_BUGS.has(name)) return name;
+    if (INJECTED_BUGS.has(name) || QUEUE_BUGS.has(name)) return name;
     throw new InvalidArgumentError("Run npm run sim -- --list-bugs for the names.");
   });
   command
@@ -84,7 +89,10 @@ function defineSim(command: Command): void {
     const option = new Option(`--${kind}`, RUN_KINDS[kind].description);
     command.addOption(option.conflicts(conflictsOf(kind).map(attributeOf)));
   }
+  const queues = new Option("--queues", "run producers and workers of a queue, and nothing else");
+  const others = ["mixed", "nodes", "duration", "shrink", "json"];
   command
+    .addOption(queues.conflicts([...others, ...RUN_KIND_NAMES.map(attributeOf)]))
     .addOption(
       new Option("--nodes <count>", "cluster size (default: chosen by the seed)")
         .argParser(integerIn(2, 100))
@@ -108,7 +116,7 @@ function defineSim(command: Command): void {
       "13 an event required for coverage never occurred.",
   );
   groupFlags(command, [
-    { heading: "Kinds of run", common: flagsOf(["mixed", ...RUN_KIND_NAMES]).join(" ") },
+    { heading: "Kinds of run", common: flagsOf(["mixed", ...RUN_KIND_NAMES, "queues"]).join(" ") },
     {
       heading: "Debugging",
       common: "--inject-bug --list-bugs --check-determinism --shrink --trace",
@@ -128,8 +136,15 @@ function defineSim(command: Command): void {
     if (flags.listBugs) rejectFlags(command, runFlags, "has no effect with --list-bugs");
     if (flags.seeds === undefined) rejectFlags(command, ["--jobs"], "requires --seeds");
     else rejectFlags(command, ["--trace"], "shows one run, so it requires --seed and not --seeds");
-    await simulate(flags);
+    rejectBugOfOtherKind(command, flags);
+    await (flags.queues ? simulateQueues(flags) : simulate(flags));
   });
+}
+
+function rejectBugOfOtherKind(command: Command, { injectBug: name, queues }: SimFlags): void {
+  if (name === undefined || QUEUE_BUGS.has(name) === (queues === true)) return;
+  const problem = queues ? "names no bug of queues" : "needs --queues for this bug";
+  rejectFlags(command, ["--inject-bug"], problem);
 }
 
 /** Returns the name under which the parser stores the flag of a kind, which is in camel case. */
@@ -148,6 +163,29 @@ async function simulate(flags: SimFlags): Promise<void> {
   };
   if (flags.seeds !== undefined) return simulateMany(flags.seeds, plan, flags);
   return simulateOne(flags.seed ?? randomInt(SEED_MAX), plan, flags);
+}
+
+async function simulateQueues(flags: SimFlags): Promise<void> {
+  const { seeds, seed = randomInt(SEED_MAX), jobs, trace, injectBug: injected } = flags;
+  const plan: QueuePlan = { kinds: "queues", injected, twice: flags.checkDeterminism === true };
+  const results: QueueRunResult[] = [];
+  const startedAt = performance.now();
+  if (seeds === undefined) {
+    const write = (line: string): void => {
+      if (trace === true || (trace !== undefined && line.includes(trace))) print(line);
+    };
+    results.push(await checkedQueueRun(seed, plan, write));
+  } else {
+    const progress = new Progress(seeds.to - seeds.from + 1, "seeds");
+    await runSeeds(seeds, { plan, jobs }, (result: QueueRunResult) => {
+      results.push(result);
+      progress.step("");
+    });
+    progress.end();
+  }
+  const findings = results.flatMap((result) => result.findings);
+  process.exitCode = exitCodeOfSweep(findings, []);
+  printQueueRuns(results, plan, performance.now() - startedAt);
 }
 
 function simulateOne(seed: number, plan: SimPlan, flags: SimFlags): void {
@@ -173,7 +211,7 @@ async function simulateMany(seeds: SeedRange, plan: SimPlan, flags: SimFlags): P
   const failures: RunResult[] = [];
   const startedAt = performance.now();
   const progress = new Progress(seeds.to - seeds.from + 1, "seeds");
-  await runSeeds(seeds, { plan, jobs: flags.jobs }, (result) => {
+  await runSeeds(seeds, { plan, jobs: flags.jobs }, (result: RunResult) => {
     totals.add(result);
     if (result.verdict !== "ok") failures.push(result);
     const last = failures.at(-1);
@@ -198,7 +236,10 @@ async function simulateMany(seeds: SeedRange, plan: SimPlan, flags: SimFlags): P
  * Returns the exit code of the most severe verdict. A sweep without failures still fails if
  * required coverage is missing.
  */
-function exitCodeOfSweep(failures: readonly RunResult[], missing: readonly string[]): number {
+function exitCodeOfSweep(
+  failures: readonly { readonly verdict: Verdict }[],
+  missing: readonly string[],
+): number {
   const verdicts = new Set(failures.map(({ verdict }) => verdict));
   const worst = (["crash", "safety", "liveness"] as const).find((each) => verdicts.has(each));
   if (worst !== undefined) return EXIT_BY_VERDICT[worst];
@@ -238,7 +279,7 @@ function traceOptions({ trace, json }: SimFlags): Parameters<typeof checkedRun>[
 }
 
 function listInjected(json: boolean): void {
-  const bugs = [...INJECTED_BUGS].map(([name, { description, checker }]) => {
+  const bugs = [...INJECTED_BUGS, ...QUEUE_BUGS].map(([name, { description, checker }]) => {
     return { name, description, checker };
   });
   if (json) return printJson(bugs);

@@ -19,6 +19,8 @@ export interface SimPlan {
   readonly twice: boolean;
 }
 
+export type QueuePlan = Pick<SimPlan, "injected" | "twice"> & { readonly kinds: "queues" };
+
 export function kindsOf(seed: number, { kinds }: SimPlan): readonly RunKind[] {
   return kinds === "mixed" ? drawKinds(seed) : kinds;
 }

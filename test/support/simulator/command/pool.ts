@@ -3,18 +3,17 @@
  * long run does not delay the others. Results arrive in no particular order.
  */
 import { Worker } from "node:worker_threads";
-import type { RunResult } from "../runner/run.ts";
-import type { SimPlan } from "./plan.ts";
+import type { QueuePlan, SimPlan } from "./plan.ts";
 
 export interface SeedRange {
   readonly from: number;
   readonly to: number;
 }
 
-export async function runSeeds(
+export async function runSeeds<Result>(
   { from, to }: SeedRange,
-  work: { readonly plan: SimPlan; readonly jobs: number },
-  onResult: (result: RunResult) => void,
+  work: { readonly plan: SimPlan | QueuePlan; readonly jobs: number },
+  onResult: (result: Result) => void,
 ): Promise<void> {
   let next = from;
   const worker = (): Promise<void> =>
@@ -26,7 +25,7 @@ export async function runSeeds(
         if (next <= to) thread.postMessage(next++);
         else void thread.terminate().then(() => resolve(), reject);
       };
-      thread.on("message", (result: RunResult) => {
+      thread.on("message", (result: Result) => {
         onResult(result);
         sendNext();
       });

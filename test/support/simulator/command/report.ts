@@ -151,12 +151,12 @@ function printSmallest(smallest: RunResult): void {
   printOutcome(smallest);
 }
 
-function formatFinding({ checker, detail }: Finding): string {
+export function formatFinding({ checker, detail }: Finding): string {
   return `${colorize("red", checker)} ${detail}`;
 }
 
 /** Formats the entries as `name count`, sorted by name and wrapped to the line width. */
-function formatCounts(entries: Iterable<readonly [string, number | string]>): string {
+export function formatCounts(entries: Iterable<readonly [string, number | string]>): string {
   const shown = [...entries].map(([name, count]) => `${name} ${count}`).sort();
   const lines: string[] = [];
   for (const part of shown) {

@@ -1,0 +1,88 @@
+/**
+ * What the application of a queue run has done and seen. The checkers read nothing else. All times
+ * are true wall times, and the end of a call without a known outcome is `Infinity`.
+ */
+import type { QueueRunOptions } from "./options.ts";
+
+export interface Call {
+  /** The key as JSON. */
+  readonly key: string;
+  readonly tenant: string;
+  readonly invokedAt: number;
+  endedAt: number;
+  /** A call that has `committed` was part of a transaction, which does not report its effect. */
+  outcome: "true" | "false" | "committed" | "failed" | "unknown";
+}
+
+export interface Enqueue extends Call {
+  /** The value of the job, which no other job has. */
+  readonly name: string;
+  /** A transaction also appends the name to the tenant's list `enqueued`. */
+  readonly isInTransaction: boolean;
+  readonly dueAt: number;
+  /** A `probe` finds idle workers. A `bystander` finds them busy with another tenant. */
+  readonly role: "ordinary" | "probe" | "bystander";
+}
+
+/** One call of a handler. */
+export interface Attempt {
+  readonly name: string;
+  readonly tenant: string;
+  readonly id: string;
+  readonly number: number;
+  readonly startedAt: number;
+  /** When the handler returned, threw, called `complete`, was aborted or was killed. */
+  endedAt: number;
+  /** When the process last ran before that. It is earlier if the attempt ended with a pause. */
+  activeUntil: number;
+  end: "returned" | "threw" | "completing" | "completed" | "aborted" | "killed" | undefined;
+  hasTimedOut: boolean;
+}
+
+export interface DeadLetter {
+  readonly name: string;
+  readonly failures: number;
+  readonly error: string | undefined;
+}
+
+/** The data of one tenant at the end of the run. */
+export interface TenantData {
+  readonly enqueued: readonly string[];
+  /** Each call of `complete` appends the index of its attempt, and adds 1 to the counter. */
+  readonly completed: readonly number[];
+  readonly counter: number;
+}
+
+export class QueueHistory {
+  readonly options: QueueRunOptions;
+  readonly enqueues: Enqueue[] = [];
+  readonly cancels: Call[] = [];
+  readonly replays: Call[] = [];
+  readonly attempts: Attempt[] = [];
+  /** The errors that no fault explains, such as the failure of `work`. */
+  readonly errors: string[] = [];
+  /** When all faults had ended, and the cluster had recovered. */
+  healthyAt: number = Infinity;
+  /** The period in which the schedule and some worker ran without faults. */
+  scheduled: { readonly from: number; readonly to: number } = { from: 0, to: 0 };
+  readonly deadLetters: DeadLetter[] = [];
+  readonly data: Map<string, TenantData> = new Map();
+  idleQueries = 0;
+  /** The keys of the queue's bucket, after all jobs have ended and dead letters were discarded. */
+  readonly remainingKeys: string[] = [];
+
+  constructor(options: QueueRunOptions) {
+    this.options = options;
+  }
+}
+
+/** The name of the job that a schedule enqueues for a time. */
+export function occurrenceName(at: number): string {
+  return `@${at}`;
+}
+
+export function occurrenceTime(name: string): number | undefined {
+  return name.startsWith("@") ? Number(name.slice(1)) : undefined;
+}
+
+export const HANDLER_ERROR = "the handler has failed";
