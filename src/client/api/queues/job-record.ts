@@ -47,7 +47,7 @@ export interface JobRecord extends Payload {
   /** Identifies the claim of a running job. */
   readonly claim?: string | undefined;
   /** Identifies the entry of an ordered job in its tenant's list. A schedule has any text. */
-  readonly turn?: string | undefined;
+  readonly entryId?: string | undefined;
   /** Whether an ordered job waits for `at`. Otherwise `at` may come from a wrong clock. */
   readonly isDelayed?: true | undefined;
   readonly cron?: string | undefined;
@@ -158,17 +158,20 @@ export function addItems(key: Key, record: JobRecord): AtomicItem[] {
   // A node with a low limit must refuse a large job now, and not its claim or its dead letter.
   const padded = text.length > GROWTH.length ? text + GROWTH : text;
   const add = commandItem(key, callOf(SET_IF_ABSENT, [utf8Encode(padded)]));
-  if (record.turn === undefined) return [add];
+  if (record.entryId === undefined) return [add];
   const entry = callOf(RPUSH_SIGNATURE, [
-    binaryToBytes(record.turn + key.slice(tenantOf(key).length)),
+    binaryToBytes(record.entryId + key.slice(tenantOf(key).length)),
   ]);
   return [add, commandItem(internalKey(key, "order"), entry), triggerItem(key)];
 }
 
 /** Decodes an entry of the list that has this key. */
-export function orderEntryOf(list: Key, entry: Uint8Array): { turn: string; key: Key } {
+export function orderEntryOf(list: Key, entry: Uint8Array): { entryId: string; key: Key } {
   const text = bytesToBinary(entry);
-  return { turn: text.slice(0, ID_LENGTH), key: (tenantOf(list) + text.slice(ID_LENGTH)) as Key };
+  return {
+    entryId: text.slice(0, ID_LENGTH),
+    key: (tenantOf(list) + text.slice(ID_LENGTH)) as Key,
+  };
 }
 
 /** Returns the write that must go with every change of a tenant's list, or the end of its head. */
@@ -177,8 +180,8 @@ export function triggerItem(key: Key): AtomicItem {
 }
 
 /** Returns the writes that remove a job, or replace it with a dead letter. */
-export function endItems(key: Key, { turn }: JobRecord, last = deleteItem(key)): AtomicItem[] {
-  return turn === undefined ? [last] : [last, triggerItem(key)];
+export function endItems(key: Key, { entryId }: JobRecord, last = deleteItem(key)): AtomicItem[] {
+  return entryId === undefined ? [last] : [last, triggerItem(key)];
 }
 
 /** Returns 100 random bits. */

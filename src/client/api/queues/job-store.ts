@@ -146,11 +146,13 @@ export class JobStore {
     return wallMs + 1 + Math.ceil(this.clock.now() - sentAt);
   }
 
-  /** Makes `nowMs` the cluster's time, even if the client's clock has jumped since it connected. */
-  async readTime(retries: CallRetries = new CallRetries(this.rows)): Promise<void> {
+  /** Returns the cluster's time, even if the client's clock has jumped since it connected. */
+  async readTime(retries: CallRetries = new CallRetries(this.rows)): Promise<number> {
     const { sentAt = -Infinity, receivedAt = 0, skewMs = 0 } = this.#reading ?? {};
     const errorMs = receivedAt - sentAt + Math.abs(this.#skewMs - skewMs);
-    if (this.clock.now() - sentAt < READING.ageMsMax && errorMs < READING.errorMsMax) return;
+    if (this.clock.now() - sentAt < READING.ageMsMax && errorMs < READING.errorMsMax) {
+      return this.nowMs;
+    }
     this.#reading = undefined;
     const selection = { ...selectionOf(this.#index, QUEUE_INDEX, {}), to: "" };
     const { members, query } = new IndexPage(this.rows.layout(), selection, undefined, 1);
@@ -162,7 +164,7 @@ export class JobStore {
       Promise.all(asked).then(() => resolve(), reject);
     }).finally(() => (this.#readingTime = undefined));
     await this.#readingTime;
-    if (this.#reading !== undefined) return;
+    if (this.#reading !== undefined) return this.nowMs;
     if (await retries.wait()) return this.readTime(retries);
     const problem = "no node has reported the cluster's time, from which a delay counts";
     throw new GrammeError("UNAVAILABLE", problem, { retryable: true });

@@ -92,11 +92,11 @@ export class QueueClient {
     const jobs = this.#jobs;
     await jobs.ready();
     const state = delayMs > 0 || at !== undefined ? "delayed" : "ready";
-    if (state === "delayed") await jobs.readTime();
+    const nowMs = state === "delayed" ? await jobs.readTime() : jobs.nowMs;
     // A time in the past would make the job look late.
-    const dueAt = Math.max(at ?? 0, jobs.nowMs + delayMs);
+    const dueAt = Math.max(at ?? 0, nowMs + delayMs);
     const record = inState(key, { id: newId(jobs.clock), ...payload }, state, dueAt);
-    return addItems(key, this.#keepsOrder(key) ? this.#withTurn(key, record) : record);
+    return addItems(key, this.#keepsOrder(key) ? this.#withEntry(key, record) : record);
   }
 
   async cancelItems(userKey: UserKey): Promise<AtomicItem[]> {
@@ -151,10 +151,10 @@ export class QueueClient {
     const key = jobKeyOf(this.#access.name, userKey);
     return this.#change(key, (job) => {
       if (job?.state !== "dead") return [];
-      const { id, value, base64, turn } = job;
+      const { id, value, base64, entryId } = job;
       const record = inState(key, { id, value, base64 }, "ready", this.#jobs.nowMs);
-      // A new turn keeps the job from matching its old entry, which may still be in the list.
-      return [deleteItem(key), ...addItems(key, turn ? this.#withTurn(key, record) : record)];
+      // A new entry ID keeps the job from matching its old entry, which may still be in the list.
+      return [deleteItem(key), ...addItems(key, entryId ? this.#withEntry(key, record) : record)];
     });
   }
 
@@ -167,11 +167,10 @@ export class QueueClient {
     checkNames("schedule", options, SCHEDULE_OPTIONS);
     const { timeZone = "UTC" } = options;
     const key = this.#scheduleKey(name);
-    const fields = { cron, timeZone, turn: this.#isOrdered ? "any" : undefined };
+    const fields = { cron, timeZone, entryId: this.#isOrdered ? "any" : undefined };
     const declared = { ...fields, ...payloadOf(encoded, key) };
     await this.#jobs.ready();
-    await this.#jobs.readTime();
-    const first = await nextTimeOf(cron, timeZone, this.#jobs.nowMs);
+    const first = await nextTimeOf(cron, timeZone, await this.#jobs.readTime());
     if (first === undefined) throw invalidOption("cron", "an expression with a future time", cron);
     await this.#change(key, (old) => {
       // A process that starts must neither skip a time that is due, nor repeat one.
@@ -195,10 +194,10 @@ export class QueueClient {
     return this.#isOrdered && kindOf(key) === "tuple";
   }
 
-  #withTurn(key: Key, record: JobRecord): JobRecord {
+  #withEntry(key: Key, record: JobRecord): JobRecord {
     const isDelayed = record.state === "delayed" || undefined;
-    const turn = newId(this.#jobs.clock);
-    return inState(key, { ...record, turn, isDelayed }, "waiting", record.at);
+    const entryId = newId(this.#jobs.clock);
+    return inState(key, { ...record, entryId, isDelayed }, "waiting", record.at);
   }
 
   #scheduleKey(name: string): Key {

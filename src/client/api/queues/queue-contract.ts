@@ -41,7 +41,7 @@ export interface TransactionQueue<Input, K extends UserKey = UserKey> {
 
 /**
  * - `delayed`: the job waits for its time, or for its next retry.
- * - `waiting`: the job is ordered, and has not had its turn yet.
+ * - `waiting`: the job is ordered, and has not started yet.
  * - `ready`: the job waits for a worker.
  * - `running`: a worker has claimed the job.
  * - `dead`: the job is a dead letter.

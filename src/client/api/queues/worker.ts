@@ -3,19 +3,16 @@
  *
  *     scheduled ─▶ enqueues a job
  *     delayed ──── its time ──▶ ready ── claim ──▶ running ── returns ──▶ removed
- *        ▲        waiting ──── its turn ─────────▶    │
+ *        ▲        waiting ──── the head ─────────▶    │
  *        └──────── throws, or the lease expires ──────┴── no retry left ──▶ dead
  *
  * One loop claims ready jobs. One loop for each state with a time moves the jobs whose time has
  * come. Every step is a conditional write, so workers need to know nothing of each other.
  */
-import { callOf } from "../../../core/commands/command.ts";
-import { READ_RANGE_SIGNATURE, REMOVE_PARTS_SIGNATURE } from "../../../core/commands/signatures.ts";
 import { TTL_MS_MAX } from "../../../core/model/ring/catalogue.ts";
 import { AFTER_ALL, entryAt } from "../../../core/model/ring/index-entry.ts";
 import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
 import { encodePart } from "../../../core/model/ring/tuple.ts";
-import { commandItem } from "../../../core/protocol/atomic-batch.ts";
 import { INDEX_PAGE_MAX } from "../../../core/protocol/index-page.ts";
 import { closed } from "../../request/call.ts";
 import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";
@@ -23,16 +20,14 @@ import type { ClientClock } from "../../request/clock.ts";
 import { type ErrorCode, GrammeError } from "../../request/gramme-error.ts";
 import { toUserKey } from "../../request/user-key.ts";
 import type { BucketAccess } from "../buckets/bucket-access.ts";
-import { sendCommand } from "../key-request.ts";
 import { pause } from "../named-consumer.ts";
+import { advanceOrder } from "./job-order.ts";
 import {
   addItems,
   deleteItem,
   inState,
-  internalKey,
   isInternal,
   newId,
-  orderEntryOf,
   putItem,
   tenantOf,
 } from "./job-record.ts";
@@ -66,9 +61,7 @@ const OPTIONS: ReadonlySet<string> = new Set([...Object.keys(SETTINGS), "signal"
 const LIST_GAP_MS = { delayed: 50, scheduled: 200, running: 500 } as const;
 type TimedState = keyof typeof LIST_GAP_MS;
 
-/**
- * Nothing sleeps longer, so a jump of the time or a deleted record delays a job by at most this.
- */
+/** Nothing sleeps longer, so a jump of the cluster's time delays a job by at most this. */
 const SLEEP_MS_MAX = 60_000;
 const TIMED_PAGE = { first: 16, backlog: 256 };
 const JOB_ERRORS: readonly ErrorCode[] = [
@@ -77,6 +70,8 @@ const JOB_ERRORS: readonly ErrorCode[] = [
   "WRONG_TYPE",
   "DAMAGED",
 ];
+/** A page has room for this many jobs that a replica lists, but that are no longer ready. */
+const OUTDATED_POSITIONS = 16;
 const SPREAD_MAX = 16;
 /** A job whose lease has expired this often may be what ends its workers. */
 const SUSPECT_EXPIRIES = 2;
@@ -254,7 +249,7 @@ export class Worker implements JobContext {
       return ready.wait(this.jobs.clock, Infinity);
     }
     if (this.#after === undefined) this.#needsAnotherCycle = false;
-    const share = this.#freeCount + TIMED_PAGE.first;
+    const share = this.#freeCount + OUTDATED_POSITIONS;
     const limit = Math.min(share * this.#spread, INDEX_PAGE_MAX);
     const { listed, hasMore } = await this.jobs.list("ready", { limit, after: this.#after });
     if (this.#isStopping) return;
@@ -303,7 +298,9 @@ export class Worker implements JobContext {
     try {
       const job = await this.jobs.read(key);
       if (job?.record.state !== "ready") return false;
-      return await (isInternal(key) ? this.#advanceOrder(job, start) : start(job));
+      if (!isInternal(key)) return await start(job);
+      await advanceOrder(this.jobs, job, start);
+      return true;
     } finally {
       if (ended === undefined) this.#count(key, -1);
       void ended?.then(() => {
@@ -339,51 +336,6 @@ export class Worker implements JobContext {
     });
     this.#running.set(running, ended);
     return { ended };
-  }
-
-  /**
-   * Handles the trigger of a tenant: removes the entries of ended jobs from the start of its list,
-   * and starts the first other job. That job stays the first until it ends, because entries are
-   * only appended, so its claim needs no further check.
-   */
-  async #advanceOrder(
-    trigger: StoredJob,
-    start: (job: StoredJob) => Promise<boolean>,
-  ): Promise<boolean> {
-    const { jobs } = this;
-    const key = internalKey(trigger.key, "order");
-    const range = { by: "rank", start: 0, stop: TIMED_PAGE.backlog } as const;
-    const names: string[] = [];
-    let head: StoredJob | undefined;
-    let isEnd = false;
-    // Usually the first entry is that of the job which has just ended, and the second is the head.
-    for (let limit = 2; head === undefined && !isEnd && limit < range.stop; limit *= 8) {
-      const query = callOf(READ_RANGE_SIGNATURE, { dataType: "list", range: { ...range, limit } });
-      const { parts } = await sendCommand({ ...jobs.access.bucket, key }, query, {});
-      const entries = parts.map(([, value]) => orderEntryOf(key, value));
-      const found = await Promise.all(entries.map((entry) => jobs.read(entry.key)));
-      const at = found.findIndex(
-        (job, each) => job?.record.turn === entries[each]!.turn && job.record.state !== "dead",
-      );
-      names.splice(0, Infinity, ...parts.slice(0, at < 0 ? Infinity : at).map(([name]) => name));
-      [head, isEnd] = [found[at], parts.length < limit];
-    }
-    const steps: Promise<unknown>[] = [];
-    if (names.length > 0) {
-      const removal = callOf(REMOVE_PARTS_SIGNATURE, { dataType: "list", names });
-      steps.push(jobs.write(undefined, [commandItem(key, removal)]));
-    }
-    // These writes fail if a job has been added or has ended since the trigger was read.
-    if (head !== undefined) {
-      const { state, at, isDelayed = false } = head.record;
-      const isEarly = state === "waiting" && isDelayed && at > jobs.reachedMs;
-      const wakesAt = isEarly ? at : Math.max(at, jobs.nowMs) + SLEEP_MS_MAX;
-      steps.push(jobs.write(trigger, [putItem(trigger.key, inState(key, {}, "delayed", wakesAt))]));
-      if (state === "waiting" && !isEarly) steps.push(start(head));
-    } else if (isEnd) steps.push(jobs.write(trigger, [deleteItem(trigger.key)]));
-    await Promise.allSettled(steps);
-    await Promise.all(steps);
-    return true;
   }
 
   // Jobs with a time
@@ -449,15 +401,15 @@ export class Worker implements JobContext {
   /** One write enqueues the job and advances the schedule, so each time has one job. */
   async #enqueueOccurrence(schedule: StoredJob): Promise<boolean> {
     const { jobs } = this;
-    const { at, cron, timeZone, turn, value, base64 } = schedule.record;
+    const { at, cron, timeZone, entryId, value, base64 } = schedule.record;
     const key = (tenantOf(schedule.key) + encodePart(at)) as Key;
-    const job = { id: newId(jobs.clock), turn: turn && newId(jobs.clock), value, base64 };
+    const job = { id: newId(jobs.clock), entryId: entryId && newId(jobs.clock), value, base64 };
     const next = await nextTimeOf(cron!, timeZone!, Math.max(at, jobs.reachedMs));
     const advance =
       next === undefined
         ? deleteItem(schedule.key)
         : putItem(schedule.key, { ...schedule.record, at: next });
-    const items = addItems(key, inState(key, job, turn ? "waiting" : "ready", at));
+    const items = addItems(key, inState(key, job, entryId ? "waiting" : "ready", at));
     return !!(await jobs.write(schedule, [advance, ...items]));
   }
 }
