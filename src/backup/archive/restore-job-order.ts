@@ -5,7 +5,7 @@
  */
 import { internalKey, isInternal, triggerItem } from "../../client/api/queues/job-record.ts";
 import { callOf } from "../../core/commands/command.ts";
-import { RPUSH_SIGNATURE } from "../../core/commands/signatures.ts";
+import { LPUSH_SIGNATURE } from "../../core/commands/signatures.ts";
 import { isQueue } from "../../core/model/ring/index-definition.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import type { KeyClient } from "./key-client.ts";
@@ -32,16 +32,19 @@ export class JobOrderRestore {
   async restoreList(saved: SavedKey, exact: boolean, dryRun: boolean): Promise<KeyRestoreResult> {
     const client = this.#client;
     const result = await restoreThroughLog(client, saved, { overwrite: exact, dryRun });
-    const appends = result === "changed" || result === "deleted";
-    if (dryRun) return appends ? "replaced" : result;
+    const prepends = result === "changed" || result === "deleted";
+    if (dryRun) return prepends ? "replaced" : result;
+    // The saved jobs are older than those of the cluster, so their entries must come first.
     // A repeated entry does no harm, because its job has ended by the time it is the first.
-    const parts = appends ? contentOf(saved.record, saved.chunks, Date.now())!.parts : [];
+    const parts = prepends
+      ? contentOf(saved.record, saved.chunks, Date.now())!.parts.toReversed()
+      : [];
     for (let at = 0; at < parts.length; at += PAGE_ENTRIES) {
       const entries = parts.slice(at, at + PAGE_ENTRIES).map(([, entry]) => entry);
-      await client.run(saved.key, callOf(RPUSH_SIGNATURE, entries));
+      await client.run(saved.key, callOf(LPUSH_SIGNATURE, entries));
     }
     const trigger = triggerItem(saved.key);
     if (trigger.operation === "mutate") await client.run(trigger.key, trigger.body);
-    return appends ? "replaced" : result;
+    return prepends ? "replaced" : result;
   }
 }

@@ -17,6 +17,7 @@ import {
   replacementBy,
 } from "../../core/model/ring/catalogue.ts";
 import { movesKeys } from "../../core/model/ring/groups.ts";
+import { isQueue, QUEUE_INDEXES } from "../../core/model/ring/index-definition.ts";
 import { configureWithProgress } from "../kv/configure.ts";
 import { bucketOf } from "../kv/scan.ts";
 import { printStderr } from "../shared/output.ts";
@@ -72,8 +73,11 @@ export async function restoreKinds(
   }
 }
 
-function neededByKeys({ kind, conflicts, group, r, w, quorums }: BucketSettings): BucketSettings {
-  return changedSettings({}, { kind, conflicts, group, r, w, quorums });
+/** A bucket that has keys cannot become a queue, so a queue needs its index first. */
+function neededByKeys(settings: BucketSettings): BucketSettings {
+  const { kind, conflicts, group, r, w, quorums } = settings;
+  const indexes = isQueue(settings) ? QUEUE_INDEXES : undefined;
+  return changedSettings({}, { kind, conflicts, group, r, w, quorums, indexes });
 }
 
 function isSame(one: BucketSettings, other: BucketSettings): boolean {

@@ -83,3 +83,24 @@ test("backup: ordered jobs run even if their queue is in use during the restore"
     });
   });
 });
+
+test("backup: restored ordered jobs come first, and a prefix is enough to restore a queue", async () => {
+  await withDev(["--memory"], 2, async (dev) => {
+    await using db = await connect(dev.addresses);
+    const [tenant] = TENANTS as [string];
+    const restore = ["restore", dir, "--bucket", "hooks", "--prefix", JSON.stringify([tenant])];
+    await dev.json(restore);
+    const hooks = db.queue<number>("hooks", undefined, { ordered: true });
+    const stop = new AbortController();
+    await hooks.work(({ value }) => value === IDS[1] && stop.abort(), { signal: stop.signal });
+    await hooks.enqueue([tenant, 9], 9);
+    await dev.json([...restore, "--overwrite"]);
+    await withWorker(hooks, async (seen) => {
+      await eventually("the jobs have run", async () => assert.equal(seen.length, 4));
+      assert.deepEqual(
+        seen.map(({ value }) => value),
+        [...IDS, 9],
+      );
+    });
+  });
+});
