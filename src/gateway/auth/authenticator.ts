@@ -7,7 +7,6 @@
  * Without a token file, every request gets full access.
  */
 import { ExpectedError } from "../../core/base/expected-error.ts";
-import { Catalogue } from "../../core/model/ring/catalogue.ts";
 import type { GrantsView } from "../../core/node/reports/cluster-view.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { formatGrant } from "../../net/auth/grant.ts";
@@ -132,13 +131,13 @@ function guardFor(access: TokenAccess): ScopeGuard {
     pages: scope.pages && new AuthorizedScanPages(scope.pages, access),
     catalogue: scope.catalogue && {
       change: async (bucket, change, client) => {
-        const catalogue = scope.backend.layout?.()?.catalogue ?? Catalogue.EMPTY;
+        const catalogue = scope.backend.layout?.()?.catalogue;
         // Any token may declare what a bucket has already. Nothing is proposed.
-        if (!access.allows("admin") && catalogue.satisfies(bucket, change)) {
+        if (!access.allows("admin") && catalogue?.satisfies(bucket, change) === true) {
           assertWithinRate(access);
           return { ...catalogue.get(bucket) };
         }
-        throwRejection(access.checkBucketChange({ bucket, change }, catalogue));
+        throwRejection(access.checkBucketChange({ bucket, change }));
         return scope.catalogue!.change(bucket, change, client);
       },
     },

@@ -13,12 +13,8 @@
  * response reveals the stored value. There are no deny rules: anything not granted is forbidden.
  */
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
-import {
-  type BucketSettingsChange,
-  type Catalogue,
-  CONSUMERS_BUCKET,
-} from "../../core/model/ring/catalogue.ts";
-import { isQueue, QUEUE_INDEX, QUEUE_INDEXES } from "../../core/model/ring/index-definition.ts";
+import { type BucketSettingsChange, CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
+import { QUEUE_INDEXES } from "../../core/model/ring/index-definition.ts";
 import { bucketOf, type Key, kindOf } from "../../core/model/ring/key.ts";
 import {
   checkTuple,
@@ -120,14 +116,13 @@ export interface BucketChange {
   readonly ifEmpty?: boolean | undefined;
 }
 
-/** Whether the grant `queue` covers the change. Only `ifEmpty` keeps it from moving any keys. */
-export function isQueueChange(
-  { bucket, change, ifEmpty }: BucketChange,
-  catalogue: Catalogue,
-): boolean {
+/**
+ * Whether the grant `queue` covers the change. Only `ifEmpty` keeps it from moving any keys. It
+ * cannot undo a change, because each one costs the cluster a new layout.
+ */
+export function isQueueChange({ change, ifEmpty }: BucketChange): boolean {
   const isOnly = (allowed: BucketSettingsChange): boolean =>
     JSON.stringify(change) === JSON.stringify(allowed);
   if (typeof change.group === "string") return ifEmpty === true && isOnly({ group: change.group });
-  if (isOnly({ indexes: QUEUE_INDEXES })) return true;
-  return isQueue(catalogue.get(bucket)) && isOnly({ indexes: { [QUEUE_INDEX]: null } });
+  return isOnly({ indexes: QUEUE_INDEXES });
 }

@@ -3,11 +3,7 @@
  * revocation, expiry and changed grants apply to open connections. A check that refuses is recorded
  * in the audit log.
  */
-import {
-  type Catalogue,
-  CONSUMERS_BUCKET,
-  DEFAULT_BUCKET,
-} from "../../core/model/ring/catalogue.ts";
+import { CONSUMERS_BUCKET, DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
 import { bucketOf, type Key } from "../../core/model/ring/key.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
@@ -128,10 +124,10 @@ export class TokenAccess {
     return this.#refuse(`does not have the ${grant} grant`, advice, action, prefix);
   }
 
-  /** Checks a change of settings, which needs `admin` unless it declares or removes a queue. */
-  checkBucketChange(request: BucketChange, catalogue: Catalogue): Failed | undefined {
+  /** Checks a change of settings, which needs `admin` unless it declares a queue. */
+  checkBucketChange(request: BucketChange): Failed | undefined {
     const action = "bucket.change";
-    if (this.allows("admin") || !isQueueChange(request, catalogue)) {
+    if (this.allows("admin") || !isQueueChange(request)) {
       return this.checkPermission("admin", "", action);
     }
     const prefix = `${request.bucket}/`;

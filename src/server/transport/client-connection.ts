@@ -413,8 +413,7 @@ export class ClientConnection implements FrameHandler, Requester, BulkRequester 
 
   #checkAdmin(access: TokenAccess, method: AdminMethod, params: object): Failed | undefined {
     if (method === "bucket.change") {
-      const { catalogue } = this.#delegate.layout();
-      return access.checkBucketChange(params as AdminParams<typeof method>, catalogue);
+      return access.checkBucketChange(params as AdminParams<typeof method>);
     }
     // The declaration of a queue waits for its move, and until every node has the new layout.
     const awaitsQueue =

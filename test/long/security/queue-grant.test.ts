@@ -59,8 +59,7 @@ test("queue grant: it declares a queue, enqueues and works without a refusal", a
   }
   // A worker hides the refusal of a journal request, and a declaration that of a wait.
   for (const node of nodes) assert.doesNotMatch(node.stderr, /was refused (?!status)/);
-  await db.bucket("sharded").removeIndex("queue");
-  assert.deepEqual(db.bucket("sharded").settings(), {});
+  await assert.rejects(db.bucket("sharded").removeIndex("queue"), { code: "FORBIDDEN" });
 });
 
 test("queue grant: a token without it is told the grant", async () => {
