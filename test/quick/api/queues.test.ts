@@ -14,6 +14,7 @@ import {
   open,
   type Queue,
   type Store,
+  type StoreTransaction,
   text,
   type WorkOptions,
 } from "gramme";
@@ -450,6 +451,49 @@ describe("a worker", { concurrency: 8 }, () => {
     const worker = work(t, queue, () => assert.fail("\u0001".repeat(5_000)), { retries: 0 });
     await until("the failure", () => worker.failures.length > 0);
     assert.deepEqual(worker.types(), ["dead-letter"]);
+  });
+
+  test("counts a call of the handler that times out as a failure", async (t) => {
+    const queue = db.queue(newName());
+    const body = (tx: StoreTransaction) => sleep(30).then(() => tx.in(queue).cancel("other"));
+    const worker = work(t, queue, () => db.transaction(body, { timeoutMs: 10 }), { retries: 0 });
+    await queue.enqueue("k", 1);
+    await until("the failure", () => worker.failures.length > 0);
+    assert.deepEqual(worker.types(), ["dead-letter"]);
+  });
+
+  test("starts the next ordered job when an unordered handle cancels the head", async (t) => {
+    const queue = db.queue<number>(newName(), json(), { ordered: true });
+    await queue.enqueue(["a", 1], 1, { delayMs: 86_400_000 });
+    await queue.enqueue(["a", 2], 2);
+    work(t, queue, () => {});
+    await eventually("the delayed trigger", async () => {
+      const trigger = await db
+        .bucket<{ state: string }>(queue.name)
+        .get(["a", "~gramme", "trigger"]);
+      assert.equal(trigger?.state, "delayed");
+    });
+    await db.transaction((tx) => tx.in(db.queue(queue.name)).cancel(["a", 1]));
+    await emptied(db, queue);
+  });
+
+  test("enqueues the job of a new schedule while it is full", async (t) => {
+    const [queue, stuck] = [db.queue(newName()), gate()];
+    t.after(stuck.open);
+    await queue.enqueue("long", 1);
+    work(t, queue, () => stuck.opened, { concurrency: 1 });
+    await sleep(1_000);
+    await queue.schedule("tick", "* * * * * *", 1);
+    await eventually("its job", async () => assert.ok((await queue.stats()).counts.ready > 0));
+  });
+
+  test("makes a job whose time is not a number a dead letter", async (t) => {
+    const queue = db.queue(newName());
+    const worker = work(t, queue, () => {});
+    await queue.get("declared");
+    await db.bucket(queue.name).put("k", { state: "delayed", at: "2100-01-01", value: 1 });
+    await until("the failure", () => worker.failures.length > 0);
+    assert.match((await queue.get("k"))!.error!, /must be a number/);
   });
 
   test("fails with the error of onError", async () => {

@@ -17,9 +17,7 @@ interface ListStart {
 
 /** Usually the first entry is that of the job which has just ended, and the second is the head. */
 const READ_ENTRIES = [2, 16, 128];
-/**
- * A head that is deleted without a trigger, such as with the CLI, holds up its tenant this long.
- */
+/** A head that is deleted as a plain key holds up its tenant until this long after its time. */
 const RECHECK_MS = 60_000;
 
 /**

@@ -118,13 +118,13 @@ export function bytesOfPayload({ value = null, base64 }: Payload): Uint8Array {
   return base64 === undefined ? utf8Encode(JSON.stringify(value)) : binaryToBytes(atob(base64));
 }
 
-/** Returns undefined for a value that no queue has written. */
+/** Returns undefined for a value that is not a job. Another client may have left out `at`. */
 export function decodeRecord(bytes: Uint8Array): JobRecord | undefined {
   const record = parseJson(utf8Decode(bytes)) as Partial<JobRecord> | null | undefined;
   if (typeof record?.state !== "string") return undefined;
   return typeof record.at === "number"
     ? (record as JobRecord)
-    : { ...(record as JobRecord), at: 0 };
+    : { ...(record as JobRecord), at: Number.NaN };
 }
 
 /** Returns the record in another state. */

@@ -65,19 +65,19 @@ interface TimeReading {
 const NUMBER_LENGTH = encodeEntry([0]).length;
 const BATCH_MAX = { items: 256, bytes: 256 * 1024 };
 const READING = { ageMsMax: 60_000, errorMsMax: 100 };
-/** These say nothing about a job, although a client does not retry them by itself. */
-const OUTAGE_CODES: readonly ErrorCode[] = [
-  "TIMED_OUT",
-  "DISK_FULL",
-  "OUT_OF_MEMORY",
-  "INDEX_NOT_READY",
-];
+/**
+ * These say nothing about a job, although a client does not retry them by itself. `TIMED_OUT` is
+ * not among them, because a handler can cause it on a healthy cluster, in every attempt.
+ */
+const OUTAGE_CODES: readonly ErrorCode[] = ["DISK_FULL", "OUT_OF_MEMORY", "INDEX_NOT_READY"];
 
 export class JobStore {
   readonly access: BucketAccess<unknown>;
   readonly clock: ClientClock;
   readonly rows: RowBackend;
   readonly #index: IndexSource<unknown>;
+  /** The size of the largest record among the last ones that were read. */
+  largestBytes = 0;
   #declaring: Promise<void> | undefined = undefined;
   #reading: TimeReading | undefined = undefined;
   #readingTime: Promise<void> | undefined = undefined;
@@ -198,6 +198,7 @@ export class JobStore {
 
   async read(key: Key): Promise<StoredJob | undefined> {
     const stored = await this.#index.read(key, {});
+    this.largestBytes = Math.max(this.largestBytes * 0.99, stored?.siblings[0]!.length ?? 0);
     const record = stored && decodeRecord(stored.siblings[0]!);
     return record && { key, record, version: parseVersion(stored.version) };
   }

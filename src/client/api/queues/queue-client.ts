@@ -102,7 +102,8 @@ export class QueueClient {
   async cancelItems(userKey: UserKey): Promise<AtomicItem[]> {
     const key = jobKeyOf(this.#access.name, userKey);
     await this.#jobs.ready();
-    return this.#keepsOrder(key) ? [deleteItem(key), triggerItem(key)] : [deleteItem(key)];
+    // Another handle may have enqueued the job as an ordered one.
+    return kindOf(key) === "tuple" ? [deleteItem(key), triggerItem(key)] : [deleteItem(key)];
   }
 
   async get(userKey: UserKey): Promise<JobInfo<unknown> | undefined> {

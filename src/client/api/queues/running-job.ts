@@ -223,16 +223,17 @@ export class RunningJob {
     if (outcome.kind === "lost") return context.report("lease-lost", outcome.error, key);
     const error = "error" in outcome ? outcome.error : undefined;
     const isInterrupted = outcome.kind === "interrupted";
-    const isOwnTimeout = this.#abort?.signal.aborted === true;
     let type: JobFailure["type"] | undefined;
     const isStored = await this.#write((record) => {
       if (outcome.kind === "returned") return endItems(key, record);
       if (isInterrupted) return [putItem(key, inState(key, record, "ready", context.jobs.nowMs))];
-      if (isOutage(error) && !isOwnTimeout) {
+      if (isOutage(error)) {
         type = "outage";
-        return [
-          putItem(key, inState(key, record, "delayed", context.jobs.nowMs + OUTAGE_PAUSE_MS)),
+        const [waiting, at] = [
+          { ...record, error: messageOf(error) },
+          context.jobs.nowMs + OUTAGE_PAUSE_MS,
         ];
+        return [putItem(key, inState(key, waiting, "delayed", at))];
       }
       const failure = afterFailure(context, { key, record }, error, isDecoded);
       type = failure.type;
@@ -312,6 +313,6 @@ function isSameClaim(current: JobRecord | undefined, claimed: JobRecord): boolea
 
 function leaseLost(key: Key): GrammeError {
   const problem = "the worker has lost the lease of the job, or the job was canceled";
-  const hint = "If the handler blocks the event loop, raise the option leaseMs of work";
+  const hint = "Raise the option leaseMs of work if the event loop blocks, or complete is slow";
   return new GrammeError("CONFLICT", problem, { hint, key });
 }

@@ -63,7 +63,7 @@ type TimedState = keyof typeof LIST_GAP_MS;
 
 /** Nothing sleeps longer, so a jump of the cluster's time delays a job by at most this. */
 const SLEEP_MS_MAX = 60_000;
-const TIMED_PAGE = { first: 16, backlog: 256 };
+const TIMED_PAGE = { first: 16, backlog: 256, bytes: 4 * 2 ** 20 };
 const JOB_ERRORS: readonly ErrorCode[] = [
   "INVALID_ARGUMENT",
   "VALUE_TOO_LARGE",
@@ -72,6 +72,10 @@ const JOB_ERRORS: readonly ErrorCode[] = [
 ];
 /** A page has room for this many jobs that a replica lists, but that are no longer ready. */
 const OUTDATED_POSITIONS = 16;
+/** A worker that is full for a shorter time asks for no signal, which would slow down writes. */
+const FULL_MS = 500;
+/** A closing store waits this long for its jobs to be given back. Otherwise their leases expire. */
+const CLOSE_MS = 2_000;
 const SPREAD_MAX = 16;
 /** A job whose lease has expired this often may be what ends its workers. */
 const SUSPECT_EXPIRIES = 2;
@@ -146,7 +150,9 @@ export class Worker implements JobContext {
     const end = async (): Promise<void> => {
       this.#stop();
       for (const job of this.#running.keys()) job.interrupt(closed());
-      await ended;
+      const giveUp = new AbortController();
+      await Promise.race([ended, pause(this.jobs.clock, CLOSE_MS, giveUp.signal)]);
+      giveUp.abort();
     };
     const entry = { prefix: `${this.#access.name}/`, end };
     feeds.add(entry);
@@ -195,6 +201,7 @@ export class Worker implements JobContext {
         await this.jobs.ready();
         if (!this.#isStopping) await step();
       } catch (error) {
+        if (this.#access.scope.isClosed) return;
         if (!isOutage(error)) return this.#fail(error);
         this.report("outage", error);
         await pause(this.jobs.clock, OUTAGE_PAUSE_MS, this.#stopping.signal);
@@ -246,7 +253,11 @@ export class Worker implements JobContext {
     if (this.#after === undefined || this.#freeCount === 0) ready.clear();
     if (this.#freeCount === 0) {
       this.#needsAnotherCycle = true;
-      return ready.wait(this.jobs.clock, Infinity);
+      await ready.wait(this.jobs.clock, FULL_MS);
+      // A worker that stays full must still learn of new schedules and times.
+      if (this.#freeCount === 0) this.#signal.request();
+      if (this.#freeCount === 0) await ready.wait(this.jobs.clock, Infinity);
+      return;
     }
     if (this.#after === undefined) this.#needsAnotherCycle = false;
     const share = this.#freeCount + OUTDATED_POSITIONS;
@@ -361,7 +372,7 @@ export class Worker implements JobContext {
       if (hasMore && due.length === listed.length) {
         // A backlog must not delay other tenants. Their jobs are either the latest ones, or follow
         // those that one tenant has for the same time.
-        limit = TIMED_PAGE.backlog;
+        limit = Math.min(TIMED_PAGE.backlog, Math.ceil(TIMED_PAGE.bytes / jobs.largestBytes));
         const latest = hasMoved && (await jobs.list(state, { limit, backFrom: reachedMs }));
         if (latest) await move(latest.listed, reachedMs);
         after = hasMoved ? afterTenant(due.at(-1)!) : due.at(-1)!.position;
@@ -385,14 +396,17 @@ export class Worker implements JobContext {
     const job = await jobs.read(key);
     if (job?.record.state !== state || job.record.at > dueMs) return false;
     const { record } = job;
-    if (state === "delayed") {
+    const isValid = !Number.isNaN(record.at);
+    if (state === "delayed" && isValid) {
       return !!(await jobs.write(job, [putItem(key, inState(key, record, "ready", record.at))]));
     }
-    if (state === "scheduled") return this.#enqueueOccurrence(job);
+    if (state === "scheduled" && isValid) return this.#enqueueOccurrence(job);
     const problem = "the lease has expired, because the worker has ended, paused or been cut off";
-    const error = new GrammeError("TIMED_OUT", problem, { hint: "", key });
+    const error = isValid
+      ? new GrammeError("TIMED_OUT", problem, { hint: "", key })
+      : new GrammeError("INVALID_ARGUMENT", "the field at of a job must be a number", { key });
     const expired = { key, record: { ...record, expiries: (record.expiries ?? 0) + 1 } };
-    const { type, items } = afterFailure(this, expired, error, true);
+    const { type, items } = afterFailure(this, expired, error, isValid);
     if ((await jobs.write(job, items)) === undefined) return false;
     this.report(type, error, key);
     return true;
