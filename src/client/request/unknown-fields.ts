@@ -98,7 +98,7 @@ function findUnknown(
     const [parts, knownParts] = [partsOf(all), partsOf(known)];
     if (!parts || !knownParts || isList(all) !== isList(known)) return undefined;
     const found: UnknownFields = { path, own: new Map(), inner: new Map() };
-    for (const [name, part] of parts) {
+    for (const [name, part] of isList(all) ? aligned(parts, knownParts) : parts) {
       const at = pathOf(path, all, name);
       const inner = find(part, knownParts.get(name), at, isChosen);
       if (inner) found.inner.set(name, inner);
@@ -127,6 +127,26 @@ function findUnknown(
     without(parse(stored), isChosen),
   );
   return find(whole, value, "", isUnused);
+}
+
+/**
+ * Returns the stored element for each element that was read, because a codec may filter or sort an
+ * array. The primitive fields that all elements have identify them, unless the codec changes those.
+ */
+function aligned(stored: Parts, read: Parts): Parts {
+  const all = [...stored.values(), ...read.values()];
+  if (!all.every(isRecord)) return stored;
+  const names = Object.keys(all[0] ?? {}).filter((name) => {
+    return all.every((each) => name in each && Object(each[name]) !== each[name]);
+  });
+  const idOf = (each: unknown): string => names.map((name) => (each as never)[name]).join("\0");
+  const byId = new Map<string, unknown[]>();
+  for (const each of [...stored.values()].reverse()) {
+    if (!byId.get(idOf(each))?.push(each)) byId.set(idOf(each), [each]);
+  }
+  const matches = [...read.values()].map((each) => byId.get(idOf(each))?.pop());
+  const isChanged = stored.size === read.size && matches.includes(undefined);
+  return isChanged ? stored : new Map(matches.entries());
 }
 
 function passesOnFields(upgrade: JsonSteps["upgrade"], record: unknown): boolean {

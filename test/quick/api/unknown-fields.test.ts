@@ -112,6 +112,27 @@ test("unknown fields: they follow the elements of an array, or the write is refu
   );
 });
 
+test("unknown fields: they stay with their element if the codec filters or sorts", async () => {
+  const [tea, milk] = [
+    { sku: "tea", count: 0, gift: true },
+    { sku: "milk", count: 1, price: 2 },
+  ];
+  const itemsAfter = async (change: (items: Cart["items"]) => Cart["items"]): Promise<unknown> => {
+    const schema = v.object({ items: v.pipe(CART.entries.items, v.transform(change)) });
+    return ((await updated(json(schema), { items: [tea, milk] }, (cart) => cart)) as Cart).items;
+  };
+  assert.deepEqual(await itemsAfter((all) => all.filter(({ count }) => count > 0)), [milk]);
+  assert.deepEqual(await itemsAfter((all) => all.toSorted((a, b) => b.count - a.count)), [
+    milk,
+    tea,
+  ]);
+  // An element that the codec changes stays in its place.
+  assert.deepEqual(await itemsAfter((all) => all.map((item) => ({ ...item, count: 1 }))), [
+    { ...tea, count: 1 },
+    milk,
+  ]);
+});
+
 test("unknown fields: richJson keeps their types, also in maps and sets", async () => {
   const item = v.object({ count: v.number() });
   const schema = v.object({ byName: v.map(v.string(), item), all: v.set(item) });
