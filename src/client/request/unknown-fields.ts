@@ -255,10 +255,11 @@ function harmless(
       return false;
     }
   };
-  const isChosen: IsChosen = (path) => paths.has(path);
-  if (holds(isChosen)) return isChosen;
-  paths = new Set([...paths].filter((path) => holds((other) => other === path)));
-  return isChosen;
+  const isAny: IsChosen = (path) => paths.has(path);
+  if (holds(isAny)) return isAny;
+  const some = new Set([...paths].filter((path) => holds((other) => other === path)));
+  // With a default such as a random ID or the time, every read differs, whatever the paths are.
+  return holds(() => false) ? (path) => some.has(path) : isAny;
 }
 
 function ambiguous(problem: string, remedy: string): CodecRejection {

@@ -67,6 +67,13 @@ test("unknown fields: a field that the codec renames or removes does not come ba
   );
 });
 
+test("unknown fields: they are kept if a default differs in each read", async () => {
+  let count = 0;
+  const schema = v.object({ id: v.optional(v.number(), () => count++) });
+  const written = await updated(json(schema), { plan: "pro" }, () => ({ id: 7 }));
+  assert.deepEqual(written, { id: 7, plan: "pro" });
+});
+
 test("unknown fields: a field that would change the new value is dropped", async () => {
   const payment = v.variant("type", [
     v.object({ type: v.literal("cash") }),
