@@ -181,6 +181,7 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
       const wanted = Math.max(Math.min(this.#remaining, PAGE_KEYS), atLeast);
       const section = this.#sections[0]!;
       const { entries, next } = await this.#fetchPage(section, Math.min(wanted, RANGE_ROWS_MAX));
+      isEmpty &&= entries.length === 0;
       for (const entry of entries) {
         if (this.#remaining === 0) return;
         const { suffix, values } = entry;
@@ -198,7 +199,6 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
         if (next === undefined && entry === entries.at(-1)) this.#sections.shift();
         if (read === GONE || counterTotalOf(read) !== undefined) continue;
         this.#remaining--;
-        isEmpty = false;
         hasRecords ||= !hasNumber(read);
         yield read;
       }
@@ -206,7 +206,7 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
       if (next !== undefined && this.#remaining > 0) this.#after = (section.key + next) as Key;
     }
     if (hasCounters && !hasRecords) warnOfCounters(bucket);
-    if (!isEmpty || hasCounters) return;
+    if (!isEmpty) return;
     await refuseTuplePart(this.#onlyPrefix, async (prefix) => {
       const { key, bounds } = rangeBoundsOf(bucket, { prefix });
       const query = { ...bounds, reverse: false, limit: PROBE_KEYS };

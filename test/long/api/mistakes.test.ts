@@ -151,6 +151,9 @@ test("mistakes: a string prefix that is the first part of tuple keys is refused"
     refused,
   );
   assert.deepEqual(await grouped.range({ prefix: "other" }).toArray(), []);
+  const records = db.group("main").bucket("records", json(v.object({})));
+  await Promise.all([records.put(["acme", 1], {}), records.counter("acme:visits").add()]);
+  assert.deepEqual(await records.range({ prefix: "acme" }).toArray(), []);
   const response = await fetch(`http://${at(port)}/v1/kv/sharded?prefix=acme`);
   assert.equal(response.status, 400);
   assert.match(await response.text(), refused.message);
