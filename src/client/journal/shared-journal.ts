@@ -9,6 +9,7 @@
  * docs/internals/journal.md.
  */
 import { type FeedPosition, stateAt } from "../../core/feed/cursor.ts";
+import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { US_PER_MS } from "../../core/replication/journal/cluster-clock.ts";
 import { WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
 import { aborted } from "../request/call.ts";
@@ -238,7 +239,7 @@ export class SharedJournal implements ReaderOwner, SubscriptionOwner {
   ): SharedReader | undefined {
     readers.sort((left, right) => right.subscriptions.size - left.subscriptions.size);
     for (const reader of readers) {
-      if (!canJoin(reader.position, position)) continue;
+      if (!canJoin(reader, position)) continue;
       const common = commonPrefix(reader.prefix, prefix);
       const isAllowed = this.#isGranted(common) && !this.#refused.has(common);
       if (common !== reader.prefix && !isAllowed) continue;
@@ -266,10 +267,14 @@ export class SharedJournal implements ReaderOwner, SubscriptionOwner {
   }
 }
 
-/** A reader goes back only in the journal of a member that it has had to skip anyway. */
-function canJoin(reader: ReadPosition, joining: ReadPosition): boolean {
+function canJoin({ position: reader, hasAdvanced }: SharedReader, joining: ReadPosition): boolean {
   const { time } = reader;
   if (joining.time < time || joining.time > time + NEAR_US) return false;
+  // A cursor, which any client can forge, may put its reader far back in the journal of a member.
+  const isFar = (member: NodeId): boolean =>
+    doneAt(joining, member) > doneAt(reader, member) + NEAR_US;
+  if (!hasAdvanced && [...reader.members.keys()].some(isFar)) return false;
+  // A reader goes back only in the journal of a member that it has had to skip anyway.
   return membersAhead(reader, joining).every((member) => doneAt(reader, member) < time);
 }
 

@@ -26,6 +26,8 @@ export class SharedReader implements ServingReader {
   prefix: string;
   position: ReadPosition;
   waitsFor: readonly NodeId[] = [];
+  /** False while the reader is still at its first time, for example in a member's old entries. */
+  hasAdvanced = false;
   readonly #owner: ReaderOwner;
   readonly #byPrefix: Map<string, Set<Subscription>> = new Map();
   /** The number of prefixes of each length. A row costs one lookup per length. */
@@ -122,6 +124,7 @@ export class SharedReader implements ServingReader {
         append(selected, prefix, { member: members.get(entry)!, entry: { ...entry, rows } });
       }
     }
+    this.hasAdvanced ||= position.time > this.position.time;
     [this.position, this.waitsFor] = [position, batch.waitsFor];
     if (selected.size === 0) return [];
     const offset = this.#owner.count(bytes);

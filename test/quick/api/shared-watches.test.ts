@@ -4,9 +4,11 @@ import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Change, type Changes, bytes, open, text } from "gramme";
 import { Store, type StoreRows } from "#src/client/api/store.ts";
+import { formatCursor, parseCursor } from "#src/client/journal/journal-reader.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { Random } from "#src/core/base/random.ts";
-import type { JournalQuery } from "#src/core/replication/journal/reads.ts";
+import { FROM_NOW, type JournalQuery } from "#src/core/replication/journal/reads.ts";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
 import { eventually } from "../../support/eventually.ts";
 
@@ -18,9 +20,15 @@ const embedded = await open({ memory: true });
 const requests: JournalQuery[] = [];
 const positionsAtUnreachable = new Set<number>();
 let unreachable: string | undefined;
+/** Before this time, each journal has a backlog whose reading takes longer than any test. */
+const BACKLOG_END = 1_000_000;
 const copy: StoreRows["copy"] = async (node, request, timeoutMs) => {
   if (request.kind !== "journal-request") return client.copy(node, request, timeoutMs);
   requests.push(request);
+  if (request.after !== FROM_NOW && request.after < BACKLOG_END) {
+    const backlog = { entries: EMPTY_BYTES, from: request.after, upTo: request.after + 1 };
+    return { ...(await client.copy(node, request, timeoutMs)), ...backlog, hasMore: true };
+  }
   if (node !== unreachable) return client.copy(node, request, timeoutMs);
   positionsAtUnreachable.add(request.after);
   return { kind: "bulk-rejected", id: 0, reason: "busy", epoch: 0 };
@@ -209,6 +217,25 @@ test("a reader goes back in the journal of an unreachable member for a watch tha
   // The copy of the old write arrives only at the watch that has not passed it.
   await eventually("the copy", async () => assert.ok(resumed.values.includes("before")));
   assert.ok(!late.values.includes("before"));
+});
+
+test("a cursor that is far behind in the journal of each member stalls no other watch", async () => {
+  const bucket = remote.bucket("forged");
+  using running = new Watcher(await bucket.watch());
+  using recent = await bucket.watch();
+  const position = parseCursor(await recent.start(), "forged");
+  const members = new Map([...position.members.keys()].map((member) => [member, 1]));
+  const cursor = formatCursor({ ...position, members });
+  await expectPrefixes([""]);
+  const behind = await Promise.all(
+    range(3).map(async () => new Watcher(await bucket.watch({ cursor }))),
+  );
+  using later = new Watcher(await bucket.watch());
+  for (const count of [1, 2]) {
+    await bucket.put("k", count - 1);
+    await expectValues([running, later], () => range(count));
+  }
+  closeAll(behind);
 });
 
 test("watches that come and go get each write once, while a member comes and goes", async () => {
