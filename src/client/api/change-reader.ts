@@ -58,14 +58,14 @@ export class ChangeReader<V> {
   /**
    * Returns the cursor at which the feed starts. `release` ends the hold on the bucket's calls.
    * The hold includes the creation of a consumer, because the position of another process may win.
-   * `heldCount` is that of `CallHolds` when the hold began.
+   * `heldCount` is that of the bucket in `CallHolds` when the hold began.
    */
   async start(release: () => void, heldCount: number | undefined): Promise<string> {
     const { bucket, consumer, holds } = this.#source;
     this.#assertJournaled();
     let isLate = false;
     const timer = setInterval(() => {
-      isLate = holds?.heldCount !== heldCount;
+      isLate = holds?.heldCounts.get(bucket) !== heldCount;
       if (isLate) release();
     }, HOLD_MS_MAX);
     const firstCursor = async (): Promise<string> => {

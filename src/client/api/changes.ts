@@ -116,7 +116,7 @@ export class Changes<V, K extends UserKey = UserKey>
     const { feeds, holds, bucket } = this.#source;
     const { signal, cursor } = this.#options;
     feeds.add(this.#entry);
-    const heldCount = holds?.heldCount;
+    const heldCount = holds?.heldCounts.get(bucket);
     let release = (): void => {};
     if (cursor === undefined) holds?.add(bucket, new Promise((resolve) => (release = resolve)));
     this.#stop.signal.addEventListener("abort", () => release());

@@ -66,12 +66,11 @@ export function readyFor(
   options: AnyOptions,
 ): Promise<void> | undefined {
   if (held === undefined) return declaration?.ready(options);
-  scope.holds!.heldCount++;
   return waitToStart(() => Promise.all([held, declaration?.ready({})]), options, clockOf(scope));
 }
 
 function heldFor({ holds }: CallScope, key: Key): Promise<void> | undefined {
-  return holds?.pending.size ? holds.pending.get(bucketOf(key)) : undefined;
+  return holds?.pending.size ? holds.waitOf(bucketOf(key)) : undefined;
 }
 
 export function startCall<T>(

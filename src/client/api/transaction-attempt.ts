@@ -114,7 +114,7 @@ export class TransactionAttempt {
     if (declaration?.kind === "dynamo") this.refuse(bucket);
     this.#joined.set(bucket, { scope: this.bucket.scope, declaration });
     // The commit is a call of only one bucket, so it does not wait for the others by itself.
-    const held = scope.holds?.pending.get(bucket);
+    const held = scope.holds?.waitOf(bucket);
     const ready = readyFor({ scope, declaration }, held, this.#budget.withRemaining(this.#options));
     if (ready === undefined) return;
     this.#declarations.push(ready);

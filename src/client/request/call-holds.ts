@@ -4,10 +4,17 @@
  */
 
 export class CallHolds {
-  /** The number of times that a call has had to wait for a feed. */
-  heldCount = 0;
+  /** The number of times that a call of each bucket has had to wait for a feed. */
+  readonly heldCounts: Map<string, number> = new Map();
   /** The end of the last wait of each held bucket, and of each call that waits by itself. */
   readonly pending: Map<string | object, Promise<void>> = new Map();
+
+  /** Returns what a call of this bucket must wait for, if anything, and counts that wait. */
+  waitOf(bucket: string): Promise<void> | undefined {
+    const held = this.pending.get(bucket);
+    if (held) this.heldCounts.set(bucket, (this.heldCounts.get(bucket) ?? 0) + 1);
+    return held;
+  }
 
   /** Makes the later calls of a bucket wait for `until` too, which must not reject. */
   add(owner: string | object, until: Promise<void>): void {

@@ -131,6 +131,16 @@ test("a start that gets no response lets the calls go, and then fails", async ()
   await assert.rejects(watch, { code: "UNAVAILABLE", message: /may have missed writes/ });
 });
 
+test("a slow start does not fail because of the held calls of another bucket", async () => {
+  const gate = newGate();
+  const db = delayedStore(() => gate.opened);
+  const [quiet, busy] = [db.bucket("quiet").watch(), db.bucket("busy").watch()];
+  await db.bucket("busy").put("a", 1);
+  gate.open();
+  await assert.rejects(busy, { code: "UNAVAILABLE" });
+  (await quiet).close();
+});
+
 test("closing a store sends the calls that a feed holds", async () => {
   const db = await open({ memory: true });
   const watch = db.watch().catch(() => {});
