@@ -182,6 +182,24 @@ test("http: hundreds of watches share a reader, and each ends with its own token
   }
 });
 
+test("http: a watch goes on when its reader is evicted with the feeds of another token", async () => {
+  await keepJournal("jobs");
+  await using first = new EventStream(await send("watch/jobs"));
+  await put("jobs/a", "1");
+  assert.equal((await first.next("change")).data["key"], "a");
+  await using joined = new EventStream(await send("watch/jobs", as("worker")));
+  await put("jobs/b", "1");
+  assert.equal((await joined.next("change")).data["key"], "b");
+  const streams: EventStream[] = [];
+  while (streams.length < 511) streams.push(new EventStream(await send("changes/jobs?prefix=x")));
+  // The reader counts toward the token that has started it, and is its oldest feed.
+  streams.push(new EventStream(await send("changes/jobs?prefix=x", as("worker"))));
+  await put("jobs/c", "1");
+  assert.equal((await joined.next("change")).data["key"], "c");
+  assert.match(JSON.stringify((await streams[0]!.next("failure")).data), /OVERLOADED/);
+  for (const stream of streams) await stream[Symbol.asyncDispose]();
+});
+
 test("grpc: a feed has a snapshot and collections, and resumes from a cursor", async (t) => {
   const stop = new AbortController();
   t.after(() => stop.abort());
