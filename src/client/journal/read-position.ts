@@ -24,9 +24,3 @@ export function combine(
   }
   return { time, members };
 }
-
-/** Returns the members of which `reader` has passed entries that `other` still needs. */
-export function membersAhead(reader: ReadPosition, other: ReadPosition): readonly NodeId[] {
-  const members = [...reader.members.keys(), ...other.members.keys()];
-  return members.filter((member) => doneAt(reader, member) > doneAt(other, member));
-}

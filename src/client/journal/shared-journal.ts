@@ -9,14 +9,13 @@
  * docs/internals/journal.md.
  */
 import { type FeedPosition, stateAt } from "../../core/feed/cursor.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
 import { US_PER_MS } from "../../core/replication/journal/cluster-clock.ts";
 import { WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
 import { aborted } from "../request/call.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import { formatCursor, JournalReader, type JournalReaderOptions } from "./journal-reader.ts";
-import { doneAt, membersAhead, type ReadPosition } from "./read-position.ts";
+import { doneAt, type ReadPosition } from "./read-position.ts";
 import { type ReaderOwner, SharedReader } from "./shared-reader.ts";
 import { Subscription, type SubscriptionOptions, type SubscriptionOwner } from "./subscription.ts";
 
@@ -243,7 +242,7 @@ export class SharedJournal implements ReaderOwner, SubscriptionOwner {
       const common = commonPrefix(reader.prefix, prefix);
       const isAllowed = this.#isGranted(common) && !this.#refused.has(common);
       if (common !== reader.prefix && !isAllowed) continue;
-      reader.extend(common, position);
+      reader.extend(common);
       return reader;
     }
     return undefined;
@@ -267,15 +266,16 @@ export class SharedJournal implements ReaderOwner, SubscriptionOwner {
   }
 }
 
-function canJoin({ position: reader, hasAdvanced }: SharedReader, joining: ReadPosition): boolean {
-  const { time } = reader;
-  if (joining.time < time || joining.time > time + NEAR_US) return false;
-  // A cursor, which any client can forge, may put its reader far back in the journal of a member.
-  const isFar = (member: NodeId): boolean =>
-    doneAt(joining, member) > doneAt(reader, member) + NEAR_US;
-  if (!hasAdvanced && [...reader.members.keys()].some(isFar)) return false;
-  // A reader goes back only in the journal of a member that it has had to skip anyway.
-  return membersAhead(reader, joining).every((member) => doneAt(reader, member) < time);
+/**
+ * Any client can forge a cursor, and a reader stalls while it reads a member's old entries. So it
+ * never goes back, and may be far behind at a member only if it fell behind while it ran.
+ */
+function canJoin({ position: reader, runsSince }: SharedReader, joining: ReadPosition): boolean {
+  if (joining.time < reader.time || joining.time > reader.time + NEAR_US) return false;
+  return [...reader.members.keys(), ...joining.members.keys()].every((member) => {
+    const [done, needed] = [doneAt(reader, member), doneAt(joining, member)];
+    return done <= needed && done + NEAR_US >= Math.min(needed, runsSince);
+  });
 }
 
 /** Plain keys and tuple keys have only the whole bucket in common, whose prefix is empty. */

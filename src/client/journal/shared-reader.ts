@@ -2,9 +2,10 @@
 import { retainable } from "../../core/base/bytes.ts";
 import { headerKeyOf } from "../../core/model/ring/key.ts";
 import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { US_PER_MS } from "../../core/replication/journal/cluster-clock.ts";
 import type { JournalRow } from "../../core/replication/journal/entry.ts";
 import type { JournalBatch, JournalReader } from "./journal-reader.ts";
-import { combine, membersAhead, type ReadPosition } from "./read-position.ts";
+import type { ReadPosition } from "./read-position.ts";
 import type { Delivery, ServingReader, Subscription } from "./subscription.ts";
 
 export interface ReaderOwner {
@@ -26,8 +27,8 @@ export class SharedReader implements ServingReader {
   prefix: string;
   position: ReadPosition;
   waitsFor: readonly NodeId[] = [];
-  /** False while the reader is still at its first time, for example in a member's old entries. */
-  hasAdvanced = false;
+  /** The cluster time of the first batch. A position before it may be that of any cursor. */
+  runsSince: number = Number.POSITIVE_INFINITY;
   readonly #owner: ReaderOwner;
   readonly #byPrefix: Map<string, Set<Subscription>> = new Map();
   /** The number of prefixes of each length. A row costs one lookup per length. */
@@ -41,12 +42,9 @@ export class SharedReader implements ServingReader {
     this.#restart();
   }
 
-  /** Makes the reader cover `prefix`, and all entries after `position`. */
-  extend(prefix: string, position: ReadPosition): void {
-    if (membersAhead(this.position, position).length > 0) {
-      for (const subscription of this.subscriptions) subscription.setReader(this);
-      this.position = combine(position, this.position, Math.min);
-    } else if (prefix === this.prefix) return;
+  /** Makes the reader cover `prefix`. */
+  extend(prefix: string): void {
+    if (prefix === this.prefix) return;
     this.prefix = prefix;
     this.#restart();
   }
@@ -124,7 +122,7 @@ export class SharedReader implements ServingReader {
         append(selected, prefix, { member: members.get(entry)!, entry: { ...entry, rows } });
       }
     }
-    this.hasAdvanced ||= position.time > this.position.time;
+    this.runsSince = Math.min(this.runsSince, Date.now() * US_PER_MS + batch.aheadUs);
     [this.position, this.waitsFor] = [position, batch.waitsFor];
     if (selected.size === 0) return [];
     const offset = this.#owner.count(bytes);

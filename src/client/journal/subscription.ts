@@ -116,7 +116,7 @@ export class Subscription {
     this.wake();
   }
 
-  /** Must precede each change of the reader, and each move of the reader to an earlier position. */
+  /** Must precede each change of the reader. */
   setReader(reader: ServingReader | undefined): void {
     const before = this.#reader;
     this.#floor = this.position;

@@ -18,20 +18,18 @@ const embedded = await open({ memory: true });
 
 /** The requests of the remote store for journals. */
 const requests: JournalQuery[] = [];
-const positionsAtUnreachable = new Set<number>();
 let unreachable: string | undefined;
 /** Before this time, each journal has a backlog whose reading takes longer than any test. */
 const BACKLOG_END = 1_000_000;
 const copy: StoreRows["copy"] = async (node, request, timeoutMs) => {
   if (request.kind !== "journal-request") return client.copy(node, request, timeoutMs);
   requests.push(request);
+  if (node === unreachable) return { kind: "bulk-rejected", id: 0, reason: "busy", epoch: 0 };
   if (request.after !== FROM_NOW && request.after < BACKLOG_END) {
     const backlog = { entries: EMPTY_BYTES, from: request.after, upTo: request.after + 1 };
     return { ...(await client.copy(node, request, timeoutMs)), ...backlog, hasMore: true };
   }
-  if (node !== unreachable) return client.copy(node, request, timeoutMs);
-  positionsAtUnreachable.add(request.after);
-  return { kind: "bulk-rejected", id: 0, reason: "busy", epoch: 0 };
+  return client.copy(node, request, timeoutMs);
 };
 const [admin, close] = [client.admin.bind(client), () => client.close()];
 const rows = { layout: () => client.layout(), admin, copy, close };
@@ -190,7 +188,7 @@ test("every watch of a reader gets a gap, unless it starts after the gap", async
   closeAll(watchers);
 });
 
-test("a reader goes back in the journal of an unreachable member for a watch that needs it", async () => {
+test("a resumed watch gets the entries that it has skipped at an unreachable member", async () => {
   const bucket = remote.bucket("back", text, { w: "all" });
   await bucket.put("k", "declared");
   using early = await bucket.watch();
@@ -199,7 +197,6 @@ test("a reader goes back in the journal of an unreachable member for a watch tha
   await bucket.put("k", "before");
   await sleep(100);
   using late = new Watcher(await bucket.watch({ prefix: "k" }));
-  // The smaller reader joins the larger one, so the reader of these two has to go back.
   using other = new Watcher(await bucket.watch({ prefix: "k" }));
   // The cursor passes the write, except in the journal of that member.
   while ((await batches.next()).value!.changes.length === 0);
@@ -208,11 +205,6 @@ test("a reader goes back in the journal of an unreachable member for a watch tha
   using resumed = new Watcher(await bucket.watch({ prefix: "k", cursor }));
   await bucket.put("k", "during");
   await expectValues([late, other], () => ["during"]);
-  await eventually("the merge of the readers", async () => {
-    positionsAtUnreachable.clear();
-    await sleep(1_100);
-    assert.equal(positionsAtUnreachable.size, 1);
-  });
   unreachable = undefined;
   // The copy of the old write arrives only at the watch that has not passed it.
   await eventually("the copy", async () => assert.ok(resumed.values.includes("before")));
@@ -236,6 +228,41 @@ test("a cursor that is far behind in the journal of each member stalls no other 
     await expectValues([running, later], () => range(count));
   }
   closeAll(behind);
+});
+
+for (const order of ["before", "after"]) {
+  test(`a watch that starts ${order} one with an old position at a returning member goes on`, async () => {
+    const bucket = remote.bucket(order);
+    await bucket.put("k", "declared");
+    unreachable = "n2";
+    /** Returns a watch whose reader has skipped the unreachable member. */
+    const watch = async (isForged: boolean): Promise<Watcher> => {
+      using recent = await bucket.watch();
+      const position = parseCursor(await recent.start(), order);
+      const members = new Map([...position.members].map(([id, at]) => [id, id === "n2" ? 1 : at]));
+      const cursor = isForged ? formatCursor({ ...position, members }) : undefined;
+      const watcher = new Watcher(await bucket.watch({ cursor }));
+      await bucket.put("k", "during");
+      await eventually("the change", async () => assert.ok(watcher.values.includes("during")));
+      return watcher;
+    };
+    using first = await watch(order === "after");
+    using second = await watch(order === "before");
+    unreachable = undefined;
+    await sleep(500);
+    await bucket.put("k", "returned");
+    const honest = order === "before" ? first : second;
+    await eventually("the change", async () => assert.equal(honest.values.at(-1), "returned"));
+  });
+}
+
+test("a new watch joins a reader that has skipped an unreachable member for long", async () => {
+  const bucket = remote.bucket("outage");
+  using _first = new Watcher(await bucket.watch({ prefix: "a1" }));
+  unreachable = "n2";
+  await sleep(6_000);
+  using _second = new Watcher(await bucket.watch({ prefix: "a2" }));
+  await expectPrefixes(["outage/a"]).finally(() => (unreachable = undefined));
 });
 
 test("watches that come and go get each write once, while a member comes and goes", async () => {
