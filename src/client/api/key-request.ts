@@ -70,18 +70,23 @@ export function readyFor(
 }
 
 function heldFor({ holds }: CallScope, key: Key): Promise<void> | undefined {
-  return holds?.pending.size ? holds.waitOf(bucketOf(key)) : undefined;
+  if (!holds?.pending.size) return undefined;
+  const [ofBucket, ofKey] = [holds.waitOf(bucketOf(key)), holds.pending.get(key)];
+  return ofBucket && ofKey ? ofBucket.then(() => ofKey) : (ofBucket ?? ofKey);
 }
 
+/** `hasWaited` is for a call that holds its key, and whose read has waited for everything else. */
 export function startCall<T>(
   ref: BucketRef,
   request: ClientRequest,
   options: AnyOptions,
   caller: ResultHandler<T>,
+  hasWaited = false,
 ): void {
   const { scope } = ref;
   const call = new Call(scope, request, options, caller);
   call.kindCheck = ref.declaration;
+  if (hasWaited) return call.start(true);
   const held = heldFor(scope, request.key);
   const ready = scope.isClosed ? undefined : readyFor(ref, held, options);
   if (ready === undefined) return call.start();

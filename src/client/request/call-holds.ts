@@ -1,12 +1,13 @@
 /**
- * The calls of a store that wait before they start: for the declaration of their bucket, or for a
- * change feed that takes its first position and must not miss their writes.
+ * The calls of a store that wait before they start: for the declaration of their bucket, for a
+ * change feed that takes its first position and must not miss their writes, or for an earlier put
+ * of their key that reads unknown fields first.
  */
 
 export class CallHolds {
   /** The number of times that a call of each bucket has had to wait for a feed. */
   readonly heldCounts: Map<string, number> = new Map();
-  /** The end of the last wait of each held bucket, and of each call that waits by itself. */
+  /** The end of the last wait of each held bucket or key, and of each call that waits alone. */
   readonly pending: Map<string | object, Promise<void>> = new Map();
 
   /** Returns what a call of this bucket must wait for, if anything, and counts that wait. */
@@ -16,7 +17,7 @@ export class CallHolds {
     return held;
   }
 
-  /** Makes the later calls of a bucket wait for `until` too, which must not reject. */
+  /** Makes the later calls of a bucket or key wait for `until` too, which must not reject. */
   add(owner: string | object, until: Promise<void>): void {
     const last = Promise.all([this.pending.get(owner), until]).then(() => {
       if (this.pending.get(owner) === last) this.pending.delete(owner);

@@ -192,6 +192,23 @@ test("unknown fields: a put keeps those of the value that its version names", as
   assert.deepEqual(await raw.get("ada"), { name: "Eve" });
 });
 
+test("unknown fields: no later call overtakes a put that reads them first", async () => {
+  await using store = await open({ memory: true });
+  const [raw, users] = [store.bucket("ordered"), store.bucket("ordered", json(USER))];
+  const read = async (): Promise<{ ifVersion: string }> => {
+    await raw.put("ada", { name: "Ada", plan: "pro" });
+    return { ifVersion: (await users.getVersioned("ada")).version };
+  };
+  const results = await Promise.all([
+    users.put("ada", { name: "Bob" }, await read()),
+    raw.get("ada"),
+    users.put("ada", { name: "Eve" }),
+    raw.get("ada"),
+  ]);
+  assert.deepEqual([results[1], results[3]], [{ name: "Bob", plan: "pro" }, { name: "Eve" }]);
+  await Promise.all([users.put("ada", { name: "Bob" }, await read()), store.close()]);
+});
+
 test("unknown fields: those of all siblings are kept, unless the siblings disagree", async () => {
   const merge = resolver<{ name: string }>("last-name", (all) => ({
     name: all

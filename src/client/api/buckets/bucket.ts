@@ -389,15 +389,18 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     return new Promise((resolve, reject) => {
       const checked = checkOptions("put", options);
       const at = toFullKey(this.name, key);
-      const send = (encoded: Uint8Array, sent: PutOptions): void => {
+      const send = (encoded: Uint8Array, sent: PutOptions, hasWaited?: boolean): void => {
         const request = keyRequest(at, { operation: "put", value: encoded }, sent);
         const caller = { read: readStored, resolve, reject };
-        startCall(this.#access.bucket, withCondition(request, sent), sent, caller);
+        startCall(this.#access.bucket, withCondition(request, sent), sent, caller, hasWaited);
       };
       const encoded = this.#access.encodePut(at, value, checked);
       if (encoded instanceof Uint8Array) return send(encoded, checked);
       const budget = new TimeBudget(checked.timeoutMs, clockOf(this.#access.scope));
-      encoded.then((bytes) => send(bytes, budget.withRemaining(checked))).catch(reject);
+      const started = encoded.then((bytes) => send(bytes, budget.withRemaining(checked), true));
+      // The later calls of the key, and `close`, must not overtake the put while it reads.
+      const settled = started.catch(reject);
+      this.#access.scope.holds?.add(at, settled);
     });
   }
 
