@@ -298,7 +298,8 @@ class QueueRun implements World {
       await this.#drain();
     }
     await this.#finish(this.#readOutcome());
-    await time.run(IDLE_MS.settle);
+    // A replica that has missed a completion still lists the lease, whose end wakes a worker once.
+    await time.run(this.#options.work.leaseMs + IDLE_MS.settle);
     const queries = (): number => {
       return this.#apps.reduce((sum, { backend }) => sum + backend.indexQueries, 0);
     };
