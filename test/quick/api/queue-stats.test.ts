@@ -44,5 +44,5 @@ test("a backlog caps its count, and does not hide the older job of a later lane"
   ];
   const { counts, capped, oldestDue } = await queue.stats();
   assert.deepEqual([counts.ready, capped, oldestDue?.key], [10_000, ["ready"], ["small", 1]]);
-  assert.deepEqual([list.mock.callCount(), read.mock.callCount()], [16, 0]);
+  assert.deepEqual([list.mock.callCount(), read.mock.callCount()], [16, 1]);
 });

@@ -21,6 +21,8 @@ import {
 import { nextTimeOf } from "#src/client/api/queues/schedules.ts";
 import { Store as StoreClass, type StoreRows } from "#src/client/api/store.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
+import { toFullKey } from "#src/client/request/user-key.ts";
+import { encodeEntry, positionOf } from "#src/core/model/ring/index-entry.ts";
 import { LocalCluster, until } from "../../support/clusters/local-cluster.ts";
 import { eventually } from "../../support/eventually.ts";
 
@@ -601,6 +603,39 @@ test("an enqueue keeps to its timeout while it waits for the cluster's time", as
   });
   const enqueued = own.queue("silent").enqueue("k", 1, { delayMs: 1, timeoutMs: 100 });
   await assert.rejects(enqueued, { code: "TIMED_OUT" });
+});
+
+test("the ended jobs that an outdated replica lists are not late, and hold up nothing", async (t) => {
+  const client = await RemoteClient.connect(cluster.addresses);
+  const outdated = [...Array(100).keys()].flatMap((at) => {
+    const key = toFullKey("source.stale", `ended ${at}`);
+    return ["delayed", "ready"].map((state) => positionOf(encodeEntry([state, null, at]), key));
+  });
+  const copy: StoreRows["copy"] = async (node, request, timeoutMs) => {
+    const response = await client.copy(node, request, timeoutMs);
+    if (request.kind !== "index-request" || response.kind !== "index-response") return response;
+    const added = outdated.filter((each) => each >= request.from && each < request.to);
+    return { ...response, positions: [...response.positions, ...added] };
+  };
+  const rows = {
+    copy,
+    layout: () => client.layout(),
+    admin: client.admin.bind(client),
+    close: async () => {},
+  };
+  const own = new StoreClass({ backend: client, rows, status: async () => [] });
+  t.after(() => own.close());
+  const source = own.bucket("source");
+  await source.configure({ journal: { retentionMs: 60_000 } });
+  await source.put("k", 1);
+  let runs = 0;
+  await source.consume("stale", () => runs++, { snapshot: true, untilCaughtUp: true });
+  const queue = own.queue("source.stale");
+  assert.deepEqual([runs, (await queue.stats()).oldestDue], [1, undefined]);
+  await queue.enqueue("due", 1);
+  assert.equal((await queue.stats()).oldestDue?.key, "due");
+  work(t, queue, () => runs++);
+  await until("the job", () => runs === 2);
 });
 
 test("a queue refuses invalid input", async () => {

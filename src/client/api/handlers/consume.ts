@@ -5,7 +5,9 @@
  */
 import { needsLinearizable } from "../../../core/model/ring/catalogue.ts";
 import { isQueue, QUEUE_INDEX } from "../../../core/model/ring/index-definition.ts";
+import { INDEX_PAGE_MAX } from "../../../core/protocol/index-page.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
+import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { BucketAccess } from "../buckets/bucket-access.ts";
 import { confirmInCatalogue } from "../buckets/declaration.ts";
 import { CatalogueClient } from "../catalogue-client.ts";
@@ -192,15 +194,15 @@ export class Consumption {
       const index = this.#access.indexSource();
       // Of all states, only "dead" sorts before "delayed".
       const selection = selectionOf(index, QUEUE_INDEX, { start: ["delayed"] });
-      for (let ms = DRAIN_POLL_MS.first; !this.#isStopping; ms *= 2) {
-        const page = await readPage(
-          index,
-          QUEUE_INDEX,
-          { selection, after: undefined, limit: 1 },
-          {},
-        );
+      for (let [ms, limit] = [DRAIN_POLL_MS.first, 1]; !this.#isStopping; ms *= 2) {
+        const page = await readPage(index, QUEUE_INDEX, { selection, after: undefined, limit }, {});
         const { keys, next } = page.candidates();
-        if (keys.length === 0 && next === undefined) return;
+        // A replica that has missed writes lists jobs that have ended, until it is repaired.
+        const found = await mapConcurrent(keys, (key) => this.#worker.jobs.read(key));
+        if (found.every((job) => job === undefined || job.record.state === "dead")) {
+          if (next === undefined) return;
+          limit = Math.min(4 * limit, INDEX_PAGE_MAX);
+        } else limit = Math.ceil(limit / 2);
         const { clock } = this.#source.consumer;
         await pause(clock, Math.min(ms, DRAIN_POLL_MS.max), this.#stopping.signal);
       }

@@ -1,5 +1,6 @@
 /** The statistics of a queue, from a bounded number of positions in its index. */
 import type { Key } from "../../../core/model/ring/key.ts";
+import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { toUserKey, type UserKey } from "../../request/user-key.ts";
 import { isInternal, tenantOf } from "./job-record.ts";
 import { afterLane, type JobStore, type Listed } from "./job-store.ts";
@@ -25,8 +26,7 @@ interface StateSurvey {
   readonly state: JobState;
   readonly count: number;
   readonly isCapped: boolean;
-  /** The job with the earliest time. */
-  readonly first: Listed | undefined;
+  readonly jobs: readonly Listed[];
 }
 
 export const JOB_STATES: readonly JobState[] = [
@@ -45,24 +45,49 @@ const SAMPLED = { pages: 32, limit: 32 };
 export async function readStats(jobs: JobStore): Promise<QueueStats> {
   const surveys = await Promise.all(JOB_STATES.map((state) => survey(jobs, state)));
   const { nowMs } = jobs;
-  const due = surveys.flatMap(({ state, first }) => {
-    if (state === "dead" || first === undefined || first.at > nowMs) return [];
-    const key = toUserKey(isInternal(first.key) ? tenantOf(first.key) : first.key);
-    return [{ key, state, ageMs: Math.floor(nowMs - first.at) }];
+  const due = surveys.flatMap(({ state, jobs: listed }) => {
+    return state === "dead"
+      ? []
+      : listed.filter(({ at }) => at <= nowMs).map((each) => ({ ...each, state }));
   });
+  const oldest = await firstCurrent(
+    jobs,
+    due.sort((one, other) => one.at - other.at),
+  );
   const counts = Object.fromEntries(surveys.map(({ state, count }) => [state, count]));
   return {
     counts: counts as QueueStats["counts"],
     capped: surveys.filter(({ isCapped }) => isCapped).map(({ state }) => state),
-    oldestDue: due.sort((one, other) => other.ageMs - one.ageMs)[0],
+    oldestDue: oldest && {
+      key: toUserKey(isInternal(oldest.key) ? tenantOf(oldest.key) : oldest.key),
+      state: oldest.state,
+      ageMs: Math.floor(nowMs - oldest.at),
+    },
   };
+}
+
+/** A replica that has missed writes lists old jobs until it is repaired. They must not alert. */
+async function firstCurrent<Due extends Listed & { readonly state: JobState }>(
+  jobs: JobStore,
+  due: readonly Due[],
+): Promise<Due | undefined> {
+  for (let start = 0; start < due.length; start = 2 * start + 1) {
+    const some = due.slice(start, 2 * start + 1);
+    const found = await mapConcurrent(some, async ({ key, state, at }) => {
+      const record = (await jobs.read(key))?.record;
+      return record?.state === state && record.at === at;
+    });
+    if (found.includes(true)) return some[found.indexOf(true)];
+  }
+  return undefined;
 }
 
 async function survey(jobs: JobStore, state: JobState): Promise<StateSurvey> {
   // Replicas may list one job with different times.
   const keys = new Set<Key>();
   const pageCount = COUNTED.pages + (state === "ready" ? SAMPLED.pages : 0);
-  let [first, last]: (Listed | undefined)[] = [];
+  const found: Listed[] = [];
+  let last: Listed | undefined;
   let isCapped = false;
   for (let page = 0; page < pageCount; page++) {
     const { listed, hasMore } = await jobs.list(
@@ -74,11 +99,11 @@ async function survey(jobs: JobStore, state: JobState): Promise<StateSurvey> {
     for (const each of listed) {
       if (state !== "scheduled" && isInternal(each.key)) continue;
       if (!isCapped) keys.add(each.key);
-      if (each.at < (first?.at ?? Infinity)) first = each;
+      found.push(each);
     }
     if (!hasMore) break;
     last = listed.at(-1);
     isCapped = page + 1 >= COUNTED.pages;
   }
-  return { state, count: keys.size, isCapped, first };
+  return { state, count: keys.size, isCapped, jobs: found };
 }
