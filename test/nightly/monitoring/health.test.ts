@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { text } from "gramme/client";
 import { gramme } from "../../support/clusters/cli.ts";
 import { DurableCluster } from "../../support/clusters/durable-cluster.ts";
+import { eventually } from "../../support/eventually.ts";
 import { at, freePorts } from "../../support/ports.ts";
 import { TroubledCluster } from "../../support/clusters/troubled-cluster.ts";
 import { cli, expectVerdict, isSafeToStop, skip } from "../../long/monitoring/verdicts.ts";
@@ -57,9 +58,12 @@ test("health: a node that restarts with too little memory is not ready, and fail
     for (let key = 0; key < 14; key++) await bucket.put(`${key}`, value, { timeoutMs: 10_000 });
     assert.equal(await cluster.stop(2), 0);
     await cluster.start(2, ["--max-memory", "16MiB"]);
-    const ready = await fetch(`http://${http}/readyz`);
-    assert.equal(ready.status, 503);
-    assert.match(await ready.text(), /--max-memory/);
+    // The last values can reach the node's rows a moment after its refill has ended.
+    await eventually("the node is not ready", async () => {
+      const ready = await fetch(`http://${http}/readyz`);
+      assert.equal(ready.status, 503);
+      assert.match(await ready.text(), /--max-memory/);
+    });
     await using direct = await cluster.connect([2]);
     for (let key = 0; key < 20; key++) await direct.put(`${key}`, "v", { timeoutMs: 10_000 });
     const { stdout } = await gramme(["safe-to-stop", "n1", "--node", cluster.addresses[0]!]);
