@@ -2,6 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import type { GrantsView } from "#src/core/node/reports/cluster-view.ts";
+import { ApiError } from "../../api/client.ts";
 import { useGrants } from "../../api/session.ts";
 import { usePoll } from "../../api/use-poll.ts";
 import { Button } from "../../components/button.tsx";
@@ -76,6 +77,9 @@ function KeyPage({ bucket, query, revision, children }: KeyResultsProps) {
   const next = data?.next ?? undefined;
   const isCountable = query.index !== "" || query.start + query.end === "";
   const isPaged = (cursor ?? next) !== undefined;
+  // A node refuses a string prefix that is the first part of tuple keys. `NoKeys` links to those.
+  const isRefused = error instanceof ApiError && error.code === "INVALID_ARGUMENT";
+  if (isRefused && !isOrdered(query) && query.prefix !== "") return <NoKeys query={query} />;
   return (
     <>
       <ErrorState error={error ?? data?.valuesError ?? count.error} />

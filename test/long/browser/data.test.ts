@@ -306,6 +306,7 @@ browserTest(
     assert.deepEqual(await valuesOf('orders/["ada",10]?tuple=true'), ['{"item":"red ink"}']);
     await assertAccessible(page);
   },
+  { expectedFailures: /^400 .*&prefix=ada&/ },
 );
 
 browserTest("data: the table follows the changes of other clients", async (page) => {
