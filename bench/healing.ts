@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { targetLayoutOf } from "#src/core/model/ring/placement/desired-layout.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { startCluster } from "../test/support/clusters/process-cluster.ts";
 import { drawLineChart } from "./line-chart.ts";
 import { type LoadSample, startMixedLoad } from "./mixed-load.ts";

@@ -12,7 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { bytes, connect } from "#src/client/index.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { MOVED } from "#src/core/model/ring/changes/layout-change.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { gramme } from "../test/support/clusters/cli.ts";
 import { ProcessCluster } from "../test/support/clusters/process-cluster.ts";
 import { at, freePorts } from "../test/support/ports.ts";

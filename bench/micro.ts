@@ -10,10 +10,10 @@ import { decodeRecord, digestOf, encodeRecord } from "#src/core/model/causality/
 import { type Dot, putDelta, CausalRecord, REGISTER } from "#src/core/model/causality/record.ts";
 import { registerPayload } from "#src/core/model/causality/register.ts";
 import { openContext, sealContext } from "#src/core/model/causality/sealed-context.ts";
-import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
+import { QuorumTracker } from "#src/core/quorum/quorum.ts";
 import { balancedPlacement } from "#src/core/model/ring/placement/balanced-placement.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { planLayout } from "#src/core/model/ring/placement/placement.ts";
 import { benchWire } from "./wire.ts";
 

@@ -5,8 +5,8 @@
  */
 import { performance } from "node:perf_hooks";
 import { ByteWriter } from "#src/core/base/bytes.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import {
   forwardResponse,

@@ -129,18 +129,18 @@ test("imports: only imports in code are listed", () => {
 
 test("imports: core layers import only lower layers", () => {
   const rule = findForbiddenImports;
-  const replica = "src/core/replication/replica/a.ts";
+  const replica = "src/core/replica/a.ts";
   rejects(rule, "src/core/base/a.ts", 'import "../model/ring/b.ts";', 'import "../protocol/b.ts";');
   rejects(rule, "src/core/model/causality/a.ts", 'import "../ring/b.ts";');
-  rejects(rule, "src/core/storage/a.ts", 'import type { B } from "../replication/replica/b.ts";');
-  rejects(rule, replica, 'import "../handoff/b.ts";', 'import "../../node/b.ts";');
-  rejects(rule, replica, 'import "../../cluster/membership/b.ts";');
+  rejects(rule, "src/core/storage/a.ts", 'import type { B } from "../replica/b.ts";');
+  rejects(rule, replica, 'import "../dynamo/handoff/b.ts";', 'import "../node/b.ts";');
+  rejects(rule, replica, 'import "../cluster/membership/b.ts";');
   rejects(rule, replica, 'import "node:fs";', 'import "commander";');
   rejects(rule, "src/core/node/a.ts", 'import "../wire/b.ts";', 'import "../../sim/b.ts";');
   rejects(rule, "src/core/unlisted/a.ts", 'import "../base/b.ts";');
   accepts(rule, "src/core/base/a.ts", 'import "./b.ts";');
   accepts(rule, "src/core/wire/a.ts", 'import "../node/b.ts"; import "../model/ring/b.ts";');
-  accepts(rule, replica, 'import "../../storage/b.ts"; import "../../protocol/b.ts";');
+  accepts(rule, replica, 'import "../storage/b.ts"; import "../protocol/b.ts";');
   accepts(rule, "src/core/node/a.test.ts", 'import "../../sim/b.ts"; import "node:test";');
 });
 

@@ -4,7 +4,7 @@
  * random, so that they do not compress.
  */
 import { randomBytes } from "node:crypto";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { Partitioner } from "#src/core/model/ring/slot.ts";
 
 export const RECORD_BYTES = 250;

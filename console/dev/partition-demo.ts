@@ -4,7 +4,7 @@
  */
 import type { DevView } from "#src/cli/shared/dev-api.ts";
 import type { KeyLocation } from "#src/core/node/reports/cluster-view.ts";
-import type { HintReport } from "#src/core/replication/handoff/admin.ts";
+import type { HintReport } from "#src/core/dynamo/handoff/admin.ts";
 import type { CopyDocument } from "#src/gateway/http/key-documents.ts";
 import { getJson, request } from "../api/client.ts";
 import { formatDuration, plural } from "../components/format.ts";

@@ -40,8 +40,10 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "src/core": [
     "wire",
     "node feed",
-    "cluster replication",
-    "consensus",
+    "routing",
+    "dynamo commit-log cluster repair replica",
+    "plans",
+    "quorum journal",
     "kademlia retry stream",
     "protocol",
     "commands storage",
@@ -49,21 +51,13 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "model",
     "base",
   ],
-  "src/core/cluster": ["membership rebalance identity clocks startup"],
-  "src/core/replication": [
-    "coordinator replica handoff anti-entropy tombstone-gc size-limit collections " +
-      "key-watch admission secondary-index",
-    "journal",
-  ],
-  "src/core/replication/coordinator": [
-    "coordinator.ts",
-    "routing",
-    "dynamo log",
-    "plans",
-    "reads",
-    "*",
-  ],
-  "src/core/model": ["ring crdt", "causality"],
+  "src/core/cluster": ["membership rebalance identity clocks startup", "register"],
+  "src/core/routing": ["coordinator.ts", "* load"],
+  "src/core/repair": ["anti-entropy tombstone-gc"],
+  "src/core/dynamo": ["* handoff"],
+  "src/core/quorum": ["reads", "*"],
+  "src/core/replica": ["* collections key-watch secondary-index size-limit"],
+  "src/core/model": ["ring crdt", "buckets", "keys causality *"],
 };
 
 /** The packages that each part of `src/` may import, in addition to `node:` modules. */

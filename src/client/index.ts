@@ -102,7 +102,7 @@ export type {
   IndexChanges,
   IndexDefinition,
   IndexDefinitions,
-} from "../core/model/ring/index-definition.ts";
+} from "../core/model/buckets/index-definition.ts";
 export type { ChangeJob, ConsumeOptions, HandledChange } from "./api/handlers/handler-contract.ts";
 export type { Queue } from "./api/queues/queue.ts";
 export type {
@@ -120,7 +120,7 @@ export type {
 export type { QueueStats } from "./api/queues/queue-stats.ts";
 export type { Changes } from "./api/changes.ts";
 export type { ChangeBatch, ChangesOptions, WatchOptions } from "./api/feed-contract.ts";
-export type { JournalSettings } from "../core/model/ring/catalogue.ts";
+export type { JournalSettings } from "../core/model/buckets/catalogue.ts";
 export type { Siblings, PutResult, Versioned } from "./api/single-key.ts";
 export type {
   AtomicBatchCheck,
@@ -180,4 +180,4 @@ export type {
   DeclaredLevel,
   LimitPolicy,
   QuorumKind,
-} from "../core/model/ring/catalogue.ts";
+} from "../core/model/buckets/catalogue.ts";

@@ -10,7 +10,7 @@ import { spawn } from "node:child_process";
 import type { Readable } from "node:stream";
 import { test } from "node:test";
 import { Random } from "../core/base/random.ts";
-import type { Key } from "../core/model/ring/key.ts";
+import type { Key } from "../core/model/keys/key.ts";
 import type { Engine } from "../core/storage/engine.ts";
 import { temporaryDirectory, type OpenEngine } from "./engine-on-disk.ts";
 import { type EngineSource, openerOf } from "./engine-source.ts";

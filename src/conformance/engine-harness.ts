@@ -7,7 +7,7 @@
  */
 import assert from "node:assert/strict";
 import type { Random } from "../core/base/random.ts";
-import { keyOf, type Key } from "../core/model/ring/key.ts";
+import { keyOf, type Key } from "../core/model/keys/key.ts";
 import type {
   DiskWriteResult,
   Engine,

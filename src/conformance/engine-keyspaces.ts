@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../core/base/random.ts";
-import type { Key } from "../core/model/ring/key.ts";
+import type { Key } from "../core/model/keys/key.ts";
 import {
   boundAfter,
   chunkKeyOf,
@@ -10,8 +10,8 @@ import {
   keyOf,
   keyspaceOf,
   prefixBounds,
-} from "../core/model/ring/key.ts";
-import { tupleKeyOf } from "../core/model/ring/tuple.ts";
+} from "../core/model/keys/key.ts";
+import { tupleKeyOf } from "../core/model/keys/tuple.ts";
 import type { Engine, ScanPosition, ScanSlice } from "../core/storage/engine.ts";
 import { assertScanned, bytes, type OpenHarness, scanInSlices, statsOf } from "./engine-harness.ts";
 

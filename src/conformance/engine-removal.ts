@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../core/base/random.ts";
-import type { Key } from "../core/model/ring/key.ts";
+import type { Key } from "../core/model/keys/key.ts";
 import type { ScanPosition, ScanSlice } from "../core/storage/engine.ts";
 import {
   assertScanned,

@@ -10,7 +10,7 @@
 import { writeSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { Random } from "../core/base/random.ts";
-import { keyOf, type Key } from "../core/model/ring/key.ts";
+import { keyOf, type Key } from "../core/model/keys/key.ts";
 import type { Engine, EngineEvents, RowWrite } from "../core/storage/engine.ts";
 import type { OpenEngine } from "./engine-on-disk.ts";
 import { type EngineSource, openerOf } from "./engine-source.ts";

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Random } from "../core/base/random.ts";
-import { USER_KEY_BYTES_MAX, type Key } from "../core/model/ring/key.ts";
+import { USER_KEY_BYTES_MAX, type Key } from "../core/model/keys/key.ts";
 import type { ScanPosition, ScanSlice } from "../core/storage/engine.ts";
 import { testIndexes } from "./engine-indexes.ts";
 import { testKeyspaces } from "./engine-keyspaces.ts";

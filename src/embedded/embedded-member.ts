@@ -5,7 +5,7 @@
 import type { StoreRows } from "../client/api/store.ts";
 import type { Backend, OutcomeCallback } from "../client/request/backend.ts";
 import { joinsAgain } from "../core/cluster/startup/join.ts";
-import type { Key } from "../core/model/ring/key.ts";
+import type { Key } from "../core/model/keys/key.ts";
 import type { Layout } from "../core/model/ring/layout.ts";
 import type { NodeStatus } from "../core/node/reports/status.ts";
 import type { LocalValue } from "../core/protocol/outcomes.ts";

@@ -11,7 +11,7 @@ import type { RemoteClient } from "../client/remote/remote-client.ts";
 import { DEFAULT_REMOTE_OPTIONS } from "../client/remote/remote-options.ts";
 import type { Backend, OutcomeCallback } from "../client/request/backend.ts";
 import { CallRetries } from "../client/request/call-retries.ts";
-import type { Key } from "../core/model/ring/key.ts";
+import type { Key } from "../core/model/keys/key.ts";
 import type { Layout } from "../core/model/ring/layout.ts";
 import type { NodeStatus } from "../core/node/reports/status.ts";
 import type { LocalValue } from "../core/protocol/outcomes.ts";

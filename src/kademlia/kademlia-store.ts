@@ -1,6 +1,6 @@
 /** The store that `connectKademlia` returns: a client that finds the nodes of a key by lookups. */
 import { Buckets } from "../client/api/buckets.ts";
-import { DEFAULT_BUCKET } from "../core/model/ring/catalogue.ts";
+import { DEFAULT_BUCKET } from "../core/model/buckets/catalogue.ts";
 import { connectFailure, checkAddresses } from "../client/connect.ts";
 import { ConnectError } from "../client/remote/connect-error.ts";
 import { clientSocketEnv } from "../client/remote/remote-client.ts";

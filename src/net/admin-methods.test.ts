@@ -5,7 +5,7 @@ import { Random } from "../core/base/random.ts";
 import { emptyReport } from "../core/cluster/rebalance/admin.ts";
 import { VIRTUAL_NODES_MAX } from "../core/model/ring/placement/strategies.ts";
 import { LAYOUT_NODES_MAX, WEIGHT_MAX } from "../core/model/ring/layout.ts";
-import { emptyRepairReport, PAIRS_PER_PAGE_MAX } from "../core/replication/anti-entropy/admin.ts";
+import { emptyRepairReport, PAIRS_PER_PAGE_MAX } from "../core/repair/anti-entropy/admin.ts";
 import { ADMIN_JSON_BYTES_MAX, decodeAdmin, encodeAdmin } from "../core/wire/admin.ts";
 import { FRAME_HEADER_BYTES } from "../core/wire/frame.ts";
 import { INPUTS, MARGIN, Mutator } from "../core/wire/mutator.fixture.ts";

@@ -15,17 +15,17 @@ import type {
   LayoutReport,
   Standby,
 } from "../core/cluster/rebalance/admin.ts";
-import type { LogRecoveryReport } from "../core/replication/coordinator/log/admin.ts";
-import type { BucketSettingsChange, MoveFailure } from "../core/model/ring/catalogue.ts";
+import type { LogRecoveryReport } from "../core/commit-log/admin.ts";
+import type { BucketSettingsChange, MoveFailure } from "../core/model/buckets/catalogue.ts";
 import type { Contact, KademliaReply, KademliaRequest } from "../core/kademlia/messages.ts";
-import type { NodeId } from "../core/model/ring/node-id.ts";
+import type { NodeId } from "../core/model/node-id.ts";
 import type { EventFilter, EventList } from "../core/node/reports/cluster-view.ts";
 import type { AgedReading, HistorySpan } from "../core/node/reports/history.ts";
 import type { WorkReport } from "../core/node/reports/status.ts";
 import type { MemberTopReport } from "../core/node/reports/top-report.ts";
 import type { RequestClient } from "../core/protocol/request-client.ts";
-import type { RepairReport } from "../core/replication/anti-entropy/admin.ts";
-import type { HintReport } from "../core/replication/handoff/admin.ts";
+import type { RepairReport } from "../core/repair/anti-entropy/admin.ts";
+import type { HintReport } from "../core/dynamo/handoff/admin.ts";
 import type { AdminFrame } from "../core/wire/admin.ts";
 import type { Permission } from "./auth/grant.ts";
 import type { Count } from "../core/base/count.ts";

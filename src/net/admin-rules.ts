@@ -14,24 +14,24 @@ import {
   CONFLICT_RULES,
   LIMIT_POLICIES,
   QUORUM_KINDS,
-} from "../core/model/ring/catalogue.ts";
+} from "../core/model/buckets/catalogue.ts";
 import { CONTACTS_MAX, RECORD_BYTES_MAX } from "../core/kademlia/messages.ts";
 import type { OverlayId } from "../core/kademlia/overlay-id.ts";
 import { LAYOUT_NODES_MAX, REPLICAS_MAX } from "../core/model/ring/layout.ts";
-import { checkNodeId, type NodeId } from "../core/model/ring/node-id.ts";
+import { checkNodeId, type NodeId } from "../core/model/node-id.ts";
 import { checkPartitionCount } from "../core/model/ring/slot.ts";
 import { REGION_PATTERN } from "../core/model/ring/regions.ts";
 import { STRATEGIES, VIRTUAL_NODES_MAX } from "../core/model/ring/placement/strategies.ts";
 import { WORKERS_MAX } from "../core/model/ring/workers.ts";
 import { ADDRESS_BYTES_MAX } from "../core/protocol/layout-codec.ts";
-import { NAMED_LEVELS } from "../core/model/ring/level.ts";
+import { NAMED_LEVELS } from "../core/model/buckets/level.ts";
 import type { EngineKind } from "../core/storage/engine.ts";
 
-export { KEYSPACE_EVENT_FLAGS } from "../core/model/ring/catalogue.ts";
+export { KEYSPACE_EVENT_FLAGS } from "../core/model/buckets/catalogue.ts";
 export { LAYOUT_NODES_MAX } from "../core/model/ring/layout.ts";
 export { PARTITION_COUNT_MAX } from "../core/model/ring/slot.ts";
 export { TOP_ENTRIES_MAX } from "../core/node/reports/top-report.ts";
-export { PAIRS_PER_PAGE_MAX } from "../core/replication/anti-entropy/admin.ts";
+export { PAIRS_PER_PAGE_MAX } from "../core/repair/anti-entropy/admin.ts";
 
 /** The longest list in a result. A node truncates longer lists. */
 export const RESULT_ITEMS_MAX = 4_096;

@@ -11,7 +11,7 @@
 import type * as OpenTelemetry from "@opentelemetry/api";
 import type { RequestFinished } from "../core/protocol/events.ts";
 import { isFailureCode } from "../core/protocol/outcomes.ts";
-import { bucketOf } from "../core/model/ring/key.ts";
+import { bucketOf } from "../core/model/keys/key.ts";
 
 const OTEL_API_SYMBOL = Symbol.for("opentelemetry.js.api.1");
 

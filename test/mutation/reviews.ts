@@ -4,7 +4,7 @@ import type { Mutant } from "./mutants.ts";
 
 export type SurvivorVerdict = "equivalent" | "liveness";
 
-/** `src/core/consensus/paxos/round.ts` has its reviews in `paxos-round.txt`. */
+/** `src/core/cluster/register/round.ts` has its reviews in `register-round.txt`. */
 export function reviewFileOf(source: string): string {
   return `test/mutation/survivors/${source.split("/").slice(-2).join("-").replace(/ts$/, "txt")}`;
 }

@@ -11,20 +11,20 @@ export interface Target {
 
 export const TARGETS: readonly Target[] = [
   {
-    sources: ["src/core/replication/coordinator/log/", "src/core/protocol/ballot.ts"],
+    sources: ["src/core/commit-log/", "src/core/protocol/ballot.ts"],
     tests: [
-      "src/core/replication/coordinator/log/",
+      "src/core/commit-log/",
       "src/core/protocol/ballot.test.ts",
       "test/quick/consensus/log-",
     ],
   },
   {
     sources: [
-      "src/core/consensus/paxos/",
+      "src/core/cluster/register/",
       "src/core/cluster/rebalance/layout-register.ts",
       "src/core/cluster/rebalance/vote-recovery.ts",
       "src/core/cluster/rebalance/forced-election.ts",
     ],
-    tests: ["src/core/consensus/paxos/", "test/quick/consensus/layout-"],
+    tests: ["src/core/cluster/register/", "test/quick/consensus/layout-"],
   },
 ];

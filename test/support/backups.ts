@@ -18,7 +18,7 @@ import { DirectoryStore } from "#src/backup/storage/directory-store.ts";
 import { bucketOf } from "#src/cli/kv/scan.ts";
 import type { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { EveryReplica } from "#src/backup/archive/every-replica.ts";
-import type { ConflictRule } from "#src/core/model/ring/catalogue.ts";
+import type { ConflictRule } from "#src/core/model/buckets/catalogue.ts";
 import { until } from "./clusters/local-cluster.ts";
 
 export interface TakenBackup {

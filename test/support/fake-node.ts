@@ -1,6 +1,6 @@
 /** A listener that performs a node's handshake and sends the responses that a test provides. */
 import { Layout } from "#src/core/model/ring/layout.ts";
-import { type NodeId, nodeId } from "#src/core/model/ring/node-id.ts";
+import { type NodeId, nodeId } from "#src/core/model/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import type { HandshakeMessage } from "#src/core/wire/handshake.ts";
 import { decodeMessage, encodeMessage } from "#src/core/wire/message-codec.ts";

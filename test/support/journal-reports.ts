@@ -2,7 +2,7 @@
 import { JournalReader } from "#src/client/journal/journal-reader.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import type { RemoteOptions } from "#src/client/remote/remote-options.ts";
-import { ALL_BUCKETS, BACKUP_CONSUMER } from "#src/core/replication/journal/reads.ts";
+import { ALL_BUCKETS, BACKUP_CONSUMER } from "#src/core/journal/reads.ts";
 
 /** The backup is then an hour behind, and so is the consumer "indexer" of the bucket "lagging". */
 export async function reportLags(

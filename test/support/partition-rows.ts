@@ -4,7 +4,7 @@ import { PartitionBlocks } from "#src/client/scan/partition-blocks.ts";
 import { streamReplica } from "#src/client/scan/stream-replica.ts";
 import type { RowBackend } from "#src/client/scan/row-backend.ts";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { type BlockRow, decodeBlock, encodeBlock } from "#src/core/stream/block.ts";
 import type { StreamOpen } from "#src/core/stream/messages.ts";
 import type { BulkBlocksResponse } from "#src/core/wire/bulk-codec.ts";

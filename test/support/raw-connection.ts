@@ -1,7 +1,7 @@
 /** A TCP connection that sends arbitrary bytes to a node, for testing untrusted input. */
 import { createConnection, type Socket } from "node:net";
 import { ByteWriter } from "#src/core/base/bytes.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { FrameReader } from "#src/core/wire/frame.ts";
 import {
   clientHandshake,

@@ -1,6 +1,6 @@
 /** The secondary indexes of a bucket: their progress, and the controls that add and remove one. */
 import { useEffect, useState } from "preact/hooks";
-import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
+import type { BucketSettings } from "#src/core/model/buckets/catalogue.ts";
 import { useGrants } from "../../api/session.ts";
 import { useAction } from "../../api/use-action.ts";
 import { type Polled, usePoll } from "../../api/use-poll.ts";

@@ -1,6 +1,6 @@
 /** The side panel that changes the settings of a bucket for all clients, and that drops it. */
 import { useState } from "preact/hooks";
-import type { BucketSettings, JournalSettings } from "#src/core/model/ring/catalogue.ts";
+import type { BucketSettings, JournalSettings } from "#src/core/model/buckets/catalogue.ts";
 import { useGrants } from "../../api/session.ts";
 import { useAction } from "../../api/use-action.ts";
 import { Button } from "../../components/button.tsx";

@@ -1,5 +1,5 @@
 /** The size of a bucket, compared with its limits. */
-import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
+import type { BucketSettings } from "#src/core/model/buckets/catalogue.ts";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { usePoll } from "../../api/use-poll.ts";
 import { formatBytes, formatCount } from "../../components/format.ts";

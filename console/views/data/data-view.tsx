@@ -1,6 +1,6 @@
 /** The Data view: the list of buckets, the table of one bucket, and a side panel. */
 import { useEffect, useState } from "preact/hooks";
-import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
+import type { BucketSettings } from "#src/core/model/buckets/catalogue.ts";
 import type { BucketsDocument } from "#src/gateway/http/key-documents.ts";
 import { useGrants } from "../../api/session.ts";
 import { usePoll } from "../../api/use-poll.ts";

@@ -1,5 +1,5 @@
 /** Selects keys by a prefix, or by the values of an index. */
-import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
+import type { BucketSettings } from "#src/core/model/buckets/catalogue.ts";
 import { Button } from "../../components/button.tsx";
 import { isTupleName } from "./bytes.ts";
 import { useDataRoute } from "./data-route.ts";

@@ -16,7 +16,7 @@ import {
   partsOf,
   unescapeKey,
 } from "./bytes.ts";
-import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
+import type { BucketSettings } from "#src/core/model/buckets/catalogue.ts";
 
 export interface BucketRef {
   readonly bucket: string;

@@ -15,10 +15,10 @@ import { type NodeSource, ReplicaWalker } from "../../client/scan/replica-walker
 import type { EveryReplica } from "./every-replica.ts";
 import { streamReplica } from "../../client/scan/stream-replica.ts";
 import { isTombstoneRecord } from "../../core/model/causality/record-codec.ts";
-import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
-import { type Key, kindOf } from "../../core/model/ring/key.ts";
+import type { CatalogueEntry } from "../../core/model/buckets/catalogue.ts";
+import { type Key, kindOf } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { Copyset } from "../../core/model/ring/copysets.ts";
 import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 import { VERSION } from "../../server/version.ts";

@@ -10,8 +10,8 @@
  */
 import * as v from "valibot";
 import { parseCursor } from "../../client/journal/journal-reader.ts";
-import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
-import { ALL_BUCKETS } from "../../core/replication/journal/reads.ts";
+import type { CatalogueEntry } from "../../core/model/buckets/catalogue.ts";
+import { ALL_BUCKETS } from "../../core/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type Archive, DamagedObjectError } from "./archive.ts";
 import {

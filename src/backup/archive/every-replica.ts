@@ -5,7 +5,7 @@
 import { CallRetries } from "../../client/request/call-retries.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import type { BulkRequestBody, BulkResponse } from "../../core/wire/bulk-codec.ts";
 

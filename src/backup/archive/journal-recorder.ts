@@ -12,15 +12,11 @@ import {
 import type { RowBackend } from "../../client/scan/row-backend.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { digestOf } from "../../core/model/causality/record-codec.ts";
-import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
-import { bucketOf } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { CONSUMERS_BUCKET } from "../../core/model/buckets/catalogue.ts";
+import { bucketOf } from "../../core/model/keys/key.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { Copyset } from "../../core/model/ring/copysets.ts";
-import {
-  ALL_BUCKETS,
-  BACKUP_CONSUMER,
-  REGISTER_CONSUMER,
-} from "../../core/replication/journal/reads.ts";
+import { ALL_BUCKETS, BACKUP_CONSUMER, REGISTER_CONSUMER } from "../../core/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import type { Archive } from "./archive.ts";
 import { bucketsIn } from "./base-scan.ts";

@@ -11,14 +11,14 @@ import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { RatioBudget } from "../../core/base/ratio-budget.ts";
 import type { CommandCall } from "../../core/commands/command.ts";
 import type { CausalRecord } from "../../core/model/causality/record.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { replyOf } from "../../core/protocol/outcomes.ts";
 import {
   clientRequest,
   type ClientRequestInit,
   operationOf,
 } from "../../core/protocol/requests.ts";
-import { FROM_NOW } from "../../core/replication/journal/reads.ts";
+import { FROM_NOW } from "../../core/journal/reads.ts";
 
 /** The cluster access that backup and restore need. `RemoteClient` provides it. */
 export interface BackupBackend extends Backend, RowBackend {}

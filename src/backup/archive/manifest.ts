@@ -4,14 +4,14 @@
  */
 import * as v from "valibot";
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
-import { bucketOf, isOrdered, type Key, userKeyOf } from "../../core/model/ring/key.ts";
+import { bucketOf, isOrdered, type Key, userKeyOf } from "../../core/model/keys/key.ts";
 import {
   type CatalogueEntry,
   changedSettings,
   checkCatalogue,
-} from "../../core/model/ring/catalogue.ts";
+} from "../../core/model/buckets/catalogue.ts";
 import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-rules.ts";
-import { formatUserKey } from "../../core/model/ring/tuple.ts";
+import { formatUserKey } from "../../core/model/keys/tuple.ts";
 
 /** The maximum number of unreadable rows that a manifest lists. */
 export const DAMAGED_LISTED_MAX = 1_000;

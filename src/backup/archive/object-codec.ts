@@ -15,8 +15,8 @@ import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes } f
 import { promisify } from "node:util";
 import { constants, createGunzip, gzip } from "node:zlib";
 import { ByteReader, bytesEqual, ByteWriter } from "../../core/base/bytes.ts";
-import { type Key, KEY_BYTES_MAX } from "../../core/model/ring/key.ts";
-import { isValidKey } from "../../core/model/ring/tuple.ts";
+import { type Key, KEY_BYTES_MAX } from "../../core/model/keys/key.ts";
+import { isValidKey } from "../../core/model/keys/tuple.ts";
 import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 
 export interface ArchivedRow extends KeyRecord {

@@ -1,6 +1,6 @@
 /** Decides whether a base backup has read enough nodes to have every acknowledged write. */
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../core/model/node-id.ts";
 import { replacedMembers } from "../../core/cluster/rebalance/replacement/replacement-decision.ts";
 import type { Copyset } from "../../core/model/ring/copysets.ts";
 

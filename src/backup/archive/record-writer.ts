@@ -1,8 +1,8 @@
 /** Writes the records of a restore directly to the replicas of their Dynamo buckets. */
 import { CallRetries } from "../../client/request/call-retries.ts";
 import type { EveryReplica } from "./every-replica.ts";
-import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { headerKeyOf, type Key } from "../../core/model/keys/key.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";
 import { type BlockRow, sizeOfRows } from "../../core/stream/block.ts";
 import type { BulkMergeResult } from "../../core/wire/bulk-codec.ts";

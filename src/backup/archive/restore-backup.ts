@@ -21,13 +21,13 @@ import { decodeRecord, encodeRecord } from "../../core/model/causality/record-co
 import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import { isDead } from "../../core/model/causality/register.ts";
 import { hasMarker } from "../../core/model/crdt/data-type.ts";
-import { bucketOf, type Key } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
-import { isSelected } from "../../core/model/ring/tuple.ts";
+import { isSelected } from "../../core/model/keys/tuple.ts";
 import { LISTED_ROWS_MAX, listingPosition } from "../../core/storage/key-listing.ts";
 import { type BlockRow, sizeOfRows } from "../../core/stream/block.ts";
-import { ALL_BUCKETS } from "../../core/replication/journal/reads.ts";
+import { ALL_BUCKETS } from "../../core/journal/reads.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type BackupBackend, KeyClient } from "./key-client.ts";
 import { DAMAGED_LISTED_MAX, isIncomplete, lostRows, printableKey } from "./manifest.ts";
@@ -40,7 +40,7 @@ import { type KeyRestoreResult, RestoreTally } from "./restore-tally.ts";
 import { sendInBlocks } from "./send-in-blocks.ts";
 import { type SavedKey, type Snapshot, stateOf } from "./snapshot.ts";
 import { walkPartitions } from "./walk-partitions.ts";
-import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
+import { CONSUMERS_BUCKET } from "../../core/model/buckets/catalogue.ts";
 
 export interface RestoreOptions {
   /** Replaces the current state of keys that were changed or deleted since the backup. */

@@ -6,8 +6,8 @@
 import { internalKey, isInternal, triggerItem } from "../../client/api/queues/job-record.ts";
 import { callOf } from "../../core/commands/command.ts";
 import { LPUSH_SIGNATURE } from "../../core/commands/signatures.ts";
-import { isQueue } from "../../core/model/ring/index-definition.ts";
-import { bucketOf, type Key } from "../../core/model/ring/key.ts";
+import { isQueue } from "../../core/model/buckets/index-definition.ts";
+import { bucketOf, type Key } from "../../core/model/keys/key.ts";
 import type { KeyClient } from "./key-client.ts";
 import { contentOf, restoreThroughLog } from "./restore-linearizable.ts";
 import type { KeyRestoreResult } from "./restore-tally.ts";

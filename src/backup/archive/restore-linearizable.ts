@@ -35,9 +35,9 @@ import {
   NO_EXPIRY_CHECK,
   visibleText,
 } from "../../core/model/crdt/stored-parts.ts";
-import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
-import { chunkNumberOf } from "../../core/model/ring/collection-row.ts";
-import { type Key, keyOf } from "../../core/model/ring/key.ts";
+import { CONSUMERS_BUCKET } from "../../core/model/buckets/catalogue.ts";
+import { chunkNumberOf } from "../../core/model/keys/collection-row.ts";
+import { type Key, keyOf } from "../../core/model/keys/key.ts";
 import type { KeyClient } from "./key-client.ts";
 import type { KeyRestoreResult } from "./restore-tally.ts";
 import type { SavedKey } from "./snapshot.ts";

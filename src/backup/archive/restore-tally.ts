@@ -1,5 +1,5 @@
 /** Counts the results of a restore. Every selected key of the backup has exactly one result. */
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { printableKey } from "./manifest.ts";
 
 /** The reason why a key was left alone. */

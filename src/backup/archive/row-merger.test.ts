@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
 import { putDelta, REGISTER } from "../../core/model/causality/record.ts";
-import { chunkKeyOf, type Key, keyOf } from "../../core/model/ring/key.ts";
+import { chunkKeyOf, type Key, keyOf } from "../../core/model/keys/key.ts";
 import { RowMerger } from "./row-merger.ts";
 
 function recordOf(low: number): Uint8Array {

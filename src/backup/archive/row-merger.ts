@@ -16,7 +16,7 @@ import { hash32OfString } from "../../core/base/hashes/hash.ts";
 import { countItems, decodeRecord, encodeRecord } from "../../core/model/causality/record-codec.ts";
 import { COUNT, type Dot, REGISTER } from "../../core/model/causality/record.ts";
 import { isCollectionPart } from "../../core/model/crdt/collection.ts";
-import { type Key, headerKeyOf } from "../../core/model/ring/key.ts";
+import { type Key, headerKeyOf } from "../../core/model/keys/key.ts";
 import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 import { BackupError, withFileErrors } from "../storage/backup-error.ts";
 import { decodeObject, encodeObject, ENCRYPTION_KEY_BYTES } from "./object-codec.ts";

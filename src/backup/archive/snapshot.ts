@@ -3,14 +3,14 @@
  * them and `restore` writes them. Loading checks every object before the first key is returned.
  */
 import { toFullPrefix, type UserKey } from "../../client/request/user-key.ts";
-import { isSelected } from "../../core/model/ring/tuple.ts";
+import { isSelected } from "../../core/model/keys/tuple.ts";
 import { decodeRecord, isTombstoneRecord } from "../../core/model/causality/record-codec.ts";
 import type { CausalRecord } from "../../core/model/causality/record.ts";
 import { isDead } from "../../core/model/causality/register.ts";
 import { hasMarker } from "../../core/model/crdt/data-type.ts";
-import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
-import { bucketOf, type Key, kindOf, headerKeyOf } from "../../core/model/ring/key.ts";
-import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
+import type { CatalogueEntry } from "../../core/model/buckets/catalogue.ts";
+import { bucketOf, type Key, kindOf, headerKeyOf } from "../../core/model/keys/key.ts";
+import { CONSUMERS_BUCKET } from "../../core/model/buckets/catalogue.ts";
 import type { KeyRecord } from "../../core/wire/bulk-codec.ts";
 import { BackupError } from "../storage/backup-error.ts";
 import { type Archive, formatSource } from "./archive.ts";

@@ -15,9 +15,9 @@ import {
   changedSettings,
   removalOf,
   replacementBy,
-} from "../../core/model/ring/catalogue.ts";
+} from "../../core/model/buckets/catalogue.ts";
 import { movesKeys } from "../../core/model/ring/groups.ts";
-import { isQueue, QUEUE_INDEXES } from "../../core/model/ring/index-definition.ts";
+import { isQueue, QUEUE_INDEXES } from "../../core/model/buckets/index-definition.ts";
 import { configureWithProgress } from "../kv/configure.ts";
 import { bucketOf } from "../kv/scan.ts";
 import { printStderr } from "../shared/output.ts";

@@ -6,7 +6,7 @@ import type { Command } from "commander";
 import { runAudited } from "../../client/api/audited-operation.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { EveryReplica } from "../../backup/archive/every-replica.ts";
-import type { CatalogueEntry } from "../../core/model/ring/catalogue.ts";
+import type { CatalogueEntry } from "../../core/model/buckets/catalogue.ts";
 import { ensureDirectory } from "../../server/disk/directory/ensure-directory.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";

@@ -3,7 +3,7 @@
  * target for the native protocol.
  */
 import type { RequestBackend } from "../../client/request/backend.ts";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import { clientRequest, type Level } from "../../core/protocol/requests.ts";
 import type { Address } from "../../net/tcp/address.ts";
 

@@ -1,7 +1,7 @@
 /** `gramme finalize-upgrade`: moves the cluster to the format version of its current release. */
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName } from "../../core/model/node-id.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { addExamples, type AdminFlags, adminFlags } from "../shared/flags.ts";

@@ -12,9 +12,9 @@ import type {
   HintReport,
   TargetHints,
   HintState,
-} from "../../core/replication/handoff/admin.ts";
+} from "../../core/dynamo/handoff/admin.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../core/model/node-id.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { printStderr } from "../shared/output.ts";
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { emptyReport } from "../../core/cluster/rebalance/admin.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import { nodeId } from "../../core/model/node-id.ts";
 import { initialLayout, resolveSettings } from "../../server/config/node-settings.ts";
 import { applyLayout } from "./layout-apply.ts";
 import type { ApplyFlags } from "./layout-flags.ts";

@@ -10,7 +10,7 @@
  * The nodes carry out the change, so interrupting the command does not stop it.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName } from "../../core/model/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { LayoutCommandResult } from "../../core/cluster/rebalance/admin.ts";
 import {

@@ -8,7 +8,7 @@ import {
   type TargetLayout,
 } from "../../core/model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../core/model/node-id.ts";
 import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
 import { replicasOfMembers } from "../../core/model/ring/regions.ts";
 import type { StrategyName } from "../../core/model/ring/placement/strategies.ts";

@@ -6,7 +6,7 @@ import { queryStatuses } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { matchesTarget, planChange } from "../../core/model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { planReport, type PlanReport } from "../../core/model/ring/changes/plan-report.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";

@@ -21,7 +21,7 @@ import {
 } from "../../core/cluster/rebalance/change-progress.ts";
 import { balanceOf } from "../../core/model/ring/placement/balance.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../core/model/node-id.ts";
 import { nodeLayoutOf } from "../../core/model/ring/node-layout.ts";
 import { adviseRemoval } from "../../core/node/reports/removal-advice.ts";
 import { describeReplicas } from "../../core/model/ring/regions.ts";

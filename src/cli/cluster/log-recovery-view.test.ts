@@ -3,12 +3,9 @@ import { test } from "node:test";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { balancedPlacement } from "../../core/model/ring/placement/balanced-placement.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeId, nodeOf, workerOf } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeId, nodeOf, workerOf } from "../../core/model/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement/placement.ts";
-import {
-  EMPTY_LOG_RECOVERY_REPORT,
-  type LogRecoveryReport,
-} from "../../core/replication/coordinator/log/admin.ts";
+import { EMPTY_LOG_RECOVERY_REPORT, type LogRecoveryReport } from "../../core/commit-log/admin.ts";
 import { LogRecoveryView } from "./log-recovery-view.ts";
 
 const NO_RESPONSE = unavailable("it does not answer");

@@ -2,13 +2,13 @@
 import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeOf } from "../../core/model/node-id.ts";
 import { nodesOf } from "../../core/model/ring/node-layout.ts";
 import type {
   LogRecoveryCommand,
   LogRecoveryReport,
   LogRecoveryWait,
-} from "../../core/replication/coordinator/log/admin.ts";
+} from "../../core/commit-log/admin.ts";
 
 /** One node in the `--json` output. */
 export interface LogRecoveryDocument extends LogRecoveryReport {

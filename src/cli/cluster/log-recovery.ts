@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { LogRecoveryWait } from "../../core/replication/coordinator/log/admin.ts";
+import type { LogRecoveryWait } from "../../core/commit-log/admin.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";

@@ -5,11 +5,7 @@
  * therefore appear twice, and each side reports only the verification that it has seen itself.
  */
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type {
-  PairState,
-  PairStatus,
-  RepairReport,
-} from "../../core/replication/anti-entropy/admin.ts";
+import type { PairState, PairStatus, RepairReport } from "../../core/repair/anti-entropy/admin.ts";
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 

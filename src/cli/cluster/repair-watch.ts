@@ -8,8 +8,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { PairCounts, RepairReport } from "../../core/replication/anti-entropy/admin.ts";
-import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
+import type { PairCounts, RepairReport } from "../../core/repair/anti-entropy/admin.ts";
+import { pendingPairCount } from "../../core/repair/anti-entropy/admin.ts";
 import type { LayoutNode } from "../../core/model/ring/layout.ts";
 import { Progress } from "../shared/progress.ts";
 import { formatCount } from "../shared/output.ts";

@@ -5,9 +5,9 @@
  * as after replacing a disk or before removing a node.
  */
 import type { Command } from "commander";
-import { nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeName, nodeOf } from "../../core/model/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
-import type { PairState } from "../../core/replication/anti-entropy/admin.ts";
+import type { PairState } from "../../core/repair/anti-entropy/admin.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT, type ExitCode } from "../shared/exit-codes.ts";

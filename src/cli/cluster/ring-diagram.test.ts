@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import { nodeId } from "../../core/model/node-id.ts";
 import { renderRing } from "./ring-diagram.ts";
 
 // Compare plain text, even if the test terminal supports color.

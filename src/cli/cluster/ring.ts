@@ -6,7 +6,7 @@
  * The layout comes from one node. It is identical on every node at the same epoch.
  */
 import type { Command } from "commander";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName } from "../../core/model/node-id.ts";
 import { balanceOf } from "../../core/model/ring/placement/balance.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import type { NodeLoad } from "../../core/model/ring/placement/balance.ts";

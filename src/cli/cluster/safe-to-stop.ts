@@ -1,7 +1,7 @@
 /** `gramme safe-to-stop`: checks whether the cluster can do without one node right now. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName } from "../../core/model/node-id.ts";
 import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { checkSafeToStop, type StopVerdict } from "../../core/node/reports/safe-to-stop.ts";

@@ -1,6 +1,6 @@
 /** Formats the verdict and the tables of `gramme status` for a terminal of 100 columns. */
 import { formatShare } from "../../core/node/reports/problems.ts";
-import { nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeOf } from "../../core/model/node-id.ts";
 import { describeReplicas } from "../../core/model/ring/regions.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { allGrouped } from "../../core/model/ring/groups.ts";

@@ -5,7 +5,7 @@
  * affect ownership.
  */
 import type { Command } from "commander";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName } from "../../core/model/node-id.ts";
 import { pollCluster } from "../../client/remote/poll-cluster.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { resolveStrategy } from "../../core/model/ring/placement/strategies.ts";

@@ -1,5 +1,5 @@
 /** Formats the hot keys, large keys and slow requests of `gramme top`. */
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName } from "../../core/model/node-id.ts";
 import {
   formatClient,
   formatTimeSpent,

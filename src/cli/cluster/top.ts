@@ -8,7 +8,7 @@ import type { Command } from "commander";
 import { queryStatuses, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName } from "../../core/model/node-id.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import {
   type MemberTopReport,

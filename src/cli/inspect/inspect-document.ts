@@ -4,7 +4,7 @@
  */
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
-import { bucketOf, isOrdered, type Key, userKeyOf } from "../../core/model/ring/key.ts";
+import { bucketOf, isOrdered, type Key, userKeyOf } from "../../core/model/keys/key.ts";
 import { FIRST_POSITION } from "../../core/storage/key-table.ts";
 import { type LogIndex, DAMAGED_LENGTH } from "../../core/storage/log/log-index.ts";
 import { RECORD_HEADER_BYTES } from "../../core/storage/log/log-record.ts";
@@ -13,7 +13,7 @@ import type { Segment, LogPosition } from "../../core/storage/log/segment.ts";
 import type { Segments } from "../../core/storage/log/segments.ts";
 import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
 import type { InspectedLog, InspectedManifest, InspectedStore } from "./inspect-store.ts";
-import { formatUserKey } from "../../core/model/ring/tuple.ts";
+import { formatUserKey } from "../../core/model/keys/tuple.ts";
 
 export interface StoreDocument {
   readonly directory: string;

@@ -16,7 +16,7 @@ import {
   removalOf,
   SETTING_NAMES,
   withDefaults,
-} from "../../core/model/ring/catalogue.ts";
+} from "../../core/model/buckets/catalogue.ts";
 import { DURATION, formatQuantity, parseQuantity, SIZE } from "../../server/config/quantity.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";

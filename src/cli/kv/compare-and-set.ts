@@ -6,7 +6,7 @@ import type { Command } from "commander";
 import type { SuccessOutcome } from "../../client/request/call.ts";
 import { bytesEqual } from "../../core/base/bytes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import { needsLinearizable } from "../../core/model/ring/catalogue.ts";
+import { needsLinearizable } from "../../core/model/buckets/catalogue.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { singleOutcomeOf, versionIn } from "../../client/request/key-version.ts";
 import { fencingTokenOf } from "../../client/request/receipt.ts";

@@ -1,6 +1,6 @@
 /** Changes the settings of a bucket, and shows the progress of a bucket move. */
 import type { Bucket } from "../../client/api/buckets/bucket.ts";
-import type { BucketSettings, BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
+import type { BucketSettings, BucketSettingsChange } from "../../core/model/buckets/catalogue.ts";
 import { Progress } from "../shared/progress.ts";
 
 export function configureWithProgress(

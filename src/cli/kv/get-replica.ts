@@ -1,13 +1,13 @@
 /** `gramme get --replica`: prints one replica's copy of a key, without a quorum or a repair. */
 import type { Command } from "commander";
-import { nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeName, nodeOf } from "../../core/model/node-id.ts";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { readCopy } from "../../client/scan/read-replica.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import { siblingsOf } from "../../core/model/causality/register.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { withCluster } from "../shared/cluster.ts";
 import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";

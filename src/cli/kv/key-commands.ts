@@ -9,7 +9,7 @@ import type { SuccessOutcome } from "../../client/request/call.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { fencingTokenOf } from "../../client/request/receipt.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import type { BucketRules } from "../../core/model/ring/catalogue.ts";
+import type { BucketRules } from "../../core/model/buckets/catalogue.ts";
 import {
   formatContext,
   receiptDocument,

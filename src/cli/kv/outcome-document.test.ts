@@ -5,9 +5,9 @@ import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
 import type { CoreReceipt } from "../../core/protocol/outcomes.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import { nodeId } from "../../core/model/node-id.ts";
 import { receiptDocument, valuesDocument } from "./outcome-document.ts";
 
 const LAYOUT = new Layout({

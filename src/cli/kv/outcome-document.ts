@@ -10,7 +10,7 @@ import { utf8Decode } from "../../core/base/utf8.ts";
 import type { CoreReceipt } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 
 export interface ReceiptDocument {
   readonly coordinator: NodeId;

@@ -11,7 +11,7 @@ import { clientRequest, TTL_MS_MAX } from "../../core/protocol/requests.ts";
 import { clusterFlags, durationOption, parseLevel, type ClusterFlags } from "../shared/flags.ts";
 import { rejectFlags } from "../shared/ignored-input.ts";
 import { printStderr } from "../shared/output.ts";
-import { NAMED_LEVELS, type NamedLevel } from "../../core/model/ring/level.ts";
+import { NAMED_LEVELS, type NamedLevel } from "../../core/model/buckets/level.ts";
 import type { AtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { withCondition } from "../../client/request/key-version.ts";
 

@@ -7,7 +7,7 @@
 import { type AddressInfo, createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RemoteClient } from "../../client/remote/remote-client.ts";
-import { formatNames, type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
+import { formatNames, type NodeId, nodeName, nodeOf } from "../../core/model/node-id.ts";
 import { formatMember } from "../../server/config/member-settings.ts";
 import { errorMessage } from "../../server/disk/directory/directory-error.ts";
 import { DEV_HOST } from "../shared/dev-control.ts";

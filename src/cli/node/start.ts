@@ -26,7 +26,7 @@ import type { Command } from "commander";
 import { runRedisProgram } from "../../gateway/redis/lazy-program-runner.ts";
 import { joinsAgain } from "../../core/cluster/startup/join.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { isOtherNode, workerId } from "../../core/model/ring/node-id.ts";
+import { isOtherNode, workerId } from "../../core/model/node-id.ts";
 import { workerAddress } from "../../core/model/ring/node-layout.ts";
 import type { NodeSettings } from "../../server/config/node-settings.ts";
 import type { ProcessSettings } from "../../server/config/process-settings.ts";

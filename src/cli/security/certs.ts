@@ -3,7 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { InvalidArgumentError, Option, type Command } from "commander";
-import { checkNodeName } from "../../core/model/ring/node-id.ts";
+import { checkNodeName } from "../../core/model/node-id.ts";
 import { CLUSTER_ID_DEFAULT } from "../../server/config/node-settings.ts";
 import {
   CertificateStoreError,

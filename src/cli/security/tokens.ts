@@ -1,6 +1,6 @@
 /** `gramme tokens`: manages the token file that gateways read. It needs no running node. */
 import { InvalidArgumentError, Option, type Command } from "commander";
-import { checkKey } from "../../core/model/ring/key.ts";
+import { checkKey } from "../../core/model/keys/key.ts";
 import { formatGrant, type Grant, parseGrant } from "../../net/auth/grant.ts";
 import { generateToken, hashToken, isTokenName, type Token } from "../../net/auth/token.ts";
 import { TokenFileError, readTokensIfPresent, writeTokens } from "../../net/auth/token-file.ts";

@@ -13,7 +13,7 @@ import type { TlsFiles } from "../../net/tls/credentials.ts";
 import { DURATION, formatQuantity, parseQuantity } from "../../server/config/quantity.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { rejectFlags } from "./ignored-input.ts";
-import { isNamedLevel, NAMED_LEVELS_TEXT } from "../../core/model/ring/level.ts";
+import { isNamedLevel, NAMED_LEVELS_TEXT } from "../../core/model/buckets/level.ts";
 
 export const BASE_PORT_DEFAULT = 7400;
 export const NODE_DEFAULT: string = `127.0.0.1:${BASE_PORT_DEFAULT}`;

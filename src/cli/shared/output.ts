@@ -6,7 +6,7 @@
  * terminal. FORCE_COLOR turns it on for any stream.
  */
 import { styleText, stripVTControlCharacters } from "node:util";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName } from "../../core/model/node-id.ts";
 import { SIZE } from "../../server/config/quantity.ts";
 
 export type TextStyle = Parameters<typeof styleText>[0];

@@ -1,8 +1,8 @@
 /** The base class of `Store` and `KademliaStore`. It opens buckets and closes the backend. */
 import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
-import { DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
-import { checkKey, type Key } from "../../core/model/ring/key.ts";
+import { DEFAULT_BUCKET } from "../../core/model/buckets/catalogue.ts";
+import { checkKey, type Key } from "../../core/model/keys/key.ts";
 import type { ScanPages } from "./scan.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
 import type { AdminBackend, CatalogueClient } from "./catalogue-client.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import { FakeRows } from "../scan/fake-rows.fixture.ts";
 import { type AdminBackend, CatalogueClient } from "./catalogue-client.ts";

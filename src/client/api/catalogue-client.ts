@@ -15,9 +15,9 @@ import type {
   BucketSettings,
   BucketSettingsChange,
   MoveFailure,
-} from "../../core/model/ring/catalogue.ts";
+} from "../../core/model/buckets/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { SILENCE_MS } from "../../core/retry/retries.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import type { AdminParams } from "../../net/admin-methods.ts";
 import type { AdminBackend } from "./catalogue-client.ts";

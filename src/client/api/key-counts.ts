@@ -2,8 +2,8 @@
  * Counts keys and lists buckets without listing any key. One replica reports each partition, from
  * the totals that its engine keeps for every keyspace.
  */
-import { bucketOf } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { bucketOf } from "../../core/model/keys/key.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { KeyCounts } from "../../net/admin-methods.ts";
 import { RESULT_ITEMS_MAX } from "../../net/admin-rules.ts";
 import type { AdminBackend } from "./catalogue-client.ts";

@@ -1,6 +1,6 @@
 /** The cursor of a scan or a range: its start, or the key after which it continues. */
-import { bucketOf, type Key, kindOf } from "../../core/model/ring/key.ts";
-import { isValidKey } from "../../core/model/ring/tuple.ts";
+import { bucketOf, type Key, kindOf } from "../../core/model/keys/key.ts";
+import { isValidKey } from "../../core/model/keys/tuple.ts";
 
 interface KeyCursor {
   /** The last key that was returned or skipped. */

@@ -1,5 +1,5 @@
 /** Builds and sends a request for one key. */
-import { bucketOf, type Key } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../core/model/keys/key.ts";
 import {
   type ClientRequest,
   clientRequest,

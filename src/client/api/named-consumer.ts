@@ -9,8 +9,8 @@
  * Each renewal also writes a second key with a TTL, so a lease expires while no process is running.
  * The owner counts from before it sent that renewal, so it stops delivering first.
  */
-import { checkNodeName } from "../../core/model/ring/node-id.ts";
-import { BACKUP_CONSUMER, FROM_NOW } from "../../core/replication/journal/reads.ts";
+import { checkNodeName } from "../../core/model/node-id.ts";
+import { BACKUP_CONSUMER, FROM_NOW } from "../../core/journal/reads.ts";
 import type { ClientClock } from "../request/clock.ts";
 import { invalidOption } from "../request/call-options.ts";
 import { GrammeError } from "../request/gramme-error.ts";

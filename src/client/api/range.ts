@@ -1,7 +1,7 @@
 /** The iterator behind `Bucket.range`. It requests pages on demand and tracks a cursor. */
 import { assert } from "../../core/base/assert.ts";
-import { type Key, type KeyBounds, keyspace } from "../../core/model/ring/key.ts";
-import { partTypeBoundsOf } from "../../core/model/ring/tuple.ts";
+import { type Key, type KeyBounds, keyspace } from "../../core/model/keys/key.ts";
+import { partTypeBoundsOf } from "../../core/model/keys/tuple.ts";
 import {
   decodeRangeResult,
   RANGE_END,

@@ -26,7 +26,7 @@ import type { KeyQueue } from "./key-queue.ts";
 import type { StoreScope } from "./store-scope.ts";
 import type { BucketRef } from "./key-request.ts";
 import { type Conflict, type KeyRead, TransactionAttempt } from "./transaction-attempt.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 
 export interface TransactionJob<Result> {
   readonly bucket: BucketRef;

@@ -4,7 +4,7 @@
  */
 import type { Level } from "../../core/protocol/requests.ts";
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { formatKeyCursor, parseKeyCursor } from "./key-cursor.ts";
 import type { KeyPage, KeyPageQuery, KeyPages, LastKeys } from "../scan/key-pages.ts";
 import { ScanFailure } from "../scan/scan-failure.ts";

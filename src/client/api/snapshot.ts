@@ -10,7 +10,7 @@ import { type KeyChange, keyChangesOf, valueOf } from "../../core/feed/key-chang
 import { decodeRecord, digestOf } from "../../core/model/causality/record-codec.ts";
 import { dataTypeOf, hasMarker, partPath } from "../../core/model/crdt/data-type.ts";
 import { NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { EncodedChange } from "./change.ts";
 

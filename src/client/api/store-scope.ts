@@ -1,5 +1,5 @@
 /** The state that all bucket handles of a store or a gateway share. */
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { AdminBackend, CatalogueClient } from "./catalogue-client.ts";
 import type { CallScope } from "../request/call.ts";
 import type { KeyQueue } from "./key-queue.ts";

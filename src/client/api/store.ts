@@ -4,7 +4,7 @@
  */
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { RowBackend } from "../scan/row-backend.ts";
-import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
+import type { BucketSettings } from "../../core/model/buckets/catalogue.ts";
 import type { AdminBackend } from "./catalogue-client.ts";
 import { Buckets } from "./buckets.ts";
 import type { Confirm } from "./buckets/declaration.ts";

@@ -15,8 +15,8 @@ import {
   formatVersion,
   type KeyVersion,
 } from "../../core/model/crdt/key-version.ts";
-import { PARTITION_KEY_PATH } from "../../core/model/ring/index-definition.ts";
-import { boundAfter, bucketOf, type Key, keyOf } from "../../core/model/ring/key.ts";
+import { PARTITION_KEY_PATH } from "../../core/model/buckets/index-definition.ts";
+import { boundAfter, bucketOf, type Key, keyOf } from "../../core/model/keys/key.ts";
 import {
   type AtomicBatch,
   type AtomicItem,
@@ -43,7 +43,7 @@ import {
   CLEAR_SIGNATURE,
   READ_PARTS_SIGNATURE,
 } from "../../core/commands/signatures.ts";
-import { DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
+import { DEFAULT_BUCKET } from "../../core/model/buckets/catalogue.ts";
 
 /** A stored value, as a get or a conflict has returned it. */
 export interface KeyRead {

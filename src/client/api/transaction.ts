@@ -1,6 +1,6 @@
 /** The `Transaction` class, through which the callback of a transaction reads and writes. */
 import type { DataType } from "../../core/model/crdt/data-type.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { checkNames, checkTtl, invalidOption } from "../request/call-options.ts";
 import type { Codec } from "../request/codec.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";

@@ -3,8 +3,8 @@
  * it is a get, and then a put with the context of that get. The updates of a store run one at a
  * time for each key, so that they neither conflict nor become siblings of each other.
  */
-import { TTL_MS_MAX } from "../../core/model/ring/catalogue.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { TTL_MS_MAX } from "../../core/model/buckets/catalogue.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { aborted, clockOf } from "../request/call.ts";
 import {
   checkOptions,

@@ -20,10 +20,10 @@ import {
   type PlannedRead,
   type TakenEntries,
 } from "../../core/feed/journal-merge.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { US_PER_MS } from "../../core/replication/journal/cluster-clock.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
+import { US_PER_MS } from "../../core/journal/cluster-clock.ts";
 import type { Copyset } from "../../core/model/ring/copysets.ts";
-import { ALL_BUCKETS, FROM_NOW } from "../../core/replication/journal/reads.ts";
+import { ALL_BUCKETS, FROM_NOW } from "../../core/journal/reads.ts";
 import { SILENCE_MS } from "../../core/retry/retries.ts";
 import type { JournalResponse } from "../../core/wire/journal-codec.ts";
 import { aborted, closed } from "../request/call.ts";

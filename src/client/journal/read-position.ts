@@ -1,6 +1,6 @@
 /** Compares and combines the positions of readers of one journal. */
 import type { FeedPosition } from "../../core/feed/cursor.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 
 export type ReadPosition = Pick<FeedPosition, "time" | "members">;
 

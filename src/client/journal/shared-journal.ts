@@ -9,8 +9,8 @@
  * docs/internals/journal.md.
  */
 import { type FeedPosition, stateAt } from "../../core/feed/cursor.ts";
-import { US_PER_MS } from "../../core/replication/journal/cluster-clock.ts";
-import { WATCH_LEASE_MS } from "../../core/replication/journal/reads.ts";
+import { US_PER_MS } from "../../core/journal/cluster-clock.ts";
+import { WATCH_LEASE_MS } from "../../core/journal/reads.ts";
 import { aborted } from "../request/call.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import type { RowBackend } from "../scan/row-backend.ts";

@@ -1,9 +1,9 @@
 /** One `JournalReader` that serves many subscriptions, each with the rows of its prefix. */
 import { retainable } from "../../core/base/bytes.ts";
-import { headerKeyOf } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { US_PER_MS } from "../../core/replication/journal/cluster-clock.ts";
-import type { JournalRow } from "../../core/replication/journal/entry.ts";
+import { headerKeyOf } from "../../core/model/keys/key.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
+import { US_PER_MS } from "../../core/journal/cluster-clock.ts";
+import type { JournalRow } from "../../core/journal/entry.ts";
 import type { JournalBatch, JournalReader } from "./journal-reader.ts";
 import type { ReadPosition } from "./read-position.ts";
 import type { Delivery, ServingReader, Subscription } from "./subscription.ts";

@@ -1,8 +1,8 @@
 /** The part of a shared journal that one watch gets. It stands in for a `JournalReader`. */
 import type { FeedPosition } from "../../core/feed/cursor.ts";
 import type { MergedEntries } from "../../core/feed/journal-merge.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
-import type { JournalEntry } from "../../core/replication/journal/entry.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
+import type { JournalEntry } from "../../core/journal/entry.ts";
 import { aborted, closed } from "../request/call.ts";
 import { HEARTBEAT_MS } from "./journal-reader.ts";
 import { combine, doneAt, type ReadPosition } from "./read-position.ts";

@@ -10,7 +10,7 @@
  * a request for a key. A call for one particular node uses `reach`, which falls back to a relay.
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { type ClientRequest, needsCoordinator } from "../../core/protocol/requests.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import { UNREACHABLE } from "../../core/wire/routing-codec.ts";

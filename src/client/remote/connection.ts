@@ -11,7 +11,7 @@ import type { LookupFunction, Socket } from "node:net";
 import { utf8Decode } from "../../core/base/utf8.ts";
 import { ByteReader } from "../../core/base/bytes.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { ForwardRequest } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import {

@@ -5,9 +5,9 @@
  * inconsistent. Handshakes and receipts carry an epoch, which reveals a stale cache. Staleness
  * costs at most a forwarded request.
  */
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 
 const NO_OWNERS: readonly NodeId[] = [];
 

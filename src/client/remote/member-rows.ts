@@ -7,7 +7,7 @@ import type { LookupFunction } from "node:net";
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { BulkResponse, BulkRequest, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";

@@ -1,6 +1,6 @@
 /** The one poll from which the CLI and the gateways get the description of a cluster. */
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { ClusterView } from "../../core/node/reports/cluster-view.ts";
 import { describeCluster } from "../../core/node/reports/describe-cluster.ts";
 import type { NodeStatus, WorkReport } from "../../core/node/reports/status.ts";

@@ -1,6 +1,6 @@
 /** Sends the same query to several nodes concurrently. */
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../core/model/node-id.ts";
 import { nodesOf } from "../../core/model/ring/node-layout.ts";
 import { nodeStatuses } from "../../core/node/reports/node-statuses.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";

@@ -6,7 +6,7 @@
  *
  * The second handshake runs end to end, with its own TLS session and the client's own token.
  */
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { FRAME_KIND } from "../../core/wire/frame.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import { type ConnectionRejection, decodeRejection } from "../../core/wire/rejection.ts";

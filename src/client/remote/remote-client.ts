@@ -20,7 +20,7 @@ import type { LookupFunction } from "node:net";
 import { assert } from "../../core/base/assert.ts";
 import { type DeadlineTarget, Deadline } from "../../core/base/deadlines.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";

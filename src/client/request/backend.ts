@@ -8,9 +8,9 @@
  */
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallOutcome } from "../../core/retry/call-outcome.ts";
-import type { Catalogue } from "../../core/model/ring/catalogue.ts";
+import type { Catalogue } from "../../core/model/buckets/catalogue.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { LocalValue } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import type { CallLimits } from "./call-queue.ts";

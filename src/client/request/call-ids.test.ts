@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "../../core/model/ring/placement/balanced-placement.ts";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import { nodeId } from "../../core/model/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import { type ClientRequestInit, clientRequest } from "../../core/protocol/requests.ts";

@@ -9,7 +9,11 @@ import type { Context } from "./context.ts";
 import { kindOf } from "./codec.ts";
 import { GrammeError } from "./gramme-error.ts";
 import { isTraceparent } from "../../core/protocol/trace-context.ts";
-import { isNamedLevel, NAMED_LEVELS_TEXT, type NamedLevel } from "../../core/model/ring/level.ts";
+import {
+  isNamedLevel,
+  NAMED_LEVELS_TEXT,
+  type NamedLevel,
+} from "../../core/model/buckets/level.ts";
 
 /**
  * A number of replicas: an integer from 1 to 16, `"one"`, `"quorum"` (a majority) or `"all"`. In a

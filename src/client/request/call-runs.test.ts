@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import { keyOf, userKeyOf } from "../../core/model/ring/key.ts";
+import { keyOf, userKeyOf } from "../../core/model/keys/key.ts";
 import { callOf } from "../../core/commands/command.ts";
 import { CLEAR_SIGNATURE } from "../../core/commands/signatures.ts";
 import { failed, type Outcome } from "../../core/protocol/outcomes.ts";

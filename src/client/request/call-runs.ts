@@ -8,7 +8,7 @@
  * retries. So is a call that the leader has not reached. A later call of the same key could
  * overtake such a call, so it waits until the run has ended.
  */
-import { type Key, keyspaceOf } from "../../core/model/ring/key.ts";
+import { type Key, keyspaceOf } from "../../core/model/keys/key.ts";
 import { type ClientRequest, isReadOnly } from "../../core/protocol/requests.ts";
 import {
   commandBytes,

@@ -5,7 +5,7 @@ import { retryBudget } from "../../core/retry/retries.ts";
 import { failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import type { AnyOptions } from "./call-options.ts";
 import type { SuccessOutcome, CallScope } from "./call.ts";
 import { CallQueue } from "./call-queue.ts";

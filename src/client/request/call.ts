@@ -14,8 +14,8 @@ import type { RatioBudget } from "../../core/base/ratio-budget.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { CallFailure, CallOutcome } from "../../core/retry/call-outcome.ts";
 import { Retries } from "../../core/retry/retries.ts";
-import type { BucketKind } from "../../core/model/ring/catalogue.ts";
-import { bucketOf } from "../../core/model/ring/key.ts";
+import type { BucketKind } from "../../core/model/buckets/catalogue.ts";
+import { bucketOf } from "../../core/model/keys/key.ts";
 import { newCallId } from "../../core/protocol/call-id.ts";
 import {
   type ClientRequest,

@@ -2,7 +2,7 @@
  * Reads a bucket's settings from the layout that a backend already has. Nodes send their clients a
  * new layout whenever the settings change, so no request is needed.
  */
-import { type BucketSettings, Catalogue } from "../../core/model/ring/catalogue.ts";
+import { type BucketSettings, Catalogue } from "../../core/model/buckets/catalogue.ts";
 import type { RequestBackend } from "./backend.ts";
 
 /** Returns undefined if the bucket has no settings, or if the backend has no layout. */

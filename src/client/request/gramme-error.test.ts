@@ -4,7 +4,7 @@ import { utf8Encode } from "../../core/base/utf8.ts";
 import { unavailable } from "../../core/retry/call-outcome.ts";
 import { FAILURE_CODES, failed } from "../../core/protocol/outcomes.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import { toGrammeError, GrammeError } from "./gramme-error.ts";
 
 const KEY = keyOf("users", "ada@example.com");

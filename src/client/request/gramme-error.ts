@@ -8,9 +8,9 @@ import type { CallFailure, ThrottleReason } from "../../core/retry/call-outcome.
 import type { FailureCode } from "../../core/protocol/outcomes.ts";
 import { isRetryable } from "../../core/retry/retries.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import { needsLinearizable } from "../../core/model/ring/catalogue.ts";
-import { bucketOf, kindOf } from "../../core/model/ring/key.ts";
-import { formatUserKey, isValidKey, type Tuple } from "../../core/model/ring/tuple.ts";
+import { needsLinearizable } from "../../core/model/buckets/catalogue.ts";
+import { bucketOf, kindOf } from "../../core/model/keys/key.ts";
+import { formatUserKey, isValidKey, type Tuple } from "../../core/model/keys/tuple.ts";
 import { formatVersion } from "../../core/model/crdt/key-version.ts";
 import { decodeConflict } from "../../core/protocol/atomic-batch.ts";
 import { brand } from "./brand.ts";

@@ -7,9 +7,9 @@ import { utf8Encode } from "../../core/base/utf8.ts";
 import { type CallFailure, type CallOutcome, unavailable } from "../../core/retry/call-outcome.ts";
 import { type Outcome, failed } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest } from "../../core/protocol/requests.ts";
-import type { BucketSettings, Catalogue } from "../../core/model/ring/catalogue.ts";
+import type { BucketSettings, Catalogue } from "../../core/model/buckets/catalogue.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import { nodeId } from "../../core/model/node-id.ts";
 import type { Backend, OutcomeCallback } from "./backend.ts";
 import { encodeConflict } from "../../core/protocol/atomic-batch.ts";
 

@@ -1,8 +1,8 @@
 /** Validates the keys that callers pass, and converts them to the core's "bucket/key" form. */
 import { binaryToBytes, bytesToBinary, fromBinary, toBinary } from "../../core/base/utf8.ts";
-import type { Key } from "../../core/model/ring/key.ts";
-import { checkKey, kindOf, USER_KEY_BYTES_MAX, userKeyOf } from "../../core/model/ring/key.ts";
-import { checkTuple, tupleKeyOf, tupleOf } from "../../core/model/ring/tuple.ts";
+import type { Key } from "../../core/model/keys/key.ts";
+import { checkKey, kindOf, USER_KEY_BYTES_MAX, userKeyOf } from "../../core/model/keys/key.ts";
+import { checkTuple, tupleKeyOf, tupleOf } from "../../core/model/keys/tuple.ts";
 import { GrammeError } from "./gramme-error.ts";
 
 /**

@@ -13,7 +13,7 @@ import {
   REGISTER,
 } from "../../core/model/causality/record.ts";
 import { registerPayload } from "../../core/model/causality/register.ts";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import { compareCopies } from "./compare-copies.ts";
 

@@ -3,8 +3,8 @@ import { readCopy, readReplica, type StoredCopy } from "./read-replica.ts";
 import type { RowBackend } from "./row-backend.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../../core/model/causality/record.ts";
-import { chunkPrefix, type Key } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { chunkPrefix, type Key } from "../../core/model/keys/key.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { LISTED_ROWS_MAX } from "../../core/storage/key-listing.ts";
 import { dataTypeOf, hasMarker } from "../../core/model/crdt/data-type.ts";
 

@@ -14,9 +14,9 @@ import {
   type CausalRecord,
   REGISTER,
 } from "../../core/model/causality/record.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeId } from "../../core/model/node-id.ts";
 import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import { listRows } from "../../core/storage/list-rows.ts";
 import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";

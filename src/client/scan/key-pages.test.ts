@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { tupleKeyOf } from "../../core/model/ring/tuple.ts";
+import { tupleKeyOf } from "../../core/model/keys/tuple.ts";
 import { Scan } from "../api/scan.ts";
 import { type KeyPage, KeyPages } from "./key-pages.ts";
 import { OWNERS, FakeRows } from "./fake-rows.fixture.ts";

@@ -9,10 +9,10 @@
  * the keys that it has passed in the other one.
  */
 import type { KeyType } from "../../core/model/crdt/data-type.ts";
-import { boundAfter, isOrdered, type Key } from "../../core/model/ring/key.ts";
+import { boundAfter, isOrdered, type Key } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { Level } from "../../core/protocol/requests.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import {
   LISTED_PARTITIONS_MAX,
   LISTED_ROWS_MAX,
@@ -21,7 +21,7 @@ import {
 } from "../../core/storage/key-listing.ts";
 import type { KeyUnion } from "./key-union.ts";
 import { PartitionKeys } from "./partition-keys.ts";
-import { isLocalLevel } from "../../core/model/ring/level.ts";
+import { isLocalLevel } from "../../core/model/buckets/level.ts";
 import type { RowBackend } from "./row-backend.ts";
 
 export type PartitionFilter = (layout: Layout, partition: number) => boolean;

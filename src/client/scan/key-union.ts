@@ -14,7 +14,7 @@ import { hasValue } from "../../core/model/causality/record-metadata.ts";
 import { CausalRecord, EXPIRING, KEY_TTL, REGISTER } from "../../core/model/causality/record.ts";
 import { type KeyType, keyTypeOf } from "../../core/model/crdt/data-type.ts";
 import { NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { Partitioner } from "../../core/model/ring/slot.ts";
 import { parseListingPosition } from "../../core/storage/key-listing.ts";
 import type { BulkRowsResponse } from "../../core/wire/bulk-codec.ts";

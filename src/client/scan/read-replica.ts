@@ -4,8 +4,8 @@
  * A slice is the rows of one response. The position is an opaque token at which the node resumes.
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import type { Key } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Key } from "../../core/model/keys/key.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type {
   BulkRequestBody,
   BulkResponse,

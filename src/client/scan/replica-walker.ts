@@ -17,8 +17,8 @@
  * A replica counts as down if it is silent, is refilling, or responds long after enough others.
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { isLocalLevel, levelCount } from "../../core/model/ring/level.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { isLocalLevel, levelCount } from "../../core/model/buckets/level.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 import { SILENCE_MS } from "../../core/retry/retries.ts";
 import { awaitNodes, CallRetries, type RetryOptions } from "../request/call-retries.ts";

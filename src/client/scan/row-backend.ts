@@ -1,7 +1,7 @@
 /** Sends bulk requests for the raw rows of individual nodes, from a client or an embedded node. */
 import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { BulkResponse, BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import type { ClientClock } from "../request/clock.ts";
 

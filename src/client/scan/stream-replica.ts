@@ -1,5 +1,5 @@
 /** Reads all rows of a partition from one node, despite restarts and layout changes. */
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { BlockRow } from "../../core/stream/block.ts";
 import type { PartitionBlocks } from "./partition-blocks.ts";
 import { type ReadFailure, sendToReplica } from "./read-replica.ts";

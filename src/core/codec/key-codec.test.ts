@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
-import type { Key } from "../model/ring/key.ts";
-import { checkKey, keyOf } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
+import { checkKey, keyOf } from "../model/keys/key.ts";
 import { readKey, writeKey } from "./key-codec.ts";
 import { scaled } from "../base/sweep-size.fixture.ts";
 

@@ -6,7 +6,7 @@
  * The reader validates a plain key in one pass, before it allocates a string.
  */
 import { ByteReader, ByteWriter, decodeBinaryString } from "../base/bytes.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import {
   BUCKET_LENGTH_MAX,
   bucketOf,
@@ -16,8 +16,8 @@ import {
   isOrderedMark,
   KEY_BYTES_MAX,
   USER_KEY_BYTES_MAX,
-} from "../model/ring/key.ts";
-import { isValidKey } from "../model/ring/tuple.ts";
+} from "../model/keys/key.ts";
+import { isValidKey } from "../model/keys/tuple.ts";
 import { isBucketName } from "./field-codec.ts";
 
 const SLASH = 0x2f;

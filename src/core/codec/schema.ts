@@ -15,8 +15,8 @@
  */
 import { assert } from "../base/assert.ts";
 import { type ByteReader, type ByteWriter, decodeBinaryString } from "../base/bytes.ts";
-import type { Key } from "../model/ring/key.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { Key } from "../model/keys/key.ts";
+import type { NodeId } from "../model/node-id.ts";
 import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
 import {
   readBytes,

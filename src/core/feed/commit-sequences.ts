@@ -3,7 +3,7 @@
  * and the first ones arrive in the order of their log. A commit is therefore new if its sequence is
  * the highest of its partition. See docs/internals/journal.md.
  */
-import type { CommitId } from "../replication/journal/entry.ts";
+import type { CommitId } from "../journal/entry.ts";
 
 export type Sequences = ReadonlyMap<number, number>;
 

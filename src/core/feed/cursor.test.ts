@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nodeId } from "../model/ring/node-id.ts";
+import { nodeId } from "../model/node-id.ts";
 import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
 import { decodePosition, encodePosition, type FeedPosition } from "./cursor.ts";
 

@@ -8,7 +8,7 @@
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { crc32c } from "../base/hashes/crc32c.ts";
-import { checkNodeId, type NodeId } from "../model/ring/node-id.ts";
+import { checkNodeId, type NodeId } from "../model/node-id.ts";
 import type { Sequences } from "./commit-sequences.ts";
 
 /** What a filter needs to continue where another has stopped. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../base/random.ts";
-import { keyOf } from "../model/ring/key.ts";
+import { keyOf } from "../model/keys/key.ts";
 import { DeliveredStates } from "./delivered-states.ts";
 import type { KeyChange } from "./key-changes.ts";
 

@@ -13,9 +13,9 @@
 import { bytesEqual, retainable } from "../base/bytes.ts";
 import { digestOf } from "../model/causality/record-codec.ts";
 import { EXPIRING, MARKER, REGISTER } from "../model/causality/record.ts";
-import { headerKeyOf, type Key, kindOf } from "../model/ring/key.ts";
-import { US_PER_MS } from "../replication/journal/cluster-clock.ts";
-import { type JournalEntry, type JournalRow, NO_STAMP } from "../replication/journal/entry.ts";
+import { headerKeyOf, type Key, kindOf } from "../model/keys/key.ts";
+import { US_PER_MS } from "../journal/cluster-clock.ts";
+import { type JournalEntry, type JournalRow, NO_STAMP } from "../journal/entry.ts";
 import { decodeFeedRow, type FeedRow } from "./key-changes.ts";
 
 export interface Verdict {

@@ -6,8 +6,8 @@
 import { hash64 } from "../base/hashes/hash.ts";
 import { binaryToBytes } from "../base/utf8.ts";
 import type { DataType } from "../model/crdt/data-type.ts";
-import type { Key } from "../model/ring/key.ts";
-import type { CommitId, JournalEntry } from "../replication/journal/entry.ts";
+import type { Key } from "../model/keys/key.ts";
+import type { CommitId, JournalEntry } from "../journal/entry.ts";
 import { CommitSequences } from "./commit-sequences.ts";
 import type { FeedPosition, FilterState } from "./cursor.ts";
 import { DeliveredStates } from "./delivered-states.ts";

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY_BYTES } from "../base/bytes.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
-import { encodeHistory } from "../replication/journal/copyset-history.ts";
-import type { JournalResult } from "../replication/journal/reads.ts";
+import type { NodeId } from "../model/node-id.ts";
+import { encodeHistory } from "../journal/copyset-history.ts";
+import type { JournalResult } from "../journal/reads.ts";
 import { JournalMerge } from "./journal-merge.ts";
 
 const [A, B, C] = ["a", "b", "c"] as [NodeId, NodeId, NodeId];

@@ -14,17 +14,17 @@
  */
 import { CLOCK_TOLERANCE_MS } from "../base/wall-time.ts";
 import { type Copyset, neededMembers } from "../model/ring/copysets.ts";
-import { type NodeId, nodeOf } from "../model/ring/node-id.ts";
-import { US_PER_MS } from "../replication/journal/cluster-clock.ts";
+import { type NodeId, nodeOf } from "../model/node-id.ts";
+import { US_PER_MS } from "../journal/cluster-clock.ts";
 import {
   type CopysetHistory,
   copysetsAt,
   decodeHistory,
   NO_HISTORY,
-} from "../replication/journal/copyset-history.ts";
-import { decodeEntries, type JournalEntry } from "../replication/journal/entry.ts";
-import type { JournalQuery, JournalResult } from "../replication/journal/reads.ts";
-import type { UnconfirmedTimes } from "../replication/journal/unconfirmed-period.ts";
+} from "../journal/copyset-history.ts";
+import { decodeEntries, type JournalEntry } from "../journal/entry.ts";
+import type { JournalQuery, JournalResult } from "../journal/reads.ts";
+import type { UnconfirmedTimes } from "../journal/unconfirmed-period.ts";
 import { type FeedPosition, type FilterState, stateAt } from "./cursor.ts";
 
 /** One read of a round. */

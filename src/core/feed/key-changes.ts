@@ -12,8 +12,8 @@ import {
   partName,
 } from "../model/crdt/data-type.ts";
 import { effectiveExpiryOf, NO_EXPIRY_CHECK } from "../model/crdt/stored-parts.ts";
-import { type Key, kindOf, headerKeyOf } from "../model/ring/key.ts";
-import type { JournalRow } from "../replication/journal/entry.ts";
+import { type Key, kindOf, headerKeyOf } from "../model/keys/key.ts";
+import type { JournalRow } from "../journal/entry.ts";
 
 /** The state of a row after a write. */
 export interface FeedRow extends Pick<JournalRow, "key" | "paths" | "isExpiry"> {

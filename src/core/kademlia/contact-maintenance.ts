@@ -18,7 +18,7 @@ import type { Instant } from "../base/instant.ts";
 import { type RoutingEntry, isStale } from "./k-bucket.ts";
 import { type RpcHandler, RpcTable } from "./rpc-table.ts";
 import { type Contact, PING } from "./messages.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { OverlayDestination, KademliaEnv } from "./env.ts";
 
 /** Limit on concurrent pings. */

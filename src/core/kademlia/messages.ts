@@ -9,7 +9,7 @@
  * Delivery is best effort: lost, duplicated and delayed messages affect only latency. The size of a
  * reply is bounded regardless of the request.
  */
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { OverlayId } from "./overlay-id.ts";
 
 /** Limit on the contacts in one reply. */

@@ -10,7 +10,7 @@
 import type { Random } from "../base/random.ts";
 import { sha256 } from "../base/hashes/sha256.ts";
 import { toBinary } from "../base/utf8.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 
 export type OverlayId = string & { readonly __brand: "OverlayId" };
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../base/random.ts";
-import { type NodeId, nodeId } from "../model/ring/node-id.ts";
+import { type NodeId, nodeId } from "../model/node-id.ts";
 import type { OverlayDestination } from "./env.ts";
 import type { LookupResult } from "./lookup.ts";
 import {

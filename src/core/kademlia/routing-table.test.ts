@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../base/random.ts";
-import { nodeId } from "../model/ring/node-id.ts";
+import { nodeId } from "../model/node-id.ts";
 import { KBucket, isStale } from "./k-bucket.ts";
 import { compareDistance } from "./distance.ts";
 import type { Contact } from "./messages.ts";

@@ -5,12 +5,12 @@
  */
 import type { StandbyNode } from "../cluster/rebalance/admin.ts";
 import { formatCount } from "../base/format-count.ts";
-import { nodeName } from "../model/ring/node-id.ts";
-import type { TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
+import { nodeName } from "../model/node-id.ts";
+import type { TombstoneGcReport } from "../repair/tombstone-gc/tombstone-gc.ts";
 import type { NodeConfig } from "../protocol/config.ts";
-import type { HintReport } from "../replication/handoff/admin.ts";
+import type { HintReport } from "../dynamo/handoff/admin.ts";
 import { hash32OfString } from "../base/hashes/hash.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 
 /** The resource that a member lacks for writes that add data. */
 export type Shortage = "disk" | "memory";

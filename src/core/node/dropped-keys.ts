@@ -3,7 +3,7 @@ import { descends } from "../model/causality/context.ts";
 import { ENDED_MS, keyExpiryOf } from "../model/causality/register.ts";
 import { dataTypeOf } from "../model/crdt/data-type.ts";
 import { NO_EXPIRY_CHECK } from "../model/crdt/stored-parts.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import { decodeRow, isDeadRow } from "../storage/row.ts";
 import type { RowRead } from "../storage/engine.ts";
 

@@ -1,5 +1,5 @@
 /** An input that waits before the node handles it, either for its rows or for the layout. */
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { Forwarded } from "../protocol/messages.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import type { Message } from "./messages.ts";

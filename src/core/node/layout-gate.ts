@@ -10,12 +10,12 @@
  */
 import { Deadline, type DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { NodeConfig } from "../protocol/config.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
 import { heldBytes } from "../protocol/request-memory.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
-import { timeoutMsOf } from "../replication/coordinator/request-timeout.ts";
+import { timeoutMsOf } from "../quorum/request-timeout.ts";
 import { afterWaiting, type HeldRequest, requestOf } from "./held-input.ts";
 
 export interface LayoutGateDeps {

@@ -6,7 +6,7 @@
  * rounds, because the roots of a partition that is being written rarely do.
  */
 import type { Layout } from "../model/ring/layout.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { NodeDeps } from "./node-deps.ts";
 
 export class LostKeys {

@@ -6,14 +6,14 @@ import type {
   LayoutResponse,
 } from "../cluster/rebalance/messages.ts";
 import { digestMatch, type ReplicationMessage, writeAck } from "../protocol/messages.ts";
-import type { AntiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
-import type { JournalMessage } from "../replication/journal/messages.ts";
-import type { KeyWatchEnvelope } from "../replication/key-watch/messages.ts";
-import type { SizeLimitEnvelope } from "../replication/size-limit/messages.ts";
-import type { CollectionEnvelope } from "../replication/collections/messages.ts";
-import type { GcEnvelope } from "../replication/tombstone-gc/messages.ts";
+import type { AntiEntropyEnvelope } from "../repair/anti-entropy/messages.ts";
+import type { JournalMessage } from "../journal/messages.ts";
+import type { KeyWatchEnvelope } from "../replica/key-watch/messages.ts";
+import type { SizeLimitEnvelope } from "../replica/size-limit/messages.ts";
+import type { CollectionEnvelope } from "../replica/collections/messages.ts";
+import type { GcEnvelope } from "../repair/tombstone-gc/messages.ts";
 import type { StreamEnvelope } from "../stream/messages.ts";
-import type { LogEnvelope } from "../replication/coordinator/log/messages.ts";
+import type { LogEnvelope } from "../commit-log/messages.ts";
 
 /** A member's `NodeCondition` as JSON. The host exchanges these, and the core ignores them. */
 export interface ConditionMessage {

@@ -17,9 +17,9 @@
 import type { Instant } from "../base/instant.ts";
 import type { LayoutAgreement } from "../cluster/rebalance/layout-agreement.ts";
 import type { CommandCall } from "../commands/command.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import {
   type RequestBatch,
   requestBatch,
@@ -29,22 +29,22 @@ import {
   type Forwarded,
   forwarded,
 } from "../protocol/messages.ts";
-import type { AntiEntropyMessage } from "../replication/anti-entropy/messages.ts";
+import type { AntiEntropyMessage } from "../repair/anti-entropy/messages.ts";
 import type { ListedKeys, ListQuery, ProgramEnd, CallProgress } from "../protocol/transaction.ts";
 import type { Failed, LocalValue } from "../protocol/outcomes.ts";
 import { canResend, type ClientRequest } from "../protocol/requests.ts";
-import type { RepairCommand, RepairReport } from "../replication/anti-entropy/admin.ts";
-import type { HintCommand, HintReport } from "../replication/handoff/admin.ts";
-import type { JournalQuery, JournalReport, JournalResult } from "../replication/journal/reads.ts";
-import type { WatchAction } from "../replication/key-watch/key-watches.ts";
+import type { RepairCommand, RepairReport } from "../repair/anti-entropy/admin.ts";
+import type { HintCommand, HintReport } from "../dynamo/handoff/admin.ts";
+import type { JournalQuery, JournalReport, JournalResult } from "../journal/reads.ts";
+import type { WatchAction } from "../replica/key-watch/key-watches.ts";
 import type { IndexQuery, IndexResult } from "../protocol/index-page.ts";
-import type { TombstoneGcReport } from "../replication/tombstone-gc/tombstone-gc.ts";
+import type { TombstoneGcReport } from "../repair/tombstone-gc/tombstone-gc.ts";
 import type { DiskWriteResult, RowAddress } from "../storage/engine.ts";
 import type { Message, FrequentMessage } from "./messages.ts";
 import type { CoreSettings } from "./node-deps.ts";
 import { type RegionLag, regionLag } from "./reports/region-lag.ts";
 import type { HeldInput, HeldRequest } from "./held-input.ts";
-import type { LogEnvelope } from "../replication/coordinator/log/messages.ts";
+import type { LogEnvelope } from "../commit-log/messages.ts";
 import { checkSpace } from "./reports/check-space.ts";
 import { type CoreCondition, type RowDamage, keyHashOf, type Shortage } from "./condition.ts";
 import { conditionOf, keysReadAlone, verifiedPartitionsOf } from "./own-health.ts";

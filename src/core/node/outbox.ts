@@ -8,7 +8,7 @@
  * The node opens the outbox only for an input that has several requests or completions. Other
  * messages pass at once, and so may overtake the batch, which the protocol tolerates.
  */
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
 import {
   ackBatch,

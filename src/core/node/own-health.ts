@@ -1,6 +1,6 @@
 /** Derives a node's reports on its own health from the state of its subsystems. */
 import type { Instant } from "../base/instant.ts";
-import { headerKeyOf } from "../model/ring/key.ts";
+import { headerKeyOf } from "../model/keys/key.ts";
 import {
   type CoreCondition,
   describeGcDelay,

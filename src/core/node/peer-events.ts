@@ -6,7 +6,7 @@ import type { Instant } from "../base/instant.ts";
 import type { MembershipEvent } from "../cluster/membership/events.ts";
 import type { Membership } from "../cluster/membership/membership.ts";
 import type { Reachability } from "../cluster/membership/reachability.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
 import { type Hello, ping, pong, type Goodbye, type PingMessage } from "../protocol/messages.ts";
 import type { Subsystem, MessageHandlers } from "../protocol/subsystem.ts";

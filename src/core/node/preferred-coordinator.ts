@@ -3,9 +3,9 @@
  * regions, it is the one for a local level, which also receives the writes of all other levels.
  */
 import type { Reachability } from "../cluster/membership/reachability.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 
 export function preferredCoordinator(
   layout: Layout,

@@ -3,8 +3,8 @@
  * `lacksQuorum`, and differ only in the replicas that they count.
  */
 import type { Layout } from "../model/ring/layout.ts";
-import { isLocalLevel, levelCount } from "../model/ring/level.ts";
-import { type NodeId, nodeOf } from "../model/ring/node-id.ts";
+import { isLocalLevel, levelCount } from "../model/buckets/level.ts";
+import { type NodeId, nodeOf } from "../model/node-id.ts";
 import { regionsOf } from "../model/ring/regions.ts";
 import { type DefaultLevel, type NodeCondition, writeDefectOf } from "./condition.ts";
 

@@ -14,9 +14,9 @@
 import type { Instant } from "../base/instant.ts";
 import { EMPTY_CONTEXT } from "../model/causality/context.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { DropReason } from "../protocol/events.ts";
 import {
@@ -34,9 +34,9 @@ import {
   rejected,
   digestMatch,
 } from "../protocol/messages.ts";
-import type { Handoff } from "../replication/handoff/handoff.ts";
-import type { Replica } from "../replication/replica/replica.ts";
-import type { LocalIndexes } from "../replication/secondary-index/local-indexes.ts";
+import type { Handoff } from "../dynamo/handoff/handoff.ts";
+import type { Replica } from "../replica/replica.ts";
+import type { LocalIndexes } from "../replica/secondary-index/local-indexes.ts";
 import { encodeKeys } from "../codec/key-codec.ts";
 import { DAMAGED } from "../storage/engine.ts";
 import { detached, type FrequentMessage } from "./messages.ts";

@@ -19,9 +19,9 @@
 import { Deadline, type DeadlineWheel } from "../base/deadlines.ts";
 import { IdTable } from "../base/id-table.ts";
 import type { Instant } from "../base/instant.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import { batchKeysOf } from "../protocol/atomic-batch.ts";
 import { type Forwarded, requestBatch, rowsOf } from "../protocol/messages.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";

@@ -12,36 +12,33 @@ import { membershipEnvelope } from "../cluster/membership/messages.ts";
 import { Reachability } from "../cluster/membership/reachability.ts";
 import { ClusterLayout } from "../cluster/rebalance/cluster-layout.ts";
 import { BARRIER_WRITE } from "../cluster/rebalance/system-rows.ts";
-import { bucketOf, type Key } from "../model/ring/key.ts";
+import { bucketOf, type Key } from "../model/keys/key.ts";
 import { replacedMembers } from "../cluster/rebalance/replacement/replacement-decision.ts";
 import { copysetsOf, neededMembers } from "../model/ring/copysets.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import { Completions } from "../protocol/completions.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { DropReason } from "../protocol/events.ts";
 import { conflictAck, rejected, writeAck } from "../protocol/messages.ts";
-import {
-  type PartitionRoot,
-  partitionRoot,
-} from "../replication/coordinator/log/partition-root.ts";
-import { PendingRows } from "../replication/coordinator/log/pending-rows.ts";
+import { type PartitionRoot, partitionRoot } from "../commit-log/partition-root.ts";
+import { PendingRows } from "../commit-log/pending-rows.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
 import { BackgroundScheduler } from "../base/background-scheduler.ts";
-import { LoadMonitor } from "../replication/admission/load-monitor.ts";
-import { SlowNodes } from "../replication/admission/slow-nodes.ts";
+import { LoadMonitor } from "../routing/load/load-monitor.ts";
+import { SlowNodes } from "../routing/load/slow-nodes.ts";
 import { hasOtherRecord } from "../storage/row-index.ts";
-import type { AntiEntropy } from "../replication/anti-entropy/anti-entropy.ts";
-import type { Collections } from "../replication/collections/collections.ts";
-import { ReplyStore } from "../replication/coordinator/log/reply-store.ts";
-import { Coordinator } from "../replication/coordinator/coordinator.ts";
-import { Handoff } from "../replication/handoff/handoff.ts";
-import { Journals } from "../replication/journal/journals.ts";
-import { KeyWatches } from "../replication/key-watch/key-watches.ts";
-import { Replica } from "../replication/replica/replica.ts";
-import { LocalIndexes } from "../replication/secondary-index/local-indexes.ts";
-import type { SizeLimits } from "../replication/size-limit/size-limits.ts";
-import type { TombstoneGc } from "../replication/tombstone-gc/tombstone-gc.ts";
+import type { AntiEntropy } from "../repair/anti-entropy/anti-entropy.ts";
+import type { Collections } from "../replica/collections/collections.ts";
+import { ReplyStore } from "../commit-log/reply-store.ts";
+import { Coordinator } from "../routing/coordinator.ts";
+import { Handoff } from "../dynamo/handoff/handoff.ts";
+import { Journals } from "../journal/journals.ts";
+import { KeyWatches } from "../replica/key-watch/key-watches.ts";
+import { Replica } from "../replica/replica.ts";
+import { LocalIndexes } from "../replica/secondary-index/local-indexes.ts";
+import type { SizeLimits } from "../replica/size-limit/size-limits.ts";
+import type { TombstoneGc } from "../repair/tombstone-gc/tombstone-gc.ts";
 import { DAMAGED, type DiskWriteResult, type RowAddress } from "../storage/engine.ts";
 import { createCollections, isCollectionRow, onCollectionRow } from "./collection-wiring.ts";
 import {
@@ -52,7 +49,7 @@ import {
   type RowAccess,
   transferStore,
 } from "./background-wiring.ts";
-import { timeoutMsOf } from "../replication/coordinator/request-timeout.ts";
+import { timeoutMsOf } from "../quorum/request-timeout.ts";
 import { PeerEventDispatcher } from "./peer-events.ts";
 import { dropsExpiredValue } from "./dropped-keys.ts";
 import type { CoreEvent } from "./events.ts";
@@ -61,7 +58,7 @@ import { LostKeys } from "./lost-keys.ts";
 import {
   type CollectionsConfig,
   DEFAULT_COLLECTIONS_CONFIG,
-} from "../replication/collections/config.ts";
+} from "../replica/collections/config.ts";
 import type { CoreSettings, NodeDeps } from "./node-deps.ts";
 import { preferredCoordinator } from "./preferred-coordinator.ts";
 import { Outbox } from "./outbox.ts";
@@ -69,7 +66,7 @@ import type { HeldInput, HeldRequest } from "./held-input.ts";
 import { LayoutGate } from "./layout-gate.ts";
 import { RowLoader, unloadedFailure } from "./row-loader.ts";
 import { ReplicaHandler } from "./replica-handler.ts";
-import { CommitLogs } from "../replication/coordinator/log/commit-logs.ts";
+import { CommitLogs } from "../commit-log/commit-logs.ts";
 import type { AddressedRecord } from "../stream/block.ts";
 import type { OnBlockStored } from "../stream/stream-receiver.ts";
 import { Pushes } from "../stream/pushes.ts";

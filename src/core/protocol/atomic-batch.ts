@@ -19,8 +19,8 @@ import {
   writeOptionalVersion,
   writeVersion,
 } from "../model/crdt/key-version.ts";
-import type { IndexSpan } from "../model/ring/index-entry.ts";
-import type { Key, KeyBounds } from "../model/ring/key.ts";
+import type { IndexSpan } from "../model/buckets/index-entry.ts";
+import type { Key, KeyBounds } from "../model/keys/key.ts";
 import { readBytes } from "../codec/field-codec.ts";
 
 /** The limit on the items of a batch, and separately on its checks. */

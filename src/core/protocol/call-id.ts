@@ -4,7 +4,7 @@
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { hash32OfString } from "../base/hashes/hash.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 
 export interface CallId {
   /** The caller's estimate of the cluster's wall time, in whole milliseconds. */

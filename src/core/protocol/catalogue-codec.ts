@@ -38,17 +38,17 @@ import {
   MOVE_FAILURES,
   MOVE_STAGES,
   QUORUM_KINDS,
-} from "../model/ring/catalogue.ts";
+} from "../model/buckets/catalogue.ts";
 import { toBinary, utf8Decode } from "../base/utf8.ts";
 import {
   type IndexDefinition,
   type IndexDefinitions,
   stageOf,
   UNIQUE_STAGES,
-} from "../model/ring/index-definition.ts";
+} from "../model/buckets/index-definition.ts";
 import { readName, readNameOrNone } from "../codec/field-codec.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
-import { NAMED_LEVELS } from "../model/ring/level.ts";
+import type { NodeId } from "../model/node-id.ts";
+import { NAMED_LEVELS } from "../model/buckets/level.ts";
 
 const BOOLEANS = [false, true];
 

@@ -3,7 +3,7 @@
  * from them in `server/config/replication-settings.ts`, and the simulator checks them directly.
  */
 import { REPLICAS_MAX } from "../model/ring/layout.ts";
-import { isNamedLevel, NAMED_LEVELS_TEXT, type NamedLevel } from "../model/ring/level.ts";
+import { isNamedLevel, NAMED_LEVELS_TEXT, type NamedLevel } from "../model/buckets/level.ts";
 
 export interface NodeConfig {
   /** Default number of replicas that must respond to a read (`r`) or store a write (`w`). */

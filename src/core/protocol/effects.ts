@@ -5,7 +5,7 @@
  * back into the node. The server turns the calls into network and disk I/O, and the simulator turns
  * them into scheduled events.
  */
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { RowWrite } from "../storage/engine.ts";
 import type { ReplicationEvent } from "./events.ts";
 import type { ReplicationMessage } from "./messages.ts";

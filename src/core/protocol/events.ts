@@ -3,8 +3,8 @@
  * other subsystems. An event has no timestamp or node ID; the host adds those.
  */
 import type { CausalContext } from "../model/causality/context.ts";
-import type { Key } from "../model/ring/key.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { Key } from "../model/keys/key.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { FailureCode } from "./outcomes.ts";
 import type { OperationKind } from "./requests.ts";
 

@@ -6,13 +6,13 @@
  * key like any other, and keeps it if its value matches. A value that a read quorum would return is
  * on one of its replicas, so the candidates of a read quorum of every partition miss nothing.
  */
-import type { DeclaredLevel } from "../model/ring/catalogue.ts";
-import { type IndexSpan, keyAt, positionBounds, positionIn } from "../model/ring/index-entry.ts";
-import { boundAfter, type Key, type KeyBounds } from "../model/ring/key.ts";
+import type { DeclaredLevel } from "../model/buckets/catalogue.ts";
+import { type IndexSpan, keyAt, positionBounds, positionIn } from "../model/buckets/index-entry.ts";
+import { boundAfter, type Key, type KeyBounds } from "../model/keys/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import { isLocalLevel } from "../model/ring/level.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
-import { isValidKey } from "../model/ring/tuple.ts";
+import { isLocalLevel } from "../model/buckets/level.ts";
+import type { NodeId } from "../model/node-id.ts";
+import { isValidKey } from "../model/keys/tuple.ts";
 
 export const INDEX_PAGE_MAX = 1_024;
 

@@ -12,7 +12,7 @@ import {
 } from "../model/ring/changes/change-steps.ts";
 import { MOVED, type MoveStage } from "../model/ring/changes/layout-change.ts";
 import { Layout } from "../model/ring/layout.ts";
-import { nodeId } from "../model/ring/node-id.ts";
+import { nodeId } from "../model/node-id.ts";
 import { planLayout } from "../model/ring/placement/placement.ts";
 import { nextVoters } from "../model/ring/voters.ts";
 import { readLayout, writeLayout } from "./layout-codec.ts";

@@ -24,7 +24,7 @@ import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { LayoutChange, PartitionMove } from "../model/ring/changes/layout-change.ts";
 import type { Layout, LayoutData, LayoutNode } from "../model/ring/layout.ts";
 import { LAYOUT_NODES_MAX, layoutFrom } from "../model/ring/layout.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import { ownReplicas, regionNames } from "../model/ring/regions.ts";
 import { readCatalogue, writeCatalogue } from "./catalogue-codec.ts";
 import { readName, readNameOrNone, readText, writeText } from "../codec/field-codec.ts";

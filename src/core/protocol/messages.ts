@@ -39,8 +39,8 @@
  */
 import { copyTransient } from "../base/bytes.ts";
 import type { CausalContext } from "../model/causality/context.ts";
-import type { Key, KeyBounds } from "../model/ring/key.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { Key, KeyBounds } from "../model/keys/key.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { Outcome } from "./outcomes.ts";
 import type { RangeQuery } from "./range.ts";
 import type { RequestTiming } from "./request-timing.ts";
@@ -98,7 +98,7 @@ export interface WriteMessage extends WrittenRows {
   readonly kind: "write";
   readonly id: number;
   readonly epoch: number;
-  /** The GC epoch in which the operation started. See `replication/tombstone-gc/`. */
+  /** The GC epoch in which the operation started. See `repair/tombstone-gc/`. */
   readonly gcEpoch: number;
   readonly remainingMs: number;
   /** See `JournalEntry.stamp`. It is 0 for a copy, and while no journal is on. */

@@ -36,7 +36,7 @@ import {
 } from "./outcomes.ts";
 import { laterOutcomesOf, RUN_COMMANDS_MAX } from "./run.ts";
 import { REPLICAS_MAX } from "../model/ring/layout.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import { readBytes, readName, readText, writeText } from "../codec/field-codec.ts";
 import { readOptionalVersion, writeOptionalVersion } from "../model/crdt/key-version.ts";
 import { replySignatureNamed } from "../commands/signatures.ts";

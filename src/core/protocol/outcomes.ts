@@ -12,7 +12,7 @@
  */
 import { assert } from "../base/assert.ts";
 import type { CommandCall, ReplySignature } from "../commands/command.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Sibling } from "../model/causality/register.ts";
 import type { KeyVersion } from "../model/crdt/key-version.ts";

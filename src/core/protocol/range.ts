@@ -19,7 +19,7 @@ import {
   kindOf,
   prefixBounds,
   USER_KEY_BYTES_MAX,
-} from "../model/ring/key.ts";
+} from "../model/keys/key.ts";
 import type { Partitioner } from "../model/ring/slot.ts";
 import { type KeyVersion, readVersion, writeVersion } from "../model/crdt/key-version.ts";
 

@@ -1,5 +1,5 @@
 /** What the refill of a node passes to the recovery of its commit logs. */
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 
 /** What a refill has learned about the other replicas of its partitions. */
 export interface RefillResult {

@@ -5,7 +5,7 @@
  */
 import { callOf, type CommandCall } from "../commands/command.ts";
 import { POLL } from "../commands/keys.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import { clientRequest, type ClientRequest } from "./requests.ts";
 
 /** Unlike a get, this query succeeds for a key of any type. It selects no members. */

@@ -1,7 +1,7 @@
 /** Measures requests without encoding them, in the same way on the client and on the node. */
 import type { CommandCall, InputSize } from "../commands/command.ts";
 import type { AtomicBatch, AtomicItem } from "./atomic-batch.ts";
-import type { KeyBounds } from "../model/ring/key.ts";
+import type { KeyBounds } from "../model/keys/key.ts";
 import type { ClientRequest } from "./requests.ts";
 
 /** The allowance for the encoding of a command or batch. It must fit in `FRAME_OVERHEAD_BYTES`. */

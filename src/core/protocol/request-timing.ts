@@ -1,5 +1,5 @@
 /** The parts of the time between the admission of a request and its response. */
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 
 /** The parts do not overlap. A wait for a quorum counts toward the response that completed it. */
 export interface RequestTiming {

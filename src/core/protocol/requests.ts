@@ -4,14 +4,14 @@
  * Every request has all fields in the same order, for any operation, so that the hot path sees
  * a single object shape. The host stamps `wallMs` on the request, because the core reads no clock.
  */
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
-import { type NamedLevel } from "../model/ring/level.ts";
+import { type NamedLevel } from "../model/buckets/level.ts";
 import type { CommandCall } from "../commands/command.ts";
 import type { AtomicBatch } from "./atomic-batch.ts";
 import type { CallId } from "./call-id.ts";
 import type { RangeQuery } from "./range.ts";
-import type { BucketKind, BucketRules, Catalogue } from "../model/ring/catalogue.ts";
+import type { BucketKind, BucketRules, Catalogue } from "../model/buckets/catalogue.ts";
 import type { Layout } from "../model/ring/layout.ts";
 
 /**
@@ -124,7 +124,7 @@ export function needsCoordinator(
   return catalogue.entries.length > 0 && partitioner.groupPartitionOf(key) !== undefined;
 }
 
-export { TTL_MS_MAX } from "../model/ring/catalogue.ts";
+export { TTL_MS_MAX } from "../model/buckets/catalogue.ts";
 
 export type ClientRequestInit = Pick<ClientRequest, "operation" | "key"> &
   Partial<RequestOf<OperationKind, ClientRequestBody>>;

@@ -2,7 +2,7 @@
 import type { CausalRecord } from "../model/causality/record.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
 import type { Overwrite } from "../model/causality/simple-overwrite.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 
 export interface RowChange {
   readonly key: Key;

@@ -4,7 +4,7 @@
  */
 import type { Instant } from "../base/instant.ts";
 import type { Layout } from "../model/ring/layout.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { Hello } from "./messages.ts";
 
 export type MessageHandler<M> = (now: Instant, from: NodeId, message: M) => void;

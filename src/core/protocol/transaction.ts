@@ -10,7 +10,7 @@
  * A program may run several times. Only the writes and the result of its last run take effect.
  */
 import type { DataType } from "../model/crdt/data-type.ts";
-import type { Key, KeyBounds } from "../model/ring/key.ts";
+import type { Key, KeyBounds } from "../model/keys/key.ts";
 import type { Failed, FailureCode, ReplyOutcome } from "./outcomes.ts";
 
 export interface ProgramReply extends ReplyOutcome {

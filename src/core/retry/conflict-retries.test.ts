@@ -4,7 +4,7 @@ import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
 import { callOf } from "../commands/command.ts";
 import { HSET } from "../commands/hashes.ts";
 import { REPLACE } from "../commands/keys.ts";
-import { keyOf } from "../model/ring/key.ts";
+import { keyOf } from "../model/keys/key.ts";
 import { commandRequest } from "../protocol/requests.ts";
 import { excessValueBytes, payloadBytes } from "../protocol/request-size.ts";
 import { ConflictRetries } from "./conflict-retries.ts";

@@ -6,7 +6,7 @@
  *                ▲               │
  *                └───────────────┘ conflict: the response has the current values
  *
- * The coordinator reports a conflict when it is the transaction's turn (`coordinator/turns.ts`), so
+ * The coordinator reports a conflict when it is the transaction's turn (`plans/turns.ts`), so
  * a retry needs no delay. This policy chooses the length of that turn.
  *
  * Only a conflict is retried. After OUTCOME_UNKNOWN the write may have been applied, so repeating

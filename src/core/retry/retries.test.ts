@@ -4,7 +4,7 @@ import { utf8Encode } from "../base/utf8.ts";
 import { COLLECTION_BUSY_DETAIL, failed } from "../protocol/outcomes.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
 import { clientRequest } from "../protocol/requests.ts";
-import { keyOf } from "../model/ring/key.ts";
+import { keyOf } from "../model/keys/key.ts";
 import { asConnectionLoss, type CallFailure, unavailable } from "./call-outcome.ts";
 import { isRetryable, Retries, retryBudget } from "./retries.ts";
 

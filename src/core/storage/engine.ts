@@ -11,7 +11,7 @@
  * that it has already issued, and an acknowledged write would be lost.
  */
 import type { RecordDigest } from "../model/causality/record-codec.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
 import type { MerkleTree } from "./merkle-tree.ts";
 

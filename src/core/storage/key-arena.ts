@@ -10,7 +10,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { decodeBinaryString } from "../base/bytes.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import { areBytesBelow } from "./plain-key-order.ts";
 import {
   loadArray,

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../base/random.ts";
-import type { Key } from "../model/ring/key.ts";
-import { keyOf } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
+import { keyOf } from "../model/keys/key.ts";
 import { NO_POSITION } from "./hash-table.ts";
 import { KeyArena } from "./key-arena.ts";
 import { FIRST_POSITION, KeyTable, NO_KEY_ID } from "./key-table.ts";

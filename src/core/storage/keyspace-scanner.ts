@@ -2,7 +2,7 @@
  * Scans several keyspaces as if the partition held no others. The cost of reading a bucket
  * therefore does not depend on other buckets.
  */
-import { keyspaceOf } from "../model/ring/key.ts";
+import { keyspaceOf } from "../model/keys/key.ts";
 import type { RowScanner, ScanPosition, ScanSlice } from "./engine.ts";
 
 export class KeyspaceScanner implements RowScanner {

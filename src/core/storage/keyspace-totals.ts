@@ -1,5 +1,5 @@
 /** Counts the keys and bytes of each keyspace in each partition. */
-import { keyspaceOf } from "../model/ring/key.ts";
+import { keyspaceOf } from "../model/keys/key.ts";
 import type { EngineStats } from "./engine.ts";
 import { PartitionTable } from "./partition-table.ts";
 

@@ -8,7 +8,7 @@ import {
   keyspaceOf,
   kindOf,
   prefixBounds,
-} from "../model/ring/key.ts";
+} from "../model/keys/key.ts";
 import { DAMAGED, type EngineReader, type RangeRow } from "./engine.ts";
 import { type KeySelection, listingPosition, parseListingPosition } from "./key-listing.ts";
 

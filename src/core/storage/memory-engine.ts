@@ -17,7 +17,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { halfSipHash, type HashSecret } from "../base/hashes/half-siphash.ts";
-import { isOrdered, type Key } from "../model/ring/key.ts";
+import { isOrdered, type Key } from "../model/keys/key.ts";
 import {
   type DueRow,
   type Engine,

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../base/random.ts";
 import { type RecordDigest, ABSENT_DIGEST } from "../model/causality/record-codec.ts";
-import { type Key, keyOf } from "../model/ring/key.ts";
+import { type Key, keyOf } from "../model/keys/key.ts";
 import { BRANCHES, LEAVES } from "./merkle-shape.ts";
 import { keyHash, LeafHashes, leafOf, MerkleTree } from "./merkle-tree.ts";
 

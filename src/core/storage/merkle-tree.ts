@@ -26,7 +26,7 @@ import { assert } from "../base/assert.ts";
 import { Chaskey, type ChaskeyHash } from "../base/hashes/chaskey.ts";
 import type { SipHash } from "../base/hashes/siphash.ts";
 import type { RecordDigest } from "../model/causality/record-codec.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import {
   loadArray,
   loadNumbers,

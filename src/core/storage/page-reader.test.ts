@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import type { RowScanner } from "./engine.ts";
 import { MemoryEngine } from "./memory-engine.ts";
 import { DAMAGED_KEYS_MAX } from "./page-limits.ts";

@@ -9,7 +9,7 @@
  * Together the pages have the guarantees of `RowScanner.scan`. The caller checks epochs and
  * ownership, and sets the pace.
  */
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import type { RowScanner, ScanPosition, ScanSlice } from "./engine.ts";
 import { formatPosition, KeyspaceScanner, parsePosition } from "./keyspace-scanner.ts";
 import { DAMAGED_KEYS_MAX } from "./page-limits.ts";

@@ -4,7 +4,7 @@
  * It serves background work within a node. Peers and clients read through `page-reader.ts`.
  */
 import { assert } from "../base/assert.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import type { RowEntry, RowScanner, ScanPosition } from "./engine.ts";
 
 export interface CursorSlice {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf } from "../model/ring/key.ts";
+import { keyOf } from "../model/keys/key.ts";
 import { DAMAGED } from "./engine.ts";
 import { type RowLoad, NOT_CACHED, RowCache } from "./row-cache.ts";
 

@@ -13,7 +13,7 @@
  * would retain the buffer of a whole batch of reads.
  */
 import { retainable } from "../base/bytes.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import { DAMAGED, type RowRead } from "./engine.ts";
 
 export const NOT_CACHED = "not-cached";

@@ -8,7 +8,7 @@
  * ordered database stores them beside the rows.
  */
 import { ABSENT_DIGEST, type RecordDigest } from "../model/causality/record-codec.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
 import { DueList } from "./due-list.ts";
 import {

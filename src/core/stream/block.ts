@@ -6,7 +6,7 @@
  */
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { crc32c } from "../base/hashes/crc32c.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import { readKey, writeKey } from "../codec/key-codec.ts";
 import { CURSOR_BYTES_MAX } from "../storage/page-limits.ts";
 

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DeadlineWheel } from "../base/deadlines.ts";
 import { Random } from "../base/random.ts";
-import { keyOf } from "../model/ring/key.ts";
-import { nodeId } from "../model/ring/node-id.ts";
+import { keyOf } from "../model/keys/key.ts";
+import { nodeId } from "../model/node-id.ts";
 import type { StreamEnvelope, StreamMessage } from "./messages.ts";
 import { type PushNode, pushNode } from "./pushes.fixture.ts";
 

@@ -9,7 +9,7 @@ import { RECORD_ROWS } from "../base/background-scheduler.ts";
 import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
 import { type KeyLoader, LOAD_POLL_MS, type Loading } from "../storage/row-cache.ts";
 import { type BlockRow, sizeOfRows } from "./block.ts";

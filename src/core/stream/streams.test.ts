@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DeadlineWheel } from "../base/deadlines.ts";
-import type { Key } from "../model/ring/key.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { Key } from "../model/keys/key.ts";
+import type { NodeId } from "../model/node-id.ts";
 import { decodeBlock, encodeBlock } from "./block.ts";
 import type { StreamMessage } from "./messages.ts";
 import type { BlockSource } from "./stream-sender.ts";

@@ -8,7 +8,7 @@ import type { DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import { WorkTimer } from "../base/work-timer.ts";
 import { RateMeter } from "../base/rate-meter.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { Subsystem, MessageHandlers } from "../protocol/subsystem.ts";
 import { sizeOfRows } from "./block.ts";

@@ -13,7 +13,7 @@ import {
   PAGE_KEYS_MAX,
   SHARES_PER_LEAF,
   ROUND_REJECT_REASONS,
-} from "../replication/anti-entropy/messages.ts";
+} from "../repair/anti-entropy/messages.ts";
 import {
   type WireField,
   MessageTable,

@@ -13,7 +13,7 @@
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { readBytes } from "../codec/field-codec.ts";
 import { readKey, writeKey } from "../codec/key-codec.ts";
-import type { Key } from "../model/ring/key.ts";
+import type { Key } from "../model/keys/key.ts";
 import {
   type AckBatch,
   ackBatch,

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CURSOR_BYTES_MAX } from "../storage/page-limits.ts";
 import { ByteWriter } from "../base/bytes.ts";
-import { keyOf } from "../model/ring/key.ts";
+import { keyOf } from "../model/keys/key.ts";
 import type { BulkResponse, BulkRequest, KeyRecord } from "./bulk-codec.ts";
 import {
   decodeBulkResponse,

@@ -5,7 +5,7 @@
  * The codec does not parse records or positions.
  */
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
-import { type Key, KEY_BYTES_MAX } from "../model/ring/key.ts";
+import { type Key, KEY_BYTES_MAX } from "../model/keys/key.ts";
 import {
   type KeySelection,
   LISTED_PARTITIONS_MAX,

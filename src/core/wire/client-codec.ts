@@ -4,7 +4,7 @@
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { LayoutResponse } from "../cluster/rebalance/messages.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import { readName } from "../codec/field-codec.ts";
 import type { ForwardRequest, ForwardResponse } from "../protocol/messages.ts";
 import { readLayout, writeLayout } from "../protocol/layout-codec.ts";

@@ -1,7 +1,7 @@
 /** The wire format of the messages that synchronize large collections. */
-import { kindOf } from "../model/ring/key.ts";
-import type { CollectionMessage, NumberedRecord } from "../replication/collections/messages.ts";
-import type { NumberedDigest } from "../replication/collections/row-digests.ts";
+import { kindOf } from "../model/keys/key.ts";
+import type { CollectionMessage, NumberedRecord } from "../replica/collections/messages.ts";
+import type { NumberedDigest } from "../replica/collections/row-digests.ts";
 import {
   MessageTable,
   blob,

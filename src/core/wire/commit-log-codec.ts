@@ -1,6 +1,6 @@
 /** The wire format of the messages of the commit logs. */
 import { type ByteReader, type ByteWriter, copyTransient } from "../base/bytes.ts";
-import { decodeEntry, withEncoding } from "../replication/coordinator/log/entry-codec.ts";
+import { decodeEntry, withEncoding } from "../commit-log/entry-codec.ts";
 import {
   type EntrySpan,
   LOG_REJECTIONS,
@@ -13,12 +13,12 @@ import {
   type LogMessage,
   type LogTail,
   NO_ENTRY,
-} from "../replication/coordinator/log/messages.ts";
+} from "../commit-log/messages.ts";
 import { readOptionalVersion, writeOptionalVersion } from "../model/crdt/key-version.ts";
 import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
 import { type Ballot, readBallot, writeBallot } from "../protocol/ballot.ts";
 import { type CallId, readCallId, writeCallId } from "../protocol/call-id.ts";
-import type { StoredReply } from "../replication/coordinator/log/log-term.ts";
+import type { StoredReply } from "../commit-log/log-term.ts";
 import {
   blob,
   bool,

@@ -15,11 +15,11 @@ import {
 } from "../cluster/rebalance/messages.ts";
 import { createEntry } from "../model/causality/context.ts";
 import { withKeyspaceEvents, withPause } from "../model/ring/changes/change-steps.ts";
-import { tupleKeyOf } from "../model/ring/tuple.ts";
-import { keyOf } from "../model/ring/key.ts";
-import { Catalogue } from "../model/ring/catalogue.ts";
+import { tupleKeyOf } from "../model/keys/tuple.ts";
+import { keyOf } from "../model/keys/key.ts";
+import { Catalogue } from "../model/buckets/catalogue.ts";
 import { Layout } from "../model/ring/layout.ts";
-import { nodeId } from "../model/ring/node-id.ts";
+import { nodeId } from "../model/node-id.ts";
 import type { Message } from "../node/messages.ts";
 import { type CoreReceipt, failed } from "../protocol/outcomes.ts";
 import { callOf } from "../commands/command.ts";
@@ -28,10 +28,10 @@ import { CLEAR } from "../commands/keys.ts";
 import { OK, REPLY } from "../commands/reply.ts";
 import { commandItem } from "../protocol/atomic-batch.ts";
 import { clientRequest, commandRequest } from "../protocol/requests.ts";
-import { antiEntropyEnvelope } from "../replication/anti-entropy/messages.ts";
-import type { CollectionMessage } from "../replication/collections/messages.ts";
-import { gcEnvelope } from "../replication/tombstone-gc/messages.ts";
-import { sizeLimitEnvelope } from "../replication/size-limit/messages.ts";
+import { antiEntropyEnvelope } from "../repair/anti-entropy/messages.ts";
+import type { CollectionMessage } from "../replica/collections/messages.ts";
+import { gcEnvelope } from "../repair/tombstone-gc/messages.ts";
+import { sizeLimitEnvelope } from "../replica/size-limit/messages.ts";
 import {
   decodeAdmin,
   decodeStatusResponse,
@@ -59,8 +59,8 @@ import { readFixtures } from "./payload-codec.fixture.ts";
 import { type ConnectionRejection, decodeRejection, encodeRejection } from "./rejection.ts";
 import { decodeFormatVersion, encodeFormatVersion } from "./format-version.ts";
 import { decodeRouting, encodeRouting } from "./routing-codec.ts";
-import { withEncoding } from "../replication/coordinator/log/entry-codec.ts";
-import { type LogMessage, NO_ENTRY } from "../replication/coordinator/log/messages.ts";
+import { withEncoding } from "../commit-log/entry-codec.ts";
+import { type LogMessage, NO_ENTRY } from "../commit-log/messages.ts";
 import { CLEAR_SIGNATURE } from "../commands/signatures.ts";
 import * as messages from "../protocol/messages.ts";
 import { PEER_MESSAGES } from "./peer-messages.ts";

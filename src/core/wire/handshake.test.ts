@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../base/bytes.ts";
-import { nodeId } from "../model/ring/node-id.ts";
+import { nodeId } from "../model/node-id.ts";
 import {
   decodeStatusRequest,
   decodeStatusResponse,

@@ -21,7 +21,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
-import { type NodeId, checkNodeId } from "../model/ring/node-id.ts";
+import { type NodeId, checkNodeId } from "../model/node-id.ts";
 import { ADDRESS_BYTES_MAX } from "../protocol/layout-codec.ts";
 import { FORMAT_INITIAL, FORMAT_MAX } from "./format-version.ts";
 import { FRAME_KIND, beginFrame, endFrame } from "./frame.ts";

@@ -1,7 +1,7 @@
 /** The wire format of the reads of secondary indexes, by coordinators and by clients. */
-import { checkPaths, INDEX_PATH_LENGTH_MAX } from "../model/ring/index-definition.ts";
-import { ENTRY_BYTES_MAX, UNIQUE_ENTRY_BYTES_MAX } from "../model/ring/index-entry.ts";
-import { checkKey, KEY_BYTES_MAX } from "../model/ring/key.ts";
+import { checkPaths, INDEX_PATH_LENGTH_MAX } from "../model/buckets/index-definition.ts";
+import { ENTRY_BYTES_MAX, UNIQUE_ENTRY_BYTES_MAX } from "../model/buckets/index-entry.ts";
+import { checkKey, KEY_BYTES_MAX } from "../model/keys/key.ts";
 import { levelCodeOf, readLevel } from "../protocol/catalogue-codec.ts";
 import {
   COMPLETE,

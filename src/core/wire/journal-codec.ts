@@ -2,17 +2,17 @@
  * The wire format of the messages about journals: those between members, and the reads that travel
  * over a client connection like the messages of `bulk-codec.ts`.
  */
-import { JOURNAL_RETENTION_MS_MAX } from "../model/ring/catalogue.ts";
-import { BUCKET_LENGTH_MAX, checkKey, KEY_BYTES_MAX } from "../model/ring/key.ts";
-import type { JournalMessage } from "../replication/journal/messages.ts";
+import { JOURNAL_RETENTION_MS_MAX } from "../model/buckets/catalogue.ts";
+import { BUCKET_LENGTH_MAX, checkKey, KEY_BYTES_MAX } from "../model/keys/key.ts";
+import type { JournalMessage } from "../journal/messages.ts";
 import {
   ALL_BUCKETS,
   type InheritedJournal,
   type JournalQuery,
   type JournalResult,
   type LogProgress,
-} from "../replication/journal/reads.ts";
-import type { UnconfirmedTimes } from "../replication/journal/unconfirmed-period.ts";
+} from "../journal/reads.ts";
+import type { UnconfirmedTimes } from "../journal/unconfirmed-period.ts";
 import { FRAME_KIND, type FrameKind } from "./frame.ts";
 import {
   binary,

@@ -21,7 +21,7 @@ import {
   memberRejection,
   MEMBER_REJECTION_REASONS,
 } from "../cluster/membership/messages.ts";
-import { nodeId } from "../model/ring/node-id.ts";
+import { nodeId } from "../model/node-id.ts";
 import { testPayloadCodec, written } from "./payload-codec.fixture.ts";
 import { MEMBERSHIP_MESSAGES } from "./membership-codec.ts";
 

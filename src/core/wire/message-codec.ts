@@ -29,7 +29,7 @@
 import { assert } from "../base/assert.ts";
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import { LAYOUT_REQUEST } from "../cluster/rebalance/messages.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import type { Message } from "../node/messages.ts";
 import { readName, readRest } from "../codec/field-codec.ts";
 import { readKey, writeKey } from "../codec/key-codec.ts";
@@ -63,7 +63,7 @@ import {
   encodeLayoutResponse,
 } from "./client-codec.ts";
 import { FRAME_KIND, beginFrame, endFrame, encodeFrame } from "./frame.ts";
-import type { JournalMessage } from "../replication/journal/messages.ts";
+import type { JournalMessage } from "../journal/messages.ts";
 import { JOURNAL_MESSAGES } from "./journal-codec.ts";
 import { PEER_MESSAGES } from "./peer-messages.ts";
 

@@ -18,12 +18,12 @@ import {
 } from "../codec/schema.ts";
 import type { CausalContext } from "../model/causality/context.ts";
 import { readContext, writeEntries } from "../model/causality/record-codec.ts";
-import { kindOf } from "../model/ring/key.ts";
+import { kindOf } from "../model/keys/key.ts";
 import type { FrequentMessage, Message } from "../node/messages.ts";
 import { REJECT_REASONS } from "../protocol/messages.ts";
 import { decodeRangeQuery, encodeRangeQuery, type RangeQuery } from "../protocol/range.ts";
-import type { JournalMessage } from "../replication/journal/messages.ts";
-import type { KeyWatchMessage } from "../replication/key-watch/messages.ts";
+import type { JournalMessage } from "../journal/messages.ts";
+import type { KeyWatchMessage } from "../replica/key-watch/messages.ts";
 import { ANTI_ENTROPY_MESSAGES } from "./anti-entropy-codec.ts";
 import { readMoreRows, repeatsKey, writeMoreRows } from "./batch-codec.ts";
 import { COLLECTION_MESSAGES } from "./collection-codec.ts";

@@ -5,7 +5,7 @@ import { COUNTER_MAX, NO_BALLOT } from "../protocol/ballot.ts";
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { Random } from "../base/random.ts";
 import type { RegisterMessage } from "../cluster/rebalance/messages.ts";
-import { VOTE_REJECTION_REASONS } from "../consensus/paxos/messages.ts";
+import { VOTE_REJECTION_REASONS } from "../cluster/register/messages.ts";
 import { readRegister, writeRegister } from "./register-codec.ts";
 import { INPUTS } from "./mutator.fixture.ts";
 

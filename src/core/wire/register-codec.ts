@@ -3,8 +3,8 @@
  */
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import type { RegisterMessage } from "../cluster/rebalance/messages.ts";
-import type { AcceptorState } from "../consensus/paxos/acceptor-state.ts";
-import { type PaxosRequest, VOTE_REJECTION_REASONS } from "../consensus/paxos/messages.ts";
+import type { AcceptorState } from "../cluster/register/acceptor-state.ts";
+import { type PaxosRequest, VOTE_REJECTION_REASONS } from "../cluster/register/messages.ts";
 import { type Ballot, isHigherBallot, readBallot, writeBallot } from "../protocol/ballot.ts";
 import {
   type MessageSchemas,

@@ -4,7 +4,7 @@ import { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { callOf, NAMED_PARTS_MAX } from "../commands/command.ts";
 import { HDEL, HGET } from "../commands/hashes.ts";
 import { commandNamed } from "../commands/table.ts";
-import { keyOf } from "../model/ring/key.ts";
+import { keyOf } from "../model/keys/key.ts";
 import { type AtomicBatch, commandItem } from "../protocol/atomic-batch.ts";
 import { checkBody } from "../protocol/request-body.ts";
 import { type ClientRequest, clientRequest, commandRequest } from "../protocol/requests.ts";

@@ -40,7 +40,7 @@ import { toBinary, utf8Decode } from "../base/utf8.ts";
 import { bool, inRange, list, oneOf, struct, varint, type WireField } from "../codec/schema.ts";
 import type { CommandCall } from "../commands/command.ts";
 import { readVersion, writeVersion } from "../model/crdt/key-version.ts";
-import type { IndexSpan } from "../model/ring/index-entry.ts";
+import type { IndexSpan } from "../model/buckets/index-entry.ts";
 import {
   ATOMIC_ITEMS_MAX,
   type AtomicBatch,
@@ -53,7 +53,7 @@ import { isUndecodable } from "../protocol/undecodable-body.ts";
 import type { ClientRequest, Level, OperationKind } from "../protocol/requests.ts";
 import { writeCallId } from "../protocol/call-id.ts";
 import { readKeyOrPrefix, writeKey } from "../codec/key-codec.ts";
-import { NAMED_LEVELS } from "../model/ring/level.ts";
+import { NAMED_LEVELS } from "../model/buckets/level.ts";
 
 /** In these two lists the index is the wire code. Append only. */
 export const OPERATIONS: readonly OperationKind[] = [

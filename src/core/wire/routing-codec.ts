@@ -4,7 +4,7 @@
  */
 import { type ByteWriter, ByteReader } from "../base/bytes.ts";
 import { LAYOUT_NODES_MAX } from "../model/ring/layout.ts";
-import type { NodeId } from "../model/ring/node-id.ts";
+import type { NodeId } from "../model/node-id.ts";
 import { ADDRESS_BYTES_MAX } from "../protocol/layout-codec.ts";
 import { type FrameKind, FRAME_KIND, encodeFrame } from "./frame.ts";
 import { MessageTable, nodeName, restList, struct, utf8Text } from "../codec/schema.ts";

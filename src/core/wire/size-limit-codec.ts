@@ -4,7 +4,7 @@ import {
   type PartitionSize,
   type SizeLimitMessage,
   USED_KEYS_MAX,
-} from "../replication/size-limit/messages.ts";
+} from "../replica/size-limit/messages.ts";
 import {
   firstFlag,
   key,

@@ -1,11 +1,7 @@
 /**
  * The wire format of tombstone GC messages.
  */
-import {
-  type GcMessage,
-  type GcCandidate,
-  GC_KEYS_MAX,
-} from "../replication/tombstone-gc/messages.ts";
+import { type GcMessage, type GcCandidate, GC_KEYS_MAX } from "../repair/tombstone-gc/messages.ts";
 import {
   MessageTable,
   assertMaxLength,

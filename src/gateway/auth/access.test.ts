@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Buckets } from "../../client/api/buckets.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { ABSENT_VERSION } from "../../core/model/crdt/key-version.ts";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { checkBulkPermission } from "../../server/admin/bulk-permissions.ts";

@@ -9,7 +9,7 @@ import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { KeyPage, KeyPageQuery } from "../../client/scan/key-pages.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";

@@ -11,7 +11,7 @@ import {
   planChange,
 } from "../../core/model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeOf } from "../../core/model/node-id.ts";
 import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
 import { replicasOfMembers } from "../../core/model/ring/regions.ts";
 import { planReport } from "../../core/model/ring/changes/plan-report.ts";
@@ -27,8 +27,8 @@ import { ClusterSizes, type SizeReports } from "../../core/node/reports/copy-pro
 import { estimateMove } from "../../core/node/reports/move-estimate.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
-import { pendingPairCount } from "../../core/replication/anti-entropy/admin.ts";
-import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import { pendingPairCount } from "../../core/repair/anti-entropy/admin.ts";
+import type { HintReport } from "../../core/dynamo/handoff/admin.ts";
 import {
   type AdminMethod,
   type AdminParams,

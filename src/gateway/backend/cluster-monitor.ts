@@ -9,7 +9,7 @@
 import { type LocalNodeRows, MemberRows } from "../../client/remote/member-rows.ts";
 import { type NodeReply, queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
-import { type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../core/model/node-id.ts";
 import type {
   ClusterView,
   EventEntry,

@@ -14,7 +14,7 @@ import { KeyQueue } from "../../client/api/key-queue.ts";
 import { MemberRows, type LocalNodeRows } from "../../client/remote/member-rows.ts";
 import { UNCOPIED_BYTES_MIN } from "../../core/base/bytes.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
-import type { BucketRules } from "../../core/model/ring/catalogue.ts";
+import type { BucketRules } from "../../core/model/buckets/catalogue.ts";
 import type { Host } from "../../server/runtime/host.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { TrafficStats } from "../../server/runtime/traffic-stats.ts";

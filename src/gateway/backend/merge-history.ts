@@ -3,7 +3,7 @@
  * different moments, so their counters are interpolated at common times. Those are multiples of the
  * span's step, so that a sample keeps its value from one request to the next.
  */
-import { nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeOf } from "../../core/model/node-id.ts";
 import {
   type AgedReading,
   type HistorySpan,

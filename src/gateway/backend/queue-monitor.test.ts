@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { JobStore } from "../../client/api/queues/job-store.ts";
 import type { StoreScope } from "../../client/api/store-scope.ts";
-import { Catalogue } from "../../core/model/ring/catalogue.ts";
-import { QUEUE_INDEXES } from "../../core/model/ring/index-definition.ts";
+import { Catalogue } from "../../core/model/buckets/catalogue.ts";
+import { QUEUE_INDEXES } from "../../core/model/buckets/index-definition.ts";
 import { QueueMonitor } from "./queue-monitor.ts";
 
 test("a scrape never waits, and a slow reading causes a long pause", async (t) => {

@@ -6,7 +6,7 @@ import type { JsonObject, MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
 import { type LayoutView, layoutView } from "../../client/api/layout-view.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeOf } from "../../core/model/node-id.ts";
 import { withoutKeys } from "../../core/node/reports/status.ts";
 import {
   applyLayout,

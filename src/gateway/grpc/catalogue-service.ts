@@ -7,7 +7,7 @@ import {
   type BucketSettingsChange,
   type DeclaredLevel,
   type JournalSettings,
-} from "../../core/model/ring/catalogue.ts";
+} from "../../core/model/buckets/catalogue.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import type { ReplicaCountSchema } from "./generated/gramme/v1/call_pb.ts";
 import {

@@ -4,7 +4,7 @@ import type { Change } from "../../client/api/change.ts";
 import type { Changes } from "../../client/api/changes.ts";
 import { assert } from "../../core/base/assert.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import { TUPLE_BYTES_MAX } from "../../core/model/ring/tuple.ts";
+import { TUPLE_BYTES_MAX } from "../../core/model/keys/tuple.ts";
 import { type ChangeSchema, ChangeType } from "./generated/gramme/v1/kv_pb.ts";
 import { keyFields } from "./keys.ts";
 

@@ -13,7 +13,7 @@ import type { WatchOptions } from "../../client/api/feed-contract.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import type { Scan } from "../../client/api/scan.ts";
 import type { UserKey } from "../../client/request/user-key.ts";
-import { TUPLE_BYTES_MAX } from "../../core/model/ring/tuple.ts";
+import { TUPLE_BYTES_MAX } from "../../core/model/keys/tuple.ts";
 import type { GatewayBackend } from "../backend/gateway-backend.ts";
 import { siblingsOfListed } from "../backend/listed-siblings.ts";
 import {

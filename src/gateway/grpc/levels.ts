@@ -1,5 +1,5 @@
 /** The value of the `Level` enum for each named consistency level. */
-import type { NamedLevel } from "../../core/model/ring/level.ts";
+import type { NamedLevel } from "../../core/model/buckets/level.ts";
 import { Level } from "./generated/gramme/v1/call_pb.ts";
 
 export const GRPC_LEVELS: Readonly<Record<NamedLevel, Level>> = {

@@ -4,14 +4,14 @@
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ServiceImpl } from "@connectrpc/connect";
-import { DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
+import { DEFAULT_BUCKET } from "../../core/model/buckets/catalogue.ts";
 import { GrammeError } from "../../client/request/gramme-error.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { PartitionBlocks } from "../../client/scan/partition-blocks.ts";
 import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
 import { formatActor } from "../../core/model/causality/actor.ts";
 import { encodeRecord } from "../../core/model/causality/record-codec.ts";
-import { bucketOf, keyspace, kindOf, type Key, userKeyOf } from "../../core/model/ring/key.ts";
+import { bucketOf, keyspace, kindOf, type Key, userKeyOf } from "../../core/model/keys/key.ts";
 import { decodeRow } from "../../core/storage/row.ts";
 import { DAMAGED, type RowRead } from "../../core/storage/engine.ts";
 import type { BulkResponse, BulkRequest } from "../../core/wire/bulk-codec.ts";
@@ -22,7 +22,7 @@ import {
   type ReplicaGetResponseSchema,
   RowState,
 } from "./generated/gramme/v1/replica_pb.ts";
-import { isValidKey } from "../../core/model/ring/tuple.ts";
+import { isValidKey } from "../../core/model/keys/tuple.ts";
 import type { AdminCaller } from "../backend/admin-operations.ts";
 import { adminCallerOf } from "./call-auth.ts";
 

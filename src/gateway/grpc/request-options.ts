@@ -5,7 +5,7 @@
 import { setMaxListeners } from "node:events";
 import type { HandlerContext } from "@connectrpc/connect";
 import type { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
-import { DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
+import { DEFAULT_BUCKET } from "../../core/model/buckets/catalogue.ts";
 import type {
   CallOptions,
   DeleteOptions,

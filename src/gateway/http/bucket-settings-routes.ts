@@ -1,5 +1,5 @@
 /** The routes that read and change the settings of a bucket. */
-import { type BucketSettings, removalOf } from "../../core/model/ring/catalogue.ts";
+import { type BucketSettings, removalOf } from "../../core/model/buckets/catalogue.ts";
 import { BUCKET_SETTINGS_CHANGE } from "../../net/admin-rules.ts";
 import { bodySchemaOf, readJsonBody } from "./json-body.ts";
 import { BUCKET, bucketParam, PATH_ENCODING } from "./request-options.ts";

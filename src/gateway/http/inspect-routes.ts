@@ -10,7 +10,7 @@ import { Context } from "../../client/request/context.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { formatVersion, valueVersionOf } from "../../core/model/crdt/key-version.ts";
 import { NO_EXPIRY_CHECK } from "../../core/model/crdt/stored-parts.ts";
-import { bucketOf, type Key } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../core/model/keys/key.ts";
 import { dataTypeOf } from "../../core/model/crdt/data-type.ts";
 import { includes, parseGrant } from "../../net/auth/grant.ts";
 import { assertReadable, assertWithinRate } from "../auth/authorized-backend.ts";

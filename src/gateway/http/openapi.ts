@@ -4,7 +4,7 @@ import { VERSION } from "../../server/version.ts";
 import { JSON_TYPE } from "./response.ts";
 import { component, RESPONSE_SCHEMAS, STRING } from "./response-schemas.ts";
 import type { BodySpec, RouteParameter, ParameterType, Route } from "./route.ts";
-import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
+import { NAMED_LEVELS } from "../../core/model/buckets/level.ts";
 import { reportComponents } from "./report-route.ts";
 
 const PARAMETER_SCHEMAS: Readonly<Record<ParameterType, JsonSchema>> = {

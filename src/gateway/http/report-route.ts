@@ -17,7 +17,7 @@ import type { HistoryView } from "../../core/node/reports/history.ts";
 import type { StopVerdict } from "../../core/node/reports/safe-to-stop.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { TopReport } from "../../core/node/reports/top-report.ts";
-import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import type { HintReport } from "../../core/dynamo/handoff/admin.ts";
 import { NODE_ID, type RuleSchema } from "../../net/admin-rules.ts";
 import { REPORT_SCHEMAS } from "./generated/report-schemas.ts";
 import { jsonResponse } from "./response.ts";

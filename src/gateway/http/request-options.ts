@@ -13,7 +13,7 @@ import { bytesToBinary, utf8Decode } from "../../core/base/utf8.ts";
 import { isTraceparent } from "../../core/protocol/trace-context.ts";
 import { HttpError } from "./http-error.ts";
 import type { RouteRequest, RouteParameter } from "./route.ts";
-import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
+import { NAMED_LEVELS } from "../../core/model/buckets/level.ts";
 import type { PutResult } from "../../client/api/single-key.ts";
 
 const CONTEXT_HEADER = "gramme-context";

@@ -7,7 +7,7 @@ import type { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import type { StoreScope } from "../../client/api/store-scope.ts";
 import type { BucketListing } from "../../client/api/key-counts.ts";
 import type { RowBackend } from "../../client/scan/row-backend.ts";
-import type { BucketRules } from "../../core/model/ring/catalogue.ts";
+import type { BucketRules } from "../../core/model/buckets/catalogue.ts";
 import type { GrantsView } from "../../core/node/reports/cluster-view.ts";
 import { type NodeStatus, withoutKeys } from "../../core/node/reports/status.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";

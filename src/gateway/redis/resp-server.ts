@@ -12,7 +12,7 @@ import type { CallScope } from "../../client/request/call.ts";
 import { KeyQueue } from "../../client/api/key-queue.ts";
 import { FairLimit } from "../../net/auth/fair-limit.ts";
 import { retryBudget } from "../../core/retry/retries.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { GatewayOptions } from "../backend/gateway-settings.ts";
 import { acceptTls, announceListener, closeWithin, listenAt } from "../backend/listening.ts";
@@ -40,7 +40,7 @@ import { CatalogueClient } from "../../client/api/catalogue-client.ts";
 import type { MemoryStatus } from "../../core/node/reports/status.ts";
 import { UNAUTHENTICATED } from "../../net/tcp/unauthenticated-pool.ts";
 import type { SecureAcceptor } from "../../net/tcp/security.ts";
-import type { BucketUsageReport } from "../../core/replication/size-limit/admin.ts";
+import type { BucketUsageReport } from "../../core/replica/size-limit/admin.ts";
 
 const ARGS_MAX = 1_048_576;
 /** The size limit for a whole command with many values, such as `MSET`. */

@@ -13,16 +13,16 @@
  * response reveals the stored value. There are no deny rules: anything not granted is forbidden.
  */
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
-import { type BucketSettingsChange, CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
-import { QUEUE_INDEXES } from "../../core/model/ring/index-definition.ts";
-import { bucketOf, type Key, kindOf } from "../../core/model/ring/key.ts";
+import { type BucketSettingsChange, CONSUMERS_BUCKET } from "../../core/model/buckets/catalogue.ts";
+import { QUEUE_INDEXES } from "../../core/model/buckets/index-definition.ts";
+import { bucketOf, type Key, kindOf } from "../../core/model/keys/key.ts";
 import {
   checkTuple,
   isSelected,
   type Tuple,
   tupleKeyOf,
   tupleOf,
-} from "../../core/model/ring/tuple.ts";
+} from "../../core/model/keys/tuple.ts";
 import type { OperationKind } from "../../core/protocol/requests.ts";
 import { partFromJson, partToJson } from "./tuple-part.ts";
 

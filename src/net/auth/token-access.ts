@@ -3,8 +3,8 @@
  * revocation, expiry and changed grants apply to open connections. A check that refuses is recorded
  * in the audit log.
  */
-import { CONSUMERS_BUCKET, DEFAULT_BUCKET } from "../../core/model/ring/catalogue.ts";
-import { bucketOf, type Key } from "../../core/model/ring/key.ts";
+import { CONSUMERS_BUCKET, DEFAULT_BUCKET } from "../../core/model/buckets/catalogue.ts";
+import { bucketOf, type Key } from "../../core/model/keys/key.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import {

@@ -15,7 +15,7 @@
  */
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
-import { checkKey } from "../../core/model/ring/key.ts";
+import { checkKey } from "../../core/model/keys/key.ts";
 import type { RequestClient } from "../../core/protocol/request-client.ts";
 import { type ReloadEvent, WatchedFiles } from "../fs/watched-files.ts";
 import type { AccessEvent } from "./access-events.ts";

@@ -1,5 +1,5 @@
 /** The JSON form of one part of a tuple key: `"ada"`, `17` or `{"base64":"AP8="}`. */
-import type { TuplePart } from "../../core/model/ring/tuple.ts";
+import type { TuplePart } from "../../core/model/keys/tuple.ts";
 
 export type PartJson = string | number | { readonly base64: string };
 

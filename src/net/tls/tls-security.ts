@@ -6,7 +6,7 @@
 import type { X509Certificate } from "node:crypto";
 import { createConnection, type Socket } from "node:net";
 import { connect, TLSSocket } from "node:tls";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName } from "../../core/model/node-id.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 import type {

@@ -13,7 +13,7 @@ import {
   type LogRecoveryReport,
   EMPTY_LOG_RECOVERY_REPORT,
   type LogRecoveryCommand,
-} from "../../core/replication/coordinator/log/admin.ts";
+} from "../../core/commit-log/admin.ts";
 import {
   revertChange,
   withBucketSettings,
@@ -24,11 +24,11 @@ import {
 import { hasTargetOf, stepTowards } from "../../core/model/ring/placement/desired-layout.ts";
 import { survivorsOf } from "../../core/model/ring/changes/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { nodeName, type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeName, type NodeId, nodeOf } from "../../core/model/node-id.ts";
 import type { MemberTopReport } from "../../core/node/reports/top-report.ts";
 import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
-import { emptyRepairReport, type RepairReport } from "../../core/replication/anti-entropy/admin.ts";
-import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import { emptyRepairReport, type RepairReport } from "../../core/repair/anti-entropy/admin.ts";
+import type { HintReport } from "../../core/dynamo/handoff/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import type { AdminHandlers, AdminParams, AdminResult } from "../../net/admin-methods.ts";
 import { EVENTS_MAX, PROBLEM_LENGTH_MAX, RESULT_ITEMS_MAX } from "../../net/admin-rules.ts";

@@ -10,10 +10,10 @@
 import { SLICE_ROWS } from "../../core/base/background-scheduler.ts";
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { binaryToBytes, bytesToBinary } from "../../core/base/utf8.ts";
-import { keyspace } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { decodeHintRow } from "../../core/replication/handoff/hint-row.ts";
-import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
+import { keyspace } from "../../core/model/keys/key.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
+import { decodeHintRow } from "../../core/dynamo/handoff/hint-row.ts";
+import { HINT_PARTITIONS } from "../../core/dynamo/handoff/hint-store.ts";
 import { NO_CURSOR, type PageLimits, readRowPage } from "../../core/storage/page-reader.ts";
 import { recordBytesOf } from "../../core/storage/row.ts";
 import {

@@ -5,12 +5,12 @@ import {
   FROM_NOW,
   type JournalQuery,
   WATCH_LEASE_MS,
-} from "../../core/replication/journal/reads.ts";
+} from "../../core/journal/reads.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { BulkRequestBody } from "../../core/wire/bulk-codec.ts";
 import type { Permission } from "../../net/auth/grant.ts";
 import type { TokenAccess } from "../../net/auth/token-access.ts";
-import { CONSUMERS_BUCKET } from "../../core/model/ring/catalogue.ts";
+import { CONSUMERS_BUCKET } from "../../core/model/buckets/catalogue.ts";
 
 /**
  * Returns undefined if the token allows the request. Raw rows bypass quorums and cover all buckets,

@@ -10,7 +10,7 @@
  * that it cannot lock out the others.
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
-import type { JournalResult } from "../../core/replication/journal/reads.ts";
+import type { JournalResult } from "../../core/journal/reads.ts";
 import type { JournalRequest, JournalResponse } from "../../core/wire/journal-codec.ts";
 import { FairLimit, type PermitOwner } from "../../net/auth/fair-limit.ts";
 import type { Host } from "../runtime/host.ts";

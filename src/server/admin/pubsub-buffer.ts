@@ -15,7 +15,7 @@
  */
 import { randomInt } from "node:crypto";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import {
   FROM_NOW,
   type PubSubRequest,

@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import { WEIGHT_MAX } from "../../core/model/ring/layout.ts";
-import { checkNodeName, type NodeId } from "../../core/model/ring/node-id.ts";
+import { checkNodeName, type NodeId } from "../../core/model/node-id.ts";
 import { membersOf, type NodeSpec } from "../../core/model/ring/node-layout.ts";
 import { locationOf, REGION_PATTERN } from "../../core/model/ring/regions.ts";
 import { WORKERS_MAX } from "../../core/model/ring/workers.ts";

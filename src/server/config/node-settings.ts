@@ -9,7 +9,7 @@
 import * as v from "valibot";
 import type { OverlayConfig } from "../../core/kademlia/overlay-config.ts";
 import { type Layout, LAYOUT_NODES_MAX, REPLICAS_MAX } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { NodeSpec } from "../../core/model/ring/node-layout.ts";
 import {
   checkRegions,
@@ -31,7 +31,7 @@ import {
   TOKENS_PER_NODE_DEFAULT,
 } from "../../core/model/ring/placement/strategies.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
-import { levelCount } from "../../core/model/ring/level.ts";
+import { levelCount } from "../../core/model/buckets/level.ts";
 import { type Address, formatAddress } from "../../net/tcp/address.ts";
 import type { StorageSettings } from "../disk/storage-settings.ts";
 import {

@@ -5,7 +5,11 @@
 import * as v from "valibot";
 import { parseAddress } from "../../net/tcp/address.ts";
 import { DURATION, formatQuantity, parseQuantity, SIZE, type Units } from "./quantity.ts";
-import { NAMED_LEVELS, NAMED_LEVELS_TEXT, type NamedLevel } from "../../core/model/ring/level.ts";
+import {
+  NAMED_LEVELS,
+  NAMED_LEVELS_TEXT,
+  type NamedLevel,
+} from "../../core/model/buckets/level.ts";
 
 export type SettingSchema<Value> = v.GenericSchema<unknown, Value>;
 

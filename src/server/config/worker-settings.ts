@@ -1,5 +1,5 @@
 /** Derives the settings of one worker from those of its node (`gramme start --workers`). */
-import { workerId } from "../../core/model/ring/node-id.ts";
+import { workerId } from "../../core/model/node-id.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { workerDirectory } from "../disk/directory/worker-marker.ts";
 import { MAX_MEMORY_MIN } from "./max-memory.ts";

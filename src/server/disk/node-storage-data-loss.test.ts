@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { cpSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import type { BuiltInEngineKind } from "../../core/storage/engine.ts";
 import { openDataDirectory } from "./directory/data-directory.ts";
 import { NodeStorage } from "./node-storage.ts";

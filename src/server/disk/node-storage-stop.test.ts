@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { test, type TestContext } from "node:test";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import type { Engine, BuiltInEngineKind } from "../../core/storage/engine.ts";
 import { openDataDirectory } from "./directory/data-directory.ts";
 import { Database } from "./engines/database.ts";

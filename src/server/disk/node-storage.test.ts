@@ -13,7 +13,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import { openDataDirectory } from "./directory/data-directory.ts";
 import { DirectoryError, DirectoryLockedError } from "./directory/directory-error.ts";
 import { NodeStorage } from "./node-storage.ts";

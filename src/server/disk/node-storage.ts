@@ -35,7 +35,7 @@ import { LeaseRenewer } from "../../core/cluster/identity/lease-renewer.ts";
 import { readPersistedLayout } from "../../core/cluster/rebalance/persisted-layout.ts";
 import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { memberName, type NodeId } from "../../core/model/ring/node-id.ts";
+import { memberName, type NodeId } from "../../core/model/node-id.ts";
 import type { AppendResult, DiskError } from "../../core/storage/disk.ts";
 import type { Engine, DiskWriteResult, EngineEvents } from "../../core/storage/engine.ts";
 import type { ScrubResult } from "../../core/storage/log/scrub.ts";

@@ -1,6 +1,6 @@
 /** Opens the row store of a stopped node, for the commands that change it. */
-import { prefixBounds } from "../../core/model/ring/key.ts";
-import { indexWrite, STATES } from "../../core/replication/secondary-index/local-index.ts";
+import { prefixBounds } from "../../core/model/keys/key.ts";
+import { indexWrite, STATES } from "../../core/replica/secondary-index/local-index.ts";
 import {
   type BuiltInEngineKind,
   type Engine,

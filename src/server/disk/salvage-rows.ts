@@ -1,5 +1,5 @@
 /** Reads every row of a partition that is still readable, and reports those that are not. */
-import { boundAfter, type Key, type KeyBounds } from "../../core/model/ring/key.ts";
+import { boundAfter, type Key, type KeyBounds } from "../../core/model/keys/key.ts";
 import { DAMAGED, type Engine, type RangeRow } from "../../core/storage/engine.ts";
 import { LEAVES } from "../../core/storage/merkle-shape.ts";
 import { KEYS_END } from "../../core/storage/ordered-keys.ts";

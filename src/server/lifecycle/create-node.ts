@@ -16,10 +16,10 @@ import { LAN_MEMBERSHIP } from "../../core/cluster/membership/membership-config.
 import { DEFAULT_LAYOUT_CONFIG } from "../../core/cluster/rebalance/layout-config.ts";
 import { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, workerOf } from "../../core/model/ring/node-id.ts";
+import { type NodeId, workerOf } from "../../core/model/node-id.ts";
 import type { CoreSettings } from "../../core/node/node-deps.ts";
-import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
-import { DEFAULT_TOMBSTONE_GC_CONFIG } from "../../core/replication/tombstone-gc/config.ts";
+import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/repair/anti-entropy/config.ts";
+import { DEFAULT_TOMBSTONE_GC_CONFIG } from "../../core/repair/tombstone-gc/config.ts";
 import type { EngineEvents } from "../../core/storage/engine.ts";
 import { MemoryEngine } from "../../core/storage/memory-engine.ts";
 import { OLDER_BOOT } from "../../core/wire/rejection.ts";

@@ -3,7 +3,7 @@
  * until the node restarts, or lost if it stores them in memory.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { TargetHints } from "../../core/replication/handoff/admin.ts";
+import type { TargetHints } from "../../core/dynamo/handoff/admin.ts";
 import type { Host } from "../runtime/host.ts";
 
 const POLL_INTERVAL_MS = 20;

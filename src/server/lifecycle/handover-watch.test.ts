@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DRAINING, MOVED } from "../../core/model/ring/changes/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import { nodeId } from "../../core/model/node-id.ts";
 import { watchHandover } from "./handover-watch.ts";
 
 const SELF = nodeId("db-3");

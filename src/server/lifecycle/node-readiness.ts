@@ -11,7 +11,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { formatCount } from "../../core/base/format-count.ts";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName } from "../../core/model/node-id.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/transfers/refill.ts";
 import { lacksQuorum, partitionsWhere, type QuorumRule } from "../../core/node/quorums.ts";
 import type { PeerStatus } from "../../core/node/reports/status.ts";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { balancedPlacement } from "../../core/model/ring/placement/balanced-placement.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { nodeId, workerOf } from "../../core/model/ring/node-id.ts";
+import { nodeId, workerOf } from "../../core/model/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import { HEALTHY, type NodeCondition } from "../../core/node/condition.ts";
 import { RestartGate } from "./restart-gate.ts";

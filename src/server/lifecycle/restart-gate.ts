@@ -11,7 +11,7 @@
  * is waiting, or that it is the last one. See docs/internals/decisions.md#kubernetes.
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { isOtherNode, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
+import { isOtherNode, nodeName, nodeOf } from "../../core/model/node-id.ts";
 import { HEALTHY, type NodeCondition, writeDefectOf } from "../../core/node/condition.ts";
 import { checkSafeToStop } from "../../core/node/reports/safe-to-stop.ts";
 

@@ -7,7 +7,7 @@ import {
   targetLayoutOf,
 } from "../../core/model/ring/placement/desired-layout.ts";
 import { Layout, type LayoutNode } from "../../core/model/ring/layout.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import { nodeId } from "../../core/model/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import { createStrategy } from "../../core/model/ring/placement/create-strategy.ts";
 import { planScaleDown } from "./scale-down.ts";

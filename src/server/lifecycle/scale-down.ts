@@ -9,7 +9,7 @@
  */
 import { stepTowards, targetLayoutOf } from "../../core/model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../core/model/node-id.ts";
 import { ownReplicas } from "../../core/model/ring/regions.ts";
 import { podOrdinal } from "../config/process-settings.ts";
 

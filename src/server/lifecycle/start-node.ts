@@ -2,7 +2,7 @@
 import type { LookupFunction } from "node:net";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, workerOf } from "../../core/model/ring/node-id.ts";
+import { type NodeId, workerOf } from "../../core/model/node-id.ts";
 import type { NodeCondition } from "../../core/node/condition.ts";
 import { type NodeStatus, type PeerStatus, withoutKeys } from "../../core/node/reports/status.ts";
 import { DEFAULT_CONFIG } from "../../core/protocol/config.ts";

@@ -16,7 +16,7 @@ import {
   type StoredState,
 } from "../../core/cluster/startup/startup.ts";
 import type { Layout, LayoutNode } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeName } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../core/model/node-id.ts";
 import type { PeerStatus } from "../../core/node/reports/status.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import type { ResolvedSettings } from "../config/node-settings.ts";

@@ -13,7 +13,7 @@ import { isIP } from "node:net";
 import * as v from "valibot";
 import type { BootstrapReport, MemberReport, PollResult } from "../../core/cluster/startup/poll.ts";
 import type { Startup } from "../../core/cluster/startup/startup.ts";
-import { memberName, type NodeId } from "../../core/model/ring/node-id.ts";
+import { memberName, type NodeId } from "../../core/model/node-id.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";
 import { WORKERS } from "../config/member-settings.ts";
 import { parseSeed } from "../config/seed.ts";

@@ -3,7 +3,7 @@ import type { StartupSettings } from "../../core/cluster/startup/startup.ts";
 import { createStrategy } from "../../core/model/ring/placement/create-strategy.ts";
 import { formatNode } from "../config/member-settings.ts";
 import { initialLayout, type ResolvedSettings } from "../config/node-settings.ts";
-import { nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeOf } from "../../core/model/node-id.ts";
 
 /** `address` is the advertised address, with the port that was bound. */
 export function startupSettingsOf(

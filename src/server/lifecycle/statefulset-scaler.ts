@@ -9,7 +9,7 @@
  * Otherwise it runs until the cluster can do without it (`restart-gate.ts`).
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { isOtherNode, type NodeId } from "../../core/model/ring/node-id.ts";
+import { isOtherNode, type NodeId } from "../../core/model/node-id.ts";
 import { podOrdinal } from "../config/process-settings.ts";
 import type { Host } from "../runtime/host.ts";
 import { readReplicaCount, type ReplicaCount } from "./kubernetes-api.ts";

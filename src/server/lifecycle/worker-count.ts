@@ -3,7 +3,7 @@
  * otherwise have no process, or be looked for in the wrong one.
  */
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeName, nodeOf } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../core/model/node-id.ts";
 import type { ResolvedSettings } from "../config/node-settings.ts";
 import { SettingsError } from "../config/settings-error.ts";
 import type { Host } from "../runtime/host.ts";

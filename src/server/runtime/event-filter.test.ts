@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Key } from "../../core/model/ring/key.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import type { Key } from "../../core/model/keys/key.ts";
+import { nodeId } from "../../core/model/node-id.ts";
 import type { EventEntry, EventFilter } from "../../core/node/reports/cluster-view.ts";
 import { filterEvents, type StoredEntry, subjectsOf } from "./event-filter.ts";
 import type { NodeEvent } from "./events.ts";

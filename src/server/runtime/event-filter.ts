@@ -1,5 +1,5 @@
 /** Selects the stored events of a node for `events.list`. */
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName } from "../../core/model/node-id.ts";
 import {
   EVENT_LEVELS,
   type EventEntry,

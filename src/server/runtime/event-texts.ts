@@ -8,7 +8,7 @@
  */
 import { formatCount } from "../../core/base/format-count.ts";
 import type { BootReason } from "../../core/cluster/identity/boot.ts";
-import { bucketOf } from "../../core/model/ring/key.ts";
+import { bucketOf } from "../../core/model/keys/key.ts";
 import { addedBy } from "../../core/model/ring/changes/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import {
@@ -17,7 +17,7 @@ import {
   nodeName,
   type NodeId,
   workerOf,
-} from "../../core/model/ring/node-id.ts";
+} from "../../core/model/node-id.ts";
 import { UNAUTHENTICATED } from "../../core/wire/auth-codec.ts";
 import type { ClientFields } from "../../net/auth/access-events.ts";
 import type { LogLevel } from "../config/log-level.ts";

@@ -4,7 +4,7 @@
  */
 import type { BootReason } from "../../core/cluster/identity/boot.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { RequestFinished } from "../../core/protocol/events.ts";
 import type { OperationReport } from "../../net/admin-methods.ts";

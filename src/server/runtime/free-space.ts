@@ -1,5 +1,5 @@
 /** Decides whether this node and its peers have the disk space and the memory for a write. */
-import { type NodeId, nodeOf } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../core/model/node-id.ts";
 import type { Node } from "../../core/node/node.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import { balancedPlacement } from "../../core/model/ring/placement/balanced-placement.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import { nodeId } from "../../core/model/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import { HEALTHY, type NodeCondition } from "../../core/node/condition.ts";
 import { HealthMonitor, type HealthMonitorDeps } from "./health-monitor.ts";

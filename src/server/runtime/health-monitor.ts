@@ -12,8 +12,8 @@ import { isDeepStrictEqual } from "node:util";
 import * as v from "valibot";
 import { utf8Decode, utf8Encode } from "../../core/base/utf8.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { NAMED_LEVELS } from "../../core/model/ring/level.ts";
-import { type NodeId, nodeOf, workerOf } from "../../core/model/ring/node-id.ts";
+import { NAMED_LEVELS } from "../../core/model/buckets/level.ts";
+import { type NodeId, nodeOf, workerOf } from "../../core/model/node-id.ts";
 import { assessCluster, type ClusterHealth } from "../../core/node/reports/cluster-health.ts";
 import {
   type RowDamage,

@@ -1,7 +1,7 @@
 /** What a host is given: its settings, its storage and its connections to other nodes. */
 import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { NodeDeps } from "../../core/node/node-deps.ts";
 import type { Engine, EngineEvents } from "../../core/storage/engine.ts";

@@ -8,7 +8,7 @@
 import { IdTable } from "../../core/base/id-table.ts";
 import { asLocal, type CallId, withCaller } from "../../core/protocol/call-id.ts";
 import { callerOf } from "../../net/auth/token.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { Node } from "../../core/node/node.ts";
 import {
@@ -35,7 +35,7 @@ import type { HotKeys } from "./hot-keys.ts";
 import type { NodeLog } from "./node-log.ts";
 import type { SlowRequests } from "./slow-requests.ts";
 import { RecentRequests } from "./recent-requests.ts";
-import { timeoutMsOf } from "../../core/replication/coordinator/request-timeout.ts";
+import { timeoutMsOf } from "../../core/quorum/request-timeout.ts";
 import { type GatedRequest, RequestGate, LARGE_BYTES_MIN } from "./request-gate.ts";
 import type { NodeCondition } from "../../core/node/condition.ts";
 import { heldBytes } from "../../core/protocol/request-memory.ts";

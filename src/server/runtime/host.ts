@@ -16,9 +16,9 @@ import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts"
 import { assert } from "../../core/base/assert.ts";
 import { type LayoutReport, emptyReport } from "../../core/cluster/rebalance/admin.ts";
 import { statsWithoutSystemRows } from "../../core/cluster/rebalance/system-rows.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import { comparesClocks, type Message } from "../../core/node/messages.ts";
 import type { CoreSettings } from "../../core/node/node-deps.ts";
@@ -33,8 +33,8 @@ import {
   type RepairCommand,
   type RepairReport,
   emptyRepairReport,
-} from "../../core/replication/anti-entropy/admin.ts";
-import type { HintCommand, HintReport } from "../../core/replication/handoff/admin.ts";
+} from "../../core/repair/anti-entropy/admin.ts";
+import type { HintCommand, HintReport } from "../../core/dynamo/handoff/admin.ts";
 import {
   type DiskWriteResult,
   type Engine,
@@ -51,7 +51,7 @@ import type { AdminHandlers } from "../../net/admin-methods.ts";
 import { type CallFailure, unavailable } from "../../core/retry/call-outcome.ts";
 import { BusyMeter } from "./busy-meter.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";
-import type { JournalQuery, JournalResult } from "../../core/replication/journal/reads.ts";
+import type { JournalQuery, JournalResult } from "../../core/journal/reads.ts";
 import { Drain } from "../../net/tcp/drain.ts";
 import { throwLater } from "../../net/tcp/throw-later.ts";
 import type { Tick, TickTask } from "../../net/tcp/tick.ts";

@@ -9,7 +9,7 @@
  * Each window of time has its own table, and a report covers the last two.
  */
 import { hash32OfString } from "../../core/base/hashes/hash.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { type HotKey, keyNameOf, largestFirst } from "../../core/node/reports/top-report.ts";
 import type { AtomicBatch } from "../../core/protocol/atomic-batch.ts";
 import { type ClientRequest, isReadOnly } from "../../core/protocol/requests.ts";

@@ -8,9 +8,9 @@
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { type BackgroundJob, SLICE_BYTES } from "../../core/base/background-scheduler.ts";
-import { bucketOf, type Key, kindOf, headerKeyOf } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key, kindOf, headerKeyOf } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import {
   keyNameOf,
   largestFirst,

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { INDEX_PARTITION, type RowWrite, LOG_PARTITION } from "../../core/storage/engine.ts";
 import { MemoryEngine } from "../../core/storage/memory-engine.ts";
 import { MemoryBudget } from "./memory-budget.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import type { Key } from "../../core/model/ring/key.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import type { Key } from "../../core/model/keys/key.ts";
+import { nodeId } from "../../core/model/node-id.ts";
 import { EVENTS_MAX } from "../../net/admin-rules.ts";
 import type { NodeEvent } from "./events.ts";
 import { type NodeLogEntry, NodeLog } from "./node-log.ts";

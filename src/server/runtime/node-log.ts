@@ -8,7 +8,7 @@
  * lines and for its place among the latest entries. Events beyond the budget are counted, and one
  * later entry reports their number. See docs/reference/logs.md.
  */
-import { bucketOf, type Key } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../core/model/keys/key.ts";
 import { slotOf } from "../../core/model/ring/slot.ts";
 import type { EventFilter, EventList } from "../../core/node/reports/cluster-view.ts";
 import { EVENTS_MAX } from "../../net/admin-rules.ts";

@@ -1,8 +1,8 @@
 /** Builds the status document of a node, which `core/node/reports/status.ts` defines. */
 import type { DataSize } from "../../core/model/ring/changes/plan-report.ts";
-import { bucketOf } from "../../core/model/ring/key.ts";
+import { bucketOf } from "../../core/model/keys/key.ts";
 import { allGrouped } from "../../core/model/ring/groups.ts";
-import type { RepairCommand } from "../../core/replication/anti-entropy/admin.ts";
+import type { RepairCommand } from "../../core/repair/anti-entropy/admin.ts";
 import { FORMAT_MAX } from "../../core/wire/format-version.ts";
 import type { Shortage } from "../../core/node/condition.ts";
 import type { NodeStorage } from "../disk/node-storage.ts";

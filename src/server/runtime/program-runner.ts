@@ -3,8 +3,8 @@
  * (`core/protocol/transaction.ts`).
  */
 import type { CommandCall } from "../../core/commands/command.ts";
-import type { Key } from "../../core/model/ring/key.ts";
-import type { Catalogue } from "../../core/model/ring/catalogue.ts";
+import type { Key } from "../../core/model/keys/key.ts";
+import type { Catalogue } from "../../core/model/buckets/catalogue.ts";
 import { type Failed, failed, type ReplyOutcome } from "../../core/protocol/outcomes.ts";
 import type {
   CallProgress,

@@ -1,8 +1,8 @@
 /** Runs the programs of the transactions that this node coordinates. */
 import type { CommandCall } from "../../core/commands/command.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Node } from "../../core/node/node.ts";
 import { type Failed, failed } from "../../core/protocol/outcomes.ts";

@@ -1,6 +1,6 @@
 /** Reads the counters of this member, for its status, its history and its metrics. */
 import type { NodeCounters } from "../../core/node/reports/counters.ts";
-import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import type { HintReport } from "../../core/dynamo/handoff/admin.ts";
 import type { EngineStats } from "../../core/storage/engine.ts";
 
 /** The part of `Host` that has the counters. */

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { LOCAL_CLIENT } from "../../core/protocol/request-client.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";
 import { type GatedRequest, RequestGate } from "./request-gate.ts";

@@ -3,7 +3,7 @@
  * arrival at the host to its response. A forwarded request is recorded only here, with the timing
  * that its coordinator has returned.
  */
-import { nodeOf } from "../../core/model/ring/node-id.ts";
+import { nodeOf } from "../../core/model/node-id.ts";
 import {
   formatClient,
   formatTimeSpent,

@@ -3,7 +3,7 @@
  * listener reports its changes to all members (`gateway/redis/session/subscriber-reports.ts`), so
  * `PUBLISH` and `PUBSUB` need no round trip.
  */
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { AdminParams } from "../../net/admin-methods.ts";
 
 /** The first character of a reported name: a channel, a pattern or a shard channel. */

@@ -3,7 +3,7 @@
  * megabytes, which the node keeps until the transaction has committed. The size of its request does
  * not show that, so `RequestGate` cannot hold it back.
  */
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { LARGE_BYTES_MIN, RUNNING_BYTES_MAX } from "./request-gate.ts";
 
 interface LargeRun {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { chunkKeyOf, keyOf } from "../../core/model/ring/key.ts";
+import { chunkKeyOf, keyOf } from "../../core/model/keys/key.ts";
 import { BucketLabels, LABELED_BUCKETS_MAX } from "./bucket-labels.ts";
 
 test("bucket labels: the first buckets keep their names, and all others share one value", () => {

@@ -2,7 +2,7 @@
  * The values of the label `bucket`. Clients can use any number of buckets, so only the first ones
  * that a process sees get their own value.
  */
-import { bucketOf, type Key, keyspaceOf } from "../../core/model/ring/key.ts";
+import { bucketOf, type Key, keyspaceOf } from "../../core/model/keys/key.ts";
 
 export const LABELED_BUCKETS_MAX = 32;
 

@@ -4,11 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import { nodeId } from "../../core/model/node-id.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
-import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import type { HintReport } from "../../core/dynamo/handoff/admin.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import { TrafficStats } from "../runtime/traffic-stats.ts";
 import type { MetricDescriptor } from "./metric-family.ts";

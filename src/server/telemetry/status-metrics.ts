@@ -5,9 +5,9 @@
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { ClusterHealth } from "../../core/node/reports/cluster-health.ts";
 import { backupAgeMs } from "../../core/node/reports/journal-totals.ts";
-import { ALL_BUCKETS } from "../../core/replication/journal/reads.ts";
+import { ALL_BUCKETS } from "../../core/journal/reads.ts";
 import { PROBLEM_CODES } from "../../core/node/reports/problems.ts";
-import type { HintReport } from "../../core/replication/handoff/admin.ts";
+import type { HintReport } from "../../core/dynamo/handoff/admin.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import type { OverlayStats } from "../runtime/overlay-service.ts";
 import type { TrafficStats } from "../runtime/traffic-stats.ts";

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter, EMPTY_BYTES } from "../../core/base/bytes.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import { type BulkRequest, encodeBulk } from "../../core/wire/bulk-codec.ts";
-import { FROM_NOW } from "../../core/replication/journal/reads.ts";
+import { FROM_NOW } from "../../core/journal/reads.ts";
 import { encodeRouting } from "../../core/wire/routing-codec.ts";
 import type { FrameSocket } from "../../net/tcp/frame-socket.ts";
 import type { BulkRequester } from "../admin/bulk-data-service.ts";

@@ -14,7 +14,7 @@
 import { utf8Encode } from "../../core/base/utf8.ts";
 import { layoutResponse } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { forwardResponse } from "../../core/protocol/messages.ts";
 import { type Failed, failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import { heldBytes } from "../../core/protocol/request-memory.ts";
@@ -26,7 +26,7 @@ import {
   withEnvelope,
 } from "../../core/protocol/requests.ts";
 import { laterOutcomesOf } from "../../core/protocol/run.ts";
-import { FROM_NOW } from "../../core/replication/journal/reads.ts";
+import { FROM_NOW } from "../../core/journal/reads.ts";
 import {
   type AdminFrame,
   decodeAdmin,

@@ -1,6 +1,6 @@
 /** Loads the credentials of a node: its certificate, its cluster key and the tokens of clients. */
 import { scryptSync } from "node:crypto";
-import { nodeName } from "../../core/model/ring/node-id.ts";
+import { nodeName } from "../../core/model/node-id.ts";
 import type { ConnectionAuth, TransportSecurity } from "../../net/tcp/security.ts";
 import { identitiesOf, identityUri } from "../../net/tls/certificate-identity.ts";
 import { TlsSecurity } from "../../net/tls/tls-security.ts";

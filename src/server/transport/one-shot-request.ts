@@ -11,7 +11,7 @@ import type { ByteWriter } from "../../core/base/bytes.ts";
 import { utf8Decode } from "../../core/base/utf8.ts";
 import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import {
   decodeAdmin,
   decodeStatusResponse,

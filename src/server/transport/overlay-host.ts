@@ -22,7 +22,7 @@ import type {
 import type { OverlayConfig } from "../../core/kademlia/overlay-config.ts";
 import { type OverlayId, overlayIdOfNode } from "../../core/kademlia/overlay-id.ts";
 import { Overlay } from "../../core/kademlia/overlay.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { AdminParams, AdminResult, RoutingTableReport } from "../../net/admin-methods.ts";
 import { parseAddress } from "../../net/tcp/address.ts";
 import { DeadlineTimer } from "../../net/tcp/deadline-timer.ts";

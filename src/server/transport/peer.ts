@@ -14,7 +14,7 @@
 import { isIP, type LookupFunction } from "node:net";
 import { type ByteWriter, UNCOPIED_BYTES_MIN } from "../../core/base/bytes.ts";
 import { LAYOUT_REQUEST } from "../../core/cluster/rebalance/messages.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { PeerState, LaneName } from "../../core/node/reports/status.ts";
 import { GOODBYE, hello, type WriteMessage } from "../../core/protocol/messages.ts";

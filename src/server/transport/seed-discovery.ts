@@ -11,7 +11,7 @@
  * limits the concurrency, and runs at most one probe per target.
  */
 import { isIP } from "node:net";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { HandshakeMessage } from "../../core/wire/handshake.ts";
 import type { ConnectionRejection } from "../../core/wire/rejection.ts";
 import { type Address, formatAddress, parseAddress } from "../../net/tcp/address.ts";

@@ -1,7 +1,7 @@
 /** The transport of a node without peers. Its only clients are those of the local socket. */
 import type { Socket } from "node:net";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { NodeStatus } from "../../core/node/reports/status.ts";
 import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.ts";

@@ -4,9 +4,9 @@
  */
 import { EMPTY_BYTES } from "../../core/base/bytes.ts";
 import { utf8Encode } from "../../core/base/utf8.ts";
-import { PARTITION_KEY_PATH } from "../../core/model/ring/index-definition.ts";
-import { AFTER_ALL, encodeEntry, type IndexSpan } from "../../core/model/ring/index-entry.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { PARTITION_KEY_PATH } from "../../core/model/buckets/index-definition.ts";
+import { AFTER_ALL, encodeEntry, type IndexSpan } from "../../core/model/buckets/index-entry.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import {
   type AtomicItem,
   type AtomicCheck,

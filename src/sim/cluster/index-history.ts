@@ -1,6 +1,6 @@
 /** The documents and the queries of a run with secondary indexes. */
 import type { Instant } from "../../core/base/instant.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 
 /** A text value in such a run. */
 export interface Document {

@@ -16,9 +16,9 @@ import {
 import { type KeyChange, valueOf } from "../../core/feed/key-changes.ts";
 import { EMPTY_RECORD } from "../../core/model/causality/record.ts";
 import { partPath } from "../../core/model/crdt/data-type.ts";
-import { headerKeyOf, type Key } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
-import { ALL_BUCKETS, FROM_NOW, type JournalResult } from "../../core/replication/journal/reads.ts";
+import { headerKeyOf, type Key } from "../../core/model/keys/key.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
+import { ALL_BUCKETS, FROM_NOW, type JournalResult } from "../../core/journal/reads.ts";
 import { decodeRow, recordBytesOf } from "../../core/storage/row.ts";
 import type { ArchiveRecord, FeedRecord } from "./journal-history.ts";
 import { storedParts } from "./stored-parts.ts";

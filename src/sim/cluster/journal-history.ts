@@ -2,8 +2,8 @@
 import type { Instant } from "../../core/base/instant.ts";
 import type { FeedWrite } from "../../core/feed/feed-filter.ts";
 import type { FeedRow } from "../../core/feed/key-changes.ts";
-import type { Key } from "../../core/model/ring/key.ts";
-import type { JournalEntry } from "../../core/replication/journal/entry.ts";
+import type { Key } from "../../core/model/keys/key.ts";
+import type { JournalEntry } from "../../core/journal/entry.ts";
 
 export interface FeedRecord {
   readonly bucket: string;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../core/base/random.ts";
-import { keyOf } from "../../core/model/ring/key.ts";
+import { keyOf } from "../../core/model/keys/key.ts";
 import type { Message } from "../../core/node/messages.ts";
 import { forwardRequest, writeAck } from "../../core/protocol/messages.ts";
 import { clientRequest } from "../../core/protocol/requests.ts";

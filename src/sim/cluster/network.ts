@@ -12,7 +12,7 @@
 import { assert } from "../../core/base/assert.ts";
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { FaultKind } from "./faults.ts";
 import type { Scheduler } from "./scheduler.ts";

@@ -5,23 +5,20 @@
  *     sim.node("n2").restart("lost")
  */
 import type { IndexQuery, IndexResult } from "../../core/protocol/index-page.ts";
-import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
+import type { TombstoneGcReport } from "../../core/repair/tombstone-gc/tombstone-gc.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/transfers/refill.ts";
 import { assert } from "../../core/base/assert.ts";
-import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
-import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import { HINT_PARTITIONS } from "../../core/dynamo/handoff/hint-store.ts";
+import type { WatchAction } from "../../core/replica/key-watch/key-watches.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { RegionLag } from "../../core/node/reports/region-lag.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
 import { DAMAGED, type RowEntry } from "../../core/storage/engine.ts";
-import type {
-  LogRecoveryCommand,
-  LogRecoveryReport,
-} from "../../core/replication/coordinator/log/admin.ts";
+import type { LogRecoveryCommand, LogRecoveryReport } from "../../core/commit-log/admin.ts";
 import type { Clients } from "./clients.ts";
 import type { Connections } from "./connections.ts";
 import type {
@@ -33,7 +30,7 @@ import type {
 import type { Recorder } from "./recorder.ts";
 import type { SimulatedHost } from "./simulated-host.ts";
 import type { StartupFlags } from "./startup-driver.ts";
-import type { JournalQuery, JournalResult } from "../../core/replication/journal/reads.ts";
+import type { JournalQuery, JournalResult } from "../../core/journal/reads.ts";
 import type { CoreCondition } from "../../core/node/condition.ts";
 import type { NodeClocks } from "./wall-clock.ts";
 

@@ -7,8 +7,8 @@
 import type { Instant } from "../../core/base/instant.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import type { RestoreVerdict } from "../../core/cluster/startup/restore-check.ts";
-import type { Key } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { Key } from "../../core/model/keys/key.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import { type Message, unbatched } from "../../core/node/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";

@@ -9,7 +9,7 @@ import { callOf, type CommandCall } from "../../core/commands/command.ts";
 import { CLEAR } from "../../core/commands/keys.ts";
 import { GET, SET } from "../../core/commands/strings.ts";
 import { commandNamed } from "../../core/commands/table.ts";
-import { type Key, userKeyOf } from "../../core/model/ring/key.ts";
+import { type Key, userKeyOf } from "../../core/model/keys/key.ts";
 import type { Failed } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../core/protocol/requests.ts";
 import {

@@ -8,20 +8,20 @@ import {
   DEFAULT_LAYOUT_CONFIG,
 } from "../../core/cluster/rebalance/layout-config.ts";
 import { LEASE_BLOCK } from "../../core/model/causality/epoch-lease.ts";
-import type { BucketSettings } from "../../core/model/ring/catalogue.ts";
+import type { BucketSettings } from "../../core/model/buckets/catalogue.ts";
 import { withBucketPlaced } from "../../core/model/ring/changes/bucket-move.ts";
 import { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeId } from "../../core/model/node-id.ts";
 import { planLayout } from "../../core/model/ring/placement/placement.ts";
 import { PARTITION_COUNT_MIN } from "../../core/model/ring/slot.ts";
 import { createStrategy } from "../../core/model/ring/placement/create-strategy.ts";
 import { type StrategyName } from "../../core/model/ring/placement/strategies.ts";
 import { type NodeConfig, DEFAULT_CONFIG, findConfigProblem } from "../../core/protocol/config.ts";
-import type { CollectionsConfig } from "../../core/replication/collections/config.ts";
+import type { CollectionsConfig } from "../../core/replica/collections/config.ts";
 import {
   type TombstoneGcConfig,
   DEFAULT_TOMBSTONE_GC_CONFIG,
-} from "../../core/replication/tombstone-gc/config.ts";
+} from "../../core/repair/tombstone-gc/config.ts";
 import type { LogSizes } from "../../core/storage/log/log-options.ts";
 import { type DiskOptions, FAST_DISK } from "../storage/simulated-engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";

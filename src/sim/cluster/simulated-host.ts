@@ -24,13 +24,10 @@ import type { ChangeReport } from "../../core/cluster/rebalance/cluster-layout.t
 import type { LayoutConfig } from "../../core/cluster/rebalance/layout-config.ts";
 import type { LayoutAgreement } from "../../core/cluster/rebalance/layout-agreement.ts";
 import type { RefillReport } from "../../core/cluster/rebalance/transfers/refill.ts";
-import type {
-  LogRecoveryCommand,
-  LogRecoveryReport,
-} from "../../core/replication/coordinator/log/admin.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { LogRecoveryCommand, LogRecoveryReport } from "../../core/commit-log/admin.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import type { RegionLag } from "../../core/node/reports/region-lag.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import { comparesClocks, type Message } from "../../core/node/messages.ts";
@@ -41,14 +38,14 @@ import type { Effects } from "../../core/protocol/effects.ts";
 import { forwardRequest, hello, type Hello } from "../../core/protocol/messages.ts";
 import { failed, type Outcome } from "../../core/protocol/outcomes.ts";
 import { type ClientRequest, withEnvelope } from "../../core/protocol/requests.ts";
-import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/replication/anti-entropy/config.ts";
-import type { CollectionsConfig } from "../../core/replication/collections/config.ts";
-import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
-import type { JournalQuery, JournalResult } from "../../core/replication/journal/reads.ts";
-import type { WatchAction } from "../../core/replication/key-watch/key-watches.ts";
-import { GC_EPOCH_PARTITION } from "../../core/replication/tombstone-gc/gc-epochs.ts";
-import type { TombstoneGcConfig } from "../../core/replication/tombstone-gc/config.ts";
-import type { TombstoneGcReport } from "../../core/replication/tombstone-gc/tombstone-gc.ts";
+import { DEFAULT_ANTI_ENTROPY_CONFIG } from "../../core/repair/anti-entropy/config.ts";
+import type { CollectionsConfig } from "../../core/replica/collections/config.ts";
+import { HINT_PARTITIONS } from "../../core/dynamo/handoff/hint-store.ts";
+import type { JournalQuery, JournalResult } from "../../core/journal/reads.ts";
+import type { WatchAction } from "../../core/replica/key-watch/key-watches.ts";
+import { GC_EPOCH_PARTITION } from "../../core/repair/tombstone-gc/gc-epochs.ts";
+import type { TombstoneGcConfig } from "../../core/repair/tombstone-gc/config.ts";
+import type { TombstoneGcReport } from "../../core/repair/tombstone-gc/tombstone-gc.ts";
 import {
   type DiskWriteResult,
   JOURNAL_PARTITION,

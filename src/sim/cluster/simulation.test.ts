@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { keyIn } from "./clients.ts";
 import type { SimulationOptions } from "./settings.ts";
 import { Simulation } from "./simulation.ts";

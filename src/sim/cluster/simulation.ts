@@ -23,15 +23,15 @@ import {
   withBucketSettings,
 } from "../../core/model/ring/changes/change-steps.ts";
 import { stepTowards, type TargetLayout } from "../../core/model/ring/placement/desired-layout.ts";
-import type { BucketSettingsChange } from "../../core/model/ring/catalogue.ts";
+import type { BucketSettingsChange } from "../../core/model/buckets/catalogue.ts";
 import type { PartitionHolders } from "../../core/model/ring/changes/layout-change.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { type NodeId, nodeId, unusedNodeId } from "../../core/model/ring/node-id.ts";
+import { type NodeId, nodeId, unusedNodeId } from "../../core/model/node-id.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
-import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
+import { HINT_PARTITIONS } from "../../core/dynamo/handoff/hint-store.ts";
 import { isDeadRow, isPrunableRow, recordBytesOf } from "../../core/storage/row.ts";
 import { type RowEntry, type RowRead, DAMAGED } from "../../core/storage/engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";

@@ -10,8 +10,8 @@ import {
   type StoredState,
 } from "../../core/cluster/startup/startup.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
-import { nodeName } from "../../core/model/ring/node-id.ts";
-import { GcEpochs } from "../../core/replication/tombstone-gc/gc-epochs.ts";
+import { nodeName } from "../../core/model/node-id.ts";
+import { GcEpochs } from "../../core/repair/tombstone-gc/gc-epochs.ts";
 import type { SimulatedStorage } from "../storage/simulated-storage.ts";
 import type { EventName } from "./recorder.ts";
 

@@ -7,8 +7,8 @@ import {
 } from "../../core/model/causality/record.ts";
 import { siblingsOf } from "../../core/model/causality/register.ts";
 import { isPartPath } from "../../core/model/crdt/data-type.ts";
-import { type Key, headerKeyOf } from "../../core/model/ring/key.ts";
-import type { NodeId } from "../../core/model/ring/node-id.ts";
+import { type Key, headerKeyOf } from "../../core/model/keys/key.ts";
+import type { NodeId } from "../../core/model/node-id.ts";
 import { decodeRow } from "../../core/storage/row.ts";
 import type { RunView } from "./checker.ts";
 

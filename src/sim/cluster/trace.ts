@@ -12,7 +12,7 @@ import { type Message, unbatched } from "../../core/node/messages.ts";
 import type { WrittenRows } from "../../core/protocol/messages.ts";
 import type { Outcome } from "../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../core/protocol/requests.ts";
-import type { GcMessage } from "../../core/replication/tombstone-gc/messages.ts";
+import type { GcMessage } from "../../core/repair/tombstone-gc/messages.ts";
 import { writeBody } from "../../core/wire/request-codec.ts";
 import type { EventKind } from "./scheduler.ts";
 

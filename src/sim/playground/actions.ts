@@ -2,7 +2,7 @@
  * The actions that a user can take in the playground. They also arrive in links, so every field is
  * validated before an action runs.
  */
-import { isNamedLevel } from "../../core/model/ring/level.ts";
+import { isNamedLevel } from "../../core/model/buckets/level.ts";
 import type { Level } from "../../core/protocol/requests.ts";
 
 interface Request {

@@ -1,5 +1,5 @@
 /** Reconstructs from their messages how anti-entropy rounds descend their Merkle trees. */
-import type { AntiEntropyMessage } from "../../core/replication/anti-entropy/messages.ts";
+import type { AntiEntropyMessage } from "../../core/repair/anti-entropy/messages.ts";
 import { decodeBlock } from "../../core/stream/block.ts";
 import type { StreamMessage } from "../../core/stream/messages.ts";
 import { nameOf } from "./narration.ts";

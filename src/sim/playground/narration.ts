@@ -1,6 +1,6 @@
 /** Classifies the core's messages, and describes its events and outcomes in sentences. */
 import { fromBinary } from "../../core/base/utf8.ts";
-import { type Key, userKeyOf } from "../../core/model/ring/key.ts";
+import { type Key, userKeyOf } from "../../core/model/keys/key.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { Message } from "../../core/node/messages.ts";
 import type { SubjectKind } from "../../core/stream/messages.ts";

@@ -1,7 +1,7 @@
 /** Implements `StorageFaults` for log storage by injecting faults into its simulated disk. */
 import { AssertionFailure } from "../../core/base/assert.ts";
 import type { Random } from "../../core/base/random.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { Disk } from "../../core/storage/disk.ts";
 import type { DiskCopy } from "./disk/disk-directory.ts";
 import type { SimulatedDiskLatency } from "./disk/disk-latency.ts";

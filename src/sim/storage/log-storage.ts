@@ -28,11 +28,11 @@ import {
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import { LeaseRenewer } from "../../core/cluster/identity/lease-renewer.ts";
 import type { ActorId } from "../../core/model/causality/actor.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
-import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
+import { HINT_PARTITIONS } from "../../core/dynamo/handoff/hint-store.ts";
 import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
-import { GC_EPOCH_PARTITION } from "../../core/replication/tombstone-gc/gc-epochs.ts";
+import { GC_EPOCH_PARTITION } from "../../core/repair/tombstone-gc/gc-epochs.ts";
 import {
   type DueRow,
   type LeafSlice,

@@ -1,7 +1,7 @@
 /** Fast model storage for a simulated node. It keeps the rows and the identity in memory. */
 import { assert } from "../../core/base/assert.ts";
 import type { Random } from "../../core/base/random.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import { DAMAGED } from "../../core/storage/engine.ts";
 import type { MerkleTree } from "../../core/storage/merkle-tree.ts";
 import { NOT_CACHED, RowCache } from "../../core/storage/row-cache.ts";

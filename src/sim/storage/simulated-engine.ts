@@ -19,8 +19,8 @@
 import { assert } from "../../core/base/assert.ts";
 import type { Instant } from "../../core/base/instant.ts";
 import type { Random } from "../../core/base/random.ts";
-import { type Key, keyspaceOf } from "../../core/model/ring/key.ts";
-import { HINT_PARTITIONS } from "../../core/replication/handoff/hint-store.ts";
+import { type Key, keyspaceOf } from "../../core/model/keys/key.ts";
+import { HINT_PARTITIONS } from "../../core/dynamo/handoff/hint-store.ts";
 import {
   type DiskWriteResult,
   type DueRow,

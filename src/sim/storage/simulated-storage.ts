@@ -13,7 +13,7 @@
 import type { BootDecision } from "../../core/cluster/identity/boot.ts";
 import type { StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
 import type { ActorId } from "../../core/model/causality/actor.ts";
-import type { Key } from "../../core/model/ring/key.ts";
+import type { Key } from "../../core/model/keys/key.ts";
 import type { CoreEvent } from "../../core/node/events.ts";
 import type { EpochLease } from "../../core/model/causality/epoch-lease.ts";
 import type {

@@ -18,7 +18,7 @@ import {
   OVERLAY_ID_BITS,
 } from "../../core/kademlia/overlay-id.ts";
 import { Overlay } from "../../core/kademlia/overlay.ts";
-import { nodeId } from "../../core/model/ring/node-id.ts";
+import { nodeId } from "../../core/model/node-id.ts";
 import { EventLoop, WakeTimer } from "./event-loop.ts";
 import { MemberNetwork, type MemberNetworkOptions } from "./member-network.ts";
 

@@ -12,7 +12,7 @@ import {
   type Store,
   text,
 } from "gramme";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { encodeAdmin } from "#src/core/wire/admin.ts";
 import { encodeAuth } from "#src/core/wire/auth-codec.ts";
 import { Certificates } from "../../support/certificates.ts";

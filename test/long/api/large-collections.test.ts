@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { utf8Encode } from "#src/core/base/utf8.ts";
 import { callOf } from "#src/core/commands/command.ts";
 import { HSET } from "#src/core/commands/hashes.ts";

@@ -8,7 +8,7 @@ import { lostRows } from "#src/backup/archive/manifest.ts";
 import { followBackup } from "#src/backup/archive/take-backup.ts";
 import { DirectoryStore } from "#src/backup/storage/directory-store.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { backupAgeMs } from "#src/core/node/reports/journal-totals.ts";
 import { open } from "gramme";
 import { connect } from "gramme/client";

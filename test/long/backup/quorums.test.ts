@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { connect, json, open } from "gramme";
 import type { BackupBackend } from "#src/backup/archive/key-client.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { backUp } from "../../support/backups.ts";
 import { copyBackend } from "../../support/copy-backend.ts";
 import { eventually } from "../../support/eventually.ts";

@@ -5,7 +5,7 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test, type TestContext } from "node:test";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { type BuiltInEngineKind, LOG_PARTITION } from "#src/core/storage/engine.ts";
 import { connect, open, text } from "#src/index.ts";
 import type { Conversion } from "#src/server/disk/convert-store.ts";

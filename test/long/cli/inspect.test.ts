@@ -5,7 +5,7 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { LogEngine } from "#src/core/storage/log/log-engine.ts";
 import type { LogOptions } from "#src/core/storage/log/log-options.ts";
 import type { RecoveredLog } from "#src/core/storage/log/log-recovery.ts";

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type Store, text } from "gramme/client";
-import { nodeOf } from "#src/core/model/ring/node-id.ts";
+import { nodeOf } from "#src/core/model/node-id.ts";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { Certificates } from "../../support/certificates.ts";
 import { RunningProcess, SMALL_RING } from "../../support/clusters/cli.ts";

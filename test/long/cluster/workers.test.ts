@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { gramme, grammeJson, RunningProcess, SMALL_RING } from "../../support/clusters/cli.ts";
 import { SMALL_RESERVE } from "../../support/clusters/durable-cluster.ts";

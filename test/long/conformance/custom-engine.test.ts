@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { json, open, type StorageEngine } from "gramme";
 import { engineOnDisk, temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
 import { openOrdered } from "#src/conformance/engine-source.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import { parseKey } from "#src/server/disk/engines/database-keys.ts";
 import { fileEngine } from "../../../examples/file-engine.ts";

@@ -6,7 +6,7 @@ import { halfSipHash } from "#src/core/base/hashes/half-siphash.ts";
 import { Random } from "#src/core/base/random.ts";
 import { createEntry } from "#src/core/model/causality/context.ts";
 import { deleteDelta } from "#src/core/model/causality/record.ts";
-import { type Key, keyOf, orderedPrefix } from "#src/core/model/ring/key.ts";
+import { type Key, keyOf, orderedPrefix } from "#src/core/model/keys/key.ts";
 import { SMALL_ROW_BYTES } from "#src/core/storage/engine.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
 import { encodeRow } from "#src/core/storage/row.ts";

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { open, text } from "gramme";
 import { nextTick } from "#src/conformance/engine-harness.ts";
 import { temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { DAMAGED, type Engine } from "#src/core/storage/engine.ts";
 import { type OpenedEngine, openEngine } from "#src/server/disk/open-engine.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";

@@ -1,6 +1,6 @@
 /** A temporary namespace that enforces Pod Security `restricted`, for a release named gramme. */
 import assert from "node:assert/strict";
-import { nodeName } from "#src/core/model/ring/node-id.ts";
+import { nodeName } from "#src/core/model/node-id.ts";
 import type { ClusterView } from "#src/core/node/reports/cluster-view.ts";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { eventually } from "../../support/eventually.ts";

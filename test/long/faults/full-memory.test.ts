@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { connect, text } from "#src/index.ts";
 import { resolveSettings } from "#src/server/config/node-settings.ts";
 import { LocalCluster, put, until } from "../../support/clusters/local-cluster.ts";

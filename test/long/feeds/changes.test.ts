@@ -16,8 +16,8 @@ import {
 } from "gramme";
 import { JournalReader } from "#src/client/journal/journal-reader.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { bucketOf } from "#src/core/model/ring/key.ts";
-import { ALL_BUCKETS } from "#src/core/replication/journal/reads.ts";
+import { bucketOf } from "#src/core/model/keys/key.ts";
+import { ALL_BUCKETS } from "#src/core/journal/reads.ts";
 import { grammeJson } from "../../support/clusters/cli.ts";
 import { until } from "../../support/clusters/local-cluster.ts";
 import { startCluster } from "../../support/clusters/api-cluster.ts";

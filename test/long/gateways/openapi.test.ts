@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import { Dev } from "../../support/clusters/cli.ts";
-import { QUEUE_INDEXES } from "#src/core/model/ring/index-definition.ts";
+import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
 import { eventually } from "../../support/eventually.ts";
 import { at, freeBasePort } from "../../support/ports.ts";
 

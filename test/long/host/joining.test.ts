@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { balanceOf } from "#src/core/model/ring/placement/balance.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import type { LayoutCommandResult } from "#src/core/cluster/rebalance/admin.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { targetLayoutOf } from "#src/core/model/ring/placement/desired-layout.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
 import type { NodeEvent } from "#src/server/runtime/events.ts";

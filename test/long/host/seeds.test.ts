@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
 import type { NodeEvent } from "#src/server/runtime/events.ts";
 import type { NameResolver } from "#src/server/transport/dns-resolver.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { connect } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import { RespServer } from "#src/gateway/redis/resp-server.ts";
 import { TransactionWrites } from "#src/server/runtime/transaction-writes.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";

@@ -26,7 +26,7 @@ import { at, freePorts } from "../../support/ports.ts";
 import { Redis } from "ioredis";
 import { eventually } from "../../support/eventually.ts";
 import { redisNode, RawRedisClient } from "../../support/redis/raw-redis-client.ts";
-import { chunkKeyOf } from "#src/core/model/ring/key.ts";
+import { chunkKeyOf } from "#src/core/model/keys/key.ts";
 import { toFullKey } from "#src/client/request/user-key.ts";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 

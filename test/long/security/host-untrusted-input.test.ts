@@ -10,7 +10,7 @@ import { LAYOUT_REQUEST } from "#src/core/cluster/rebalance/messages.ts";
 import { contextOf } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { CausalRecord, EXPIRING, MARKER, REGISTER } from "#src/core/model/causality/record.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import type { RequestSettings } from "#src/server/config/replication-settings.ts";
 import { forwardRequest } from "#src/core/protocol/messages.ts";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { MemberRows } from "#src/client/remote/member-rows.ts";
 import { KeyPages } from "#src/client/scan/key-pages.ts";
-import { keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
+import { keyOf, userKeyOf } from "#src/core/model/keys/key.ts";
 import { ScanCursors } from "#src/gateway/redis/session/scan-cursors.ts";
 import { open, text } from "#src/index.ts";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";

@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import type { Backend } from "#src/client/request/backend.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { startNode } from "#src/server/lifecycle/start-node.ts";
 import { connect, text } from "gramme/client";
 import { backUp, restore, type TakenBackup } from "../../support/backups.ts";

@@ -8,7 +8,7 @@ import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { putDelta, REGISTER } from "#src/core/model/causality/record.ts";
-import { keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
+import { keyOf, userKeyOf } from "#src/core/model/keys/key.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import { backUp, declareDynamo, newDirectory, restore } from "../../support/backups.ts";
 import { copyBackend } from "../../support/copy-backend.ts";

@@ -10,7 +10,7 @@ import { DirectoryStore } from "#src/backup/storage/directory-store.ts";
 import { connectToCluster } from "#src/cli/shared/cluster.ts";
 import { listBuckets } from "#src/client/api/key-counts.ts";
 import { KeyPages } from "#src/client/scan/key-pages.ts";
-import { keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
+import { keyOf, userKeyOf } from "#src/core/model/keys/key.ts";
 import type { BulkRequestBody } from "#src/core/wire/bulk-codec.ts";
 import { Catalogue } from "#src/gateway/grpc/generated/gramme/v1/catalogue_pb.ts";
 import { ScanCursors } from "#src/gateway/redis/session/scan-cursors.ts";

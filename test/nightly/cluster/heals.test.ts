@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 import { open } from "gramme";
 import { connect, GrammeError, text } from "gramme/client";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { RunningProcess } from "../../support/clusters/cli.ts";
 import { eventually } from "../../support/eventually.ts";

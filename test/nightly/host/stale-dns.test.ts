@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { MemberRows } from "#src/client/remote/member-rows.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
 import { type RunningNode, startNode } from "#src/server/lifecycle/start-node.ts";
 import type { NameResolver } from "#src/server/transport/dns-resolver.ts";

@@ -1,5 +1,5 @@
 /*
- * A model of one partition's commit log, for spin. It follows src/core/replication/coordinator/log/, and
+ * A model of one partition's commit log, for spin. It follows src/core/commit-log/, and
  * docs/internals/testing.md says what it leaves out. commit-log.test.ts sets these macros:
  *
  *   BALLOTS, ENTRIES  the number of elections, and of entries that are not empty (at most 3 each)

@@ -6,7 +6,7 @@ import { Store, type StoreRows } from "#src/client/api/store.ts";
 import { MemberRows } from "#src/client/remote/member-rows.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { KeyPages } from "#src/client/scan/key-pages.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
 import { eventually } from "../../support/eventually.ts";
 

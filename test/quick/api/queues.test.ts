@@ -25,7 +25,7 @@ import { nextTimeOf } from "#src/client/api/queues/schedules.ts";
 import { Store as StoreClass, type StoreRows } from "#src/client/api/store.ts";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { toFullKey } from "#src/client/request/user-key.ts";
-import { encodeEntry, positionOf } from "#src/core/model/ring/index-entry.ts";
+import { encodeEntry, positionOf } from "#src/core/model/buckets/index-entry.ts";
 import { LocalCluster, until } from "../../support/clusters/local-cluster.ts";
 import { eventually } from "../../support/eventually.ts";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { forwardResponse } from "#src/core/protocol/messages.ts";
 import { failed } from "#src/core/protocol/outcomes.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { connect, type GrammeError, open, type Store, text } from "#src/index.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { heldBytes } from "#src/core/protocol/request-memory.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { runOf } from "#src/core/protocol/run.ts";

@@ -8,7 +8,7 @@ import { formatCursor, parseCursor } from "#src/client/journal/journal-reader.ts
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { Random } from "#src/core/base/random.ts";
-import { FROM_NOW, type JournalQuery } from "#src/core/replication/journal/reads.ts";
+import { FROM_NOW, type JournalQuery } from "#src/core/journal/reads.ts";
 import { LocalCluster } from "../../support/clusters/local-cluster.ts";
 import { eventually } from "../../support/eventually.ts";
 

@@ -18,10 +18,10 @@ import {
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { registerPayload } from "#src/core/model/causality/register.ts";
 import type { OperationKind } from "#src/core/protocol/requests.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { balancedPlacement } from "#src/core/model/ring/placement/balanced-placement.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { planLayout } from "#src/core/model/ring/placement/placement.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import { FinalView } from "../../support/chaos/final-view.ts";

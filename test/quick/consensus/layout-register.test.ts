@@ -6,9 +6,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VoteRecovery } from "#src/core/cluster/rebalance/vote-recovery.ts";
 import { decodeLayoutRow } from "#src/core/cluster/rebalance/persisted-layout.ts";
-import { decodeEnvelope, encodeEnvelope } from "#src/core/consensus/paxos/envelope.ts";
+import { decodeEnvelope, encodeEnvelope } from "#src/core/cluster/register/envelope.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { NO_BALLOT } from "#src/core/protocol/ballot.ts";
 import {
   acceptOnly,

@@ -1,7 +1,7 @@
 /** A partition moves while an earlier leader is away. See docs/internals/safety-rules.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { type LogCluster, logCluster, ROUNDS_MS } from "../../support/scenarios/log-cluster.ts";
 
 const SPARE = "n4" as NodeId;

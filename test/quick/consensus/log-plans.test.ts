@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
-import { Term } from "#src/core/replication/coordinator/log/term.ts";
-import { TermAgreement } from "#src/core/replication/coordinator/log/term-agreement.ts";
+import { Term } from "#src/core/commit-log/term.ts";
+import { TermAgreement } from "#src/core/commit-log/term-agreement.ts";
 import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
 import { WallTime } from "#src/core/base/wall-time.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
-import { ProgramPlan } from "#src/core/replication/coordinator/plans/program-plan.ts";
-import { LinearizableOperation } from "#src/core/replication/coordinator/log/linearizable.ts";
+import { ProgramPlan } from "#src/core/plans/program-plan.ts";
+import { LinearizableOperation } from "#src/core/commit-log/linearizable.ts";
 import type { SimulatedCommand } from "#src/sim/cluster/commands.ts";
 import {
   type CallCluster,

@@ -1,8 +1,8 @@
 /** The rules by which a leader trusts its own rows. See docs/internals/safety-rules.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DIRECT_TOKENS } from "#src/core/replication/coordinator/log/direct-commits.ts";
-import { Replica } from "#src/core/replication/replica/replica.ts";
+import { DIRECT_TOKENS } from "#src/core/commit-log/direct-commits.ts";
+import { Replica } from "#src/core/replica/replica.ts";
 import { KEY, logCluster } from "../../support/scenarios/log-cluster.ts";
 import { trustOwnClocks } from "../../support/scenarios/own-clocks.ts";
 

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KeyView } from "#src/core/model/crdt/key-view.ts";
-import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
-import { Replica } from "#src/core/replication/replica/replica.ts";
+import type { BucketSettings } from "#src/core/model/buckets/catalogue.ts";
+import { Replica } from "#src/core/replica/replica.ts";
 import { type CallCluster, callCluster, resent } from "../../support/scenarios/log-calls.ts";
 
 const MEMBERS = 32;

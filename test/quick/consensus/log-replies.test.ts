@@ -1,9 +1,9 @@
 /** The rules by which a call acts at most once. See docs/internals/safety-rules.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RETENTION_MS, ReplyStore } from "#src/core/replication/coordinator/log/reply-store.ts";
+import { RETENTION_MS, ReplyStore } from "#src/core/commit-log/reply-store.ts";
 import { commandRequest } from "#src/core/protocol/requests.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";
 import { encodeScript } from "#src/sim/cluster/script.ts";
 import { callCluster, resent } from "../../support/scenarios/log-calls.ts";

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { utf8Encode } from "#src/core/base/utf8.ts";
-import { TermAgreement } from "#src/core/replication/coordinator/log/term-agreement.ts";
+import { TermAgreement } from "#src/core/commit-log/term-agreement.ts";
 import { partPath } from "#src/core/model/crdt/data-type.ts";
-import { OpenKeys } from "#src/core/replication/coordinator/plans/open-keys.ts";
-import { rowOfResult } from "#src/core/replication/journal/written-row.ts";
+import { OpenKeys } from "#src/core/plans/open-keys.ts";
+import { rowOfResult } from "#src/core/journal/written-row.ts";
 import { recordBytesOf } from "#src/core/storage/row.ts";
 import { callCluster, type RequestFields, resent } from "../../support/scenarios/log-calls.ts";
 import { KEY } from "../../support/scenarios/log-cluster.ts";

@@ -1,10 +1,10 @@
 /** What the commit logs tell scans, change feeds, bucket moves and the coordinator. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DIRECT_TOKENS } from "#src/core/replication/coordinator/log/direct-commits.ts";
-import { MERGE_WAIT_MS_MAX } from "#src/core/replication/coordinator/log/commit-logs.ts";
-import { handlingMs } from "#src/core/replication/coordinator/log/messages.ts";
-import { type Key, userKeyOf } from "#src/core/model/ring/key.ts";
+import { DIRECT_TOKENS } from "#src/core/commit-log/direct-commits.ts";
+import { MERGE_WAIT_MS_MAX } from "#src/core/commit-log/commit-logs.ts";
+import { handlingMs } from "#src/core/commit-log/messages.ts";
+import { type Key, userKeyOf } from "#src/core/model/keys/key.ts";
 import {
   BUCKET,
   matches,

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DRAINING } from "#src/core/model/ring/changes/layout-change.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { FAST_GC } from "../../support/scenarios/gc-cluster.ts";
 import { KEY, type LogCluster, logCluster } from "../../support/scenarios/log-cluster.ts";
 import {

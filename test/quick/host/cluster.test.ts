@@ -1,8 +1,8 @@
 /** Tests hosts over real sockets: connecting, reconnecting, rejecting peers and shutting down. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { keyOf } from "#src/core/model/ring/key.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { FRAME_KIND } from "#src/core/wire/frame.ts";

@@ -9,8 +9,8 @@ import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
 import { decodeRecord, encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { putDelta, REGISTER, type CausalRecord } from "#src/core/model/causality/record.ts";
-import { chunkKeyOf, chunkPrefix, keyOf } from "#src/core/model/ring/key.ts";
-import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
+import { chunkKeyOf, chunkPrefix, keyOf } from "#src/core/model/keys/key.ts";
+import { nodeId, type NodeId } from "#src/core/model/node-id.ts";
 import {
   type BulkResponse,
   type BulkRequestBody,
@@ -22,7 +22,7 @@ import { copyBackend } from "../../support/copy-backend.ts";
 import { done, get, LocalCluster, put, until } from "../../support/clusters/local-cluster.ts";
 import { patchMethod } from "../../support/simulator/bugs/patch.ts";
 import { RawConnection } from "../../support/raw-connection.ts";
-import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
+import { tupleKeyOf } from "#src/core/model/keys/tuple.ts";
 import { partitionBlocks, partitionRows, streamOpen } from "../../support/partition-rows.ts";
 
 const N1 = nodeId("n1");

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import type { BulkResponse } from "#src/core/wire/bulk-codec.ts";
 import { connect, json } from "#src/index.ts";
 import { done, LocalCluster, until } from "../../support/clusters/local-cluster.ts";

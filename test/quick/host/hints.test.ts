@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { decodeAdmin, encodeAdmin } from "#src/core/wire/admin.ts";
 import { FRAME_KIND } from "#src/core/wire/frame.ts";
 import { done, LocalCluster, put, until } from "../../support/clusters/local-cluster.ts";

@@ -9,9 +9,9 @@ import { ByteWriter } from "#src/core/base/bytes.ts";
 import { Random } from "#src/core/base/random.ts";
 import { membershipEnvelope, probeNack } from "#src/core/cluster/membership/messages.ts";
 import { LAYOUT_REQUEST, layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
-import { NAMED_LEVELS } from "#src/core/model/ring/level.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
+import { NAMED_LEVELS } from "#src/core/model/buckets/level.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import {
   forwardResponse,
@@ -26,7 +26,7 @@ import {
 } from "#src/core/protocol/messages.ts";
 import { failed } from "#src/core/protocol/outcomes.ts";
 import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
-import { antiEntropyEnvelope } from "#src/core/replication/anti-entropy/messages.ts";
+import { antiEntropyEnvelope } from "#src/core/repair/anti-entropy/messages.ts";
 import { FrameReader } from "#src/core/wire/frame.ts";
 import { encodeHandshake } from "#src/core/wire/handshake.ts";
 import { encodeMessage } from "#src/core/wire/message-codec.ts";

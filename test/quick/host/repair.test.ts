@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
-import { type RepairReport, pendingPairCount } from "#src/core/replication/anti-entropy/admin.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
+import { type RepairReport, pendingPairCount } from "#src/core/repair/anti-entropy/admin.ts";
 import { encodeAdmin } from "#src/core/wire/admin.ts";
 import { FRAME_KIND } from "#src/core/wire/frame.ts";
 import type { AdminParams } from "#src/net/admin-methods.ts";

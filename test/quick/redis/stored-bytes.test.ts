@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, test, type TestContext } from "node:test";
 import { Redis } from "ioredis";
-import { kindOf } from "#src/core/model/ring/key.ts";
+import { kindOf } from "#src/core/model/keys/key.ts";
 import type { RowWrite } from "#src/core/storage/engine.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
 import { isDeadRow } from "#src/core/storage/row.ts";

@@ -6,7 +6,7 @@ import { Redis } from "ioredis";
 import { callOf } from "#src/core/commands/command.ts";
 import { STORE_PARTS } from "#src/core/commands/parts.ts";
 import { encodeId, ENTRIES } from "#src/core/model/crdt/stream-entries.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { redisNode } from "../../support/redis/raw-redis-client.ts";
 import { eventually } from "../../support/eventually.ts";

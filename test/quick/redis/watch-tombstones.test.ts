@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { eventually } from "../../support/eventually.ts";
 import { RawRedisClient, redisNode } from "../../support/redis/raw-redis-client.ts";
 

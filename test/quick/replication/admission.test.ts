@@ -4,7 +4,7 @@ import { CONTEXT_ENTRIES_MAX, sealContext } from "#src/core/model/causality/seal
 import { createEntry } from "#src/core/model/causality/context.ts";
 import type { Failed, Outcome } from "#src/core/protocol/outcomes.ts";
 import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import {
   bytesOf,
   KEY,

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY_BYTES, ByteWriter, ByteReader } from "#src/core/base/bytes.ts";
-import { type Key, keyOf } from "#src/core/model/ring/key.ts";
-import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
+import { type Key, keyOf } from "#src/core/model/keys/key.ts";
+import { tupleKeyOf } from "#src/core/model/keys/tuple.ts";
 import { type AtomicItem, decodeAtomicResults } from "#src/core/protocol/atomic-batch.ts";
 import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
 import {

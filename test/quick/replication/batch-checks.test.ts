@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { ABSENT_VERSION, addVersions, type KeyVersion } from "#src/core/model/crdt/key-version.ts";
-import { rowKeyOf } from "#src/core/model/ring/collection-row.ts";
-import { type Key, keyOf } from "#src/core/model/ring/key.ts";
-import { tupleKeyOf } from "#src/core/model/ring/tuple.ts";
+import { rowKeyOf } from "#src/core/model/keys/collection-row.ts";
+import { type Key, keyOf } from "#src/core/model/keys/key.ts";
+import { tupleKeyOf } from "#src/core/model/keys/tuple.ts";
 import {
   type AtomicBatch,
   type AtomicItem,

@@ -1,7 +1,7 @@
 /** Selection of fallbacks for writes to an unavailable replica, and for reads of their hints. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf, type Key } from "#src/core/model/ring/key.ts";
+import { keyOf, type Key } from "#src/core/model/keys/key.ts";
 import { bytesOf, KEY, SmallCluster, kindOrCode } from "../../support/scenarios/small-cluster.ts";
 
 const WITH_HINTS = { hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;

@@ -1,8 +1,8 @@
 /** Tests requests that reach a node together: their frames, and every way out of the fast path. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Catalogue } from "#src/core/model/ring/catalogue.ts";
-import { type Key, keyOf } from "#src/core/model/ring/key.ts";
+import { Catalogue } from "#src/core/model/buckets/catalogue.ts";
+import { type Key, keyOf } from "#src/core/model/keys/key.ts";
 import { DEFAULT_CONFIG } from "#src/core/protocol/config.ts";
 import type { ClientRequest, ClientRequestInit } from "#src/core/protocol/requests.ts";
 import {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { layoutResponse } from "#src/core/cluster/rebalance/messages.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { SmallCluster } from "../../support/scenarios/small-cluster.ts";
 
 const WITH_HINTS = { hintBytesMax: 1e6, hintBytesPerTargetMax: 1e6 } as const;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
-import { type Key, keyOf } from "#src/core/model/ring/key.ts";
+import { type Key, keyOf } from "#src/core/model/keys/key.ts";
 import { HotKeys, TRACKED_KEYS_MAX, WINDOW_MS } from "#src/server/runtime/hot-keys.ts";
 import { zipfRanks } from "../../support/zipf.ts";
 

@@ -5,7 +5,7 @@ import { contextOf, createEntry } from "#src/core/model/causality/context.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { CausalRecord, REGISTER, deleteDelta } from "#src/core/model/causality/record.ts";
 import { registerPayload } from "#src/core/model/causality/register.ts";
-import { Catalogue } from "#src/core/model/ring/catalogue.ts";
+import { Catalogue } from "#src/core/model/buckets/catalogue.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { NO_BALLOT } from "#src/core/protocol/ballot.ts";

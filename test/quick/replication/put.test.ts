@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { callOf } from "#src/core/commands/command.ts";
 import { commandNamed } from "#src/core/commands/table.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
-import { CONFLICT_RULES } from "#src/core/model/ring/catalogue.ts";
+import { CONFLICT_RULES } from "#src/core/model/buckets/catalogue.ts";
 import {
   bytesOf,
   KEY,

@@ -1,7 +1,7 @@
 /** Holds back one disk or node at a time, and checks that a request's timing names it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { NO_WAITS, type RequestTiming } from "#src/core/protocol/request-timing.ts";
 import { bytesOf, kindOrCode, SmallCluster } from "../../support/scenarios/small-cluster.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { bytesOf, kindOrCode, SmallCluster } from "../../support/scenarios/small-cluster.ts";
 
 /** Returns a cluster with the strongest stall on `a`: one write per millisecond at three nodes. */

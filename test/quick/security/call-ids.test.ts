@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { RemoteClient } from "#src/client/remote/remote-client.ts";
 import { SYSTEM_CLOCK } from "#src/client/request/clock.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { type CallId, newCallId } from "#src/core/protocol/call-id.ts";
 import { callerOf } from "#src/net/auth/token.ts";
 import { clientRequest, type ClientRequest } from "#src/core/protocol/requests.ts";

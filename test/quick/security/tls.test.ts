@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { connect as connectTls, createServer } from "node:tls";
 import { connect, open, text } from "gramme";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { clientHandshake, type HandshakeMessage } from "#src/core/wire/handshake.ts";
 import { decodeRejection } from "#src/core/wire/rejection.ts";
 import { type Address, parseAddress } from "#src/net/tcp/address.ts";

@@ -18,13 +18,13 @@ import {
 } from "#src/core/model/causality/record.ts";
 import { expiringPayload, registerPayload } from "#src/core/model/causality/register.ts";
 import type { PartitionHolders } from "#src/core/model/ring/changes/layout-change.ts";
-import { type Key, keyOf } from "#src/core/model/ring/key.ts";
+import { type Key, keyOf } from "#src/core/model/keys/key.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
-import { type NodeId, nodeId } from "#src/core/model/ring/node-id.ts";
+import { type NodeId, nodeId } from "#src/core/model/node-id.ts";
 import type { CoreEvent } from "#src/core/node/events.ts";
 import { DEFAULT_CONFIG, type NodeConfig } from "#src/core/protocol/config.ts";
 import * as messages from "#src/core/protocol/messages.ts";
-import { encodeHintRow } from "#src/core/replication/handoff/hint-row.ts";
+import { encodeHintRow } from "#src/core/dynamo/handoff/hint-row.ts";
 import { encodeRow } from "#src/core/storage/row.ts";
 import { unavailable } from "#src/core/retry/call-outcome.ts";
 import { type RowEntry, type RowRead, DAMAGED } from "#src/core/storage/engine.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
-import { CoordinatorFastPath } from "#src/core/replication/coordinator/dynamo/fast-path.ts";
+import { CoordinatorFastPath } from "#src/core/dynamo/fast-path.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { describeRun, drawRun, withModel } from "../../support/simulator/runner/swarm.ts";
 import { RandomWorkload } from "../../support/simulator/runner/workload.ts";

@@ -1,10 +1,10 @@
 /** Longer scenarios of the commit log. Those of its safety rules are in test/quick/consensus/. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { SimulatedCommand, CommandEntry } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
-import { headerKeyOf } from "#src/core/model/ring/key.ts";
+import { headerKeyOf } from "#src/core/model/keys/key.ts";
 import { recordBytesOf } from "#src/core/storage/row.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 import { KEY, logCluster } from "../../support/scenarios/log-cluster.ts";

@@ -4,16 +4,16 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { StoredReplies } from "#src/core/replication/coordinator/log/stored-replies.ts";
+import { StoredReplies } from "#src/core/commit-log/stored-replies.ts";
 import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
-import type { BucketSettingsChange } from "#src/core/model/ring/catalogue.ts";
+import type { BucketSettingsChange } from "#src/core/model/buckets/catalogue.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
 import { type CallId, newCallId } from "#src/core/protocol/call-id.ts";
 import { clientRequest, type ClientRequestInit } from "#src/core/protocol/requests.ts";
-import { RequestRouter } from "#src/core/replication/coordinator/routing/router.ts";
-import { LinearizableOperation } from "#src/core/replication/coordinator/log/linearizable.ts";
+import { RequestRouter } from "#src/core/routing/router.ts";
+import { LinearizableOperation } from "#src/core/commit-log/linearizable.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { SimulatedCommand } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";

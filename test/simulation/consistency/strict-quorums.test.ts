@@ -1,7 +1,7 @@
 /** Which buckets count fallbacks toward their quorums, on five nodes with three replicas. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bucketOf } from "#src/core/model/ring/key.ts";
+import { bucketOf } from "#src/core/model/keys/key.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { Simulation } from "#src/sim/index.ts";

@@ -1,7 +1,7 @@
 /** Moves of a bucket with data, on five nodes with the default settings and slow links. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type BucketPlacement, MOVE_STAGES } from "#src/core/model/ring/catalogue.ts";
+import { type BucketPlacement, MOVE_STAGES } from "#src/core/model/buckets/catalogue.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";

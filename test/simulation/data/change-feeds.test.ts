@@ -6,7 +6,7 @@ import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import { WallTime } from "#src/core/base/wall-time.ts";
 import { DynamoFilter } from "#src/core/feed/dynamo-filter.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
-import { decodeEntries } from "#src/core/replication/journal/entry.ts";
+import { decodeEntries } from "#src/core/journal/entry.ts";
 import type { Step } from "#src/sim/cluster/commands.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import {

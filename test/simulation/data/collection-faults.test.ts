@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { FoundParts } from "#src/core/commands/fields.ts";
-import { type Key, kindOf } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { type Key, kindOf } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { type ClientRequest, clientRequest, commandRequest } from "#src/core/protocol/requests.ts";
 import { isMarkedRow } from "#src/core/storage/row.ts";
 import { redisCall } from "#src/sim/cluster/command-calls.ts";

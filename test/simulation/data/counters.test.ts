@@ -1,7 +1,7 @@
 /** Counters: which node coordinates an addition, and what a reset covers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { recordOf } from "../../support/simulator/checks/storage/stored-records.ts";
 import { Simulation } from "#src/sim/index.ts";
 

@@ -1,7 +1,7 @@
 /** Groups: one coordinator isolates the programs and plain writes of all keys. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { encodeScript } from "#src/sim/cluster/script.ts";

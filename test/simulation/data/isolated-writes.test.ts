@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { JournalMerge } from "#src/core/feed/journal-merge.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import type { JournalEntry } from "#src/core/replication/journal/entry.ts";
-import { ALL_BUCKETS, FROM_NOW } from "#src/core/replication/journal/reads.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
+import type { JournalEntry } from "#src/core/journal/entry.ts";
+import { ALL_BUCKETS, FROM_NOW } from "#src/core/journal/reads.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { EPOCH_WALL_MS } from "#src/sim/cluster/wall-clock.ts";

@@ -5,11 +5,11 @@ import { Deadline, type DeadlineTarget, DeadlineWheel } from "#src/core/base/dea
 import { utf8Encode } from "#src/core/base/utf8.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
 import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
-import { OpenKeys } from "#src/core/replication/coordinator/plans/open-keys.ts";
-import { PausedPlan } from "#src/core/replication/coordinator/plans/paused-plan.ts";
-import { PlanQueues } from "#src/core/replication/coordinator/plans/plan-queues.ts";
-import { PreparedKeys } from "#src/core/replication/coordinator/plans/prepare.ts";
-import { ProgramPlan } from "#src/core/replication/coordinator/plans/program-plan.ts";
+import { OpenKeys } from "#src/core/plans/open-keys.ts";
+import { PausedPlan } from "#src/core/plans/paused-plan.ts";
+import { PlanQueues } from "#src/core/plans/plan-queues.ts";
+import { PreparedKeys } from "#src/core/plans/prepare.ts";
+import { ProgramPlan } from "#src/core/plans/program-plan.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import { encodeScript, outcomesOf } from "#src/sim/cluster/script.ts";

@@ -5,7 +5,7 @@ import type { Steps } from "#src/core/base/steps.ts";
 import { utf8Encode } from "#src/core/base/utf8.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";
 import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
-import { ProgramListings } from "#src/core/replication/coordinator/plans/program-listings.ts";
+import { ProgramListings } from "#src/core/plans/program-listings.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import { encodeScript, outcomesOf } from "#src/sim/cluster/script.ts";

@@ -5,7 +5,7 @@ import { VirtualTime } from "#src/app-sim/virtual-time.ts";
 import "#src/client/api/queues/queue-client.ts";
 import { Store } from "#src/client/api/store.ts";
 import { Random } from "#src/core/base/random.ts";
-import { QUEUE_INDEXES } from "#src/core/model/ring/index-definition.ts";
+import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { BulkService } from "../../support/simulator/queues/bulk-service.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Decode } from "#src/core/base/utf8.ts";
-import { chunkKeyOf, keyOf } from "#src/core/model/ring/key.ts";
+import { chunkKeyOf, keyOf } from "#src/core/model/keys/key.ts";
 import {
   decodeRangeResult,
   RANGE_END,

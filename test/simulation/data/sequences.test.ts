@@ -23,7 +23,7 @@ import {
 import { Simulation } from "#src/sim/index.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { encodeScript } from "#src/sim/cluster/script.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 
 interface Sequence {

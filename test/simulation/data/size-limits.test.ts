@@ -1,10 +1,10 @@
 /** Buckets with a size limit reject writes or evict their least recently used keys. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
-import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
-import { RecencyIndex } from "#src/core/replication/size-limit/recency-index.ts";
-import { SizeLimits } from "#src/core/replication/size-limit/size-limits.ts";
+import type { BucketSettings } from "#src/core/model/buckets/catalogue.ts";
+import { Evictor } from "#src/core/replica/size-limit/evictor.ts";
+import { RecencyIndex } from "#src/core/replica/size-limit/recency-index.ts";
+import { SizeLimits } from "#src/core/replica/size-limit/size-limits.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { mergedRecord } from "../../support/simulator/checks/storage/stored-records.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";

@@ -8,7 +8,7 @@ import {
   BACKUP_CONSUMER,
   FROM_NOW,
   REGISTER_CONSUMER,
-} from "#src/core/replication/journal/reads.ts";
+} from "#src/core/journal/reads.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { Scenario } from "../../support/scenarios/scenario.ts";
 

@@ -19,7 +19,7 @@
  */
 import type { Instant } from "#src/core/base/instant.ts";
 import { SYNC_BYTES_MAX } from "#src/core/cluster/membership/messages.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { MemberCluster, ObservedEvent } from "./member-cluster.ts";
 import type { NetworkCut } from "#src/sim/subsystems/member-network.ts";
 

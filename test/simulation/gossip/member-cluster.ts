@@ -22,7 +22,7 @@ import {
   membershipMessageBytes,
   sync,
 } from "#src/core/cluster/membership/messages.ts";
-import { type NodeId, nodeId } from "#src/core/model/ring/node-id.ts";
+import { type NodeId, nodeId } from "#src/core/model/node-id.ts";
 import { EventLoop } from "#src/sim/subsystems/event-loop.ts";
 import { MemberNetwork } from "#src/sim/subsystems/member-network.ts";
 import { MemberProcess, type MemberBootParams } from "./member-process.ts";

@@ -12,7 +12,7 @@ import type { MembershipConfig } from "#src/core/cluster/membership/membership-c
 import { Membership } from "#src/core/cluster/membership/membership.ts";
 import type { MembershipMessage } from "#src/core/cluster/membership/messages.ts";
 import type { MembershipEffects } from "#src/core/cluster/membership/membership-env.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { type EventLoop, WakeTimer } from "#src/sim/subsystems/event-loop.ts";
 import { NO_READING } from "#src/core/base/clock-reading.ts";
 

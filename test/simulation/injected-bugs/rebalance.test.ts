@@ -10,7 +10,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Transfer } from "#src/core/cluster/rebalance/transfers/transfer.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { Node } from "#src/core/node/node.ts";
 import { writeAck } from "#src/core/protocol/messages.ts";

@@ -16,7 +16,7 @@ import {
   randomOverlayId,
 } from "#src/core/kademlia/overlay-id.ts";
 import type { Overlay } from "#src/core/kademlia/overlay.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { type OverlayFinding, OverlayChecker } from "./overlay-checker.ts";
 import {
   OverlayCluster,

@@ -1,7 +1,7 @@
 /** A node whose reads are slow holds back each input until its rows are loaded. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import {
   bytesOf,
   kindOrCode,

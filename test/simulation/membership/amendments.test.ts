@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { assessCluster } from "#src/core/node/reports/cluster-health.ts";
 import { HEALTHY } from "#src/core/node/condition.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";

@@ -1,8 +1,8 @@
 /** Wrong clocks on a minority of the nodes destroy nothing, and a majority is followed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { decodeEntries, type JournalEntry } from "#src/core/replication/journal/entry.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
+import { decodeEntries, type JournalEntry } from "#src/core/journal/entry.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";

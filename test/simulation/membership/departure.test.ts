@@ -5,7 +5,7 @@ import { Departure } from "#src/core/cluster/rebalance/departure.ts";
 import { withMaintenance } from "#src/core/model/ring/changes/change-steps.ts";
 import { planChange, targetLayoutOf } from "#src/core/model/ring/placement/desired-layout.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 
 const KEYS = Array.from({ length: 50 }, (_, index) => `key ${index}`);

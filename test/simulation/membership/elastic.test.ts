@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TRANSFERRING, MOVED } from "#src/core/model/ring/changes/layout-change.ts";
-import { type Key, userKeyOf } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { type Key, userKeyOf } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { observeTransfers } from "../../support/scenarios/transferred-rows.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";

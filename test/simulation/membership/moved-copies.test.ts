@@ -1,8 +1,8 @@
 /** Rebalancing never reduces the number of copies of a write. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Key } from "#src/core/model/ring/key.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { recordSettings } from "../../support/usage.ts";
 import { observeTransfers } from "../../support/scenarios/transferred-rows.ts";

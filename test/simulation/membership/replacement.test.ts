@@ -5,7 +5,7 @@ import { hasReadQuorum } from "#src/backup/archive/read-quorum.ts";
 import { replacedMembers } from "#src/core/cluster/rebalance/replacement/replacement-decision.ts";
 import { copysetsOf, neededMembers } from "#src/core/model/ring/copysets.ts";
 import { TRANSFERRING } from "#src/core/model/ring/changes/layout-change.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { assessCluster } from "#src/core/node/reports/cluster-health.ts";
 import type { RemovalAdvice } from "#src/core/node/reports/removal-advice.ts";
 import { HEALTHY } from "#src/core/node/condition.ts";

@@ -8,14 +8,14 @@
  * crash reverts it to its durable state.
  */
 import type { Instant } from "#src/core/base/instant.ts";
-import { Acceptor, rejection } from "#src/core/consensus/paxos/acceptor.ts";
-import type { PaxosResponse, PaxosRequest } from "#src/core/consensus/paxos/messages.ts";
+import { Acceptor, rejection } from "#src/core/cluster/register/acceptor.ts";
+import type { PaxosResponse, PaxosRequest } from "#src/core/cluster/register/messages.ts";
 import {
   type AcceptorState,
   decodeAcceptorState,
   encodeAcceptorState,
-} from "#src/core/consensus/paxos/acceptor-state.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+} from "#src/core/cluster/register/acceptor-state.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { RegisterWorld } from "./register-world.ts";
 
 interface Disk {

@@ -4,12 +4,12 @@
  * It performs the duties of a proposal's caller: routing responses by proposal id, waking proposals
  * at their deadlines, and passing on newer epochs.
  */
-import type { PaxosResponse, PaxosRequest } from "#src/core/consensus/paxos/messages.ts";
-import type { RegisterOperation, RegisterOutcome } from "#src/core/consensus/paxos/operation.ts";
-import { Proposal } from "#src/core/consensus/paxos/proposal.ts";
-import { Proposer } from "#src/core/consensus/paxos/proposer.ts";
-import type { PaxosTransport } from "#src/core/consensus/paxos/round.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { PaxosResponse, PaxosRequest } from "#src/core/cluster/register/messages.ts";
+import type { RegisterOperation, RegisterOutcome } from "#src/core/cluster/register/operation.ts";
+import { Proposal } from "#src/core/cluster/register/proposal.ts";
+import { Proposer } from "#src/core/cluster/register/proposer.ts";
+import type { PaxosTransport } from "#src/core/cluster/register/round.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { PROPOSER_ID_LIMIT } from "#src/core/protocol/ballot.ts";
 import { WakeTimer } from "#src/sim/subsystems/event-loop.ts";
 import type { AcceptorProcess } from "./acceptor-process.ts";

@@ -3,11 +3,11 @@
  * checker (`linearizability`) must detect it. Like those in `sim/mutations`, each is patched in for
  * the duration of a test.
  */
-import { Acceptor } from "#src/core/consensus/paxos/acceptor.ts";
-import { JointQuorum } from "#src/core/consensus/paxos/joint-quorum.ts";
-import { Proposal } from "#src/core/consensus/paxos/proposal.ts";
-import { PromiseSet } from "#src/core/consensus/paxos/promise-set.ts";
-import type { RegisterEnvelope } from "#src/core/consensus/paxos/envelope.ts";
+import { Acceptor } from "#src/core/cluster/register/acceptor.ts";
+import { JointQuorum } from "#src/core/cluster/register/joint-quorum.ts";
+import { Proposal } from "#src/core/cluster/register/proposal.ts";
+import { PromiseSet } from "#src/core/cluster/register/promise-set.ts";
+import type { RegisterEnvelope } from "#src/core/cluster/register/envelope.ts";
 import type { Undo } from "../../support/simulator/bugs/patch.ts";
 import { patchGetter, patchMethod, undoAll } from "../../support/simulator/bugs/patch.ts";
 import { AcceptorProcess } from "./acceptor-process.ts";

@@ -11,7 +11,7 @@ import type {
   ChangeFunction,
   RegisterOperation,
   RegisterOutcome,
-} from "#src/core/consensus/paxos/operation.ts";
+} from "#src/core/cluster/register/operation.ts";
 import { utf8Decode, utf8Encode } from "#src/core/base/utf8.ts";
 import type {
   RegisterEvent,

@@ -5,10 +5,10 @@
  *
  *     clients ─▶ proposers ─▶ lossy network ─▶ acceptors ─▶ slow disks      then: heal, read again
  */
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import type { Random } from "#src/core/base/random.ts";
-import type { VoterSets } from "#src/core/consensus/paxos/joint-quorum.ts";
+import type { VoterSets } from "#src/core/cluster/register/joint-quorum.ts";
 import type {
   LinearizabilityVerdict,
   RegisterEvent,

@@ -8,9 +8,9 @@
 import { assert } from "#src/core/base/assert.ts";
 import { ByteReader, ByteWriter } from "#src/core/base/bytes.ts";
 import { Random } from "#src/core/base/random.ts";
-import type { VoterSets } from "#src/core/consensus/paxos/joint-quorum.ts";
-import type { PaxosMessage } from "#src/core/consensus/paxos/messages.ts";
-import type { AcceptorSet } from "#src/core/consensus/paxos/round.ts";
+import type { VoterSets } from "#src/core/cluster/register/joint-quorum.ts";
+import type { PaxosMessage } from "#src/core/cluster/register/messages.ts";
+import type { AcceptorSet } from "#src/core/cluster/register/round.ts";
 import { readRegister, writeRegister } from "#src/core/wire/register-codec.ts";
 import { EventLoop } from "#src/sim/subsystems/event-loop.ts";
 import type { RegisterScenarioOptions } from "./register-options.ts";

@@ -11,14 +11,14 @@ import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
 import { deleteDelta, EMPTY_RECORD, putDelta, REGISTER } from "#src/core/model/causality/record.ts";
 import type { Dot, CausalRecord } from "#src/core/model/causality/record.ts";
 import type { EpochReason } from "#src/core/protocol/events.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import type { RowRead } from "#src/core/storage/engine.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
-import { Replica } from "#src/core/replication/replica/replica.ts";
+import { Replica } from "#src/core/replica/replica.ts";
 import { decodeRow, encodeRow } from "#src/core/storage/row.ts";
-import { NO_JOURNALS } from "#src/core/replication/journal/no-journals.fixture.ts";
+import { NO_JOURNALS } from "#src/core/journal/no-journals.fixture.ts";
 import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 const ROW_ID = { partition: 0, key: keyOf("b", "k") };

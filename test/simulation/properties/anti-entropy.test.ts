@@ -8,18 +8,18 @@ import {
   encodeRecord,
 } from "#src/core/model/causality/record-codec.ts";
 import { CausalRecord } from "#src/core/model/causality/record.ts";
-import type { AntiEntropyMessage } from "#src/core/replication/anti-entropy/messages.ts";
-import { pendingPairCount } from "#src/core/replication/anti-entropy/admin.ts";
-import { type Key, keyOf } from "#src/core/model/ring/key.ts";
+import type { AntiEntropyMessage } from "#src/core/repair/anti-entropy/messages.ts";
+import { pendingPairCount } from "#src/core/repair/anti-entropy/admin.ts";
+import { type Key, keyOf } from "#src/core/model/keys/key.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import { keyHash, leafOf } from "#src/core/storage/merkle-tree.ts";
-import type { Bugs, ClusterOptions } from "#src/core/replication/anti-entropy/cluster.fixture.ts";
+import type { Bugs, ClusterOptions } from "#src/core/repair/anti-entropy/cluster.fixture.ts";
 import {
   RELIABLE,
   Cluster,
   LOSSY,
   taggedKey,
-} from "#src/core/replication/anti-entropy/cluster.fixture.ts";
+} from "#src/core/repair/anti-entropy/cluster.fixture.ts";
 import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
 const MINUTE_MS = 60_000;

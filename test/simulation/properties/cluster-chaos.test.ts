@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import { encodeRecord } from "#src/core/model/causality/record-codec.ts";
-import type { ConflictRule } from "#src/core/model/ring/catalogue.ts";
+import type { ConflictRule } from "#src/core/model/buckets/catalogue.ts";
 import type { ClientRequestInit } from "#src/core/protocol/requests.ts";
 import {
   bytesOf,

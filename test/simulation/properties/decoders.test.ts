@@ -45,7 +45,7 @@ import {
 } from "#src/core/commands/parts.ts";
 import { TRIM_STREAM } from "#src/core/commands/streams/entries.ts";
 import { commandNamed } from "#src/core/commands/table.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { isUndecodable } from "#src/core/protocol/undecodable-body.ts";
 import { commandRequest, clientRequest } from "#src/core/protocol/requests.ts";
 import { writeRequest, writeBody } from "#src/core/wire/request-codec.ts";

@@ -5,7 +5,7 @@ import { balanceOf } from "#src/core/model/ring/placement/balance.ts";
 import { balancedPlacement } from "#src/core/model/ring/placement/balanced-placement.ts";
 import { fairShares } from "#src/core/model/ring/placement/fair-shares.ts";
 import { Layout, type LayoutNode } from "#src/core/model/ring/layout.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import {
   movement,
   planLayout,

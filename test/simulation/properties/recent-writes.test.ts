@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RecentWrites } from "#src/core/replication/anti-entropy/recent-writes.ts";
+import { RecentWrites } from "#src/core/repair/anti-entropy/recent-writes.ts";
 
 test("recent writes: a write is recent for one to two windows", () => {
   const recent = new RecentWrites(100);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { targetLayoutOf } from "#src/core/model/ring/placement/desired-layout.ts";
 import { DRAINING, MOVED, TRANSFERRING } from "#src/core/model/ring/changes/layout-change.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { done } from "../../support/scenarios/answered.ts";
 import { observeTransfers } from "../../support/scenarios/transferred-rows.ts";

@@ -1,7 +1,7 @@
 /** The regional levels and the relay, with n1 to n3 in eu and the other nodes in us. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation, type SimulationOptions } from "#src/sim/index.ts";

@@ -1,7 +1,7 @@
 /** The lag and the repair of collections when replicas in another region miss writes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { kindOf } from "#src/core/model/ring/key.ts";
+import { kindOf } from "#src/core/model/keys/key.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation, type SimulationOptions } from "#src/sim/index.ts";

@@ -1,11 +1,11 @@
 /** Compares `keys-damaged` with reads of a key, for each set of damaged copies. */
 import assert from "node:assert/strict";
 import { afterEach, mock, test } from "node:test";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { Node } from "#src/core/node/node.ts";
 import { assessCluster } from "#src/core/node/reports/cluster-health.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
-import { TermAgreement } from "#src/core/replication/coordinator/log/term-agreement.ts";
+import { TermAgreement } from "#src/core/commit-log/term-agreement.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";

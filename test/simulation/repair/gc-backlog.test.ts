@@ -1,8 +1,8 @@
 /** Tombstone GC keeps up with large backlogs, and does so in a fixed number of GC epochs. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { TombstoneGcConfig } from "#src/core/replication/tombstone-gc/config.ts";
-import type { TombstoneGcReport } from "#src/core/replication/tombstone-gc/tombstone-gc.ts";
+import type { TombstoneGcConfig } from "#src/core/repair/tombstone-gc/config.ts";
+import type { TombstoneGcReport } from "#src/core/repair/tombstone-gc/tombstone-gc.ts";
 import { keyIn, type OperationOptions } from "#src/sim/cluster/clients.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../../support/scenarios/answered.ts";

@@ -1,8 +1,8 @@
 /** The expiry of hints neither loses an acknowledged write nor resurrects a deleted key. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { HintDelivery } from "#src/core/replication/handoff/delivery.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
+import { HintDelivery } from "#src/core/dynamo/handoff/delivery.ts";
 import { hintDurability } from "../../support/simulator/checks/storage/hint-durability.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import { patchMethod } from "../../support/simulator/bugs/patch.ts";

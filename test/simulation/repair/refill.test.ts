@@ -1,8 +1,8 @@
 /** A replica that has lost its disk fetches its rows at once, and serves no reads until then. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Key } from "#src/core/model/ring/key.ts";
-import { type NodeId, nodeId } from "#src/core/model/ring/node-id.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import { type NodeId, nodeId } from "#src/core/model/node-id.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { INJECTED_BUGS } from "../../support/simulator/bugs/index.ts";

@@ -4,14 +4,14 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { GcEpochs } from "#src/core/replication/tombstone-gc/gc-epochs.ts";
+import { GcEpochs } from "#src/core/repair/tombstone-gc/gc-epochs.ts";
 import { patchMethod } from "../../support/simulator/bugs/patch.ts";
 import { decodeBlock } from "#src/core/stream/block.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { done } from "../../support/scenarios/answered.ts";
 import { dropMessages } from "../../support/scenarios/drop-messages.ts";
 import { cluster, ID, KEY, FAST_GC } from "../../support/scenarios/gc-cluster.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 
 /** Long enough for several GC rounds. */
 const ROUNDS_MS = 20_000;

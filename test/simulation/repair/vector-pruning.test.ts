@@ -1,7 +1,7 @@
 /** Tombstone GC prunes the context entries that unclean restarts leave in live rows. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { WARM_UP_MS } from "#src/core/replication/admission/slow-nodes.ts";
+import { WARM_UP_MS } from "#src/core/routing/load/slow-nodes.ts";
 import { recordOf } from "../../support/simulator/checks/storage/stored-records.ts";
 import type { OperationOptions } from "#src/sim/cluster/clients.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";

@@ -8,7 +8,7 @@
  */
 import assert from "node:assert/strict";
 import { Random } from "#src/core/base/random.ts";
-import { keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
+import { keyOf, userKeyOf } from "#src/core/model/keys/key.ts";
 import type { Disk } from "#src/core/storage/disk.ts";
 import type { DiskWriteResult } from "#src/core/storage/engine.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";

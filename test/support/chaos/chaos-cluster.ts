@@ -8,7 +8,7 @@
  */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { nodeName } from "#src/core/model/ring/node-id.ts";
+import { nodeName } from "#src/core/model/node-id.ts";
 import type { NodeStatus } from "#src/core/node/reports/status.ts";
 import { CLI } from "../clusters/cli.ts";
 import { ProcessCluster } from "../clusters/process-cluster.ts";

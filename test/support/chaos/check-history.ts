@@ -6,7 +6,7 @@
  * process lost its unwritten data is unknown.
  */
 import { unavailable } from "#src/core/retry/call-outcome.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { replayedValues } from "../simulator/checks/replayed-values.ts";
 import { convergence } from "../simulator/checks/storage/convergence.ts";

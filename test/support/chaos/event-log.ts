@@ -11,8 +11,8 @@ import {
   EMPTY_CONTEXT,
   joinContexts,
 } from "#src/core/model/causality/context.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { NodeEvent } from "#src/server/runtime/events.ts";
 
 export type LoggedEvent = Extract<NodeEvent, { kind: "tombstone-collected" | "vector-pruned" }>;

@@ -2,9 +2,9 @@
 import { createHash } from "node:crypto";
 import { ByteReader } from "#src/core/base/bytes.ts";
 import { type SipKey, parseSipKey } from "#src/core/base/hashes/siphash.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { readLayout } from "#src/core/protocol/layout-codec.ts";
 import { bytesOf } from "./history-line.ts";
 import type { LoadResponse } from "./load-main.ts";

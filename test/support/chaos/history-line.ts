@@ -6,8 +6,8 @@
 import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import { readFileSync } from "node:fs";
 import type { SipKey } from "#src/core/base/hashes/siphash.ts";
-import { bucketOf, type Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { FailureCode, CoreReceipt } from "#src/core/protocol/outcomes.ts";
 import type { OperationKind } from "#src/core/protocol/requests.ts";
 import {

@@ -14,8 +14,8 @@ import type { RemoteClient } from "#src/client/remote/remote-client.ts";
 import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import { isRetryable } from "#src/core/retry/retries.ts";
 import { type ClientRequest, clientRequest } from "#src/core/protocol/requests.ts";
-import { type Key, keyOf } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { type Key, keyOf } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { RequestAttempt } from "#src/sim/cluster/history.ts";
 import { base64, type HistoryLine } from "./history-line.ts";
 

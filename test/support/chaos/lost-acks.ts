@@ -26,7 +26,7 @@
 import { contains, descends, joinContexts } from "#src/core/model/causality/context.ts";
 import type { CausalContext } from "#src/core/model/causality/context.ts";
 import type { CausalRecord } from "#src/core/model/causality/record.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "../simulator/checks/base-checker.ts";
 import { mergedRecord, valueOf } from "../simulator/checks/storage/stored-records.ts";

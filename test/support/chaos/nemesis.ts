@@ -3,7 +3,7 @@
  * fault, every process is running, every link is open and every disk has free space.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { ChaosCluster } from "./chaos-cluster.ts";
 import type { ChaosNode } from "./chaos-node.ts";
 import type { FaultLog } from "./fault-log.ts";

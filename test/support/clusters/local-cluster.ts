@@ -8,7 +8,7 @@ import type { Backend } from "#src/client/request/backend.ts";
 import type { CallOutcome } from "#src/core/retry/call-outcome.ts";
 import type { ClientRequestInit } from "#src/core/protocol/requests.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
-import { keyOf } from "#src/core/model/ring/key.ts";
+import { keyOf } from "#src/core/model/keys/key.ts";
 import { runRedisProgram } from "#src/gateway/redis/lazy-program-runner.ts";
 import type { NodeSettings } from "#src/server/config/node-settings.ts";
 import type { NodeEvent } from "#src/server/runtime/events.ts";

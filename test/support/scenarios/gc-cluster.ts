@@ -2,7 +2,7 @@
  * A simulated five-node cluster that runs tombstone GC every second, and the key used by the
  * tombstone and expiry scenarios.
  */
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";

@@ -1,10 +1,10 @@
 /** A simulated cluster for scripted scenarios of the commit log, with all of the log's checkers. */
 import assert from "node:assert/strict";
 import { LOG_PARTITION } from "#src/core/storage/engine.ts";
-import { type PartitionLog, readLog } from "#src/core/replication/coordinator/log/log-store.ts";
-import type { LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { type PartitionLog, readLog } from "#src/core/commit-log/log-store.ts";
+import type { LogMessage } from "#src/core/commit-log/messages.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { CommandEntry, SimulatedCommand } from "#src/sim/cluster/commands.ts";

@@ -16,7 +16,7 @@ import { PersistedLayout } from "#src/core/cluster/rebalance/persisted-layout.ts
 import { SystemRows } from "#src/core/cluster/rebalance/system-rows.ts";
 import { withTarget, withVoters } from "#src/core/model/ring/changes/change-steps.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
-import { type NodeId, nodeId } from "#src/core/model/ring/node-id.ts";
+import { type NodeId, nodeId } from "#src/core/model/node-id.ts";
 import { balancedPlacement } from "#src/core/model/ring/placement/balanced-placement.ts";
 import { planLayout } from "#src/core/model/ring/placement/placement.ts";
 import type { OnCompleted } from "#src/core/protocol/completions.ts";

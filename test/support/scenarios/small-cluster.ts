@@ -14,10 +14,14 @@ import { EpochLease } from "#src/core/model/causality/epoch-lease.ts";
 import { type CausalRecord, EMPTY_RECORD } from "#src/core/model/causality/record.ts";
 import { sealContext } from "#src/core/model/causality/sealed-context.ts";
 import { siblingsOf } from "#src/core/model/causality/register.ts";
-import { keyOf, type Key } from "#src/core/model/ring/key.ts";
-import { type BucketSettings, Catalogue, DEFAULT_BUCKET } from "#src/core/model/ring/catalogue.ts";
+import { keyOf, type Key } from "#src/core/model/keys/key.ts";
+import {
+  type BucketSettings,
+  Catalogue,
+  DEFAULT_BUCKET,
+} from "#src/core/model/buckets/catalogue.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
-import { nodeId, type NodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId, type NodeId } from "#src/core/model/node-id.ts";
 import type { CoreEvent } from "#src/core/node/events.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { Node } from "#src/core/node/node.ts";
@@ -31,9 +35,9 @@ import {
   type ClientRequest,
   type ClientRequestInit,
 } from "#src/core/protocol/requests.ts";
-import { DEFAULT_ANTI_ENTROPY_CONFIG } from "#src/core/replication/anti-entropy/config.ts";
+import { DEFAULT_ANTI_ENTROPY_CONFIG } from "#src/core/repair/anti-entropy/config.ts";
 import { decodeRow } from "#src/core/storage/row.ts";
-import { DEFAULT_TOMBSTONE_GC_CONFIG } from "#src/core/replication/tombstone-gc/config.ts";
+import { DEFAULT_TOMBSTONE_GC_CONFIG } from "#src/core/repair/tombstone-gc/config.ts";
 import { DAMAGED, type DiskWriteResult, type RowRead } from "#src/core/storage/engine.ts";
 import { MemoryEngine } from "#src/core/storage/memory-engine.ts";
 import { NOT_CACHED, RowCache } from "#src/core/storage/row-cache.ts";

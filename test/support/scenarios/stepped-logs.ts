@@ -7,9 +7,9 @@ import { ByteReader, ByteWriter, EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { LOG_ENVELOPE } from "#src/core/wire/commit-log-codec.ts";
 import { DeadlineWheel } from "#src/core/base/deadlines.ts";
 import { Random } from "#src/core/base/random.ts";
-import { CommitLogs } from "#src/core/replication/coordinator/log/commit-logs.ts";
-import { type PartitionLog, readLog } from "#src/core/replication/coordinator/log/log-store.ts";
-import type { LogEnvelope, LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
+import { CommitLogs } from "#src/core/commit-log/commit-logs.ts";
+import { type PartitionLog, readLog } from "#src/core/commit-log/log-store.ts";
+import type { LogEnvelope, LogMessage } from "#src/core/commit-log/messages.ts";
 import type { RefillResult } from "#src/core/protocol/refill-result.ts";
 import { EMPTY_RECORD } from "#src/core/model/causality/record.ts";
 import {
@@ -18,14 +18,14 @@ import {
   survivorsOf,
   WAITING,
 } from "#src/core/model/ring/changes/layout-change.ts";
-import { type Key, keyOf, userKeyOf } from "#src/core/model/ring/key.ts";
+import { type Key, keyOf, userKeyOf } from "#src/core/model/keys/key.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { Completions } from "#src/core/protocol/completions.ts";
-import type { LogProposal, ProposalFate } from "#src/core/replication/coordinator/log/log-term.ts";
+import type { LogProposal, ProposalFate } from "#src/core/commit-log/log-term.ts";
 import type { RowDelta } from "#src/core/protocol/messages.ts";
-import { PendingRows } from "#src/core/replication/coordinator/log/pending-rows.ts";
-import { ReplyStore } from "#src/core/replication/coordinator/log/reply-store.ts";
+import { PendingRows } from "#src/core/commit-log/pending-rows.ts";
+import { ReplyStore } from "#src/core/commit-log/reply-store.ts";
 import type { RowChange } from "#src/core/protocol/row-change.ts";
 import type { RowRead, RowWrite } from "#src/core/storage/engine.ts";
 

@@ -1,6 +1,6 @@
 /** Observes the rows that partition transfers send in a simulation. */
 import { decodeSubject } from "#src/core/cluster/rebalance/transfers/partition-subject.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { type BlockRow, decodeBlock } from "#src/core/stream/block.ts";
 import type { Simulation } from "#src/sim/index.ts";
 

@@ -1,11 +1,11 @@
 /** The state of one bucket handle, and the reads that the classes of both kinds are built on. */
-import { isLocalLevel } from "../../../core/model/ring/level.ts";
+import { isLocalLevel } from "../../../core/model/buckets/level.ts";
 import { AssertionFailure } from "../../../core/base/assert.ts";
 import { isEmptySealedContext } from "../../../core/model/causality/context-token.ts";
 import type { LocalValue } from "../../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
-import { type BucketKind } from "../../../core/model/ring/catalogue.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
+import { type BucketKind } from "../../../core/model/buckets/catalogue.ts";
 import { catalogueOf } from "../../request/declared-settings.ts";
 import type { SuccessOutcome } from "../../request/call.ts";
 import { closed } from "../../request/call.ts";

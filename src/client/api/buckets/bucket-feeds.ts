@@ -1,6 +1,6 @@
 /** Opens the change feeds and the named consumers of one bucket. */
 import type { CommandCall } from "../../../core/commands/command.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import { replyOf } from "../../../core/protocol/outcomes.ts";
 import { type GetOptions, invalidOption } from "../../request/call-options.ts";
 import { RECORD_QUERY } from "../collections/collection-handle.ts";

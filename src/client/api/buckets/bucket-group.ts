@@ -5,7 +5,7 @@ import {
   type DeclaredLevel,
   DEFAULT_BUCKET,
   type QuorumKind,
-} from "../../../core/model/ring/catalogue.ts";
+} from "../../../core/model/buckets/catalogue.ts";
 import { checkNames, invalidOption } from "../../request/call-options.ts";
 import { type Codec, withReadBack } from "../../request/codec.ts";
 import { GrammeError, kindMismatch } from "../../request/gramme-error.ts";

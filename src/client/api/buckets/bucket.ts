@@ -4,14 +4,14 @@
  */
 import { parseNumber } from "../../../core/model/causality/counter.ts";
 import type { DataType, KeyType } from "../../../core/model/crdt/data-type.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import {
   type BucketSettings,
   type BucketSettingsChange,
   CONSUMERS_BUCKET,
   removalOf,
   type BucketKind,
-} from "../../../core/model/ring/catalogue.ts";
+} from "../../../core/model/buckets/catalogue.ts";
 import { declaredSettings } from "../../request/declared-settings.ts";
 import {
   type AtomicBatchItem,
@@ -74,12 +74,12 @@ import type {
 import { SecondaryIndex } from "../indexes/secondary-index.ts";
 import type { Changes } from "../changes.ts";
 import type { ChangesOptions, WatchOptions } from "../feed-contract.ts";
-import { WATCH_LEASE_MS } from "../../../core/replication/journal/reads.ts";
+import { WATCH_LEASE_MS } from "../../../core/journal/reads.ts";
 import { singleOutcomeOf, versionIn, withCondition } from "../../request/key-version.ts";
 import { runAudited } from "../audited-operation.ts";
 import { BucketAccess, unexpectedOutcome } from "./bucket-access.ts";
 import { BucketFeeds } from "./bucket-feeds.ts";
-import { isQueue } from "../../../core/model/ring/index-definition.ts";
+import { isQueue } from "../../../core/model/buckets/index-definition.ts";
 import { json } from "../../request/json-codec.ts";
 import { queueNameOf } from "../handlers/handler-contract.ts";
 import { type ConsumerState, NamedConsumer } from "../named-consumer.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Catalogue } from "../../../core/model/ring/catalogue.ts";
-import { keyOf } from "../../../core/model/ring/key.ts";
+import { Catalogue } from "../../../core/model/buckets/catalogue.ts";
+import { keyOf } from "../../../core/model/keys/key.ts";
 import { failed } from "../../../core/protocol/outcomes.ts";
 import { clientRequest } from "../../../core/protocol/requests.ts";
 import { retryBudget } from "../../../core/retry/retries.ts";

@@ -14,7 +14,7 @@ import {
   type BucketSettings,
   type Catalogue,
   DEFAULT_BUCKET,
-} from "../../../core/model/ring/catalogue.ts";
+} from "../../../core/model/buckets/catalogue.ts";
 import { lastStartMs } from "../../../core/retry/retries.ts";
 import type { RequestBackend } from "../../request/backend.ts";
 import { aborted, type KindCheck } from "../../request/call.ts";

@@ -1,5 +1,5 @@
 /** The `LinearizableBucket` class, which adds transactions and feed handlers to `Bucket`. */
-import { BUCKET_LENGTH_MAX, checkKey } from "../../../core/model/ring/key.ts";
+import { BUCKET_LENGTH_MAX, checkKey } from "../../../core/model/keys/key.ts";
 import type { NoLevels } from "../type-parameters.ts";
 import type { PutOptions, UpdateOptions } from "../../request/call-options.ts";
 import type { PutResult } from "../single-key.ts";

@@ -2,9 +2,9 @@
 import { createHash } from "node:crypto";
 import { utf8Encode } from "../../../core/base/utf8.ts";
 import type { KeyChange } from "../../../core/feed/key-changes.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
-import { encodePart } from "../../../core/model/ring/tuple.ts";
+import { encodePart } from "../../../core/model/keys/tuple.ts";
 import { type Codec, textOf } from "../../request/codec.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { tupleFromJson, type TupleJson, tupleToJson } from "../../request/tuple-json.ts";

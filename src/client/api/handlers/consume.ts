@@ -3,8 +3,8 @@
  *
  *     feed ── in the process with the lease ──▶ queue _BUCKET.NAME ─ in every process ──▶ handler
  */
-import { needsLinearizable } from "../../../core/model/ring/catalogue.ts";
-import { isQueue, QUEUE_INDEX } from "../../../core/model/ring/index-definition.ts";
+import { needsLinearizable } from "../../../core/model/buckets/catalogue.ts";
+import { isQueue, QUEUE_INDEX } from "../../../core/model/buckets/index-definition.ts";
 import { INDEX_PAGE_MAX } from "../../../core/protocol/index-page.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";

@@ -1,5 +1,5 @@
 /** The arguments of a consumer's handler, the options of `consume`, and the name of its queue. */
-import { BUCKET_LENGTH_MAX } from "../../../core/model/ring/key.ts";
+import { BUCKET_LENGTH_MAX } from "../../../core/model/keys/key.ts";
 import type { TupleKey, UserKey } from "../../request/user-key.ts";
 import type { Change, Gap } from "../change.ts";
 import type { ChangesOptions } from "../feed-contract.ts";

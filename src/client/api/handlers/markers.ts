@@ -9,7 +9,7 @@
  * is one per slot and not per tenant, so that their number is bounded.
  */
 import { partPath } from "../../../core/model/crdt/data-type.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import { clockOf } from "../../request/call.ts";
 import { GrammeError } from "../../request/gramme-error.ts";
 import { json } from "../../request/json-codec.ts";

@@ -4,8 +4,8 @@
  */
 import { bytesEqual } from "../../../core/base/bytes.ts";
 import { objectOf } from "../../../core/base/json-fields.ts";
-import { choicesOf } from "../../../core/model/ring/index-entry.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import { choicesOf } from "../../../core/model/buckets/index-entry.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import { checkNames, invalidOption } from "../../request/call-options.ts";
 import { clockOf } from "../../request/call.ts";
 import { type Codec, text } from "../../request/codec.ts";

@@ -8,8 +8,11 @@
  * index move only to the right, so any number of clients can run or resume these steps.
  */
 import { objectOf } from "../../../core/base/json-fields.ts";
-import type { BucketSettings, BucketSettingsChange } from "../../../core/model/ring/catalogue.ts";
-import { type IndexDefinition, isVerified } from "../../../core/model/ring/index-definition.ts";
+import type {
+  BucketSettings,
+  BucketSettingsChange,
+} from "../../../core/model/buckets/catalogue.ts";
+import { type IndexDefinition, isVerified } from "../../../core/model/buckets/index-definition.ts";
 import {
   choicesOf,
   ENTRY_BYTES_MAX,
@@ -17,8 +20,8 @@ import {
   keyAt,
   uniqueEntriesOf,
   valuesOfEntry,
-} from "../../../core/model/ring/index-entry.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+} from "../../../core/model/buckets/index-entry.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import { INDEX_PAGE_MAX } from "../../../core/protocol/index-page.ts";
 import { checkAdminParams } from "../../../net/admin-methods.ts";
 import { GrammeError } from "../../request/gramme-error.ts";

@@ -2,8 +2,8 @@
 import type {
   IndexDefinition,
   IndexDefinitions,
-} from "../../../core/model/ring/index-definition.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+} from "../../../core/model/buckets/index-definition.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import type { IndexPage, IndexSelection } from "../../../core/protocol/index-page.ts";
 import type { BucketRef } from "../key-request.ts";
 import type { GetOptions } from "../../request/call-options.ts";

@@ -4,14 +4,14 @@
  *
  *     one request per member ─▶ candidates ─▶ a get of each key ─▶ the keys whose value matches
  */
-import type { IndexDefinition } from "../../../core/model/ring/index-definition.ts";
+import type { IndexDefinition } from "../../../core/model/buckets/index-definition.ts";
 import {
   checkSamePaths,
   isVerified,
   PARTITION_KEY_PATH,
-} from "../../../core/model/ring/index-definition.ts";
-import { AFTER_ALL, encodeEntry, typeBoundsOf } from "../../../core/model/ring/index-entry.ts";
-import type { KeyBounds } from "../../../core/model/ring/key.ts";
+} from "../../../core/model/buckets/index-definition.ts";
+import { AFTER_ALL, encodeEntry, typeBoundsOf } from "../../../core/model/buckets/index-entry.ts";
+import type { KeyBounds } from "../../../core/model/keys/key.ts";
 import {
   INDEX_PAGE_MAX,
   IndexPage,

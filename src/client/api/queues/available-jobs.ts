@@ -3,7 +3,7 @@
  * no quorum for it, and after a step of one of its jobs has failed or is late. One request at a
  * time then waits for it, and takes no place of the worker.
  */
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import { type ErrorCode, GrammeError } from "../../request/gramme-error.ts";
 import { pause } from "../named-consumer.ts";
 import { isOutage, type JobQuery, type JobStore, type Listed } from "./job-store.ts";

@@ -1,5 +1,5 @@
 /** The queues of a cluster, for the CLI and the gateways, which know no codec and no group. */
-import { isQueue } from "../../../core/model/ring/index-definition.ts";
+import { isQueue } from "../../../core/model/buckets/index-definition.ts";
 import { bytes } from "../../request/codec.ts";
 import { BucketAccess } from "../buckets/bucket-access.ts";
 import type { StoreScope } from "../store-scope.ts";

@@ -1,7 +1,7 @@
 /** Finds and starts the next ordered job of a tenant. See docs/internals/queues.md#order. */
 import { callOf } from "../../../core/commands/command.ts";
 import { READ_RANGE_SIGNATURE, REMOVE_PARTS_SIGNATURE } from "../../../core/commands/signatures.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import { commandItem } from "../../../core/protocol/atomic-batch.ts";
 import { sendCommand } from "../key-request.ts";
 import { deleteItem, inState, internalKey, orderEntryOf, putItem } from "./job-record.ts";

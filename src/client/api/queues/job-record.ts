@@ -17,9 +17,9 @@ import {
   REPLACE_SIGNATURE,
   RPUSH_SIGNATURE,
 } from "../../../core/commands/signatures.ts";
-import { bucketOf, type Key, kindOf, userKeyOf } from "../../../core/model/ring/key.ts";
-import { encodePart } from "../../../core/model/ring/tuple.ts";
-import { partEnd } from "../../../core/model/ring/tuple-part.ts";
+import { bucketOf, type Key, kindOf, userKeyOf } from "../../../core/model/keys/key.ts";
+import { encodePart } from "../../../core/model/keys/tuple.ts";
+import { partEnd } from "../../../core/model/keys/tuple-part.ts";
 import { type AtomicItem, commandItem } from "../../../core/protocol/atomic-batch.ts";
 import type { ClientClock } from "../../request/clock.ts";
 import { GrammeError } from "../../request/gramme-error.ts";

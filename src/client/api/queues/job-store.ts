@@ -1,9 +1,13 @@
 /** The requests for the bucket of one queue: its declaration, its index, and conditional writes. */
 import { ABSENT_VERSION, type KeyVersion } from "../../../core/model/crdt/key-version.ts";
-import { isQueue, QUEUE_INDEX, QUEUE_INDEXES } from "../../../core/model/ring/index-definition.ts";
-import { AFTER_ALL, encodeEntry, entryAt, keyAt } from "../../../core/model/ring/index-entry.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
-import { NUMBER, numberPartAt } from "../../../core/model/ring/tuple-part.ts";
+import {
+  isQueue,
+  QUEUE_INDEX,
+  QUEUE_INDEXES,
+} from "../../../core/model/buckets/index-definition.ts";
+import { AFTER_ALL, encodeEntry, entryAt, keyAt } from "../../../core/model/buckets/index-entry.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
+import { NUMBER, numberPartAt } from "../../../core/model/keys/tuple-part.ts";
 import {
   type AtomicItem,
   decodeAtomicResults,

@@ -1,6 +1,6 @@
 /** Implements the methods of `Queue`. */
-import { TTL_MS_MAX } from "../../../core/model/ring/catalogue.ts";
-import { type Key, kindOf } from "../../../core/model/ring/key.ts";
+import { TTL_MS_MAX } from "../../../core/model/buckets/catalogue.ts";
+import { type Key, kindOf } from "../../../core/model/keys/key.ts";
 import type { AtomicItem } from "../../../core/protocol/atomic-batch.ts";
 import type { CommandCall } from "../../../core/commands/command.ts";
 import {

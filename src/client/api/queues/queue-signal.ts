@@ -3,8 +3,8 @@
  * the queue has a new entry. The entries themselves are never sent, and the journal is on only
  * while some worker is idle.
  */
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
-import { FROM_NOW } from "../../../core/replication/journal/reads.ts";
+import type { NodeId } from "../../../core/model/node-id.ts";
+import { FROM_NOW } from "../../../core/journal/reads.ts";
 import { pause } from "../named-consumer.ts";
 import type { JobStore } from "./job-store.ts";
 

@@ -1,5 +1,5 @@
 /** The statistics of a queue, from a bounded number of positions in its index. */
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { toUserKey, type UserKey } from "../../request/user-key.ts";
 import { isInternal, tenantOf } from "./job-record.ts";

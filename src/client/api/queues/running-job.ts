@@ -5,7 +5,7 @@
  * canceled, none of them takes effect. The lease decides only when another worker may take the job,
  * so the writes of `complete` act once even if clocks are wrong or the process pauses.
  */
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import type { AtomicItem } from "../../../core/protocol/atomic-batch.ts";
 import { invalidOption } from "../../request/call-options.ts";
 import { decodeWith } from "../../request/codec.ts";

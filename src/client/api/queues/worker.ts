@@ -9,10 +9,10 @@
  * One loop claims ready jobs. One loop for each state with a time moves the jobs whose time has
  * come. Every step is a conditional write, so workers need to know nothing of each other.
  */
-import { TTL_MS_MAX } from "../../../core/model/ring/catalogue.ts";
-import { AFTER_ALL, entryAt } from "../../../core/model/ring/index-entry.ts";
-import { bucketOf, type Key, kindOf } from "../../../core/model/ring/key.ts";
-import { encodePart } from "../../../core/model/ring/tuple.ts";
+import { TTL_MS_MAX } from "../../../core/model/buckets/catalogue.ts";
+import { AFTER_ALL, entryAt } from "../../../core/model/buckets/index-entry.ts";
+import { bucketOf, type Key, kindOf } from "../../../core/model/keys/key.ts";
+import { encodePart } from "../../../core/model/keys/tuple.ts";
 import { INDEX_PAGE_MAX } from "../../../core/protocol/index-page.ts";
 import { closed } from "../../request/call.ts";
 import { checkNames, checkOptions, invalidOption } from "../../request/call-options.ts";

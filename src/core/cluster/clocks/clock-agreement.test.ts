@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WallTime } from "../../base/wall-time.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import { workerCounts } from "../../model/ring/workers.ts";
 import { ClockAgreement } from "./clock-agreement.ts";
 

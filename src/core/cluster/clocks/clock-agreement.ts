@@ -12,7 +12,7 @@ import type { Instant } from "../../base/instant.ts";
 import type { ClockReading } from "../../base/clock-reading.ts";
 import { CLOCK_TOLERANCE_MS, type WallTime } from "../../base/wall-time.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../model/node-id.ts";
 import type { Subsystem } from "../../protocol/subsystem.ts";
 
 export interface ClockAgreementDeps {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { GossipUpdate } from "./messages.ts";
 import { updateBytes } from "./messages.ts";
-import { nodeId } from "../../model/ring/node-id.ts";
+import { nodeId } from "../../model/node-id.ts";
 import { BroadcastQueue } from "./broadcast-queue.ts";
 
 function update(id: string, incarnation = 0): GossipUpdate {

@@ -10,7 +10,7 @@
  */
 import type { GossipUpdate } from "./messages.ts";
 import { NO_UPDATES, updateBytes } from "./messages.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 
 interface Entry {
   readonly update: GossipUpdate;

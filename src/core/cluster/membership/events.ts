@@ -7,7 +7,7 @@
  * rate-limited regardless of how many messages the offending node sends.
  */
 import type { MemberState, MemberRejectionReason } from "./messages.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 
 export type MembershipEvent =
   | {

@@ -7,7 +7,7 @@
  */
 import { type DeadlineTarget, Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import { type ClusterMember, isUp } from "./members.ts";
 import { type GossipUpdate, gossip, MESSAGE_HEADER_BYTES_MAX, updateBytes } from "./messages.ts";
 import { BroadcastQueue } from "./broadcast-queue.ts";

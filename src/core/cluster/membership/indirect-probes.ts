@@ -10,7 +10,7 @@
  */
 import { type DeadlineTarget, Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { Gossiper } from "./gossiper.ts";
 import { probe, probeAck, probeNack } from "./messages.ts";
 import type { MembershipEnv } from "./membership-env.ts";

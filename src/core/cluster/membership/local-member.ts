@@ -8,7 +8,7 @@
 import { assert } from "../../base/assert.ts";
 import { hash32OfString } from "../../base/hashes/hash.ts";
 import type { GossipUpdate, SenderInfo } from "./messages.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 
 const CLUSTER_SEED = 0x6772_6d65;
 

@@ -16,7 +16,7 @@
  * the two processes is a clone.
  */
 import type { Instant } from "../../base/instant.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { Gossiper } from "./gossiper.ts";
 import { type ClusterMember, compareUpdate, updateOf } from "./members.ts";
 import type { MembershipEnv } from "./membership-env.ts";

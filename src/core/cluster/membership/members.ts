@@ -13,7 +13,7 @@
 import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import { type MemberState, type GossipUpdate, MEMBER_STATES } from "./messages.ts";
 import type { Suspicion } from "./suspicion.ts";
 

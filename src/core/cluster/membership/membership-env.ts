@@ -3,7 +3,7 @@ import type { Random } from "../../base/random.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { MembershipEvent } from "./events.ts";
 import type { MembershipMessage } from "./messages.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { Awareness } from "./awareness.ts";
 import type { Members } from "./members.ts";
 import type { MembershipConfig } from "./membership-config.ts";

@@ -18,7 +18,7 @@ import { unreachable } from "../../base/assert.ts";
 import type { DeadlineWheel } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { Hello, Located } from "../../protocol/messages.ts";
 import type { Subsystem, MessageHandlers } from "../../protocol/subsystem.ts";
 import { Awareness } from "./awareness.ts";

@@ -18,7 +18,7 @@
  * Messages may be lost, duplicated or reordered, and are immutable once sent.
  */
 import { varintBytes } from "../../base/bytes.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { ClockReading } from "../../base/clock-reading.ts";
 
 /** The index is both the wire encoding and the precedence within an incarnation: later wins. */

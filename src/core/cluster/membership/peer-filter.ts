@@ -16,7 +16,7 @@ import type {
   MemberRejection,
 } from "./messages.ts";
 import { memberRejection } from "./messages.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { ClusterMember } from "./members.ts";
 import type { MembershipEnv } from "./membership-env.ts";
 

@@ -16,7 +16,7 @@
  *     p95 2.00 ms, response after 1 ms    1.98        one, the rises and falls cancel out
  */
 import type { Instant } from "../../base/instant.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 
 /** A new sample has a weight of one eighth, so about the last dozen responses dominate. */
 const SAMPLE_WEIGHT = 0.125;

@@ -16,7 +16,7 @@
  */
 import { type DeadlineTarget, Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { Gossiper } from "./gossiper.ts";
 import { type ClusterMember, accusationOf, isUp } from "./members.ts";
 import { type ProbeAck, probe, indirectProbeRequest } from "./messages.ts";

@@ -10,7 +10,7 @@
  */
 import { Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import { type ClusterMember, updateOf } from "./members.ts";
 import {
   type GossipUpdate,

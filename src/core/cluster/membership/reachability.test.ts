@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nodeId } from "../../model/ring/node-id.ts";
+import { nodeId } from "../../model/node-id.ts";
 import type { Membership } from "./membership.ts";
 import { Reachability } from "./reachability.ts";
 

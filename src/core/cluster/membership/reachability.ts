@@ -12,7 +12,7 @@
  * node is reachable as soon as it connects.
  */
 import type { MemberState } from "./messages.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { Membership } from "./membership.ts";
 import { Peers } from "./peers.ts";
 

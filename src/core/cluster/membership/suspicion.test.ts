@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DeadlineWheel } from "../../base/deadlines.ts";
-import { nodeId } from "../../model/ring/node-id.ts";
+import { nodeId } from "../../model/node-id.ts";
 import { LAN_MEMBERSHIP } from "./membership-config.ts";
 import { requiredConfirmations, Suspicion } from "./suspicion.ts";
 

@@ -11,7 +11,7 @@
  */
 import { type DeadlineTarget, type DeadlineWheel, Deadline } from "../../base/deadlines.ts";
 import type { Instant } from "../../base/instant.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { MembershipConfig } from "./membership-config.ts";
 import { suspicionMs, suspicionMsMin } from "./scale.ts";
 

@@ -10,7 +10,7 @@
  * All commands except status return once the voters have agreed or failed to. Data moves
  * afterwards; poll the status to follow it.
  */
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { NodeSpec } from "../../model/ring/node-layout.ts";
 import type { TargetLayout } from "../../model/ring/placement/desired-layout.ts";
 import type { Count } from "../../base/count.ts";

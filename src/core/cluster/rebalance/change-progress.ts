@@ -1,7 +1,7 @@
 /** Describes the progress of a layout change to an operator. */
 import { formatCount } from "../../base/format-count.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { type NodeId, nodeName } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../model/node-id.ts";
 import type { LayoutWait } from "./admin.ts";
 
 const BLOCKING_REASONS: ReadonlySet<LayoutWait["reason"]> = new Set([

@@ -3,7 +3,7 @@ import type { Instant } from "../../base/instant.ts";
 import { withReplaced } from "../../model/ring/changes/change-steps.ts";
 import { stepTowards, targetLayoutOf } from "../../model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { formatNames, type NodeId } from "../../model/ring/node-id.ts";
+import { formatNames, type NodeId } from "../../model/node-id.ts";
 import { DowntimeTracker } from "./replacement/downtime-tracker.ts";
 
 /** This is short, because all members may be stopping. */

@@ -1,6 +1,6 @@
 /** Events that a node emits during a layout change or a refill. */
-import type { Key } from "../../model/ring/key.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { Key } from "../../model/keys/key.ts";
+import type { NodeId } from "../../model/node-id.ts";
 
 export type LayoutEvent =
   | { readonly kind: "layout-adopted"; readonly epoch: number }

@@ -10,10 +10,10 @@
  * The rules that comments name are in docs/internals/safety-rules.md.
  */
 import type { Instant } from "../../base/instant.ts";
-import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
-import type { AcceptorSet } from "../../consensus/paxos/round.ts";
+import { allVoters } from "../register/joint-quorum.ts";
+import type { AcceptorSet } from "../register/round.ts";
 import { Layout } from "../../model/ring/layout.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import { selectVoters } from "../../model/ring/voters.ts";
 import type { OnAgreement } from "./layout-agreement.ts";
 

@@ -1,6 +1,6 @@
 /** The result of a proposal to the layout register. */
 import type { Instant } from "../../base/instant.ts";
-import type { RegisterOutcome } from "../../consensus/paxos/operation.ts";
+import type { RegisterOutcome } from "../register/operation.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 
 /** The chosen layout, which may come from another proposal, or the reason why it is unknown. */

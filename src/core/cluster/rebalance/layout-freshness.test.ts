@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "../../model/ring/placement/balanced-placement.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { nodeId } from "../../model/ring/node-id.ts";
+import { nodeId } from "../../model/node-id.ts";
 import { planLayout } from "../../model/ring/placement/placement.ts";
 import { LayoutFreshness } from "./layout-freshness.ts";
 import type { SystemRows } from "./system-rows.ts";

@@ -17,9 +17,9 @@
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Instant } from "../../base/instant.ts";
-import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
+import { allVoters } from "../register/joint-quorum.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../model/node-id.ts";
 import type { CreateTimer, PartTimer } from "./rebalance-deps.ts";
 import type { SystemRows, StampedRowName } from "./system-rows.ts";
 

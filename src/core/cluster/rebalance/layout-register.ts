@@ -1,5 +1,5 @@
 /**
- * The CASPaxos register (see `consensus/paxos`) in which the voters agree on the layout. This class
+ * The CASPaxos register (see `register/`) in which the voters agree on the layout. This class
  * is the node's acceptor, if it is a voter, and its proposer.
  *
  *     successor of layout 7 ──▶ register: is 7 still the latest? ──majority──▶ layout 8
@@ -21,20 +21,20 @@
 import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
 import type { Random } from "../../base/random.ts";
-import { Acceptor, NO_VOTE, rejection } from "../../consensus/paxos/acceptor.ts";
-import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
-import type { PaxosRequest } from "../../consensus/paxos/messages.ts";
-import type { RegisterOperation, RegisterOutcome } from "../../consensus/paxos/operation.ts";
-import { Proposal, DEFAULT_REGISTER_CONFIG } from "../../consensus/paxos/proposal.ts";
-import { Proposer } from "../../consensus/paxos/proposer.ts";
-import type { AcceptorSet } from "../../consensus/paxos/round.ts";
+import { Acceptor, NO_VOTE, rejection } from "../register/acceptor.ts";
+import { allVoters } from "../register/joint-quorum.ts";
+import type { PaxosRequest } from "../register/messages.ts";
+import type { RegisterOperation, RegisterOutcome } from "../register/operation.ts";
+import { Proposal, DEFAULT_REGISTER_CONFIG } from "../register/proposal.ts";
+import { Proposer } from "../register/proposer.ts";
+import type { AcceptorSet } from "../register/round.ts";
 import {
   decodeAcceptorState,
   encodeAcceptorState,
   type AcceptorState,
-} from "../../consensus/paxos/acceptor-state.ts";
+} from "../register/acceptor-state.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import { isHigherBallot, NO_BALLOT, PROPOSER_ID_LIMIT } from "../../protocol/ballot.ts";
 import { type ForcedElectionDeps, forceElection, neededToForce } from "./forced-election.ts";
 import type { LayoutAgreement, OnAgreement } from "./layout-agreement.ts";

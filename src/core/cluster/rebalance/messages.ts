@@ -32,11 +32,11 @@
  *
  * Requests are repeated until they get a response, and any response may arrive twice.
  */
-import type { AcceptorState } from "../../consensus/paxos/acceptor-state.ts";
-import type { PaxosMessage, PaxosRequest } from "../../consensus/paxos/messages.ts";
+import type { AcceptorState } from "../register/acceptor-state.ts";
+import type { PaxosMessage, PaxosRequest } from "../register/messages.ts";
 import type { CallFences } from "../../model/ring/changes/bucket-move.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 
 export interface FenceRequest {
   readonly kind: "fence-request";

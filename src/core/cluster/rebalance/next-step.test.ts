@@ -9,7 +9,7 @@ import {
 } from "../../model/ring/changes/change-steps.ts";
 import { DRAINING, TRANSFERRING, WAITING } from "../../model/ring/changes/layout-change.ts";
 import { Layout } from "../../model/ring/layout.ts";
-import { nodeId, type NodeId } from "../../model/ring/node-id.ts";
+import { nodeId, type NodeId } from "../../model/node-id.ts";
 import { planLayout } from "../../model/ring/placement/placement.ts";
 import { type MemberProgressView, nextStep } from "./next-step.ts";
 

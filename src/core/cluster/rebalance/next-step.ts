@@ -18,7 +18,7 @@ import {
   withStages,
 } from "../../model/ring/changes/change-steps.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../model/node-id.ts";
 import type { WAIT_REASONS } from "./admin.ts";
 import {
   checkRemoval,

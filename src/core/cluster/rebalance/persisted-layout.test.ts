@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { OnCompleted } from "../../protocol/completions.ts";
 import { balancedPlacement } from "../../model/ring/placement/balanced-placement.ts";
 import { Layout } from "../../model/ring/layout.ts";
-import { nodeId } from "../../model/ring/node-id.ts";
+import { nodeId } from "../../model/node-id.ts";
 import { planLayout } from "../../model/ring/placement/placement.ts";
 import { PersistedLayout } from "./persisted-layout.ts";
 import { SystemRows } from "./system-rows.ts";

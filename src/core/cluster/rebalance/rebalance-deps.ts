@@ -1,7 +1,7 @@
 /** The dependencies that refills, transfers and partition cleanup have in common. */
 import type { Instant } from "../../base/instant.ts";
 import type { WorkTimer } from "../../base/work-timer.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { Effects } from "../../protocol/effects.ts";
 import type { DowntimeTracker } from "./replacement/downtime-tracker.ts";
 import type { LayoutEvent } from "./events.ts";

@@ -1,5 +1,5 @@
 /** The access to this node's rows that partition transfers and cleanup need. */
-import type { Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
 import type { OnCompleted } from "../../protocol/completions.ts";
 import type {
   EngineReader,

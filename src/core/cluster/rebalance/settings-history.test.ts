@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Catalogue } from "../../model/ring/catalogue.ts";
+import { Catalogue } from "../../model/buckets/catalogue.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 import { SettingsHistory } from "./settings-history.ts";
 

@@ -2,7 +2,7 @@
  * Remembers when the settings of each bucket last changed, as far as this node has seen. A request
  * that was made before such a change must not undo it.
  */
-import { DECLARED_BUCKETS_MAX } from "../../model/ring/catalogue.ts";
+import { DECLARED_BUCKETS_MAX } from "../../model/buckets/catalogue.ts";
 import type { Layout } from "../../model/ring/layout.ts";
 
 export class SettingsHistory {

@@ -17,7 +17,7 @@
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import { type ActorId, sameIdentity } from "../../model/causality/actor.ts";
-import type { Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
 import { PARTITION_COUNT_MAX } from "../../model/ring/slot.ts";
 import type { OnCompleted } from "../../protocol/completions.ts";
 import {

@@ -16,13 +16,13 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { Instant } from "../../base/instant.ts";
-import { NO_VOTE } from "../../consensus/paxos/acceptor.ts";
-import type { AcceptorState } from "../../consensus/paxos/acceptor-state.ts";
-import { decodeEnvelope } from "../../consensus/paxos/envelope.ts";
-import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
-import { copiesNeeded, joinCopies } from "../../consensus/paxos/rejoin.ts";
+import { NO_VOTE } from "../register/acceptor.ts";
+import type { AcceptorState } from "../register/acceptor-state.ts";
+import { decodeEnvelope } from "../register/envelope.ts";
+import { allVoters } from "../register/joint-quorum.ts";
+import { copiesNeeded, joinCopies } from "../register/rejoin.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { CopyRequest, CopyResponse } from "./messages.ts";
 import { decodeLayoutRow } from "./persisted-layout.ts";
 

@@ -12,7 +12,7 @@
  * is already a member skips the bootstrap.
  */
 import type { Layout } from "../../model/ring/layout.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { NodeSpec } from "../../model/ring/node-layout.ts";
 import { type PlacementStrategy, planLayout } from "../../model/ring/placement/placement.ts";
 import {

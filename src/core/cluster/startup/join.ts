@@ -12,7 +12,7 @@
  */
 import { type TargetLayout, targetLayoutOf } from "../../model/ring/placement/desired-layout.ts";
 import { Layout, type LayoutNode } from "../../model/ring/layout.ts";
-import { type NodeId, memberName, nodeOf, workerOf } from "../../model/ring/node-id.ts";
+import { type NodeId, memberName, nodeOf, workerOf } from "../../model/node-id.ts";
 import type { NodeSpec } from "../../model/ring/node-layout.ts";
 import { regionNames } from "../../model/ring/regions.ts";
 import { Bootstrap, type BootstrapSettings } from "./bootstrap.ts";

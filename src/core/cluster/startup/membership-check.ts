@@ -19,7 +19,7 @@
  * Nodes that run this check respond too, which lets a whole cluster restart.
  */
 import type { Layout } from "../../model/ring/layout.ts";
-import { type NodeId, nodeName } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeName } from "../../model/node-id.ts";
 import { latestOf, type MemberReport, type PollResult } from "./poll.ts";
 
 export class MembershipCheck {

@@ -1,6 +1,6 @@
 /** What a starting node learns from one poll of the nodes that it can reach. */
 import type { Layout } from "../../model/ring/layout.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { NodeSpec } from "../../model/ring/node-layout.ts";
 
 /** The response of a node that has a layout. It may be starting too. */

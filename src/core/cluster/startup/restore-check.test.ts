@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nodeId } from "../../model/ring/node-id.ts";
+import { nodeId } from "../../model/node-id.ts";
 import type { GcEpochReport, RestoreVerdict } from "./restore-check.ts";
 import { reportsByNode, RestoreCheck } from "./restore-check.ts";
 

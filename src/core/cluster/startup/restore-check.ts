@@ -31,7 +31,7 @@
  *
  * The workers of a node share a disk, so they count as one member (see `reportsByNode`).
  */
-import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../model/node-id.ts";
 
 /** The response of one other member. */
 export interface GcEpochReport {

@@ -6,7 +6,7 @@
  * therefore replaces it.
  */
 import type { Layout } from "../../model/ring/layout.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import { latestOf, type PollResult } from "./poll.ts";
 import {
   type GcEpochReport,

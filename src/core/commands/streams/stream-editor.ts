@@ -29,7 +29,7 @@ import {
   type NameRange,
   section,
 } from "../../model/crdt/stream-entries.ts";
-import { prefixBounds } from "../../model/ring/key.ts";
+import { prefixBounds } from "../../model/keys/key.ts";
 import { removeRanges, takeWithinRows } from "../changes.ts";
 import { CommandFailure } from "../command-failure.ts";
 import type { CommandContext } from "../command.ts";

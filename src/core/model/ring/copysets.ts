@@ -2,11 +2,11 @@
  * Says which members can have the only copies of an acknowledged write. Change feeds, backups and
  * expiry go on without any other members.
  */
-import type { DeclaredLevel } from "./catalogue.ts";
-import { keyspace } from "./key.ts";
+import type { DeclaredLevel } from "../buckets/catalogue.ts";
+import { keyspace } from "../keys/key.ts";
 import type { Layout } from "./layout.ts";
-import { isLocalLevel, levelCount } from "./level.ts";
-import { type NodeId, nodeOf } from "./node-id.ts";
+import { isLocalLevel, levelCount } from "../buckets/level.ts";
+import { type NodeId, nodeOf } from "../node-id.ts";
 
 /** Members of which any `copies` nodes can acknowledge a write. */
 export interface Copyset {

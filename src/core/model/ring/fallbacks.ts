@@ -11,7 +11,7 @@
  */
 import { hash32OfString } from "../../base/hashes/hash.ts";
 import type { Layout } from "./layout.ts";
-import type { NodeId } from "./node-id.ts";
+import type { NodeId } from "../node-id.ts";
 
 export class Fallbacks {
   #layout: Layout | undefined = undefined;

@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "./placement/balanced-placement.ts";
 import { startChange, withBucketSettings } from "./changes/change-steps.ts";
-import { removalOf } from "./catalogue.ts";
-import { chunkKeyOf, keyOf } from "./key.ts";
+import { removalOf } from "../buckets/catalogue.ts";
+import { chunkKeyOf, keyOf } from "../keys/key.ts";
 import type { Layout } from "./layout.ts";
-import { nodeId } from "./node-id.ts";
+import { nodeId } from "../node-id.ts";
 import { planLayout } from "./placement/placement.ts";
-import { tupleKeyOf } from "./tuple.ts";
+import { tupleKeyOf } from "../keys/tuple.ts";
 import { withMoveSwitched } from "./changes/bucket-move.ts";
 import { declaredGrouped } from "./groups.ts";
 

@@ -3,10 +3,10 @@
  * has the steps with which a bucket joins or leaves a group.
  */
 import { hash32OfString } from "../../base/hashes/hash.ts";
-import { type Catalogue, DATABASES, databaseBucket, databaseOf } from "./catalogue.ts";
-import { keyspace } from "./key.ts";
+import { type Catalogue, DATABASES, databaseBucket, databaseOf } from "../buckets/catalogue.ts";
+import { keyspace } from "../keys/key.ts";
 import type { Layout } from "./layout.ts";
-import type { NodeId } from "./node-id.ts";
+import type { NodeId } from "../node-id.ts";
 
 export interface GroupedBucket {
   readonly bucket: string;

@@ -3,9 +3,9 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { balanceOf } from "./placement/balance.ts";
 import { type LayoutChange, MOVED } from "./changes/layout-change.ts";
-import { keyOf } from "./key.ts";
+import { keyOf } from "../keys/key.ts";
 import { Layout, layoutFrom, type LayoutData, type LayoutNode } from "./layout.ts";
-import { nodeId, type NodeId } from "./node-id.ts";
+import { nodeId, type NodeId } from "../node-id.ts";
 
 const A = nodeId("a");
 const B = nodeId("b");

@@ -18,8 +18,8 @@
  */
 import { assert } from "../../base/assert.ts";
 import { hash32, hash32OfString } from "../../base/hashes/hash.ts";
-import { Catalogue, checkPlacements, REPLICAS_MAX } from "./catalogue.ts";
-import type { Key } from "./key.ts";
+import { Catalogue, checkPlacements, REPLICAS_MAX } from "../buckets/catalogue.ts";
+import type { Key } from "../keys/key.ts";
 import {
   type PartitionHolders,
   type PartitionMove,
@@ -38,7 +38,7 @@ import {
   nodeOf,
   unusedNodeId,
   workerOf,
-} from "./node-id.ts";
+} from "../node-id.ts";
 import {
   checkRegions,
   formatReplication,

@@ -1,6 +1,6 @@
 /** Converts between members and whole nodes, which operators and strategies see (`workers.ts`). */
 import { Layout, type LayoutNode } from "./layout.ts";
-import { type NodeId, nodeOf, workerId, workerOf } from "./node-id.ts";
+import { type NodeId, nodeOf, workerId, workerOf } from "../node-id.ts";
 import { workerCounts } from "./workers.ts";
 
 /** A node as an operator describes it. */

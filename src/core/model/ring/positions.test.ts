@@ -4,7 +4,7 @@ import { Random } from "../../base/random.ts";
 import { balanceOf } from "./placement/balance.ts";
 import { stepTowards, targetLayoutOf } from "./placement/desired-layout.ts";
 import { Layout, type LayoutNode } from "./layout.ts";
-import { nodeId } from "./node-id.ts";
+import { nodeId } from "../node-id.ts";
 import { movement, planLayout } from "./placement/placement.ts";
 import { positionsIn } from "./positions.ts";
 import { xorPlacement } from "./placement/token-placement.ts";

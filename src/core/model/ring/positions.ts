@@ -10,7 +10,7 @@
  * contains the positions, and the layout needs no field for them.
  */
 import type { Layout } from "./layout.ts";
-import type { NodeId } from "./node-id.ts";
+import type { NodeId } from "../node-id.ts";
 import { declaredGrouped } from "./groups.ts";
 
 export const POSITIONS = 0x1_0000_0000;

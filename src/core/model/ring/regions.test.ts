@@ -12,7 +12,7 @@ import {
   targetLayoutOf,
 } from "./placement/desired-layout.ts";
 import { type Layout, layoutFrom } from "./layout.ts";
-import type { NodeId } from "./node-id.ts";
+import type { NodeId } from "../node-id.ts";
 import type { NodeSpec } from "./node-layout.ts";
 import { planLayout } from "./placement/placement.ts";
 import type { RegionReplicas } from "./regions.ts";

@@ -8,8 +8,8 @@
  * region "". Each region is placed on its own, so zones and weights apply within a region.
  */
 import { formatCount } from "../../base/format-count.ts";
-import { REPLICAS_MAX } from "./catalogue.ts";
-import { type NodeId, workerOf } from "./node-id.ts";
+import { REPLICAS_MAX } from "../buckets/catalogue.ts";
+import { type NodeId, workerOf } from "../node-id.ts";
 
 export const REGION_PATTERN: RegExp = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc16OfString } from "../../base/hashes/crc16.ts";
-import { keyOf } from "./key.ts";
+import { keyOf } from "../keys/key.ts";
 import { checkPartitionCount, Partitioner, SLOT_COUNT, slotOf } from "./slot.ts";
 
 const slot = (userKey: string): number => slotOf(keyOf("b", userKey));

@@ -18,9 +18,9 @@
  */
 import { assert } from "../../base/assert.ts";
 import { crc16, crc16OfString } from "../../base/hashes/crc16.ts";
-import { Catalogue, databaseOf, DATABASES } from "./catalogue.ts";
-import type { Key } from "./key.ts";
-import { bucketOf, isOrderedMark, partitionKeyOf, keyspaceOf } from "./key.ts";
+import { Catalogue, databaseOf, DATABASES } from "../buckets/catalogue.ts";
+import type { Key } from "../keys/key.ts";
+import { bucketOf, isOrderedMark, partitionKeyOf, keyspaceOf } from "../keys/key.ts";
 
 export const SLOT_COUNT = 16_384;
 export const PARTITION_COUNT_MIN = 16;

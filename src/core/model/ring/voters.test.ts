@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nodeId, type NodeId } from "./node-id.ts";
+import { nodeId, type NodeId } from "../node-id.ts";
 import { nextVoters } from "./voters.ts";
 
 const [A, B, C, D, E] = ["a", "b", "c", "d", "e"].map(nodeId) as [

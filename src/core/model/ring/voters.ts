@@ -8,7 +8,7 @@
  * Reads and writes do not depend on the voters. Without a majority of them the layout cannot
  * change, but every partition stays available.
  */
-import { type NodeId, workerOf } from "./node-id.ts";
+import { type NodeId, workerOf } from "../node-id.ts";
 
 /** One set of voters, or two during a handover from the first set to the second. */
 export type LayoutVoters = readonly (readonly NodeId[])[];

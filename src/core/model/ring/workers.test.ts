@@ -5,7 +5,7 @@ import { balanceOf } from "./placement/balance.ts";
 import { planChange, stepTowards, targetLayoutOf } from "./placement/desired-layout.ts";
 import { Fallbacks } from "./fallbacks.ts";
 import { Layout, layoutFrom } from "./layout.ts";
-import { memberName, nodeId, nodeName, nodeOf } from "./node-id.ts";
+import { memberName, nodeId, nodeName, nodeOf } from "../node-id.ts";
 import { nodeLayoutOf, type NodeSpec } from "./node-layout.ts";
 import { planLayout } from "./placement/placement.ts";
 import { createStrategy } from "./placement/create-strategy.ts";

@@ -8,7 +8,7 @@
  * moves. Nodes with the same number of workers also pair up worker by worker, which keeps the
  * batches between them large.
  */
-import { type NodeId, nodeOf } from "./node-id.ts";
+import { type NodeId, nodeOf } from "../node-id.ts";
 
 export const WORKERS_MAX = 64;
 

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "../../model/ring/placement/balanced-placement.ts";
-import { Catalogue } from "../../model/ring/catalogue.ts";
-import { keyOf } from "../../model/ring/key.ts";
+import { Catalogue } from "../../model/buckets/catalogue.ts";
+import { keyOf } from "../../model/keys/key.ts";
 import { Layout } from "../../model/ring/layout.ts";
-import { nodeId } from "../../model/ring/node-id.ts";
+import { nodeId } from "../../model/node-id.ts";
 import { planLayout } from "../../model/ring/placement/placement.ts";
 import { DEFAULT_CONFIG } from "../../protocol/config.ts";
 import { clientRequest } from "../../protocol/requests.ts";
-import type { Liveness } from "../../replication/coordinator/env.ts";
+import type { Liveness } from "../../quorum/env.ts";
 import { checkSpace } from "./check-space.ts";
 
 test("space check: a write needs as many replicas with space as the W of its bucket", () => {

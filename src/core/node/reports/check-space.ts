@@ -4,11 +4,11 @@
  * fails no write, not even one that it receives itself.
  */
 import type { Layout } from "../../model/ring/layout.ts";
-import { formatNames, type NodeId } from "../../model/ring/node-id.ts";
+import { formatNames, type NodeId } from "../../model/node-id.ts";
 import { type Failed, failed } from "../../protocol/outcomes.ts";
 import type { ClientRequest } from "../../protocol/requests.ts";
-import { withBucketDefaults } from "../../replication/coordinator/bucket-rules.ts";
-import { resolveReplicaSet } from "../../replication/coordinator/replica-set.ts";
+import { withBucketDefaults } from "../../quorum/bucket-rules.ts";
+import { resolveReplicaSet } from "../../quorum/replica-set.ts";
 import type { Shortage } from "../condition.ts";
 
 export function checkSpace(

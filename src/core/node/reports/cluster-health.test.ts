@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { balancedPlacement } from "../../model/ring/placement/balanced-placement.ts";
 import { holdersOf, MOVED, TRANSFERRING } from "../../model/ring/changes/layout-change.ts";
 import { Layout } from "../../model/ring/layout.ts";
-import { nodeId } from "../../model/ring/node-id.ts";
+import { nodeId } from "../../model/node-id.ts";
 import { planLayout } from "../../model/ring/placement/placement.ts";
 import { assessCluster, type ClusterHealth } from "./cluster-health.ts";
 import { type DefaultLevel, HEALTHY, type NodeCondition } from "../condition.ts";

@@ -8,8 +8,8 @@ import { formatCount } from "../../base/format-count.ts";
 import { replacedMembers } from "../../cluster/rebalance/replacement/replacement-decision.ts";
 import { copysetsOf, copysetsOfAll, neededMembers } from "../../model/ring/copysets.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
-import { ALL_BUCKETS, BACKUP_CONSUMER } from "../../replication/journal/reads.ts";
+import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/node-id.ts";
+import { ALL_BUCKETS, BACKUP_CONSUMER } from "../../journal/reads.ts";
 import { laggingConsumers } from "./journal-totals.ts";
 import type { ClusterVerdict, MemberPresence } from "./cluster-view.ts";
 import {

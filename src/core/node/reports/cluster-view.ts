@@ -4,7 +4,7 @@
  */
 import type { DataSize } from "../../model/ring/changes/plan-report.ts";
 import type { PlanReport } from "../../model/ring/changes/plan-report.ts";
-import type { JournalReport } from "../../replication/journal/reads.ts";
+import type { JournalReport } from "../../journal/reads.ts";
 import type { RequestsStatus } from "./status.ts";
 import type { Problem } from "./problems.ts";
 import type { NodeCounters } from "./counters.ts";

@@ -4,7 +4,7 @@ import { RateMeter } from "../../base/rate-meter.ts";
 import { balancedPlacement } from "../../model/ring/placement/balanced-placement.ts";
 import { stepTowards, targetLayoutOf } from "../../model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { nodeId } from "../../model/ring/node-id.ts";
+import { nodeId } from "../../model/node-id.ts";
 import { planLayout } from "../../model/ring/placement/placement.ts";
 import { assessCluster } from "./cluster-health.ts";
 import { HEALTHY } from "../condition.ts";

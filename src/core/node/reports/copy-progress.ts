@@ -6,7 +6,7 @@
  * count on both sides, so an ETA falls only as the receiver really catches up.
  */
 import type { Layout } from "../../model/ring/layout.ts";
-import type { NodeId } from "../../model/ring/node-id.ts";
+import type { NodeId } from "../../model/node-id.ts";
 import type { DataSize } from "../../model/ring/changes/plan-report.ts";
 import type { CopyProgress } from "./cluster-view.ts";
 import type { WorkReport } from "./status.ts";

@@ -5,9 +5,9 @@
 import { formatCount } from "../../base/format-count.ts";
 import { countStages, formatWait, isBlocking } from "../../cluster/rebalance/change-progress.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { formatNames, nodeOf } from "../../model/ring/node-id.ts";
+import { formatNames, nodeOf } from "../../model/node-id.ts";
 import { nodeLayoutOf } from "../../model/ring/node-layout.ts";
-import { pendingPairCount, type RepairReport } from "../../replication/anti-entropy/admin.ts";
+import { pendingPairCount, type RepairReport } from "../../repair/anti-entropy/admin.ts";
 import { assessCluster, type ClusterHealth } from "./cluster-health.ts";
 import { addedBy } from "../../model/ring/changes/layout-change.ts";
 import type {

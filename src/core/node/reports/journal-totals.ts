@@ -1,5 +1,5 @@
 /** Combines what several members report about their journals. */
-import { BACKUP_CONSUMER, type JournalReport } from "../../replication/journal/reads.ts";
+import { BACKUP_CONSUMER, type JournalReport } from "../../journal/reads.ts";
 import type { CoreCondition } from "../condition.ts";
 
 /** A running backup reports at least every five seconds, and a minute allows for its restart. */

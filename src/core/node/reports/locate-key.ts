@@ -1,8 +1,8 @@
 /** Finds the position of a key on the ring and its preference list. */
 import { Fallbacks } from "../../model/ring/fallbacks.ts";
-import type { Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { nodeOf } from "../../model/ring/node-id.ts";
+import { nodeOf } from "../../model/node-id.ts";
 import { SLOT_COUNT, slotOf } from "../../model/ring/slot.ts";
 import type { KeyLocation } from "./cluster-view.ts";
 

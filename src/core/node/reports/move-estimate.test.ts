@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type NodeId, nodeId } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeId } from "../../model/node-id.ts";
 import { estimateMove } from "./move-estimate.ts";
 
 const [A, B, C] = ["a", "b", "c"].map(nodeId) as [NodeId, NodeId, NodeId];

@@ -1,6 +1,6 @@
 /** Combines the statuses of a node's workers into the status of the node. */
 import type { Layout } from "../../model/ring/layout.ts";
-import { nodeOf, workerOf } from "../../model/ring/node-id.ts";
+import { nodeOf, workerOf } from "../../model/node-id.ts";
 import { combineJournals } from "./journal-totals.ts";
 import type { NodeStatus, PeerStatus } from "./status.ts";
 import { mapCounters } from "./counters.ts";

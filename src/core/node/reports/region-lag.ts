@@ -9,7 +9,7 @@
  */
 import type { Instant } from "../../base/instant.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { type NodeId, nodeOf } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../model/node-id.ts";
 import { regionsOf } from "../../model/ring/regions.ts";
 
 /** The replication lag from one node to another region. */

@@ -8,7 +8,7 @@ import {
 } from "../../model/ring/placement/desired-layout.ts";
 import { DRAINING } from "../../model/ring/changes/layout-change.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
+import { formatNames, type NodeId, nodeName, nodeOf } from "../../model/node-id.ts";
 import { ownerCount, replicasOfMembers } from "../../model/ring/regions.ts";
 import { partitionsWhere, type QuorumRule } from "../quorums.ts";
 

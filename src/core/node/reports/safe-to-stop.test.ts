@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "../../model/ring/placement/balanced-placement.ts";
 import { Layout } from "../../model/ring/layout.ts";
-import { nodeId } from "../../model/ring/node-id.ts";
+import { nodeId } from "../../model/node-id.ts";
 import { planLayout } from "../../model/ring/placement/placement.ts";
 import { HEALTHY, type NodeCondition } from "../condition.ts";
 import { checkSafeToStop } from "./safe-to-stop.ts";

@@ -1,7 +1,7 @@
 /** Decides from the conditions of all members whether one node can be stopped now. */
-import { allVoters } from "../../consensus/paxos/joint-quorum.ts";
+import { allVoters } from "../../cluster/register/joint-quorum.ts";
 import type { Layout } from "../../model/ring/layout.ts";
-import { type NodeId, nodeName, nodeOf } from "../../model/ring/node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../model/node-id.ts";
 import { type DefaultLevel, type NodeCondition, writeDefectOf } from "../condition.ts";
 import { lacksQuorum, levelsOf, partitionsWhere, type QuorumRule, Replicas } from "../quorums.ts";
 import { formatCount } from "../../base/format-count.ts";

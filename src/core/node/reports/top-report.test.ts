@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { toBinary } from "../../base/utf8.ts";
-import { type Key, keyOf } from "../../model/ring/key.ts";
-import { workerId } from "../../model/ring/node-id.ts";
+import { type Key, keyOf } from "../../model/keys/key.ts";
+import { workerId } from "../../model/node-id.ts";
 import { keyNameOf, type MemberTopReport, mergeTopReports } from "./top-report.ts";
 
 function reply(id: string, rates: Record<string, number>, bytes: number) {

@@ -4,9 +4,9 @@
  */
 import { hash32OfString } from "../../base/hashes/hash.ts";
 import { fromBinary, toBinary } from "../../base/utf8.ts";
-import { bucketOf, isOrdered, type Key, userKeyOf } from "../../model/ring/key.ts";
-import { nodeName, nodeOf } from "../../model/ring/node-id.ts";
-import { formatUserKey, isValidKey } from "../../model/ring/tuple.ts";
+import { bucketOf, isOrdered, type Key, userKeyOf } from "../../model/keys/key.ts";
+import { nodeName, nodeOf } from "../../model/node-id.ts";
+import { formatUserKey, isValidKey } from "../../model/keys/tuple.ts";
 import type { RequestClient } from "../../protocol/request-client.ts";
 import type { Count } from "../../base/count.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { UNCOPIED_BYTES_MIN } from "../../base/bytes.ts";
-import { keyOf } from "../../model/ring/key.ts";
+import { keyOf } from "../../model/keys/key.ts";
 import { OpenedEngine, PlainDisk } from "./plain-disk.fixture.ts";
 
 const ROW = new Uint8Array(1000).fill(7);

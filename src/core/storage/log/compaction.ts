@@ -18,7 +18,7 @@
  * records are live.
  */
 import { EMPTY_BYTES } from "../../base/bytes.ts";
-import type { Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
 import { NO_KEY_ID } from "../key-table.ts";
 import { skipCorruptRegion, rereadRow } from "./corrupt-region.ts";

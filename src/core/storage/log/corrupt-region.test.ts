@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf } from "../../model/ring/key.ts";
+import { keyOf } from "../../model/keys/key.ts";
 import { NO_SUMMARY } from "../row-index.ts";
 import { keysInRange } from "./corrupt-region.ts";
 import { LogIndex } from "./log-index.ts";

@@ -6,7 +6,7 @@
  * A key may be written or removed between two slices, and marking it as damaged would undo that
  * change. The result is therefore checked against the index again at the end.
  */
-import type { Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
 import { type Disk, UNREADABLE } from "../disk.ts";
 import { NO_POSITION } from "../hash-table.ts";
 import { FIRST_POSITION } from "../key-table.ts";

@@ -6,7 +6,7 @@
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/hashes/crc32c.ts";
-import type { Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
 import { type Disk, UNREADABLE } from "../disk.ts";
 import type { RowSummary } from "../row-index.ts";
 import { SLICE_BYTES } from "./disk-task.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keyOf } from "../../model/ring/key.ts";
+import { keyOf } from "../../model/keys/key.ts";
 import { OpenedEngine, PlainDisk } from "./plain-disk.fixture.ts";
 
 const OLD = new Uint8Array(100).fill(1);

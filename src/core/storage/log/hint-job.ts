@@ -8,7 +8,7 @@
  * Otherwise a crash could lose both. Writes continue while the segment is read, so the wait comes
  * after the collection.
  */
-import type { Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
 import { NO_KEY_ID } from "../key-table.ts";
 import { skipCorruptRegion, rereadRow } from "./corrupt-region.ts";

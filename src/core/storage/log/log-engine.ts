@@ -15,7 +15,7 @@
 import { assert } from "../../base/assert.ts";
 import { BACKLOG_URGENT } from "../../base/background-scheduler.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
-import { isOrdered, type Key } from "../../model/ring/key.ts";
+import { isOrdered, type Key } from "../../model/keys/key.ts";
 import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
 import {
   type DueRow,

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Key, keyOf } from "../../model/ring/key.ts";
+import { type Key, keyOf } from "../../model/keys/key.ts";
 import type { LeafSlice, ScanPosition } from "../engine.ts";
 import { KeyArena } from "../key-arena.ts";
 import { keyHash, leafOf } from "../merkle-tree.ts";

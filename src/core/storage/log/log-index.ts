@@ -12,7 +12,7 @@
  */
 import { PagedUint32Array } from "../../base/paged-array.ts";
 import type { HashSecret } from "../../base/hashes/half-siphash.ts";
-import type { Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
 import { NO_POSITION } from "../hash-table.ts";
 import { FIRST_POSITION, KeyTable, NO_KEY_ID } from "../key-table.ts";
 import { PartitionTable } from "../partition-table.ts";

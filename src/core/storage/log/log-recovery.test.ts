@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import type { Key } from "../../model/ring/key.ts";
-import { keyOf } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
+import { keyOf } from "../../model/keys/key.ts";
 import { DAMAGED } from "../engine.ts";
 import { acceptLosses } from "./accept-losses.ts";
 import { SLICE_BYTES } from "./disk-task.ts";

@@ -10,7 +10,7 @@
  * application.
  */
 import { bytesEqual } from "../../base/bytes.ts";
-import type { Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
 import type { AppendResult, Disk } from "../disk.ts";
 import { UNREADABLE } from "../disk.ts";
 import type { DiskTask, SlicedTask } from "./disk-task.ts";

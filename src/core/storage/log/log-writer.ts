@@ -14,7 +14,7 @@
  * and completes no more tokens.
  */
 import { UNCOPIED_BYTES_MIN } from "../../base/bytes.ts";
-import type { Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
 import type { AppendResult, Disk, DiskError } from "../disk.ts";
 import type { EngineEvents } from "../engine.ts";
 import type { DiskTask, DiskStep } from "./disk-task.ts";

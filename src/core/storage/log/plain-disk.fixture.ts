@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import type { Disk, FileEntry } from "../disk.ts";
 import { UNREADABLE } from "../disk.ts";
-import type { Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
 import { DAMAGED } from "../engine.ts";
 import { LogEngine } from "./log-engine.ts";
 import type { LogOptions } from "./log-options.ts";

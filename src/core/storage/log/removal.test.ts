@@ -5,8 +5,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
-import type { Key } from "../../model/ring/key.ts";
-import { keyOf } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
+import { keyOf } from "../../model/keys/key.ts";
 import { DAMAGED } from "../engine.ts";
 import { acceptLosses } from "./accept-losses.ts";
 import { pickCompactionTarget } from "./compaction.ts";

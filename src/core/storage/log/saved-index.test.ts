@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { crc32c } from "../../base/hashes/crc32c.ts";
 import { Random } from "../../base/random.ts";
-import { type Key, keyOf, prefixBounds } from "../../model/ring/key.ts";
+import { type Key, keyOf, prefixBounds } from "../../model/keys/key.ts";
 import type { AppendResult } from "../disk.ts";
 import { rowDueAt } from "../due-row.fixture.ts";
 import { DAMAGED } from "../engine.ts";

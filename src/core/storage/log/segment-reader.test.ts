@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "../../base/random.ts";
-import type { Key } from "../../model/ring/key.ts";
-import { keyOf } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
+import { keyOf } from "../../model/keys/key.ts";
 import { KIND_ROW, RECORD_HEADER_BYTES, recordLength, writeRecord } from "./log-record.ts";
 import { finish, PlainDisk } from "./plain-disk.fixture.ts";
 import { encodeSegmentHeader, Segment, SEGMENT_HEADER_BYTES } from "./segment.ts";

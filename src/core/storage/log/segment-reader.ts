@@ -8,7 +8,7 @@
  * Unreadable ranges are read as zeros, which never form a record. `unreadableEnd` reports them.
  */
 import { decodeBinaryString } from "../../base/bytes.ts";
-import type { Key } from "../../model/ring/key.ts";
+import type { Key } from "../../model/keys/key.ts";
 import type { Disk } from "../disk.ts";
 import { UNREADABLE } from "../disk.ts";
 import { isRowIntact, readHeader, RECORD_HEADER_BYTES, RecordHeader } from "./log-record.ts";

@@ -1,7 +1,7 @@
 /** Tests that transient read errors cause no data loss. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Key, keyOf, orderedPrefix, prefixBounds } from "../../model/ring/key.ts";
+import { type Key, keyOf, orderedPrefix, prefixBounds } from "../../model/keys/key.ts";
 import { UNREADABLE } from "../disk.ts";
 import { DAMAGED } from "../engine.ts";
 import { decodeManifest } from "./manifest.ts";

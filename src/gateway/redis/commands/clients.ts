@@ -1,6 +1,6 @@
 /** The `CLIENT` subcommands, which name, list, configure and close connections. */
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../../core/model/node-id.ts";
 import type { AdminParams, ClientsResult } from "../../../net/admin-methods.ts";
 import { NO_KEYS } from "../session/command-spec.ts";
 import type { GatewayCommand } from "./command.ts";

@@ -3,10 +3,10 @@
  * a cluster-aware client find the preferred coordinator of each key and send commands directly to
  * it, which saves a forwarding hop.
  */
-import { DEFAULT_BUCKET } from "../../../core/model/ring/catalogue.ts";
+import { DEFAULT_BUCKET } from "../../../core/model/buckets/catalogue.ts";
 import { redisKey } from "../session/redis-key.ts";
 import { sha256 } from "../../../core/base/hashes/sha256.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../../core/model/node-id.ts";
 import { SLOT_COUNT, slotOf } from "../../../core/model/ring/slot.ts";
 import { formatAddress } from "../../../net/tcp/address.ts";
 import { NO_KEYS } from "../session/command-spec.ts";

@@ -2,7 +2,7 @@
 import { NO_KEYS, ONE_KEY, type RunnableCommand } from "../session/command-spec.ts";
 import type { DataSession, IsolatedListing } from "../session/data-session.ts";
 import type { RedisSession } from "../session/session.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../../../core/commands/reply.ts";
 import { redisKey } from "../session/redis-key.ts";

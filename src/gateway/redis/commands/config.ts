@@ -4,7 +4,7 @@
  * thresholds have no effect. Nodes are configured by their operator, so any other setting can
  * only be set to the value that is already in effect.
  */
-import type { BucketSettingsChange, LimitPolicy } from "../../../core/model/ring/catalogue.ts";
+import type { BucketSettingsChange, LimitPolicy } from "../../../core/model/buckets/catalogue.ts";
 import { TOP_ENTRIES_MAX } from "../../../core/node/reports/top-report.ts";
 import { textOf } from "../../../core/commands/arguments.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";

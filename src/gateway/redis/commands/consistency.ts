@@ -12,7 +12,7 @@ import { toFullKey } from "../../../client/request/user-key.ts";
 import { redisKey } from "../session/redis-key.ts";
 import { POLL_QUERY, replicaPoll } from "../../../core/protocol/replica-poll.ts";
 import { clientRequest, type ClientRequest } from "../../../core/protocol/requests.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import { bitCount } from "../../../core/base/bit-count.ts";
 import { parseCount, parseInteger, parseOption, textOf } from "../../../core/commands/arguments.ts";
 import {

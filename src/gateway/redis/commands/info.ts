@@ -9,7 +9,7 @@ import { VerbatimReply } from "../../../core/commands/reply.ts";
 import type { RedisSession, RespServerState } from "../session/session.ts";
 import { maxmemoryOf } from "./config.ts";
 import { countKeyspaces, nearestReplica } from "../../../client/api/key-counts.ts";
-import { bucketOf, keyspace } from "../../../core/model/ring/key.ts";
+import { bucketOf, keyspace } from "../../../core/model/keys/key.ts";
 import type { KeyCounts } from "../../../net/admin-methods.ts";
 
 const NODE_TIMEOUT_MS = 500;

@@ -8,7 +8,7 @@ import type { Keyspace } from "../session/keyspace.ts";
 import { mapTasks, type Task } from "../tasks/task.ts";
 import { CLEAR, SUMMARY } from "../../../core/commands/keys.ts";
 import type { Command } from "../../../core/commands/command.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import type { KeySummary } from "../../../core/commands/fields.ts";
 
 export const KEY_TASKS: readonly DataCommand[] = [

@@ -2,7 +2,7 @@
 import { redisNameOf } from "../session/redis-key.ts";
 import { mapConcurrent } from "../../../client/request/map-concurrent.ts";
 import { clientRequest } from "../../../core/protocol/requests.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
 import type { KeyPage, KeyPageQuery, LastKeys } from "../../../client/scan/key-pages.ts";
 import { NO_KEYS } from "../session/command-spec.ts";
@@ -15,7 +15,7 @@ import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import type { RedisSession } from "../session/session.ts";
 import { assertOptionsFit } from "../session/session-options.ts";
 import { parseOption } from "../../../core/commands/arguments.ts";
-import { isLocalLevel } from "../../../core/model/ring/level.ts";
+import { isLocalLevel } from "../../../core/model/buckets/level.ts";
 import { SUMMARY, TYPES } from "../../../core/commands/keys.ts";
 import { audited } from "./support/audited-command.ts";
 import { ISOLATED_DBSIZE, ISOLATED_KEYS, ISOLATED_SCAN } from "./support/isolated-listings.ts";

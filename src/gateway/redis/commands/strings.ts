@@ -4,7 +4,7 @@ import { arityError } from "../../../core/commands/command-failure.ts";
 import { SUMMARY } from "../../../core/commands/keys.ts";
 import { OK, type RespReply } from "../../../core/commands/reply.ts";
 import { GET, SET } from "../../../core/commands/strings.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { ALL_KEYS, KEYS_AND_VALUES } from "../session/command-spec.ts";
 import type { DataSession } from "../session/data-session.ts";

@@ -21,7 +21,7 @@ import { MultiBlock } from "../session/transaction.ts";
 import { watchVersions } from "../session/watch-version.ts";
 import type { GatewayCommand } from "./command.ts";
 import { byDigest } from "./scripts.ts";
-import { type Key, bucketOf } from "../../../core/model/ring/key.ts";
+import { type Key, bucketOf } from "../../../core/model/keys/key.ts";
 import { runTask, type Task } from "../tasks/task.ts";
 
 type Queued = Invocation<GatewayCommand>;

@@ -1,7 +1,7 @@
 /** The commands that rename, move or copy a whole key of any type. */
 import { parseDatabase } from "../session/databases.ts";
 import { redisKey } from "../session/redis-key.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { OK, type RespReply } from "../../../core/commands/reply.ts";

@@ -1,14 +1,10 @@
 /**
  * The clients that wait in a blocking command. The core decides when each of them makes an attempt
- * (`core/replication/key-watch/`). This file runs the attempts, and ends a wait with its reply.
+ * (`core/replica/key-watch/`). This file runs the attempts, and ends a wait with its reply.
  */
 import { GrammeError } from "../../../client/request/gramme-error.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
-import {
-  type Miss,
-  type Waiter,
-  WaitQueues,
-} from "../../../core/replication/key-watch/wait-queues.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
+import { type Miss, type Waiter, WaitQueues } from "../../../core/replica/key-watch/wait-queues.ts";
 import type { Host } from "../../../server/runtime/host.ts";
 import { toErrorReply } from "../resp/redis-error.ts";
 import { ErrorReply, NullArray, PushReply, type RespReply } from "../../../core/commands/reply.ts";

@@ -2,7 +2,7 @@
  * The context of a data command: a command that only reads and writes its keys. A connection
  * provides this context, and so does a script or a `MULTI` block on the coordinator of its keys.
  */
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import type { CommandArgs } from "../resp/command-reader.ts";
 import type { RespReply } from "../../../core/commands/reply.ts";
 import type { ReplySize } from "../resp/reply-size.ts";

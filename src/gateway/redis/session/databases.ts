@@ -1,5 +1,5 @@
 /** The numbers of Redis databases. The catalogue maps them to buckets. */
-import { DATABASES } from "../../../core/model/ring/catalogue.ts";
+import { DATABASES } from "../../../core/model/buckets/catalogue.ts";
 import { parseBetween } from "../../../core/commands/arguments.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 

@@ -6,7 +6,7 @@
  */
 import { toGrammeError } from "../../../client/request/gramme-error.ts";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import { type Key } from "../../../core/model/ring/key.ts";
+import { type Key } from "../../../core/model/keys/key.ts";
 import { type Failed, failed } from "../../../core/protocol/outcomes.ts";
 import type { RequestClient } from "../../../core/protocol/request-client.ts";
 import { type ClientRequest, clientRequest } from "../../../core/protocol/requests.ts";

@@ -13,7 +13,7 @@ import {
   isReadOnly,
   operationOf,
 } from "../../../core/protocol/requests.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import { type Failed, replyOf } from "../../../core/protocol/outcomes.ts";
 import type { Host } from "../../../server/runtime/host.ts";
 import { type CommandResult, StoreCall } from "./command-spec.ts";
@@ -32,7 +32,7 @@ import {
 } from "../../../core/commands/command.ts";
 import { GET, plainPutOf } from "../../../core/commands/strings.ts";
 import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
-import { TTL_MS_MAX } from "../../../core/model/ring/catalogue.ts";
+import { TTL_MS_MAX } from "../../../core/model/buckets/catalogue.ts";
 import { keyEventItem } from "../../../server/admin/pubsub-buffer.ts";
 
 /** A command that waits this long for a key lock fails, so the queue of a hot key stays bounded. */

@@ -7,7 +7,7 @@
  */
 import { GrammeError, toGrammeError } from "../../../client/request/gramme-error.ts";
 import { bytesToBinary } from "../../../core/base/utf8.ts";
-import { bucketOf, type Key } from "../../../core/model/ring/key.ts";
+import { bucketOf, type Key } from "../../../core/model/keys/key.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
 import type { Failed, ReplyOutcome } from "../../../core/protocol/outcomes.ts";
 import {

@@ -4,7 +4,7 @@
  */
 import { ByteReader, ByteWriter } from "../../../core/base/bytes.ts";
 import { fromBinary, toBinary } from "../../../core/base/utf8.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
 import { type Grant, PERMISSIONS } from "../../../net/auth/grant.ts";
 import { isSliceOver, nextSlice } from "../../../net/time-slice.ts";

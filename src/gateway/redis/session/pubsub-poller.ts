@@ -4,7 +4,7 @@
  */
 import { sleep } from "../../../client/request/clock.ts";
 import type { RowBackend } from "../../../client/scan/row-backend.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../../core/model/node-id.ts";
 import { FROM_NOW, type PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
 
 /** The read position in one member's buffer. */

@@ -8,7 +8,7 @@
  */
 import type { RowBackend } from "../../../client/scan/row-backend.ts";
 import { binaryToBytes, bytesToBinary } from "../../../core/base/utf8.ts";
-import { bucketOf, type Key, kindOf } from "../../../core/model/ring/key.ts";
+import { bucketOf, type Key, kindOf } from "../../../core/model/keys/key.ts";
 import type { PubSubMessage } from "../../../core/wire/pubsub-codec.ts";
 import { KEY_EVENT_TOPICS, type PubSubBuffer } from "../../../server/admin/pubsub-buffer.ts";
 import type { Host } from "../../../server/runtime/host.ts";

@@ -1,7 +1,7 @@
 /** Records the receipts of a connection's recent requests, for `GRAMME.RECEIPT` and `WAIT`. */
 import type { CoreReceipt } from "../../../core/protocol/outcomes.ts";
 import { type ClientRequest, isReadOnly } from "../../../core/protocol/requests.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 
 export interface RecentWrite {
   readonly key: Key;

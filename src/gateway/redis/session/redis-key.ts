@@ -1,7 +1,7 @@
 /** Converts between the names of Redis keys and the keys of the store. */
 import { toFullKey } from "../../../client/request/user-key.ts";
 import { joinBinaryString } from "../../../core/base/bytes.ts";
-import { type Key, USER_KEY_BYTES_MAX, userKeyOf } from "../../../core/model/ring/key.ts";
+import { type Key, USER_KEY_BYTES_MAX, userKeyOf } from "../../../core/model/keys/key.ts";
 
 const SLASH = 0x2f;
 /** The store has no empty key, so this one stands for it. Both are in slot 0. */

@@ -19,7 +19,7 @@ import type { AnyOptions } from "../../../client/request/call-options.ts";
 import { GrammeError, toGrammeError } from "../../../client/request/gramme-error.ts";
 import { TransientMap } from "../../../core/base/transient-map.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
-import { type Key, keyspaceOf } from "../../../core/model/ring/key.ts";
+import { type Key, keyspaceOf } from "../../../core/model/keys/key.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
 import { slotOf } from "../../../core/model/ring/slot.ts";
 import type { RequestClient, RunClient } from "../../../core/protocol/request-client.ts";

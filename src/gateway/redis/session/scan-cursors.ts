@@ -13,7 +13,7 @@
  */
 import { createHash } from "node:crypto";
 import type { KeyPages, KeyQuery } from "../../../client/scan/key-pages.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
 
 /** A cursor, the latest cursor of a listing, or the position of `RANDOMKEY`. */

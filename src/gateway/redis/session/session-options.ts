@@ -6,8 +6,8 @@ import type { ClientRequest, Level } from "../../../core/protocol/requests.ts";
 import { isTraceparent } from "../../../core/protocol/trace-context.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
 import { parseChoice, parseCount, parseOption } from "../../../core/commands/arguments.ts";
-import type { Catalogue } from "../../../core/model/ring/catalogue.ts";
-import { NAMED_LEVELS } from "../../../core/model/ring/level.ts";
+import type { Catalogue } from "../../../core/model/buckets/catalogue.ts";
+import { NAMED_LEVELS } from "../../../core/model/buckets/level.ts";
 
 export type SessionOptions = Pick<
   ClientRequest,

@@ -10,7 +10,7 @@ import { createShare, createUnauthenticatedShare, type Share } from "../../../ne
 import type { CallScope } from "../../../client/request/call.ts";
 import type { KeyQueue } from "../../../client/api/key-queue.ts";
 import type { Layout } from "../../../core/model/ring/layout.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import type { KeyPages } from "../../../client/scan/key-pages.ts";
 import type { ScanCursors } from "./scan-cursors.ts";
 import {
@@ -30,7 +30,7 @@ import type { CommandArgs } from "../resp/command-reader.ts";
 import type { ErrorReply, RespReply } from "../../../core/commands/reply.ts";
 import { type GatewayHost, SessionKeyspace } from "./keyspace.ts";
 import { CommandFailure } from "../../../core/commands/command-failure.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../../core/model/node-id.ts";
 import type { RespVersion } from "../resp/reply-writer.ts";
 import type { SlotMap } from "./slot-map.ts";
 import type { MultiBlock } from "./transaction.ts";
@@ -44,7 +44,7 @@ import type { MemoryStatus } from "../../../core/node/reports/status.ts";
 import type { Failed } from "../../../core/protocol/outcomes.ts";
 import type { ClientRequest } from "../../../core/protocol/requests.ts";
 import { ReplySize } from "../resp/reply-size.ts";
-import type { BucketUsageReport } from "../../../core/replication/size-limit/admin.ts";
+import type { BucketUsageReport } from "../../../core/replica/size-limit/admin.ts";
 import { type CommandFinder, exceedsTransaction } from "./program-session.ts";
 import { isTask, runTask, type Task, waitFor } from "../tasks/task.ts";
 import type { EventClass } from "../../../core/commands/command.ts";

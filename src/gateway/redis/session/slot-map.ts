@@ -15,7 +15,7 @@
  */
 import type { MemberRows } from "../../../client/remote/member-rows.ts";
 import type { PartitionFilter } from "../../../client/scan/key-pages.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../../core/model/node-id.ts";
 import { SLOT_COUNT } from "../../../core/model/ring/slot.ts";
 import { type Address, parseAddress } from "../../../net/tcp/address.ts";
 import type { RunningNode } from "../../../server/lifecycle/start-node.ts";

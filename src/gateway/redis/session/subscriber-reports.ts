@@ -8,7 +8,7 @@
  */
 import { randomUUID } from "node:crypto";
 import type { AdminBackend } from "../../../client/api/catalogue-client.ts";
-import type { NodeId } from "../../../core/model/ring/node-id.ts";
+import type { NodeId } from "../../../core/model/node-id.ts";
 
 interface Member {
   readonly id: NodeId;

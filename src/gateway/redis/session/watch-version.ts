@@ -2,7 +2,7 @@
 import { bytesEqual } from "../../../core/base/bytes.ts";
 import { EMPTY_RECORD } from "../../../core/model/causality/record.ts";
 import { historyOf } from "../../../core/model/crdt/key-version.ts";
-import type { Key } from "../../../core/model/ring/key.ts";
+import type { Key } from "../../../core/model/keys/key.ts";
 import type { DataSession } from "./data-session.ts";
 import { mapTasks, type Task } from "../tasks/task.ts";
 import { READ_HISTORY } from "../../../core/commands/keys.ts";

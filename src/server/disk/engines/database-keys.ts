@@ -8,7 +8,7 @@
  *
  * All entries of a partition are adjacent, so a transfer fills one range of the database.
  */
-import type { Key, KeyBounds } from "../../../core/model/ring/key.ts";
+import type { Key, KeyBounds } from "../../../core/model/keys/key.ts";
 import { keyHash, leafOf } from "../../../core/storage/merkle-tree.ts";
 
 const DUE = "\xf0";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { KeyBounds } from "../../../core/model/ring/key.ts";
+import type { KeyBounds } from "../../../core/model/keys/key.ts";
 import type { EngineDatabase, StorageEngine } from "./storage-engine.ts";
 
 export class MemoryDatabase implements StorageEngine {

@@ -12,7 +12,7 @@
  */
 import { hash } from "node:crypto";
 import { EMPTY_BYTES } from "../../../core/base/bytes.ts";
-import type { KeyBounds } from "../../../core/model/ring/key.ts";
+import type { KeyBounds } from "../../../core/model/keys/key.ts";
 import { DiskReads } from "../disk-reads.ts";
 import type { EngineDirectory } from "./engine-directory.ts";
 import { asBuffer } from "./library-ranges.ts";

@@ -10,7 +10,7 @@
  * never retried, because the state of the disk is unknown after a failed sync.
  */
 import { assert } from "../../../core/base/assert.ts";
-import type { KeyBounds } from "../../../core/model/ring/key.ts";
+import type { KeyBounds } from "../../../core/model/keys/key.ts";
 import type { DiskWriteResult, EngineEvents } from "../../../core/storage/engine.ts";
 import { errorMessage } from "../directory/directory-error.ts";
 import { type DatabaseEntry, REMOVED } from "./database.ts";

@@ -19,7 +19,7 @@ import {
   type KeyBounds,
   keyspaceOf,
   kindOf,
-} from "../../../core/model/ring/key.ts";
+} from "../../../core/model/keys/key.ts";
 import {
   DAMAGED,
   DAMAGED_ROWS_MAX,

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { nextTick } from "../../../conformance/engine-harness.ts";
 import { openOrdered } from "../../../conformance/engine-source.ts";
 import type { BackgroundJob } from "../../../core/base/background-scheduler.ts";
-import { keyOf } from "../../../core/model/ring/key.ts";
+import { keyOf } from "../../../core/model/keys/key.ts";
 import { open } from "../../../index.ts";
 import { openEngine } from "../open-engine.ts";
 import { STORAGE_DEFAULTS } from "../storage-settings.ts";

@@ -8,7 +8,7 @@
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { type BackgroundJob, SLICE_ROWS } from "../../../core/base/background-scheduler.ts";
-import { boundAfter, type KeyBounds } from "../../../core/model/ring/key.ts";
+import { boundAfter, type KeyBounds } from "../../../core/model/keys/key.ts";
 import { DAMAGED } from "../../../core/storage/engine.ts";
 import type { ScrubResult } from "../../../core/storage/log/scrub.ts";
 import { LEAVES } from "../../../core/storage/merkle-shape.ts";

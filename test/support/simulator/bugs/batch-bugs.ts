@@ -1,5 +1,5 @@
 /** Injected bugs in atomic batches. */
-import { Replica } from "#src/core/replication/replica/replica.ts";
+import { Replica } from "#src/core/replica/replica.ts";
 import { withOrderedKeys } from "../runner/ordered-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";

@@ -1,7 +1,7 @@
 /** Injected bugs in key watches and blocking pops. */
 import { CLAIM } from "#src/core/commands/list-claims.ts";
 import { POP } from "#src/core/commands/parts.ts";
-import { KeyWatches } from "#src/core/replication/key-watch/key-watches.ts";
+import { KeyWatches } from "#src/core/replica/key-watch/key-watches.ts";
 import { withBlocking } from "../runner/command-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod } from "./patch.ts";

@@ -1,7 +1,7 @@
 /** Injected bugs that break placement and determinism. */
 import { Peers } from "#src/core/cluster/membership/peers.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
-import { nodeId } from "#src/core/model/ring/node-id.ts";
+import { nodeId } from "#src/core/model/node-id.ts";
 import { SimulatedHost } from "#src/sim/cluster/simulated-host.ts";
 import type { Undo } from "./patch.ts";
 import { patchMethod, undoAll } from "./patch.ts";

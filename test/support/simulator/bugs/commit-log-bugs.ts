@@ -1,12 +1,12 @@
 /** Injected bugs in linearizable buckets: in the commit log, its recovery, and its coordinator. */
-import { LogAcceptor } from "#src/core/replication/coordinator/log/acceptor.ts";
-import { LogStore } from "#src/core/replication/coordinator/log/log-store.ts";
-import { LogRecovery } from "#src/core/replication/coordinator/log/recovery.ts";
-import { StoredReplies } from "#src/core/replication/coordinator/log/stored-replies.ts";
-import { Term } from "#src/core/replication/coordinator/log/term.ts";
-import { PendingRows } from "#src/core/replication/coordinator/log/pending-rows.ts";
-import { LaterCommands } from "#src/core/replication/coordinator/log/later-commands.ts";
-import { LinearizableOperation } from "#src/core/replication/coordinator/log/linearizable.ts";
+import { LogAcceptor } from "#src/core/commit-log/acceptor.ts";
+import { LogStore } from "#src/core/commit-log/log-store.ts";
+import { LogRecovery } from "#src/core/commit-log/recovery.ts";
+import { StoredReplies } from "#src/core/commit-log/stored-replies.ts";
+import { Term } from "#src/core/commit-log/term.ts";
+import { PendingRows } from "#src/core/commit-log/pending-rows.ts";
+import { LaterCommands } from "#src/core/commit-log/later-commands.ts";
+import { LinearizableOperation } from "#src/core/commit-log/linearizable.ts";
 import { withCommands, withLinearizable, withSingleFaults } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type InjectedBug, ISOLATION } from "./injected-bug.ts";

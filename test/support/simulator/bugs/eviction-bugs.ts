@@ -1,7 +1,7 @@
 /** Injected bugs in the eviction from buckets with a size limit. */
-import { Replica } from "#src/core/replication/replica/replica.ts";
-import { BucketUsage } from "#src/core/replication/size-limit/bucket-usage.ts";
-import { Evictor } from "#src/core/replication/size-limit/evictor.ts";
+import { Replica } from "#src/core/replica/replica.ts";
+import { BucketUsage } from "#src/core/replica/size-limit/bucket-usage.ts";
+import { Evictor } from "#src/core/replica/size-limit/evictor.ts";
 import { withCache } from "../runner/cache-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo, undoAll } from "./patch.ts";

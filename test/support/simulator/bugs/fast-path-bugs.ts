@@ -1,7 +1,7 @@
 /** Injected bugs in fast requests: their cumulative acknowledgment, and their promotion. */
 import { Node } from "#src/core/node/node.ts";
 import { ackBatch } from "#src/core/protocol/messages.ts";
-import { CoordinatorFastPath } from "#src/core/replication/coordinator/dynamo/fast-path.ts";
+import { CoordinatorFastPath } from "#src/core/dynamo/fast-path.ts";
 import { type RunOptions, withBatching } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";

@@ -1,7 +1,7 @@
 /** Injected bugs in hinted handoff: hints that are counted or removed too early. */
-import { WriteSender } from "#src/core/replication/coordinator/dynamo/write-sender.ts";
-import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
-import { HintStore } from "#src/core/replication/handoff/hint-store.ts";
+import { WriteSender } from "#src/core/dynamo/write-sender.ts";
+import { QuorumTracker } from "#src/core/quorum/quorum.ts";
+import { HintStore } from "#src/core/dynamo/handoff/hint-store.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import { type Undo, patchMethod } from "./patch.ts";
 import type { InjectedBug } from "./injected-bug.ts";

@@ -1,7 +1,7 @@
 /** Injected bugs in what a node reports about itself, which make the verdict wrong. */
 import type { CoreCondition } from "#src/core/node/condition.ts";
 import { Node } from "#src/core/node/node.ts";
-import { DiskHealth } from "#src/core/replication/admission/disk-health.ts";
+import { DiskHealth } from "#src/core/routing/load/disk-health.ts";
 import { NO_FAULTS } from "../runner/nemesis.ts";
 import { verdictCluster, type VerdictFault, type VerdictTiming } from "../runner/verdict-check.ts";
 import type { InjectedBug } from "./injected-bug.ts";

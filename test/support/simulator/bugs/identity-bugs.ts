@@ -6,8 +6,8 @@
  * before its last unclean stop. No epoch up to it may be used again.
  */
 import { EMPTY_RECORD } from "#src/core/model/causality/record.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import { Replica } from "#src/core/replication/replica/replica.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import { Replica } from "#src/core/replica/replica.ts";
 import { type RunOptions, withModel } from "../runner/swarm.ts";
 import { ModelIdentity } from "#src/sim/storage/model-identity.ts";
 import { type Undo, patchMethod } from "./patch.ts";

@@ -1,10 +1,10 @@
 /** Injected bugs in the secondary indexes and their queries. */
-import { CommitLogs } from "#src/core/replication/coordinator/log/commit-logs.ts";
-import { positionOf } from "#src/core/model/ring/index-entry.ts";
+import { CommitLogs } from "#src/core/commit-log/commit-logs.ts";
+import { positionOf } from "#src/core/model/buckets/index-entry.ts";
 import { IndexPage } from "#src/core/protocol/index-page.ts";
-import { PreparedKeys } from "#src/core/replication/coordinator/plans/prepare.ts";
-import { Replica } from "#src/core/replication/replica/replica.ts";
-import { LocalIndexes } from "#src/core/replication/secondary-index/local-indexes.ts";
+import { PreparedKeys } from "#src/core/plans/prepare.ts";
+import { Replica } from "#src/core/replica/replica.ts";
+import { LocalIndexes } from "#src/core/replica/secondary-index/local-indexes.ts";
 import { NO_FAULTS } from "../runner/nemesis.ts";
 import { withIndexes } from "../runner/index-run.ts";
 import { withCommands, withLinearizable } from "../runner/command-run.ts";

@@ -2,10 +2,10 @@
 import { CommitSequences } from "#src/core/feed/commit-sequences.ts";
 import { DynamoFilter, type Verdict } from "#src/core/feed/dynamo-filter.ts";
 import { JournalMerge } from "#src/core/feed/journal-merge.ts";
-import { ClusterClock } from "#src/core/replication/journal/cluster-clock.ts";
-import { NO_STAMP } from "#src/core/replication/journal/entry.ts";
-import { JournalHandover } from "#src/core/replication/journal/handover.ts";
-import { JournalAppender } from "#src/core/replication/journal/appender.ts";
+import { ClusterClock } from "#src/core/journal/cluster-clock.ts";
+import { NO_STAMP } from "#src/core/journal/entry.ts";
+import { JournalHandover } from "#src/core/journal/handover.ts";
+import { JournalAppender } from "#src/core/journal/appender.ts";
 import { withLinearizable } from "../runner/command-run.ts";
 import { withJournal } from "../runner/journal-run.ts";
 import { withOrderedKeys } from "../runner/ordered-run.ts";

@@ -2,10 +2,10 @@
  * Injected bugs in liveness and fencing: a cluster fails requests that it could serve, or a node
  * accepts an outdated boot of a peer.
  */
-import { QuorumRead } from "#src/core/replication/coordinator/reads/quorum-read.ts";
-import type { RecordRead } from "#src/core/replication/coordinator/reads/record-read.ts";
-import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
-import { FallbackSelector } from "#src/core/replication/coordinator/fallback-selector.ts";
+import { QuorumRead } from "#src/core/quorum/reads/quorum-read.ts";
+import type { RecordRead } from "#src/core/quorum/reads/record-read.ts";
+import { QuorumTracker } from "#src/core/quorum/quorum.ts";
+import { FallbackSelector } from "#src/core/quorum/fallback-selector.ts";
 import { Peers } from "#src/core/cluster/membership/peers.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { Undo } from "./patch.ts";

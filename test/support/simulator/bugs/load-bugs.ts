@@ -5,8 +5,8 @@
 import { BackgroundScheduler } from "#src/core/base/background-scheduler.ts";
 import { RatioBudget } from "#src/core/base/ratio-budget.ts";
 import { Reachability } from "#src/core/cluster/membership/reachability.ts";
-import { InFlightLimit } from "#src/core/replication/coordinator/routing/in-flight-limit.ts";
-import { bucketOf } from "#src/core/model/ring/key.ts";
+import { InFlightLimit } from "#src/core/routing/in-flight-limit.ts";
+import { bucketOf } from "#src/core/model/keys/key.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import { Retries } from "#src/core/retry/retries.ts";
 import { withOutages } from "../runner/command-run.ts";

@@ -1,17 +1,14 @@
 /** Injected bugs in quorum handling: responses that claim more than the replicas did. */
 import type { Instant } from "#src/core/base/instant.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
-import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
-import { QuorumRead } from "#src/core/replication/coordinator/reads/quorum-read.ts";
-import type { RecordRead } from "#src/core/replication/coordinator/reads/record-read.ts";
-import {
-  CoordinatorOperation,
-  type AdmittedRequest,
-} from "#src/core/replication/coordinator/operation.ts";
-import { DynamoWrite } from "#src/core/replication/coordinator/dynamo/write.ts";
-import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
-import { SessionRead, WriteBack } from "#src/core/replication/coordinator/dynamo/session-read.ts";
+import { Coordinator } from "#src/core/routing/coordinator.ts";
+import { QuorumRead } from "#src/core/quorum/reads/quorum-read.ts";
+import type { RecordRead } from "#src/core/quorum/reads/record-read.ts";
+import { CoordinatorOperation, type AdmittedRequest } from "#src/core/quorum/operation.ts";
+import { DynamoWrite } from "#src/core/dynamo/write.ts";
+import { QuorumTracker } from "#src/core/quorum/quorum.ts";
+import { SessionRead, WriteBack } from "#src/core/dynamo/session-read.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { type Undo, patchGetter, patchMethod, undoAll } from "./patch.ts";

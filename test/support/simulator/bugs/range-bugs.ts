@@ -1,7 +1,7 @@
 /** Injected bugs in ranges. */
 import { RangePage } from "#src/core/protocol/range-page.ts";
-import { RangeOperation } from "#src/core/replication/coordinator/dynamo/range.ts";
-import { Replica } from "#src/core/replication/replica/replica.ts";
+import { RangeOperation } from "#src/core/dynamo/range.ts";
+import { Replica } from "#src/core/replica/replica.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import { withOrderedKeys } from "../runner/ordered-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";

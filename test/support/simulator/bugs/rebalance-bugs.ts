@@ -1,6 +1,6 @@
 /** Injected bugs in rebalancing. Each omits or breaks one step of a layout change. */
 import { bitCount } from "#src/core/base/bit-count.ts";
-import { QuorumTracker } from "#src/core/replication/coordinator/quorum.ts";
+import { QuorumTracker } from "#src/core/quorum/quorum.ts";
 import { TransferReceiver } from "#src/core/cluster/rebalance/transfers/transfer-receiver.ts";
 import { TransferSender } from "#src/core/cluster/rebalance/transfers/transfer-sender.ts";
 import { PartitionCleanup } from "#src/core/cluster/rebalance/transfers/partition-cleanup.ts";
@@ -8,7 +8,7 @@ import { ClusterLayout } from "#src/core/cluster/rebalance/cluster-layout.ts";
 import { Refill } from "#src/core/cluster/rebalance/transfers/refill.ts";
 import { ProgressReporter } from "#src/core/cluster/rebalance/progress-reporter.ts";
 import { SystemRows } from "#src/core/cluster/rebalance/system-rows.ts";
-import { JointQuorum } from "#src/core/consensus/paxos/joint-quorum.ts";
+import { JointQuorum } from "#src/core/cluster/register/joint-quorum.ts";
 import type { RunOptions } from "../runner/swarm.ts";
 import type { Undo } from "./patch.ts";
 import { patchGetter, patchMethod, undoAll } from "./patch.ts";

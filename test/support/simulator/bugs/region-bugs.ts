@@ -1,8 +1,8 @@
 /** Injected bugs in the regional levels and in the replication between regions. */
 import { Node } from "#src/core/node/node.ts";
 import type { Level } from "#src/core/protocol/requests.ts";
-import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
-import { WriteSender } from "#src/core/replication/coordinator/dynamo/write-sender.ts";
+import { Coordinator } from "#src/core/routing/coordinator.ts";
+import { WriteSender } from "#src/core/dynamo/write-sender.ts";
 import { withRegions } from "../runner/region-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod, type Undo } from "./patch.ts";

@@ -1,6 +1,6 @@
 /** Injected bugs in the replacement of dead nodes, and in their return. */
 import { Refill } from "#src/core/cluster/rebalance/transfers/refill.ts";
-import { LogRecovery } from "#src/core/replication/coordinator/log/recovery.ts";
+import { LogRecovery } from "#src/core/commit-log/recovery.ts";
 import { PeerEventDispatcher } from "#src/core/node/peer-events.ts";
 import { withDeaths } from "../runner/death-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";

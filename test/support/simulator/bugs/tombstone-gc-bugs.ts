@@ -3,13 +3,13 @@
  * deleted value exists, and values that outlive their TTL.
  */
 import { WallTime } from "#src/core/base/wall-time.ts";
-import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
-import { Handoff } from "#src/core/replication/handoff/handoff.ts";
+import { Coordinator } from "#src/core/routing/coordinator.ts";
+import { Handoff } from "#src/core/dynamo/handoff/handoff.ts";
 import { RestoreCheck } from "#src/core/cluster/startup/restore-check.ts";
-import { GcEpochBarrier } from "#src/core/replication/tombstone-gc/epoch-barrier.ts";
-import { GcEpochs } from "#src/core/replication/tombstone-gc/gc-epochs.ts";
-import { GcParticipant } from "#src/core/replication/tombstone-gc/participant.ts";
-import { Replica } from "#src/core/replication/replica/replica.ts";
+import { GcEpochBarrier } from "#src/core/repair/tombstone-gc/epoch-barrier.ts";
+import { GcEpochs } from "#src/core/repair/tombstone-gc/gc-epochs.ts";
+import { GcParticipant } from "#src/core/repair/tombstone-gc/participant.ts";
+import { Replica } from "#src/core/replica/replica.ts";
 import { encodeRow } from "#src/core/storage/row.ts";
 import { createEntry } from "#src/core/model/causality/context.ts";
 import { deleteDelta } from "#src/core/model/causality/record.ts";

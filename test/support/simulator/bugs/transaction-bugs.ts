@@ -1,14 +1,14 @@
 /** Injected bugs in transactions. */
-import { PreparedKeys } from "#src/core/replication/coordinator/plans/prepare.ts";
-import { OpenKey } from "#src/core/replication/coordinator/plans/open-keys.ts";
-import { Draft } from "#src/core/replication/coordinator/plans/draft.ts";
+import { PreparedKeys } from "#src/core/plans/prepare.ts";
+import { OpenKey } from "#src/core/plans/open-keys.ts";
+import { Draft } from "#src/core/plans/draft.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { onHealthyCluster } from "./write-path-bugs.ts";
 import { undoAll, patchMethod } from "./patch.ts";
-import { BatchPlan } from "#src/core/replication/coordinator/plans/batch-plan.ts";
-import { bucketOf } from "#src/core/model/ring/key.ts";
-import { IndexChecks } from "#src/core/replication/coordinator/plans/index-checks.ts";
-import { JournalAppender } from "#src/core/replication/journal/appender.ts";
+import { BatchPlan } from "#src/core/plans/batch-plan.ts";
+import { bucketOf } from "#src/core/model/keys/key.ts";
+import { IndexChecks } from "#src/core/plans/index-checks.ts";
+import { JournalAppender } from "#src/core/journal/appender.ts";
 import { SECOND_BUCKET } from "#src/sim/cluster/commands.ts";
 import { withCommands, withLinearizable, withSecondBucket } from "../runner/command-run.ts";
 import { withJournal } from "../runner/journal-run.ts";

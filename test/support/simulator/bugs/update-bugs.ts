@@ -1,5 +1,5 @@
 /** Injected bugs in conditional writes. */
-import { BatchPlan } from "#src/core/replication/coordinator/plans/batch-plan.ts";
+import { BatchPlan } from "#src/core/plans/batch-plan.ts";
 import { withCommands, withLinearizable } from "../runner/command-run.ts";
 import type { InjectedBug } from "./injected-bug.ts";
 import { patchMethod } from "./patch.ts";

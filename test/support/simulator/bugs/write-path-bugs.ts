@@ -1,9 +1,9 @@
 /** Injected bugs in the phases of a write. Each makes a coordinator trust its own row. */
 import { keyExpiryOf } from "#src/core/model/causality/register.ts";
-import { Coordinator } from "#src/core/replication/coordinator/coordinator.ts";
-import type { Plan } from "#src/core/replication/coordinator/plans/plan.ts";
-import { CommandPlan } from "#src/core/replication/coordinator/plans/command-plan.ts";
-import { NO_READS } from "#src/core/replication/coordinator/plans/prepare.ts";
+import { Coordinator } from "#src/core/routing/coordinator.ts";
+import type { Plan } from "#src/core/plans/plan.ts";
+import { CommandPlan } from "#src/core/plans/command-plan.ts";
+import { NO_READS } from "#src/core/plans/prepare.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import { withCommands, withOutages, withOverwrites } from "../runner/command-run.ts";
 import { NO_FAULTS } from "../runner/nemesis.ts";

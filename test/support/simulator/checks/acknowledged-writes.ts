@@ -4,7 +4,7 @@
  */
 import type { CausalContext } from "#src/core/model/causality/context.ts";
 import { EMPTY_CONTEXT, joinContexts } from "#src/core/model/causality/context.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import type { DataLossTracker } from "./storage/data-loss-tracker.ts";

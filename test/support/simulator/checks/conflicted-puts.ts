@@ -2,8 +2,8 @@
  * Tracks the puts that a replica has acknowledged with a conflict. Under the rule `newest`, such a
  * put commits a second time if it has no context, and may then give its value a second dot.
  */
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";

@@ -13,7 +13,7 @@
  */
 import { EXPIRING, type CausalRecord } from "#src/core/model/causality/record.ts";
 import { expiryOf } from "#src/core/model/causality/register.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { rowsOf } from "#src/core/protocol/messages.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";

@@ -35,10 +35,10 @@ import {
 } from "#src/core/model/causality/record.ts";
 import { registerValue } from "#src/core/model/causality/register.ts";
 import { partPath } from "#src/core/model/crdt/data-type.ts";
-import { bucketOf, type Key, headerKeyOf } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { bucketOf, type Key, headerKeyOf } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Level } from "#src/core/protocol/requests.ts";
-import { type JournalEntry, NO_STAMP } from "#src/core/replication/journal/entry.ts";
+import { type JournalEntry, NO_STAMP } from "#src/core/journal/entry.ts";
 import { decodeRow } from "#src/core/storage/row.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";

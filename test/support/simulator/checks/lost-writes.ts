@@ -21,7 +21,7 @@
 import { formatActor } from "#src/core/model/causality/actor.ts";
 import { type CausalContext, contains, joinContexts } from "#src/core/model/causality/context.ts";
 import type { Dot, CausalRecord } from "#src/core/model/causality/record.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";

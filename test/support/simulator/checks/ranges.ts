@@ -13,8 +13,8 @@
 import { utf8Decode } from "#src/core/base/utf8.ts";
 import { contains } from "#src/core/model/causality/context.ts";
 import { type CausalRecord, type Dot, REGISTER } from "#src/core/model/causality/record.ts";
-import { type Key, kindOf } from "#src/core/model/ring/key.ts";
-import { formatUserKey } from "#src/core/model/ring/tuple.ts";
+import { type Key, kindOf } from "#src/core/model/keys/key.ts";
+import { formatUserKey } from "#src/core/model/keys/tuple.ts";
 import type { RangeQuery, RangeResult } from "#src/core/protocol/range.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";

@@ -10,7 +10,7 @@
  * either: new replicas have all acknowledged writes, but not necessarily every value that was read.
  */
 import type { CausalContext } from "#src/core/model/causality/context.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import {

@@ -13,7 +13,7 @@
  * Applies if the three operations use majorities without fallbacks, and no replica of the key has
  * lost durable rows from the start of the first to the end of the last.
  */
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { type CommandEntry, stepsOf, writesOf } from "#src/sim/cluster/commands.ts";

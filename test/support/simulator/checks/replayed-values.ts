@@ -19,7 +19,7 @@
  */
 import type { Instant } from "#src/core/base/instant.ts";
 import { type CausalContext, descends } from "#src/core/model/causality/context.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import { BaseChecker } from "./base-checker.ts";

@@ -17,8 +17,8 @@
 import { compareActors } from "#src/core/model/causality/actor.ts";
 import { type CausalContext, contains, descends } from "#src/core/model/causality/context.ts";
 import { EXPIRING, type Dot, CausalRecord } from "#src/core/model/causality/record.ts";
-import { bucketOf, type Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { RowWrite } from "#src/core/storage/engine.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";

@@ -14,8 +14,8 @@
  * value in that field. Only a linearizable bucket has such an index.
  */
 import { type CausalRecord, KEY_TTL, REGISTER } from "#src/core/model/causality/record.ts";
-import { bucketOf, type Key, kindOf, partitionKeyOf } from "#src/core/model/ring/key.ts";
-import { formatUserKey } from "#src/core/model/ring/tuple.ts";
+import { bucketOf, type Key, kindOf, partitionKeyOf } from "#src/core/model/keys/key.ts";
+import { formatUserKey } from "#src/core/model/keys/tuple.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { type CommandEntry, writesOf } from "#src/sim/cluster/commands.ts";

@@ -33,8 +33,8 @@ import {
   joinContexts,
 } from "#src/core/model/causality/context.ts";
 import { type Dot, type CausalRecord, EMPTY_RECORD } from "#src/core/model/causality/record.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { CoreEvent } from "#src/core/node/events.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { rowsOf } from "#src/core/protocol/messages.ts";

@@ -11,7 +11,7 @@ import { CallQueue } from "#src/client/request/call-queue.ts";
 import { Call, type CallScope, type SuccessOutcome } from "#src/client/request/call.ts";
 import { GrammeError } from "#src/client/request/gramme-error.ts";
 import type { Random } from "#src/core/base/random.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { failed, type FailureCode } from "#src/core/protocol/outcomes.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
 import type { CallOutcome } from "#src/core/retry/call-outcome.ts";

@@ -12,7 +12,7 @@ import { sleep } from "#src/client/request/clock.ts";
 import { outsideCallback } from "#src/client/request/running-callback.ts";
 import { callOf, redisSignature } from "#src/core/commands/command.ts";
 import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
-import { bucketOf } from "#src/core/model/ring/key.ts";
+import { bucketOf } from "#src/core/model/keys/key.ts";
 import { type AtomicBatch, commandItem } from "#src/core/protocol/atomic-batch.ts";
 import type { InjectedBug } from "../bugs/injected-bug.ts";
 import { patchGetter, patchMethod, type Undo } from "../bugs/patch.ts";

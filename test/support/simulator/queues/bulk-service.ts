@@ -4,7 +4,7 @@
  */
 import { assert } from "#src/core/base/assert.ts";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { BulkRequestBody, BulkResponse } from "#src/core/wire/bulk-codec.ts";
 import type { NodeHandle } from "#src/sim/cluster/node-handle.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";

@@ -1,6 +1,6 @@
 /** Draws the cluster, the queue and the faults of a queue run from its seed. */
 import { Random } from "#src/core/base/random.ts";
-import { QUEUE_INDEXES } from "#src/core/model/ring/index-definition.ts";
+import { QUEUE_INDEXES } from "#src/core/model/buckets/index-definition.ts";
 import type { SimulationOptions } from "#src/sim/cluster/settings.ts";
 import { type NemesisOptions, NO_FAULTS } from "../runner/nemesis.ts";
 

@@ -8,7 +8,7 @@ import type { StoreRows } from "#src/client/api/store.ts";
 import type { Backend, OutcomeCallback } from "#src/client/request/backend.ts";
 import type { Random } from "#src/core/base/random.ts";
 import { Layout } from "#src/core/model/ring/layout.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { type ClientRequest, isReadOnly } from "#src/core/protocol/requests.ts";
 import {
   type CallFailure,

@@ -11,7 +11,7 @@ import { GrammeError } from "#src/client/request/gramme-error.ts";
 import { toUserKey } from "#src/client/request/user-key.ts";
 import { hash32OfString } from "#src/core/base/hashes/hash.ts";
 import { Random } from "#src/core/base/random.ts";
-import { bucketOf } from "#src/core/model/ring/key.ts";
+import { bucketOf } from "#src/core/model/keys/key.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";
 import { Nemesis } from "../runner/nemesis.ts";
 import type { Finding } from "../runner/run.ts";

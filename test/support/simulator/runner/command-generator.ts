@@ -6,7 +6,7 @@
  * These two keys show which scripts have taken effect, and what each of them has seen.
  */
 import type { Random } from "#src/core/base/random.ts";
-import { plainKeyOf } from "#src/core/model/ring/key.ts";
+import { plainKeyOf } from "#src/core/model/keys/key.ts";
 import {
   type SimulatedCommand,
   type CommandEntry,

@@ -1,6 +1,6 @@
 /** The options of runs with commands (`workload.ts`): their buckets and their faults. */
 import { Random } from "#src/core/base/random.ts";
-import { PARTITION_KEY_PATH } from "#src/core/model/ring/index-definition.ts";
+import { PARTITION_KEY_PATH } from "#src/core/model/buckets/index-definition.ts";
 import { SECOND_BUCKET } from "#src/sim/cluster/commands.ts";
 import { RELIABLE_NETWORK } from "#src/sim/cluster/network.ts";
 import type { CommandOptions } from "./workload-options.ts";

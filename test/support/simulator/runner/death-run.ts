@@ -12,7 +12,7 @@
  * After each step, the cluster must become healthy, and every key must have its last value.
  */
 import { Random } from "#src/core/base/random.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { assessCluster } from "#src/core/node/reports/cluster-health.ts";
 import { HEALTHY } from "#src/core/node/condition.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";

@@ -15,9 +15,9 @@
  */
 import type { Random } from "#src/core/base/random.ts";
 import { compareDots } from "#src/core/model/causality/record.ts";
-import { bucketOf, type Key } from "#src/core/model/ring/key.ts";
+import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
 import { MOVED } from "#src/core/model/ring/changes/layout-change.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import type { ProbeGoal } from "./liveness-probe.ts";
 import { isSloppy } from "../checks/traffic/quorum-sizes.ts";

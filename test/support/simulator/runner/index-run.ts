@@ -8,12 +8,12 @@
  */
 import type { Random } from "#src/core/base/random.ts";
 import { utf8Encode } from "#src/core/base/utf8.ts";
-import type { BucketSettings } from "#src/core/model/ring/catalogue.ts";
-import { PARTITION_KEY_PATH } from "#src/core/model/ring/index-definition.ts";
-import { encodeEntry } from "#src/core/model/ring/index-entry.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { formatUserKey } from "#src/core/model/ring/tuple.ts";
+import type { BucketSettings } from "#src/core/model/buckets/catalogue.ts";
+import { PARTITION_KEY_PATH } from "#src/core/model/buckets/index-definition.ts";
+import { encodeEntry } from "#src/core/model/buckets/index-entry.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
+import { formatUserKey } from "#src/core/model/keys/tuple.ts";
 import { IndexPage, type IndexSelection } from "#src/core/protocol/index-page.ts";
 import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import type { Client } from "#src/sim/cluster/client.ts";

@@ -5,7 +5,7 @@
  * follow each version. Every other group is a few keys of one partition, and is used briefly.
  */
 import type { Random } from "#src/core/base/random.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import {

@@ -8,8 +8,8 @@
  *     cut-in-move         a node is cut off just when one has adopted a step of a layout change
  */
 import type { Random } from "#src/core/base/random.ts";
-import type { LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { LogMessage } from "#src/core/commit-log/messages.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 
 export const WINDOW_FAULTS = [

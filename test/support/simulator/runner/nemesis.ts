@@ -12,8 +12,8 @@
  * collected since then.
  */
 import type { Random } from "#src/core/base/random.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { NodeHandle } from "#src/sim/cluster/node-handle.ts";
 import type { Simulation } from "#src/sim/cluster/simulation.ts";
 import type { RestartKind } from "#src/sim/storage/model-identity.ts";

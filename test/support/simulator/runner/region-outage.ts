@@ -13,8 +13,8 @@
  * disk corruption in the fault phase.
  */
 import type { Random } from "#src/core/base/random.ts";
-import { bucketOf, type Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import type { Client } from "#src/sim/cluster/client.ts";

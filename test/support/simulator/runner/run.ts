@@ -22,7 +22,7 @@
 import { QueueWorkers } from "./queue-workers.ts";
 import { LivenessProbe, RETRY_AFTER_MS } from "./liveness-probe.ts";
 import { Random } from "#src/core/base/random.ts";
-import { headerKeyOf, type Key } from "#src/core/model/ring/key.ts";
+import { headerKeyOf, type Key } from "#src/core/model/keys/key.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import type { Checker, CheckerFactory } from "#src/sim/cluster/checker.ts";
 import type { Client } from "#src/sim/cluster/client.ts";
@@ -40,7 +40,7 @@ import { JournalReaders } from "./journal-run.ts";
 import { startRanges } from "./ordered-run.ts";
 import { RegionOutage } from "./region-outage.ts";
 import { HealthySubset } from "./healthy-subset.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { FaultKind } from "#src/sim/cluster/faults.ts";
 import type { OperationStatus } from "#src/sim/cluster/history.ts";
 import { Nemesis } from "./nemesis.ts";

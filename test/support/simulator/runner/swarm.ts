@@ -9,7 +9,7 @@
  * existing seeds draw for the others. Renaming a generator does.
  */
 import { Random } from "#src/core/base/random.ts";
-import { levelCount } from "#src/core/model/ring/level.ts";
+import { levelCount } from "#src/core/model/buckets/level.ts";
 import { LEASE_BLOCK } from "#src/core/model/causality/epoch-lease.ts";
 import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import type { Level } from "#src/core/protocol/requests.ts";

@@ -10,7 +10,7 @@
  * cluster is idle then.
  */
 import type { Random } from "#src/core/base/random.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { assessCluster, type ClusterHealth } from "#src/core/node/reports/cluster-health.ts";
 import { HEALTHY, type NodeCondition } from "#src/core/node/condition.ts";
 import { checkSafeToStop } from "#src/core/node/reports/safe-to-stop.ts";

@@ -15,10 +15,10 @@
 import { SLICE_ROWS } from "../../../base/background-scheduler.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { targetOf } from "../../../model/ring/changes/bucket-move.ts";
-import type { BucketMove } from "../../../model/ring/catalogue.ts";
-import { type Key, kindOf } from "../../../model/ring/key.ts";
+import type { BucketMove } from "../../../model/buckets/catalogue.ts";
+import { type Key, kindOf } from "../../../model/keys/key.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
-import type { NodeId } from "../../../model/ring/node-id.ts";
+import type { NodeId } from "../../../model/node-id.ts";
 import { DAMAGED, type RowAddress } from "../../../storage/engine.ts";
 import { isDeadRow, recordBytesOf } from "../../../storage/row.ts";
 import type { BlockRow } from "../../../stream/block.ts";

@@ -11,9 +11,9 @@ import {
   withMoveStage,
   withMoveSwitched,
 } from "../../../model/ring/changes/bucket-move.ts";
-import type { BucketMove, MoveFailure } from "../../../model/ring/catalogue.ts";
+import type { BucketMove, MoveFailure } from "../../../model/buckets/catalogue.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
-import type { NodeId } from "../../../model/ring/node-id.ts";
+import type { NodeId } from "../../../model/node-id.ts";
 import { STALL_MS } from "./bucket-mover.ts";
 import type { MoveReport } from "../messages.ts";
 import type { RebalanceDeps } from "../rebalance-deps.ts";

@@ -7,15 +7,15 @@
  *     fenced    ready when all rows are sent, if every write was in the rows at the fence
  */
 import type { Instant } from "../../../base/instant.ts";
-import { allVoters } from "../../../consensus/paxos/joint-quorum.ts";
+import { allVoters } from "../../register/joint-quorum.ts";
 import {
   becomesLinearizable,
   type CallFences,
   targetOf,
 } from "../../../model/ring/changes/bucket-move.ts";
-import type { BucketMove } from "../../../model/ring/catalogue.ts";
-import { bucketOf, type Key } from "../../../model/ring/key.ts";
-import type { NodeId } from "../../../model/ring/node-id.ts";
+import type { BucketMove } from "../../../model/buckets/catalogue.ts";
+import { bucketOf, type Key } from "../../../model/keys/key.ts";
+import type { NodeId } from "../../../model/node-id.ts";
 import type { RowAddress } from "../../../storage/engine.ts";
 import type { PushJob } from "../../../stream/push.ts";
 import type { PushSink } from "../../../stream/pushes.ts";

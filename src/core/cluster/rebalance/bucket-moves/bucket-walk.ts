@@ -1,5 +1,5 @@
 /** Lists the local rows of one bucket in some partitions, a slice at a time. */
-import { keyspace } from "../../../model/ring/key.ts";
+import { keyspace } from "../../../model/keys/key.ts";
 import type { RowAddress, ScanPosition } from "../../../storage/engine.ts";
 import type { RowStore } from "../row-store.ts";
 

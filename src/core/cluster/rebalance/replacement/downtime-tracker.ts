@@ -3,7 +3,7 @@
  * without the member where that is safe. The timeout is counted once per member, not per partition.
  */
 import type { Instant } from "../../../base/instant.ts";
-import type { NodeId } from "../../../model/ring/node-id.ts";
+import type { NodeId } from "../../../model/node-id.ts";
 
 export class DowntimeTracker {
   readonly #thresholdMs: number;

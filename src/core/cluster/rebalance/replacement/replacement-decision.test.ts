@@ -5,7 +5,7 @@ import { withMaintenance, withPause } from "../../../model/ring/changes/change-s
 import { createStrategy } from "../../../model/ring/placement/create-strategy.ts";
 import { stepTowards, targetLayoutOf } from "../../../model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
-import { nodeId, nodeOf } from "../../../model/ring/node-id.ts";
+import { nodeId, nodeOf } from "../../../model/node-id.ts";
 import type { NodeSpec } from "../../../model/ring/node-layout.ts";
 import { planLayout } from "../../../model/ring/placement/placement.ts";
 import { readLayout, writeLayout } from "../../../protocol/layout-codec.ts";

@@ -10,7 +10,7 @@ import { formatCount } from "../../../base/format-count.ts";
 import { withReplaced } from "../../../model/ring/changes/change-steps.ts";
 import { stepTowards, targetLayoutOf } from "../../../model/ring/placement/desired-layout.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
-import { formatNames, type NodeId, nodeName, nodeOf } from "../../../model/ring/node-id.ts";
+import { formatNames, type NodeId, nodeName, nodeOf } from "../../../model/node-id.ts";
 import type { NodeSpec } from "../../../model/ring/node-layout.ts";
 import { ownReplicas } from "../../../model/ring/regions.ts";
 import { zonesOf } from "../../../model/ring/placement/zones.ts";

@@ -7,7 +7,7 @@
  */
 import type { Instant } from "../../../base/instant.ts";
 import { type Layout, LAYOUT_NODES_MAX } from "../../../model/ring/layout.ts";
-import { type NodeId, nodeOf } from "../../../model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../../model/node-id.ts";
 import type { NodeSpec } from "../../../model/ring/node-layout.ts";
 import type { Standby, StandbyNode } from "../admin.ts";
 import type { SurveyReport, SurveyRequest } from "../messages.ts";

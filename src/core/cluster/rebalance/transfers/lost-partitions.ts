@@ -8,7 +8,7 @@
  *     the replicas restart in turn   this node has seen a replica that had the whole partition
  *     they are all down at once      a member has seen this node's earlier boot
  */
-import type { NodeId } from "../../../model/ring/node-id.ts";
+import type { NodeId } from "../../../model/node-id.ts";
 import type { RebalanceDeps } from "../rebalance-deps.ts";
 
 export class LostPartitions {

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "../../../model/ring/placement/balanced-placement.ts";
-import { type Key, keyOf } from "../../../model/ring/key.ts";
+import { type Key, keyOf } from "../../../model/keys/key.ts";
 import { Layout } from "../../../model/ring/layout.ts";
-import { nodeId } from "../../../model/ring/node-id.ts";
+import { nodeId } from "../../../model/node-id.ts";
 import { planLayout } from "../../../model/ring/placement/placement.ts";
 import { DEFAULT_LAYOUT_CONFIG } from "../layout-config.ts";
 import { PartitionCleanup, type PartitionCleanupDeps } from "./partition-cleanup.ts";

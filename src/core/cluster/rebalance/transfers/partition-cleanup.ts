@@ -20,7 +20,7 @@
 import { type BackgroundJob, RECORD_ROWS } from "../../../base/background-scheduler.ts";
 import type { Instant } from "../../../base/instant.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
-import type { NodeId } from "../../../model/ring/node-id.ts";
+import type { NodeId } from "../../../model/node-id.ts";
 import { PartitionCursor } from "../../../storage/partition-cursor.ts";
 import type { StaleRowsAck } from "../messages.ts";
 import type { PartTimer, RebalanceDeps } from "../rebalance-deps.ts";

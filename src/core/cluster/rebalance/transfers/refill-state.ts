@@ -11,7 +11,7 @@
  * After the bitmap, the row lists the skipped replicas, each followed by a space.
  */
 import { utf8Decode, utf8Encode } from "../../../base/utf8.ts";
-import type { NodeId } from "../../../model/ring/node-id.ts";
+import type { NodeId } from "../../../model/node-id.ts";
 import type { SystemRows } from "../system-rows.ts";
 
 const ROW = "incomplete";

@@ -14,9 +14,9 @@
  */
 import type { Instant } from "../../../base/instant.ts";
 import { fromBinary } from "../../../base/utf8.ts";
-import type { Key } from "../../../model/ring/key.ts";
+import type { Key } from "../../../model/keys/key.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
-import { type NodeId, nodeOf } from "../../../model/ring/node-id.ts";
+import { type NodeId, nodeOf } from "../../../model/node-id.ts";
 import type { RefillRequest, RefillResponse } from "../messages.ts";
 import type { PartTimer, RebalanceDeps } from "../rebalance-deps.ts";
 import { LostPartitions } from "./lost-partitions.ts";

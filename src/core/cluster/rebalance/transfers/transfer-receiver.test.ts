@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Layout } from "../../../model/ring/layout.ts";
-import { type NodeId, nodeId } from "../../../model/ring/node-id.ts";
+import { type NodeId, nodeId } from "../../../model/node-id.ts";
 import { balancedPlacement } from "../../../model/ring/placement/balanced-placement.ts";
 import { planLayout } from "../../../model/ring/placement/placement.ts";
 import { DEFAULT_LAYOUT_CONFIG } from "../layout-config.ts";

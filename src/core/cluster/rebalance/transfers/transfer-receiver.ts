@@ -11,7 +11,7 @@ import { ByteReader, ByteWriter } from "../../../base/bytes.ts";
 import type { Instant } from "../../../base/instant.ts";
 import { TRANSFERRING } from "../../../model/ring/changes/layout-change.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
-import type { NodeId } from "../../../model/ring/node-id.ts";
+import type { NodeId } from "../../../model/node-id.ts";
 import { Transfer, type TransferDeps } from "./transfer.ts";
 import type { FenceResponse } from "../messages.ts";
 import type { PartTimer, RebalanceDeps } from "../rebalance-deps.ts";

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { balancedPlacement } from "../../../model/ring/placement/balanced-placement.ts";
-import { keyOf } from "../../../model/ring/key.ts";
+import { keyOf } from "../../../model/keys/key.ts";
 import { Layout } from "../../../model/ring/layout.ts";
-import { nodeId } from "../../../model/ring/node-id.ts";
+import { nodeId } from "../../../model/node-id.ts";
 import { planLayout } from "../../../model/ring/placement/placement.ts";
 import { keyHash, MerkleTree } from "../../../storage/merkle-tree.ts";
 import { NO_CURSOR } from "../../../storage/page-reader.ts";

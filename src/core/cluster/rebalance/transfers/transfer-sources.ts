@@ -16,7 +16,7 @@
  */
 import { survivorsOf } from "../../../model/ring/changes/layout-change.ts";
 import type { Layout } from "../../../model/ring/layout.ts";
-import type { NodeId } from "../../../model/ring/node-id.ts";
+import type { NodeId } from "../../../model/node-id.ts";
 
 export interface TransferSources {
   /** The nodes that must all be read. */

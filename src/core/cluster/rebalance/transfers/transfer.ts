@@ -20,8 +20,8 @@
  */
 import type { BackgroundJob } from "../../../base/background-scheduler.ts";
 import type { Instant } from "../../../base/instant.ts";
-import type { Key } from "../../../model/ring/key.ts";
-import type { NodeId } from "../../../model/ring/node-id.ts";
+import type { Key } from "../../../model/keys/key.ts";
+import type { NodeId } from "../../../model/node-id.ts";
 import { keyHash, leafOf } from "../../../storage/merkle-tree.ts";
 import { LEAVES } from "../../../storage/merkle-shape.ts";
 import { NO_CURSOR } from "../../../storage/page-reader.ts";

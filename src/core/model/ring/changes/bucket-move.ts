@@ -19,8 +19,8 @@ import {
   KIND_SETTINGS,
   type KindSettings,
   type MoveFailure,
-} from "../catalogue.ts";
-import { type Key, keyspace } from "../key.ts";
+} from "../../buckets/catalogue.ts";
+import { type Key, keyspace } from "../../keys/key.ts";
 import { Layout } from "../layout.ts";
 import { movesKeys, partitionFor } from "../groups.ts";
 

@@ -10,7 +10,7 @@ import {
 } from "./change-steps.ts";
 import { DRAINING, TRANSFERRING, MOVED, type MoveStage, WAITING } from "./layout-change.ts";
 import { Layout } from "../layout.ts";
-import { nodeId, type NodeId } from "../node-id.ts";
+import { nodeId, type NodeId } from "../../node-id.ts";
 import { planLayout } from "../placement/placement.ts";
 
 const [A, B, D] = ["a", "b", "d"].map(nodeId) as [NodeId, NodeId, NodeId];

@@ -11,12 +11,12 @@
  */
 import { assert } from "../../../base/assert.ts";
 import { needsMove, withMoveCanceled, withMoveStarted } from "./bucket-move.ts";
-import { type BucketSettingsChange, Catalogue } from "../catalogue.ts";
+import { type BucketSettingsChange, Catalogue } from "../../buckets/catalogue.ts";
 import type { LayoutChange, MoveStage, PartitionMove } from "./layout-change.ts";
 import { DRAINING, holdersOf, MOVED, survivorsOf, TRANSFERRING, WAITING } from "./layout-change.ts";
 import type { LayoutNode } from "../layout.ts";
 import { Layout, LAYOUT_NODES_MAX, layoutFrom } from "../layout.ts";
-import type { NodeId } from "../node-id.ts";
+import type { NodeId } from "../../node-id.ts";
 import type { LayoutVoters } from "../voters.ts";
 
 /** The members and owners that a change leads to. */

@@ -19,7 +19,7 @@
  * An operator may declare leaving members lost. Where the other old owners are not a majority, they
  * then become the only old owners, and quorums are counted among them.
  */
-import type { NodeId } from "../node-id.ts";
+import type { NodeId } from "../../node-id.ts";
 import type { Replication } from "../regions.ts";
 
 export const WAITING = 0;

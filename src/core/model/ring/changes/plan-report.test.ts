@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Layout, type LayoutNode } from "../layout.ts";
-import { nodeId } from "../node-id.ts";
+import { nodeId } from "../../node-id.ts";
 import { planReport } from "./plan-report.ts";
 import { targetLayoutOf, planChange } from "../placement/desired-layout.ts";
 

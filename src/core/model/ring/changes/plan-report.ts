@@ -6,7 +6,7 @@
  */
 import { balanceOf } from "../placement/balance.ts";
 import type { Layout, LayoutNode } from "../layout.ts";
-import type { NodeId } from "../node-id.ts";
+import type { NodeId } from "../../node-id.ts";
 import { nodeLayoutOf } from "../node-layout.ts";
 import { movement } from "../placement/placement.ts";
 import { inRegion, type Region, regionsOf } from "../regions.ts";

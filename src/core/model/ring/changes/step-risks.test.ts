@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Layout } from "../layout.ts";
-import { nodeId } from "../node-id.ts";
+import { nodeId } from "../../node-id.ts";
 import { stepRisks } from "./step-risks.ts";
 
 /**

@@ -11,7 +11,7 @@
  * its own owners, and its zones are named like "eu/a".
  */
 import type { Layout, LayoutNode } from "../layout.ts";
-import type { NodeId } from "../node-id.ts";
+import type { NodeId } from "../../node-id.ts";
 import { locationOf } from "../regions.ts";
 
 export interface StepRisk {

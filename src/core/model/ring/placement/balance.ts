@@ -1,6 +1,6 @@
 /** Measures how evenly a layout distributes its partitions, relative to node weights. */
 import type { Layout } from "../layout.ts";
-import type { NodeId } from "../node-id.ts";
+import type { NodeId } from "../../node-id.ts";
 
 export interface NodeLoad {
   /**

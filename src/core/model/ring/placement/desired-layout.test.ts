@@ -4,7 +4,7 @@ import { balancedPlacement } from "./balanced-placement.ts";
 import { startChange, completeChange, withStages } from "../changes/change-steps.ts";
 import { MOVED, type MoveStage } from "../changes/layout-change.ts";
 import { Layout, type LayoutNode } from "../layout.ts";
-import { nodeId } from "../node-id.ts";
+import { nodeId } from "../../node-id.ts";
 import { planLayout } from "./placement.ts";
 import { targetLayoutOf, matchesTarget, type TargetLayout, planChange } from "./desired-layout.ts";
 import { checkZones } from "./zones.ts";

@@ -9,7 +9,7 @@
  */
 import { withLost, withTarget } from "../changes/change-steps.ts";
 import type { Layout } from "../layout.ts";
-import { type NodeId, nodeName, nodeOf } from "../node-id.ts";
+import { type NodeId, nodeName, nodeOf } from "../../node-id.ts";
 import { type NodeSpec, nodesOf } from "../node-layout.ts";
 import { planLayout } from "./placement.ts";
 import {

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { fairShares } from "./fair-shares.ts";
 import type { LayoutNode } from "../layout.ts";
-import { nodeId } from "../node-id.ts";
+import { nodeId } from "../../node-id.ts";
 import { zonesOf } from "./zones.ts";
 import { scaled } from "../../../base/sweep-size.fixture.ts";
 

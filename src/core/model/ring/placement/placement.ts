@@ -14,7 +14,7 @@ import { assert } from "../../../base/assert.ts";
 import { Assignment } from "./assignment.ts";
 import { chooseCoordinators } from "../coordinators.ts";
 import { checkLayoutHeader, checkOwnerCount, Layout, type LayoutNode } from "../layout.ts";
-import { type NodeId, workerId, workerOf } from "../node-id.ts";
+import { type NodeId, workerId, workerOf } from "../../node-id.ts";
 import { nodeLayoutOf, membersOf, type NodeSpec } from "../node-layout.ts";
 import { ownerCount, regionsOf, type Replication } from "../regions.ts";
 import { declaredGrouped, type GroupedBucket } from "../groups.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Layout, type LayoutNode } from "../layout.ts";
-import { nodeId } from "../node-id.ts";
+import { nodeId } from "../../node-id.ts";
 import { checkZones, zonesOf } from "./zones.ts";
 
 /** Creates one node per letter, with that letter as its zone. */

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { GrammeError } from "../../../../client/request/gramme-error.ts";
 import { type Part, partsBytes } from "../../../../core/model/crdt/part.ts";
 import { CLAIM, CLAIM_MS, hasOnlyClaims, RELEASE } from "../../../../core/commands/list-claims.ts";
-import type { Key } from "../../../../core/model/ring/key.ts";
+import type { Key } from "../../../../core/model/keys/key.ts";
 import { isTransient } from "../../session/blocked-clients.ts";
 import type { Task } from "../../tasks/task.ts";
 import type { DataSession } from "../../session/data-session.ts";

@@ -10,7 +10,7 @@ import {
   prefixBounds,
   USER_KEY_BYTES_MAX,
   userKeyOf,
-} from "../../../../core/model/ring/key.ts";
+} from "../../../../core/model/keys/key.ts";
 import { RANGE_END, RANGE_ROWS_MAX } from "../../../../core/protocol/range.ts";
 import type { KeyWithType, ListedKeys } from "../../../../core/protocol/transaction.ts";
 import type { CommandArgs } from "../../resp/command-reader.ts";

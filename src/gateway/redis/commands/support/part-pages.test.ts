@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { GrammeError } from "../../../../client/request/gramme-error.ts";
-import { keyOf } from "../../../../core/model/ring/key.ts";
+import { keyOf } from "../../../../core/model/keys/key.ts";
 import type { Keyspace } from "../../session/keyspace.ts";
 import { shortenSlices } from "../../tasks/short-slices.fixture.ts";
 import { allOf, inPages, PartPages } from "./part-pages.ts";

@@ -11,7 +11,7 @@ import type { Part } from "../../../../core/model/crdt/part.ts";
 import type { DataType } from "../../../../core/model/crdt/data-type.ts";
 import { PAGE_PARTS_MAX } from "../../../../core/model/crdt/part-pages.ts";
 import type { PartRange } from "../../../../core/model/crdt/part-range.ts";
-import type { Key } from "../../../../core/model/ring/key.ts";
+import type { Key } from "../../../../core/model/keys/key.ts";
 import { CommandFailure } from "../../../../core/commands/command-failure.ts";
 import { REPLY_BYTES_MAX } from "../../resp/reply-size.ts";
 import type { Keyspace } from "../../session/keyspace.ts";

@@ -7,7 +7,7 @@ import { BTree } from "../../../../core/base/b-tree.ts";
 import { bytesEqual } from "../../../../core/base/bytes.ts";
 import type { Part } from "../../../../core/model/crdt/part.ts";
 import type { DataType } from "../../../../core/model/crdt/data-type.ts";
-import type { Key } from "../../../../core/model/ring/key.ts";
+import type { Key } from "../../../../core/model/keys/key.ts";
 import { inPages, loaded, type Pages, PartPages } from "./part-pages.ts";
 import { pause, type Task } from "../../tasks/task.ts";
 import { CLEAR, CLEAR_IF_UNCHANGED } from "../../../../core/commands/keys.ts";

@@ -8,7 +8,7 @@ import { redisKey } from "../../session/redis-key.ts";
 import { BTree } from "../../../../core/base/b-tree.ts";
 import type { DataType } from "../../../../core/model/crdt/data-type.ts";
 import { scoreOf } from "../../../../core/model/crdt/score.ts";
-import type { Key } from "../../../../core/model/ring/key.ts";
+import type { Key } from "../../../../core/model/keys/key.ts";
 import type { CommandArgs } from "../../resp/command-reader.ts";
 import { CommandFailure } from "../../../../core/commands/command-failure.ts";
 import { WRONG_TYPE } from "../../resp/redis-error.ts";

@@ -23,9 +23,9 @@ import {
   EMPTY_RECORD,
   REGISTER,
 } from "#src/core/model/causality/record.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
-import { formatUserKey } from "#src/core/model/ring/tuple.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
+import { formatUserKey } from "#src/core/model/keys/tuple.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { rowsOf } from "#src/core/protocol/messages.ts";
 import type { RangeResult } from "#src/core/protocol/range.ts";

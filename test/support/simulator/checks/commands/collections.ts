@@ -12,8 +12,8 @@
  * passed, or a write of another type, can hide any part until a delete has followed it.
  */
 import { hasMarker } from "#src/core/model/crdt/data-type.ts";
-import { headerKeyOf, type Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { headerKeyOf, type Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { decodeRow, rowDigest } from "#src/core/storage/row.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import {

@@ -1,5 +1,5 @@
 /** What the checkers of commands share. No command spans two groups, so each is checked alone. */
-import { headerKeyOf, type Key } from "#src/core/model/ring/key.ts";
+import { headerKeyOf, type Key } from "#src/core/model/keys/key.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";
 import { type CommandEntry, groupOf } from "#src/sim/cluster/commands.ts";

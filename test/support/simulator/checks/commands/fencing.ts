@@ -9,7 +9,7 @@
  * Applies within one boot of each node: a restarted node learns about its peers again, and a
  * restored disk may hold an older layout.
  */
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { CoreEvent } from "#src/core/node/events.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import type { Hello } from "#src/core/protocol/messages.ts";

@@ -9,8 +9,8 @@
  */
 import { utf8Decode } from "#src/core/base/utf8.ts";
 import { orderedParts } from "#src/core/model/crdt/stored-parts.ts";
-import { bucketOf, chunkPrefix, type Key, headerKeyOf } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { bucketOf, chunkPrefix, type Key, headerKeyOf } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { decodeRow } from "#src/core/storage/row.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { keyIn } from "#src/sim/cluster/clients.ts";

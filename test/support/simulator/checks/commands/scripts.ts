@@ -13,8 +13,8 @@
  *   coordinator whose full disk has rejected its own writes.
  */
 import { partPath } from "#src/core/model/crdt/data-type.ts";
-import { headerKeyOf } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { headerKeyOf } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { type Message, unbatched } from "#src/core/node/messages.ts";
 import { rowsOf } from "#src/core/protocol/messages.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";

@@ -2,12 +2,12 @@
  * Checker `log-entries`: the chosen entries of a commit log form one sequence that no leader and no
  * layout can contradict, and only those entries reach the rows.
  */
-import { groupsOf, type LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
+import { groupsOf, type LogMessage } from "#src/core/commit-log/messages.ts";
 import { decodeRecord } from "#src/core/model/causality/record-codec.ts";
 import type { Dot } from "#src/core/model/causality/record.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { RowWrite } from "#src/core/storage/engine.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import { recordOf } from "../storage/stored-records.ts";

@@ -7,12 +7,12 @@
  * A direct commit has no chosen reply. It needs a local call on the only member, and a token that
  * a durable entry has reserved.
  */
-import type { LogMessage } from "#src/core/replication/coordinator/log/messages.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { LogMessage } from "#src/core/commit-log/messages.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { boundToKeys, type CallId } from "#src/core/protocol/call-id.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
 import type { ClientRequest } from "#src/core/protocol/requests.ts";
-import { DIRECT_TOKENS } from "#src/core/replication/coordinator/log/direct-commits.ts";
+import { DIRECT_TOKENS } from "#src/core/commit-log/direct-commits.ts";
 import type { CheckerFactory, RunView } from "#src/sim/cluster/checker.ts";
 import { LogChecker } from "./log-checker.ts";
 import {

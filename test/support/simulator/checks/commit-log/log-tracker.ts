@@ -6,15 +6,11 @@
  * acceptances of a quorum while its ballot is current, because no node may act on it earlier.
  */
 import { ByteReader } from "#src/core/base/bytes.ts";
-import { readLog } from "#src/core/replication/coordinator/log/log-store.ts";
-import type { PartitionLog } from "#src/core/replication/coordinator/log/log-store.ts";
-import type {
-  LogEntry,
-  LogMessage,
-  LogTail,
-} from "#src/core/replication/coordinator/log/messages.ts";
+import { readLog } from "#src/core/commit-log/log-store.ts";
+import type { PartitionLog } from "#src/core/commit-log/log-store.ts";
+import type { LogEntry, LogMessage, LogTail } from "#src/core/commit-log/messages.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Ballot } from "#src/core/protocol/ballot.ts";
 import { type CallId, readCallId } from "#src/core/protocol/call-id.ts";
 import { type RowWrite, LOG_PARTITION } from "#src/core/storage/engine.ts";

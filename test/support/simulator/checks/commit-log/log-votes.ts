@@ -2,9 +2,9 @@
  * Checker `log-votes`: an acceptor of the commit log reports only votes that it may give and that
  * are durable, and keeps every vote on which a quorum rests, even through the loss of its disk.
  */
-import type { LogMessage, LogTail } from "#src/core/replication/coordinator/log/messages.ts";
+import type { LogMessage, LogTail } from "#src/core/commit-log/messages.ts";
 import { decodeRecord } from "#src/core/model/causality/record-codec.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Ballot } from "#src/core/protocol/ballot.ts";
 import type { CheckerFactory } from "#src/sim/cluster/checker.ts";
 import { recordOf } from "../storage/stored-records.ts";

@@ -21,8 +21,8 @@
  */
 import type { CausalContext } from "#src/core/model/causality/context.ts";
 import { descends } from "#src/core/model/causality/context.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import type { HistoryEntry } from "#src/sim/cluster/history.ts";
 import { BaseChecker } from "../base-checker.ts";

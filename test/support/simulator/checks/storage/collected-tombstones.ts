@@ -11,7 +11,7 @@ import {
   EMPTY_CONTEXT,
   joinContexts,
 } from "#src/core/model/causality/context.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { Observer } from "#src/sim/cluster/observer.ts";
 
 export class CollectedTombstones {

@@ -11,7 +11,7 @@
 import { bytesEqual } from "#src/core/base/bytes.ts";
 import { sameContext } from "#src/core/model/causality/context.ts";
 import type { CausalRecord } from "#src/core/model/causality/record.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "../base-checker.ts";
 import { recordOf, sameDot, valueOf } from "./stored-records.ts";

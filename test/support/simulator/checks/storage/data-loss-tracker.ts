@@ -17,9 +17,9 @@
  * though it was read.
  */
 import { assert } from "#src/core/base/assert.ts";
-import { headerKeyOf, type Key } from "#src/core/model/ring/key.ts";
+import { headerKeyOf, type Key } from "#src/core/model/keys/key.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { CoreEvent } from "#src/core/node/events.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";
 import type { FaultKind } from "#src/sim/cluster/faults.ts";

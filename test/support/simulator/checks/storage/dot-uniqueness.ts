@@ -16,8 +16,8 @@
 import { bytesEqual } from "#src/core/base/bytes.ts";
 import { formatActor } from "#src/core/model/causality/actor.ts";
 import type { Dot } from "#src/core/model/causality/record.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "../base-checker.ts";
 import { ConflictedPuts } from "../conflicted-puts.ts";

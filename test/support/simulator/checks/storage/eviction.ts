@@ -10,8 +10,8 @@
  * apply if a node loses its disk before the tombstone has reached all replicas.
  */
 import { type CausalContext, contains, descends } from "#src/core/model/causality/context.ts";
-import { bucketOf, type Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import { bucketOf, type Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { RowWrite } from "#src/core/storage/engine.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "../base-checker.ts";

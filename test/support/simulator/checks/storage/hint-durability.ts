@@ -14,8 +14,8 @@
  * can be stored just as the tombstone is collected, and the target then removes the delivered copy.
  */
 import { descends, EMPTY_CONTEXT } from "#src/core/model/causality/context.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { RowWrite } from "#src/core/storage/engine.ts";
 import { DAMAGED } from "#src/core/storage/engine.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";

@@ -6,7 +6,7 @@ import { formatActor } from "#src/core/model/causality/actor.ts";
 import { compareTimes } from "#src/core/model/causality/hybrid-time.ts";
 import { type CausalRecord, type Dot, EXPIRING } from "#src/core/model/causality/record.ts";
 import { expiryOf, isValue, registerTime } from "#src/core/model/causality/register.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";
 import type { Observer } from "#src/sim/cluster/observer.ts";
 import { observeSentRows } from "./sent-rows.ts";

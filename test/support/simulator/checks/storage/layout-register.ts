@@ -24,13 +24,13 @@ import { LAYOUT_PARTITION } from "#src/core/cluster/rebalance/system-rows.ts";
 import {
   type AcceptorState,
   decodeAcceptorState,
-} from "#src/core/consensus/paxos/acceptor-state.ts";
-import { decodeEnvelope } from "#src/core/consensus/paxos/envelope.ts";
-import type { Accept, Accepted, Promised } from "#src/core/consensus/paxos/messages.ts";
+} from "#src/core/cluster/register/acceptor-state.ts";
+import { decodeEnvelope } from "#src/core/cluster/register/envelope.ts";
+import type { Accept, Accepted, Promised } from "#src/core/cluster/register/messages.ts";
 import { type ActorId, sameIdentity } from "#src/core/model/causality/actor.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Message } from "#src/core/node/messages.ts";
 import { type Ballot, isHigherBallot, isSameBallot } from "#src/core/protocol/ballot.ts";
 import type { RowWrite } from "#src/core/storage/engine.ts";

@@ -17,7 +17,7 @@
  */
 import { formatActor } from "#src/core/model/causality/actor.ts";
 import type { NodeIdentity } from "#src/core/cluster/identity/identity.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "../base-checker.ts";
 

@@ -18,9 +18,9 @@
  * its writes.
  */
 import type { CausalRecord } from "#src/core/model/causality/record.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { CoreEvent } from "#src/core/node/events.ts";
 import type { RowWrite } from "#src/core/storage/engine.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";

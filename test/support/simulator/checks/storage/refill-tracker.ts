@@ -7,8 +7,8 @@
  *
  * A damaged row counts, and so does a layout change that skips an old owner.
  */
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { CoreEvent } from "#src/core/node/events.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";
 import type { Observer } from "#src/sim/cluster/observer.ts";

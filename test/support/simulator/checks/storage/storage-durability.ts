@@ -20,8 +20,8 @@
  */
 import { bytesEqual } from "#src/core/base/bytes.ts";
 import type { Instant } from "#src/core/base/instant.ts";
-import type { Key } from "#src/core/model/ring/key.ts";
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import { type RowRead, type RowWrite, DAMAGED } from "#src/core/storage/engine.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import type { FaultKind } from "#src/sim/cluster/faults.ts";

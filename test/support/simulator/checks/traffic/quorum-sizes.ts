@@ -2,7 +2,7 @@
  * Converts consistency levels to node counts for the checkers. This deliberately duplicates the
  * core's logic, because a checker that reused it would share its bugs.
  */
-import type { Key } from "#src/core/model/ring/key.ts";
+import type { Key } from "#src/core/model/keys/key.ts";
 import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import type { Level } from "#src/core/protocol/requests.ts";
 import type { RunView } from "#src/sim/cluster/checker.ts";

@@ -10,7 +10,7 @@
  *
  * Applies always.
  */
-import type { NodeId } from "#src/core/model/ring/node-id.ts";
+import type { NodeId } from "#src/core/model/node-id.ts";
 import type { Checker, RunView } from "#src/sim/cluster/checker.ts";
 import { BaseChecker } from "../base-checker.ts";
 

@@ -1,0 +1,63 @@
+/** What the leaders and the recovery of the commit logs use of their node. */
+import type { DeadlineWheel } from "../base/deadlines.ts";
+import type { Instant } from "../base/instant.ts";
+import type { Random } from "../base/random.ts";
+import type { Layout } from "../model/ring/layout.ts";
+import type { NodeId } from "../model/node-id.ts";
+import type { RowDelta } from "../protocol/messages.ts";
+import type { PartitionRoot } from "./partition-root.ts";
+import type { PendingRows } from "./pending-rows.ts";
+import type { PromptPeers, ResendLimit } from "./voters.ts";
+import type { LogAcceptor, Refusal } from "./acceptor.ts";
+import type { DirectCommits } from "./direct-commits.ts";
+import type { LogStore } from "./log-store.ts";
+import type { AcceptorRequest, LogMessage } from "./messages.ts";
+import type { StoredReplies } from "./stored-replies.ts";
+
+export interface LogEnv {
+  readonly self: NodeId;
+  /** This boot's part of its ballots. */
+  readonly proposer: number;
+  /** Whether this node loses its logs at every restart. */
+  readonly isVolatile: boolean;
+  /** See `CollectionsConfig.sliceRows`. */
+  readonly sliceRows: number;
+  readonly store: LogStore;
+  readonly acceptor: LogAcceptor;
+  readonly replies: StoredReplies;
+  readonly direct: DirectCommits;
+  readonly pending: PendingRows;
+  readonly promptPeers: PromptPeers;
+  readonly resends: ResendLimit;
+  readonly deadlines: DeadlineWheel;
+  readonly random: Random;
+  readonly layout: () => Layout;
+  /** It is true for this node itself. */
+  readonly isUp: (node: NodeId) => boolean;
+  readonly gcEpoch: () => number;
+  readonly wallMs: () => number;
+  /** Returns the stamp for an entry that is proposed now. See `JournalEntry.stamp`. */
+  readonly stamp: (now: Instant) => number;
+  /** Whether this node's votes on the partition count. */
+  readonly canVote: (partition: number) => boolean;
+  readonly rootOf: (partition: number) => PartitionRoot;
+  /** Sends the message at the end of the tick. */
+  readonly send: (to: NodeId, message: LogMessage) => void;
+  /** Passes a request to this node's own acceptor. Its response arrives like that of a peer. */
+  readonly askSelf: (now: Instant, request: AcceptorRequest) => Refusal | undefined;
+  /** Runs the task at the end of the tick, so that it can serve all of its requests. */
+  readonly defer: (task: (now: Instant) => void) => void;
+  /** Keeps the rows of a chosen entry for a holder that is down. */
+  readonly storeHint: (now: Instant, rows: readonly RowDelta[], target: NodeId) => void;
+  /** Reports that this node's disk could not store an entry or its rows. */
+  readonly onFull: (now: Instant) => void;
+}
+
+/**
+ * Most owners of a partition have lost its log, or one was removed before it could respond. This
+ * node continues from what the others have, so acknowledged writes may be lost.
+ */
+export interface LogReset {
+  readonly kind: "log-reset";
+  readonly partition: number;
+}

@@ -1,0 +1,122 @@
+/**
+ * Dynamo's get, as in sections 4.5 and 4.6 of the paper. Any replica of the key coordinates it.
+ *
+ *     1. ask R nodes   2. merge their versions   3. return the siblings   4. repair stale replicas
+ *
+ * With strict quorums and R + W > N, one of the R replicas has each acknowledged write. A sloppy
+ * quorum gives that up to stay available: it misses a write that only other nodes have.
+ *
+ * `reads/` has the messages and timers, which all quorum reads share. A write that depends on the
+ * key's value begins with the first two steps. Under load, `fast-path.ts` runs the gets whose
+ * replicas agree.
+ */
+import type { Instant } from "../base/instant.ts";
+import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
+import type { NodeId } from "../model/node-id.ts";
+import { hintRead } from "../protocol/messages.ts";
+import type { CoordinatorEnv } from "../quorum/env.ts";
+import { FallbackSelector } from "../quorum/fallback-selector.ts";
+import { type AdmittedRequest, remainingMs } from "../quorum/operation.ts";
+import { valueOutcome } from "../quorum/reads/read-outcomes.ts";
+import { RecordRead, type StartedRead } from "../quorum/reads/record-read.ts";
+import { SessionRead } from "./session-read.ts";
+
+export class DynamoRead extends RecordRead {
+  #fallbacks: FallbackSelector | undefined = undefined;
+  /** The versions that fallbacks have returned. */
+  #hinted: CausalRecord = EMPTY_RECORD;
+
+  /**
+   * Step 1: The local row is the first response. The paper asks all other replicas, but the R − 1
+   * fastest suffice while they respond. Each gets the digest of the local row, and returns its own
+   * row only if that differs. This runs again whenever a node fails to respond.
+   *
+   * A fallback takes the place only of a replica that is unreachable. One that is slow, refilling
+   * or damaged can still be reached, so the read waits for it or fails.
+   */
+  protected override ask(now: Instant): void {
+    const isEnough = this.askReplicas(now);
+    if (isEnough || !this.mayCountFallbacks) return;
+    for (let replica = 0; replica < this.tracker.replicaCount; replica++) {
+      if (this.isLacking(replica) && this.isUnreachable(replica)) this.#askFallback(now, replica);
+    }
+  }
+
+  /** All nodes order the fallbacks of a key alike, so a read looks where the hints have gone. */
+  #askFallback(now: Instant, replica: number): void {
+    const { env, admitted } = this;
+    const fallback = (this.#fallbacks ??= new FallbackSelector(env, admitted)).nextInOrder(replica);
+    if (fallback === undefined) return;
+    const { id, epoch, replicas, rowId } = admitted;
+    const leftMs = remainingMs(admitted, now);
+    this.tracker.expectFallback(replica);
+    env.effects.send(fallback, hintRead(id, epoch, leftMs, replicas[replica]!, rowId.key));
+  }
+
+  /**
+   * A fallback without a hint responds with an empty record, and counts too. Otherwise only the
+   * keys that were written during a failure could be read during it.
+   */
+  override onFallbackResponse(now: Instant, fallback: NodeId, bytes: Uint8Array): void {
+    const record = this.decode(bytes);
+    if (record === undefined) return this.onFallbackLost(now, fallback);
+    this.#hinted = this.#hinted.join(record);
+    this.tracker.acceptFallback(this.#fallbacks!.onAck(fallback));
+  }
+
+  override onFallbackLost(now: Instant, fallback: NodeId): void {
+    const replica = this.#fallbacks!.onLost(fallback);
+    if (!this.#fallbacks!.isAnyAwaited(replica)) this.tracker.cancelFallback(replica);
+    if (!this.tracker.isMet) this.ask(now);
+  }
+
+  override hasFallback(node: NodeId): boolean {
+    return this.#fallbacks?.isAwaited(node) === true;
+  }
+
+  /** A slow read asks all remaining replicas, and the next fallback in place of each slow one. */
+  override speculate(now: Instant): void {
+    super.speculate(now);
+    for (let replica = 0; replica < this.tracker.replicaCount; replica++) {
+      if (this.tracker.isAwaitingFallback(replica)) this.#askFallback(now, replica);
+    }
+  }
+
+  /**
+   * Step 2: The join drops each version that another node has seen replaced or deleted. The
+   * remaining ones are concurrent. No clock decides between them, so no write is lost.
+   */
+  protected override merge(): CausalRecord {
+    const merged = super.merge();
+    return this.#hinted === EMPTY_RECORD ? merged : merged.join(this.#hinted);
+  }
+}
+
+/** With the option `session`, the base class first has a majority store the merged record. */
+export class GetOperation extends SessionRead {
+  declare protected readonly quorumRead: DynamoRead;
+
+  constructor(env: CoordinatorEnv, admitted: AdmittedRequest) {
+    super(env, admitted, new DynamoRead(env, admitted));
+  }
+
+  /** R nodes have responded. `stored` is a bitmask of the replicas that have the merged record. */
+  protected succeed(now: Instant, merged: CausalRecord, stored: number): void {
+    const { env, admitted, quorumRead } = this;
+
+    // Step 3: The response has all siblings, newest first, and a context that covers them. A put
+    // with that context replaces exactly these versions, which is how a client reconciles them.
+    const receipt = this.receipt(quorumRead.tracker, stored, 1);
+    this.respond(now, valueOutcome(env, admitted, merged, receipt));
+
+    // Step 4: Each replica that has returned less gets the merged record, even if it responds late.
+    // A repair creates no version, so it is safe to lose, delay or repeat it.
+    quorumRead.startReadRepair(now, 0);
+  }
+
+  /** Continues a get that the fast path has started. */
+  resume(now: Instant, started: StartedRead): void {
+    this.quorumRead.resume(started);
+    this.awaitReplicas(now, this.admitted.startedAt);
+  }
+}

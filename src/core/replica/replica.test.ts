@@ -1,0 +1,363 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Completions } from "../protocol/completions.ts";
+import { type CausalContext, EMPTY_CONTEXT, createEntry } from "../model/causality/context.ts";
+import { digestOf, encodeRecord } from "../model/causality/record-codec.ts";
+import {
+  type Dot,
+  type CausalRecord,
+  deleteDelta,
+  EMPTY_RECORD,
+  putDelta,
+  REGISTER,
+} from "../model/causality/record.ts";
+import { type Key, keyOf } from "../model/keys/key.ts";
+import { nodeId } from "../model/node-id.ts";
+import type { CoreEvent } from "../node/events.ts";
+import type { Effects } from "../protocol/effects.ts";
+import { type DiskWriteResult, type RowRead, DAMAGED } from "../storage/engine.ts";
+import { EpochLease } from "../model/causality/epoch-lease.ts";
+import { Replica } from "./replica.ts";
+import { type Row, decodeRow, encodeRow } from "../storage/row.ts";
+import { UNPERSISTED_MAX } from "./unpersisted-dots.ts";
+import { NO_JOURNALS } from "../journal/no-journals.fixture.ts";
+
+const SELF = { high: -9, low: 4 };
+const PEER = { high: 1, low: 1, epoch: 1 };
+const KEY = keyOf("b", "k");
+const ROW_ID = { partition: 3, key: KEY };
+const EMPTY_ROW: Row = { reservedEpoch: 0, record: EMPTY_RECORD };
+const WAITER = { to: nodeId("asker"), id: 77 };
+
+/** One replica of one key, with a row that the test can modify directly. */
+class Fixture {
+  row: RowRead = undefined;
+  lease: EpochLease;
+  replica!: Replica;
+  isFull = false;
+  rejections = 0;
+  readonly events: CoreEvent[] = [];
+  readonly tokens: number[] = [];
+  readonly completions = new Completions();
+  readonly acks: [to: string, id: number, answer: DiskWriteResult][] = [];
+
+  constructor(lease = new EpochLease({ next: 1, end: 100, bootFloor: 0 })) {
+    this.lease = lease;
+    this.boot(lease);
+  }
+
+  boot(lease: EpochLease): void {
+    this.lease = lease;
+    const effects: Effects = {
+      send: () => assert.fail("unexpected send"),
+      reply: () => assert.fail("unexpected reply"),
+      emit: (event) => void this.events.push(event),
+      contact: () => assert.fail("unexpected contact"),
+      persist: (writes, token) => {
+        assert.equal(writes.length, 1);
+        assert.equal(writes[0]!.partition, ROW_ID.partition);
+        if (!this.isFull) this.row = writes[0]!.row;
+        this.tokens.push(token);
+        return !this.isFull;
+      },
+    };
+    this.replica = new Replica({
+      completions: this.completions,
+      onRejected: () => this.rejections++,
+      journals: NO_JOURNALS,
+      recordBytesMax: 100,
+      hasLostKeys: () => false,
+      identity: SELF,
+      epochs: lease,
+      rows: { get: () => this.row, range: () => [] },
+      effects,
+      onRow: () => {},
+      onWritten: () => {},
+      acknowledger: { onStored: (_now, to, id, result) => void this.acks.push([to, id, result]) },
+    });
+  }
+
+  /** Coordinates a put that replaces the local values or those of `context`. Returns its dot. */
+  put(context?: CausalContext): { epoch: number; n: number } {
+    const row = this.loaded();
+    const next = this.replica.nextDot(KEY, row, context);
+    assert.ok(next !== undefined);
+    const delta = putDelta(context ?? row.record.context, ownDot(next.epoch, next.n));
+    const sent = this.replica.storeRows(
+      ROW_ID.partition,
+      [{ key: KEY, delta, isMinted: true }],
+      WAITER,
+    );
+    assert.deepEqual(sent, [{ key: KEY, delta: encodeRecord(delta) }]);
+    return next;
+  }
+
+  putUnder(key: Key): void {
+    const next = this.replica.nextDot(key, EMPTY_ROW, undefined);
+    assert.ok(next !== undefined);
+    const delta = putDelta(EMPTY_CONTEXT, ownDot(next.epoch, next.n));
+    this.replica.storeRows(ROW_ID.partition, [{ key, delta, isMinted: true }], WAITER);
+  }
+
+  loaded(): Row {
+    const row = this.replica.load(ROW_ID.partition, KEY);
+    assert.ok(row !== DAMAGED);
+    return row;
+  }
+
+  get stored(): Row {
+    assert.ok(this.row instanceof Uint8Array);
+    return decodeRow(this.row)!;
+  }
+
+  get reasons(): string[] {
+    return this.events.flatMap((event) => (event.kind === "epoch-allocated" ? [event.reason] : []));
+  }
+}
+
+test("replica: the first put of a key takes an epoch, and later puts reuse it", () => {
+  const fixture = new Fixture();
+  assert.deepEqual(
+    [fixture.put(), fixture.put(), fixture.put()],
+    [dot(1, 1), dot(1, 2), dot(1, 3)],
+  );
+  assert.deepEqual(fixture.reasons, ["first"]);
+  assert.deepEqual(fixture.stored.record.context, [createEntry({ ...SELF, epoch: 1 }, 3)]);
+});
+
+test("replica: a put on a row with only other nodes' dots takes a new epoch", () => {
+  const fixture = new Fixture();
+  fixture.replica.apply(ROW_ID, peerDelta(1), WAITER);
+  assert.equal(fixture.stored.reservedEpoch, 0);
+  assert.deepEqual(fixture.put(), dot(1, 1));
+  assert.deepEqual(fixture.reasons, ["first"]);
+});
+
+test("replica: a client context that is ahead of the row forces a new epoch", () => {
+  const cases: readonly [seen: CausalContext, expected: { epoch: number; n: number }][] = [
+    [[createEntry({ ...SELF, epoch: 1 }, 2)], dot(1, 3)],
+    [[createEntry({ ...SELF, epoch: 1 }, 1)], dot(1, 3)],
+    [[createEntry(PEER, 50)], dot(1, 3)],
+    [EMPTY_CONTEXT, dot(1, 3)],
+    [[createEntry({ ...SELF, epoch: 1 }, 3)], dot(2, 1)],
+    [[createEntry({ ...SELF, epoch: 1 }, 0, [9, 9])], dot(2, 1)],
+  ];
+  for (const [seen, expected] of cases) {
+    const fixture = new Fixture();
+    fixture.put();
+    fixture.put();
+    assert.deepEqual(fixture.put(seen), expected);
+    const isNew = expected.epoch === 2;
+    assert.deepEqual(fixture.reasons, isNew ? ["first", "context-ahead"] : ["first"]);
+  }
+});
+
+test("replica: epochs from before a crash are not reused", () => {
+  const fixture = new Fixture();
+  fixture.put();
+  fixture.boot(new EpochLease({ next: 100, end: 200, bootFloor: 99 }));
+  assert.deepEqual([fixture.put(), fixture.put()], [dot(100, 1), dot(100, 2)]);
+  fixture.boot(new EpochLease({ next: 200, end: 300, bootFloor: 99 }));
+  assert.deepEqual(
+    fixture.put(),
+    dot(100, 3),
+    "a clean restart keeps using the epochs taken since the crash",
+  );
+  assert.deepEqual(fixture.reasons, ["first", "boot-floor"]);
+});
+
+test("replica: a peer record with an unknown dot of this node reserves an epoch immediately", () => {
+  for (const path of ["apply", "repair"] as const) {
+    const fixture = new Fixture();
+    fixture.put();
+    const ahead = putDelta(EMPTY_CONTEXT, ownDot(1, 5));
+    if (path === "apply") fixture.replica.apply(ROW_ID, ahead, WAITER);
+    else fixture.replica.repair(ROW_ID, encoded(ahead));
+    assert.deepEqual(fixture.reasons, ["first", "replica-ahead"]);
+    assert.equal(fixture.stored.reservedEpoch, 2);
+    assert.equal(fixture.stored.record.dots.length, 2, "the record is still merged");
+  }
+});
+
+test("replica: a reserved epoch survives merges, restarts and further unknown dots", () => {
+  const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
+  fixture.replica.apply(ROW_ID, putDelta(EMPTY_CONTEXT, ownDot(4, 5)), WAITER);
+  assert.equal(fixture.stored.reservedEpoch, 10);
+  fixture.replica.apply(ROW_ID, peerDelta(1), WAITER);
+  fixture.replica.repair(ROW_ID, encoded(peerDelta(2)));
+  fixture.replica.apply(ROW_ID, putDelta(EMPTY_CONTEXT, ownDot(4, 6)), WAITER);
+  fixture.boot(new EpochLease({ next: 30, end: 40, bootFloor: 0 }));
+  fixture.replica.apply(ROW_ID, deleteDelta([createEntry({ ...SELF, epoch: 4 }, 9)]), WAITER);
+  assert.equal(fixture.stored.reservedEpoch, 10, "none of these dots is above the reservation");
+  assert.deepEqual(fixture.put(), dot(10, 1));
+  assert.equal(fixture.stored.reservedEpoch, 0);
+  assert.deepEqual([fixture.put(), fixture.put()], [dot(10, 2), dot(10, 3)]);
+  assert.deepEqual(fixture.reasons, ["replica-ahead"]);
+});
+
+test("replica: a reserved epoch is not reused after the row rolls back", () => {
+  const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
+  fixture.replica.apply(ROW_ID, putDelta(EMPTY_CONTEXT, ownDot(4, 5)), WAITER);
+  const before = fixture.row;
+  fixture.put();
+  const seen = fixture.stored.record;
+  fixture.row = before;
+  fixture.boot(new EpochLease({ next: 11, end: 20, bootFloor: 0 }));
+  fixture.replica.repair(ROW_ID, encoded(seen));
+  assert.equal(fixture.stored.reservedEpoch, 11);
+  assert.deepEqual(fixture.put(), dot(11, 1));
+});
+
+test("replica: an epoch reserved before a crash is not used", () => {
+  const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
+  fixture.replica.apply(ROW_ID, putDelta(EMPTY_CONTEXT, ownDot(4, 5)), WAITER);
+  fixture.boot(new EpochLease({ next: 20, end: 30, bootFloor: 19 }));
+  assert.deepEqual(fixture.put(), dot(20, 1));
+  assert.equal(fixture.stored.reservedEpoch, 0);
+});
+
+test("replica: a damaged row is never treated as absent", () => {
+  const fixture = new Fixture();
+  for (const damage of [DAMAGED, Uint8Array.of(0, 9, 9)] as const) {
+    fixture.row = damage;
+    assert.equal(fixture.replica.load(ROW_ID.partition, KEY), DAMAGED);
+    assert.equal(fixture.replica.apply(ROW_ID, peerDelta(1), WAITER), "damaged");
+    assert.equal(fixture.row, damage, "the row was not overwritten");
+  }
+  fixture.row = DAMAGED;
+  assert.equal(fixture.replica.recordBytes(ROW_ID.partition, KEY), DAMAGED);
+  assert.equal(fixture.replica.digest(ROW_ID.partition, KEY), DAMAGED);
+  assert.ok(fixture.events.every(({ kind }) => kind === "row-damaged"));
+  assert.ok(fixture.events.length >= 4);
+});
+
+test("replica: a repair replaces a damaged row and takes a new epoch", () => {
+  const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
+  fixture.row = DAMAGED;
+  fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
+  assert.deepEqual(fixture.stored, { reservedEpoch: 10, record: peerDelta(1) });
+  assert.deepEqual(fixture.reasons, ["damaged"]);
+  assert.deepEqual(fixture.put(), dot(11, 1), "the peer's record has no dot of this identity");
+});
+
+test("replica: an epoch reserved under a previous identity is ignored", () => {
+  const fixture = new Fixture(new EpochLease({ next: 10, end: 20, bootFloor: 0 }));
+  fixture.row = encodeRow(12, peerDelta(1));
+  assert.deepEqual(fixture.put(), dot(10, 1));
+  assert.equal(fixture.stored.reservedEpoch, 0);
+});
+
+test("replica: without a leased epoch, dots and merges that need one are rejected", () => {
+  const lease = new EpochLease({ next: 1, end: 1, bootFloor: 0 });
+  const fixture = new Fixture(lease);
+  const ahead = encoded(putDelta(EMPTY_CONTEXT, ownDot(4, 5)));
+  assert.equal(fixture.replica.nextDot(KEY, fixture.loaded(), undefined), undefined);
+  assert.equal(fixture.replica.apply(ROW_ID, ahead.record, WAITER), "epochs-exhausted");
+  fixture.replica.repair(ROW_ID, ahead);
+  assert.equal(fixture.row, undefined);
+  assert.equal(fixture.replica.apply(ROW_ID, peerDelta(1), WAITER), undefined);
+  lease.extend(10);
+  assert.deepEqual(fixture.put(), dot(1, 1));
+});
+
+test("replica: every apply is persisted and acknowledged when durable, even if it changes nothing", () => {
+  const fixture = new Fixture();
+  fixture.replica.apply(ROW_ID, peerDelta(1), { to: nodeId("x"), id: 1 });
+  fixture.replica.apply(ROW_ID, peerDelta(1), { to: nodeId("y"), id: 2 });
+  assert.equal(fixture.tokens.length, 2);
+  assert.deepEqual([fixture.acks, fixture.completions.pending().length], [[], 2]);
+  fixture.completions.deliver(0, fixture.tokens[1]!, "full");
+  fixture.completions.deliver(0, fixture.tokens[0]!, "durable");
+  fixture.completions.deliver(0, fixture.tokens[0]!, "durable");
+  assert.deepEqual(fixture.acks, [
+    ["y", 2, "full"],
+    ["x", 1, "durable"],
+  ]);
+  assert.equal(fixture.completions.pending().length, 0);
+});
+
+test("replica: a repair is written only if it changes the row, and is never acknowledged", () => {
+  const fixture = new Fixture();
+  fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
+  fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
+  fixture.replica.repair(ROW_ID, encoded(EMPTY_RECORD));
+  assert.equal(fixture.tokens.length, 1);
+  fixture.completions.deliver(0, fixture.tokens[0]!, "durable");
+  assert.deepEqual([fixture.acks, fixture.completions.pending().length], [[], 0]);
+});
+
+test("replica: reports a rejected write, even if no request waits for it", () => {
+  const fixture = new Fixture();
+  fixture.isFull = true;
+  fixture.replica.repair(ROW_ID, encoded(peerDelta(1)));
+  fixture.replica.apply(ROW_ID, peerDelta(1), WAITER);
+  for (const token of fixture.tokens) fixture.completions.deliver(0, token, "full");
+  assert.equal(fixture.rejections, 2);
+});
+
+test("replica: a dot that a full disk rejected and a peer returns needs no new epoch", () => {
+  const fixture = new Fixture();
+  fixture.put();
+  fixture.isFull = true;
+  const { epoch, n } = fixture.put();
+  const rejected = putDelta(fixture.stored.record.context, ownDot(epoch, n));
+  fixture.isFull = false;
+  fixture.completions.deliver(0, fixture.tokens.at(-1)!, "full");
+  fixture.replica.apply(ROW_ID, rejected, WAITER);
+  assert.deepEqual(fixture.put(), dot(epoch, n + 1));
+  assert.deepEqual(fixture.reasons, ["first"]);
+});
+
+test("replica: at the limit of unpersisted dots, other keys get no dot until one is durable", () => {
+  const fixture = new Fixture(new EpochLease({ next: 1, end: 2 * UNPERSISTED_MAX, bootFloor: 0 }));
+  const other = keyOf("b", "other");
+  fixture.isFull = true;
+  for (let i = 0; i < UNPERSISTED_MAX; i++) {
+    fixture.putUnder(keyOf("b", `${i}`));
+    fixture.completions.deliver(0, fixture.tokens.at(-1)!, "full");
+  }
+  assert.equal(fixture.replica.nextDot(other, EMPTY_ROW, undefined), undefined);
+  assert.ok(fixture.replica.nextDot(keyOf("b", "0"), EMPTY_ROW, undefined) !== undefined);
+  const acks = fixture.acks.length;
+  fixture.isFull = false;
+  const first = encoded(putDelta(EMPTY_CONTEXT, ownDot(1, 1)));
+  fixture.replica.repair({ ...ROW_ID, key: keyOf("b", "0") }, first);
+  assert.equal(fixture.replica.nextDot(other, EMPTY_ROW, undefined), undefined);
+  fixture.completions.deliver(0, fixture.tokens.at(-1)!, "durable");
+  assert.ok(fixture.replica.nextDot(other, EMPTY_ROW, undefined) !== undefined);
+  assert.equal(fixture.acks.length, acks, "the repair is not acknowledged");
+});
+
+test("replica: the stored row does not alias the incoming bytes", () => {
+  const fixture = new Fixture();
+  const incoming = encoded(peerDelta(1));
+  fixture.replica.apply(ROW_ID, incoming.record, WAITER);
+  incoming.bytes.fill(0);
+  assert.deepEqual(fixture.stored.record, peerDelta(1));
+});
+
+test("replica: digest returns the record's digest, or the absent digest for a missing row", () => {
+  const fixture = new Fixture();
+  assert.deepEqual(fixture.replica.digest(ROW_ID.partition, KEY), { high: 0, low: 0 });
+  assert.equal(fixture.replica.recordBytes(ROW_ID.partition, KEY), undefined);
+  fixture.replica.apply(ROW_ID, putDelta(EMPTY_CONTEXT, ownDot(4, 5)), WAITER);
+  const bytes = encodeRecord(fixture.stored.record);
+  assert.deepEqual(fixture.replica.digest(ROW_ID.partition, KEY), digestOf(bytes));
+  assert.deepEqual(fixture.replica.recordBytes(ROW_ID.partition, KEY), bytes);
+});
+
+function dot(epoch: number, n: number): { epoch: number; n: number } {
+  return { epoch, n };
+}
+
+function ownDot(epoch: number, n: number): Dot {
+  return { ...SELF, epoch, n, kind: REGISTER, path: "", payload: Uint8Array.of(epoch, n) };
+}
+
+function peerDelta(n: number): CausalRecord {
+  return putDelta(EMPTY_CONTEXT, { ...ownDot(1, n), ...PEER });
+}
+
+function encoded(record: CausalRecord): { record: CausalRecord; bytes: Uint8Array } {
+  return { record, bytes: encodeRecord(record) };
+}

@@ -1,0 +1,238 @@
+/**
+ * Chooses the operation of an admitted request: first the node that coordinates it, and then the
+ * protocol of its bucket's kind.
+ *
+ *     Dynamo         any replica; the first responsive one if the request `needsCoordinator`
+ *     linearizable   the first responsive replica that can lead the partition's log
+ */
+import type { BackgroundScheduler } from "../base/background-scheduler.ts";
+import type { Instant } from "../base/instant.ts";
+import type { NodeId } from "../model/node-id.ts";
+import { type Failed, failed } from "../protocol/outcomes.ts";
+import { isReadOnly, needsCoordinator } from "../protocol/requests.ts";
+import { formerPartitionOf } from "../quorum/bucket-rules.ts";
+import type { DynamoEnv } from "../dynamo/env.ts";
+import { GetOperation } from "../dynamo/get.ts";
+import { PutOperation } from "../dynamo/put.ts";
+import { QueryOperation } from "../dynamo/query.ts";
+import { RangeOperation } from "../dynamo/range.ts";
+import { LinearizableOperation } from "../commit-log/linearizable.ts";
+import type { LinearizableEnv } from "../commit-log/staged-commits.ts";
+import type { AdmittedRequest, CoordinatorOperation } from "../quorum/operation.ts";
+import { BatchPlan } from "../plans/batch-plan.ts";
+import { CommandPlan } from "../plans/command-plan.ts";
+import { isCollectionQuery, isLarge } from "../plans/local-rows.ts";
+import type { Plan } from "../plans/plan.ts";
+import { NO_READS } from "../plans/prepare.ts";
+import { ProgramPlan } from "../plans/program-plan.ts";
+import { ReadPlan } from "../plans/read-plan.ts";
+import { UniquePlan } from "../plans/unique-plan.ts";
+import { ValuePlan } from "../plans/value-plan.ts";
+import { CollectionRead } from "../quorum/reads/collection-read.ts";
+import { type AdmissionEnv, admitLaterCommands } from "./admission.ts";
+import { DeferredRequest } from "./deferred-request.ts";
+import { FormerCallOperation } from "./former-call.ts";
+import { firstResponsive, type ForwardEnv, ForwardOperation } from "./forward.ts";
+import { StalledWrite, type StallTotals } from "./stalled-write.ts";
+
+export interface RouterEnv extends AdmissionEnv, ForwardEnv, DynamoEnv, LinearizableEnv {
+  readonly logs: LinearizableEnv["logs"];
+  readonly pending: LinearizableEnv["pending"];
+  readonly scheduler: BackgroundScheduler;
+}
+
+export class RequestRouter {
+  readonly #env: RouterEnv;
+  readonly #stalled: StallTotals = { count: 0, bytes: 0 };
+
+  constructor(env: RouterEnv) {
+    this.#env = env;
+  }
+
+  /** `isNew` is false for a request that restarts. */
+  operationFor(
+    now: Instant,
+    admitted: AdmittedRequest,
+    isNew: boolean,
+  ): CoordinatorOperation | Failed {
+    const env = this.#env;
+    const { request, replicas, epoch, rules } = admitted;
+    if (!replicas.includes(env.self)) {
+      if (!request.forwarded) return new ForwardOperation(env, admitted);
+      return failed(
+        "NOT_OWNER",
+        `${env.self} is not a replica of this key at layout epoch ${epoch}`,
+      );
+    }
+    return rules.isLinearizable
+      ? this.#linearizable(now, admitted, isNew)
+      : this.#dynamo(now, admitted, isNew);
+  }
+
+  #dynamo(now: Instant, admitted: AdmittedRequest, isNew: boolean): CoordinatorOperation | Failed {
+    const env = this.#env;
+    const { request, rowId, readNeeded, needsIndex } = admitted;
+    if (this.#shouldForward(now, admitted)) return new ForwardOperation(env, admitted);
+    if (!isReadOnly(request.operation)) {
+      return (
+        this.#stall(now, admitted, isNew) ??
+        new PutOperation(env, admitted, {
+          plan: writePlanOf(env, admitted),
+          sent: undefined,
+          hasCommitted: false,
+        })
+      );
+    }
+    if (readNeeded === 1 && env.mayBeBehind()) return new DeferredRequest(env, admitted);
+    if (request.operation === "get") return new GetOperation(env, admitted);
+    if (request.operation === "range") return new RangeOperation(env, admitted);
+    const hasChunks = needsIndex || (isCollectionQuery(request) && isLarge(now, env, rowId));
+    return hasChunks ? new CollectionRead(env, admitted) : new QueryOperation(env, admitted);
+  }
+
+  #linearizable(
+    now: Instant,
+    admitted: AdmittedRequest,
+    isNew: boolean,
+  ): CoordinatorOperation | Failed {
+    const env = this.#env;
+    const forward = this.#forwardToLeader(now, admitted);
+    if (forward !== undefined) return forward;
+    if (formerPartitionOf(env.layout(), admitted.request) !== undefined) {
+      return new FormerCallOperation(env, admitted);
+    }
+    const later = admitLaterCommands(env, admitted);
+    if (isReadOnly(admitted.request.operation)) {
+      return new LinearizableOperation(env, admitted, new ReadPlan(admitted), later);
+    }
+    return (
+      this.#stall(now, admitted, isNew) ??
+      new LinearizableOperation(env, admitted, checkedPlanOf(env, admitted), later)
+    );
+  }
+
+  /** Returns undefined if this replica should lead the partition's log. */
+  #forwardToLeader(now: Instant, admitted: AdmittedRequest): ForwardOperation | undefined {
+    const env = this.#env;
+    if (admitted.runsHere === true || admitted.onOutcome !== undefined) return undefined;
+    if (!env.logs.shouldLead(now, admitted.rowId.partition)) {
+      return new ForwardOperation(env, admitted, "declines");
+    }
+    if (!this.#isFirstResponsive(admitted)) return new ForwardOperation(env, admitted);
+    if (!this.needsSecondView(now, admitted)) return undefined;
+    return new ForwardOperation(env, admitted, "second-view");
+  }
+
+  /**
+   * Whether this replica should forward a request to another one, for example because its own disk
+   * is degraded. Only a put over a large collection may be forwarded a second time.
+   */
+  #shouldForward(now: Instant, admitted: AdmittedRequest): boolean {
+    const { replicas, request, forwarder } = admitted;
+    const { liveness, self } = this.#env;
+    if (admitted.runsHere === true) return false;
+    // A node without the key could not know that the put needs the preferred coordinator.
+    const isUnrouted =
+      admitted.needsIndex && forwarder !== undefined && !replicas.includes(forwarder);
+    if (request.forwarded && !(isUnrouted && request.operation === "put")) return false;
+    // Only the preferred coordinator should hold the index of a large collection.
+    const needsIndex =
+      admitted.needsIndex ??
+      (replicas[0] !== self &&
+        isCollectionQuery(request) &&
+        isLarge(now, this.#env, admitted.rowId));
+    const isOrdered = needsCoordinator(
+      this.#env.layout(),
+      request,
+      admitted.rules,
+      admitted.readNeeded,
+    );
+    if (needsIndex || isOrdered) return !this.#isFirstResponsive(admitted);
+    if (!liveness.isDegraded(self)) return false;
+    return coordinatorsOf(admitted).some((replica) => {
+      return replica !== self && liveness.isConnected(replica) && liveness.isHealthy(replica);
+    });
+  }
+
+  /**
+   * Whether this node would take the log from an earlier replica that others may still reach. The
+   * request then goes to a later replica, which relays it to that one, or sends it back.
+   */
+  needsSecondView(now: Instant, admitted: AdmittedRequest): boolean {
+    const { request, forwarder, rowId } = admitted;
+    const replicas = coordinatorsOf(admitted);
+    const own = replicas.indexOf(this.#env.self);
+    if (own <= 0 || replicas.indexOf(forwarder!) > own) return false;
+    if (this.#env.logs.termOf(rowId.partition) !== undefined) return false;
+    // A replica that has returned takes the ballot before gossip tells this node of its return.
+    if (this.#env.logs.isContested(now, rowId.partition)) return true;
+    return replicas.slice(0, own).some((node) => {
+      const hasDeclined = (request.declined & (1 << admitted.replicas.indexOf(node))) !== 0;
+      return (
+        !hasDeclined && !this.#env.liveness.isDown(node) && !this.#env.liveness.isDegraded(node)
+      );
+    });
+  }
+
+  #isFirstResponsive(admitted: AdmittedRequest): boolean {
+    return firstResponsive(this.#env, admitted, coordinatorsOf(admitted)) === this.#env.self;
+  }
+
+  /** A new write counts toward the write stall. One that restarts waits only for eviction. */
+  #stall(
+    now: Instant,
+    admitted: AdmittedRequest,
+    isNew: boolean,
+  ): StalledWrite | Failed | undefined {
+    if (admitted.skipsStall === true) return undefined;
+    const { scheduler } = this.#env;
+    const stall = this.#checkWrite(now, admitted, isNew ? scheduler.writeDelayMs(now) : 0);
+    const isRefused = stall !== undefined && "kind" in stall;
+    if (isNew && !isRefused) scheduler.onClientWrite(now, admitted.bytes);
+    return stall;
+  }
+
+  /** Returns the failure of a write, its stall, or undefined if it may run at once. */
+  #checkWrite(
+    now: Instant,
+    admitted: AdmittedRequest,
+    delayMs: number,
+  ): Failed | StalledWrite | undefined {
+    const { request, rowId } = admitted;
+    const limit = this.#env.sizeLimits.ofWrite(request);
+    // A resent write may have filled the bucket itself. Its commit is checked in any case.
+    const excess = request.call?.isResent ? undefined : limit?.check(request, rowId.partition);
+    if (excess !== undefined) return excess;
+    const mustWait = delayMs > 0 || limit?.mustWait(request) === true;
+    if (!mustWait) return undefined;
+    // Waiting writes must leave capacity for reads.
+    const isFull = this.#env.capacity.exceedsHalf(this.#stalled.count, this.#stalled.bytes);
+    if (isFull || !StalledWrite.canWait(admitted, delayMs)) {
+      return StalledWrite.rejection(this.#env.self, delayMs);
+    }
+    return new StalledWrite(this.#env, { ...admitted, runsAt: now + delayMs }, this.#stalled);
+  }
+}
+
+function writePlanOf(env: RouterEnv, admitted: AdmittedRequest): Plan {
+  const { operation } = admitted.request;
+  if (operation === "transaction") return new ProgramPlan(env.programs);
+  if (operation === "batch") return new BatchPlan(env, admitted);
+  const isMutation = operation === "mutate" || (operation === "delete" && !admitted.context);
+  return isMutation ? new CommandPlan(admitted) : new ValuePlan(admitted);
+}
+
+/** Like `writePlanOf`, with the checks of a linearizable bucket. */
+function checkedPlanOf(env: RouterEnv, admitted: AdmittedRequest): Plan {
+  const { request } = admitted;
+  // A resent write may have run already, so only its plan may refuse it for lack of space.
+  const refusal = request.call?.isResent ? env.checkSpace?.(request) : undefined;
+  if (refusal !== undefined) return { reads: () => NO_READS, writes: () => [], run: () => refusal };
+  return UniquePlan.around(writePlanOf(env, admitted), request, env.layout().catalogue);
+}
+
+/** Returns the replicas that may coordinate the request, in preference order. */
+function coordinatorsOf({ replicas, regions }: AdmittedRequest): readonly NodeId[] {
+  if (regions === undefined) return replicas;
+  return replicas.filter((_, replica) => (regions.coordinators & (1 << replica)) !== 0);
+}
