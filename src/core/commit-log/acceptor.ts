@@ -27,7 +27,7 @@ import {
   type LogEntry,
   type LogRejection,
 } from "./messages.ts";
-import type { StoredReplies } from "./stored-replies.ts";
+import type { ReplySearch } from "./reply-search.ts";
 
 /** This node's rows. The methods that write return false if the disk has no space. */
 export interface ChosenRows {
@@ -66,7 +66,7 @@ export type Respond = (now: Instant, response: AcceptorResponse) => void;
 export class LogAcceptor {
   readonly #store: LogStore;
   readonly #rows: ChosenRows;
-  readonly #replies: StoredReplies;
+  readonly #replies: ReplySearch;
   readonly #sliceRows: number;
   readonly #onStored: (now: Instant, partition: number, rows: readonly RowDelta[]) => void;
 
@@ -74,7 +74,7 @@ export class LogAcceptor {
   constructor(
     store: LogStore,
     rows: ChosenRows,
-    replies: StoredReplies,
+    replies: ReplySearch,
     sliceRows: number,
     onStored: (now: Instant, partition: number, rows: readonly RowDelta[]) => void,
   ) {

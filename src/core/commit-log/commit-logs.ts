@@ -43,7 +43,7 @@ import { PROPOSER_ID_LIMIT } from "../protocol/ballot.ts";
 import type { Completions } from "../protocol/completions.ts";
 import type { Effects } from "../protocol/effects.ts";
 import type { LogProgress } from "../journal/reads.ts";
-import type { LocalLogs, LogTerm } from "./log-term.ts";
+import type { Term } from "./term.ts";
 import type { RowDelta } from "../protocol/messages.ts";
 import type { ReplyStore } from "./reply-store.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
@@ -65,7 +65,7 @@ import {
   NO_ENTRY,
 } from "./messages.ts";
 import { LogRecovery, type RowRefill } from "./recovery.ts";
-import { StoredReplies } from "./stored-replies.ts";
+import { ReplySearch } from "./reply-search.ts";
 import { PromptPeers, ResendLimit, Voters } from "./voters.ts";
 import { WaitingEntries } from "./waiting-entries.ts";
 
@@ -119,7 +119,7 @@ interface OpenEnvelope {
   bytes: number;
 }
 
-export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
+export class CommitLogs implements Subsystem, DeadlineTarget {
   readonly recovery: LogRecovery;
   readonly direct: DirectCommits;
   readonly #deps: CommitLogsDeps;
@@ -139,7 +139,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     const { self, random, layout, effects, completions, actor } = deps;
     const store = new LogStore(deps.rows, effects, completions, actor, layout().partitionCount);
     const respondToSelf: Respond = (now, response) => this.#handle(now, self, response);
-    const replies = new StoredReplies({ ...deps, send: (to, message) => this.#send(to, message) });
+    const replies = new ReplySearch({ ...deps, send: (to, message) => this.#send(to, message) });
     this.#deps = deps;
     this.direct = new DirectCommits({
       layout,
@@ -223,10 +223,12 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     this.recovery.start(now);
   }
 
-  termOf(partition: number): LogTerm | undefined {
+  /** Returns the term if this node leads the partition's log. */
+  termOf(partition: number): Term | undefined {
     return this.#leaders.get(partition)?.term;
   }
 
+  /** Whether the local row of a key can answer a get, with no confirmation and no wait. */
   isFinal(partition: number, key: Key): boolean {
     // Rule L38: Any other voter may have elected another leader, and a crash could undo the row.
     if (this.termOf(partition)?.isSoleVoter !== true || !this.direct.isDurable(key)) return false;
@@ -234,6 +236,7 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     return !this.#env.pending.has(key) && !this.#env.layout().catalogue.isClosed(key);
   }
 
+  /** Takes the ballot, and calls `resume` when this node leads, unless that is after `until`. */
   awaitTerm(
     now: Instant,
     partition: number,
@@ -257,10 +260,12 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     return false;
   }
 
+  /** False if another replica is a better leader, because this node has no vote or no space. */
   shouldLead(now: Instant, partition: number): boolean {
     return now >= this.#fullUntil && this.#canVote(partition);
   }
 
+  /** Returns the `handlingMs` of this node's log if it has an entry of several slices, or 0. */
   largeEntryMs(partition: number): number {
     const tail = this.#unsettled.has(partition) ? this.#env.store.log(partition).tail : undefined;
     if (tail === undefined) return 0;
@@ -268,10 +273,12 @@ export class CommitLogs implements Subsystem, LocalLogs, DeadlineTarget {
     return rows > this.#env.sliceRows ? handlingMs(tail) : 0;
   }
 
+  /** Whether another node has just taken the ballot from this one. */
   isContested(now: Instant, partition: number): boolean {
     return now < (this.#leaders.get(partition)?.contestedUntil ?? now);
   }
 
+  /** Whether this node, or too many other holders, have just had no space for an entry. */
   isFull(now: Instant, partition: number): boolean {
     return now < Math.max(this.#fullUntil, this.#leaders.get(partition)?.quorumFullUntil ?? 0);
   }

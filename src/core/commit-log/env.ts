@@ -12,7 +12,7 @@ import type { LogAcceptor, Refusal } from "./acceptor.ts";
 import type { DirectCommits } from "./direct-commits.ts";
 import type { LogStore } from "./log-store.ts";
 import type { AcceptorRequest, LogMessage } from "./messages.ts";
-import type { StoredReplies } from "./stored-replies.ts";
+import type { ReplySearch } from "./reply-search.ts";
 
 export interface LogEnv {
   readonly self: NodeId;
@@ -24,7 +24,7 @@ export interface LogEnv {
   readonly sliceRows: number;
   readonly store: LogStore;
   readonly acceptor: LogAcceptor;
-  readonly replies: StoredReplies;
+  readonly replies: ReplySearch;
   readonly direct: DirectCommits;
   readonly pending: PendingRows;
   readonly promptPeers: PromptPeers;

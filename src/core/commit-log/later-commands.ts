@@ -36,7 +36,7 @@ import {
   valueOutcome,
 } from "../quorum/reads/read-outcomes.ts";
 import { hasCurrentRows, plainGet, plainPut, plainPutOutcome } from "./plain-commands.ts";
-import type { LogTerm } from "./log-term.ts";
+import type { Term } from "./term.ts";
 import {
   deltaBytes,
   type LinearizableEnv,
@@ -67,7 +67,7 @@ export interface RunWrite extends PlannedWrite {
 export function keysToPrepare(
   now: Instant,
   { env, admitted, keys }: RunWrite,
-  term: LogTerm,
+  term: Term,
   commands: readonly ClientRequest[],
 ): readonly Key[] {
   // Gets and puts normally need no prepare, but a first one that does makes that less likely.
@@ -106,7 +106,7 @@ export class LaterCommands {
   constructor(
     now: Instant,
     write: RunWrite,
-    term: LogTerm,
+    term: Term,
     commands: readonly ClientRequest[],
     staged: StagedCommits,
   ) {

@@ -9,7 +9,7 @@ import { nodeId } from "../model/node-id.ts";
 import { type Ballot, NO_BALLOT } from "../protocol/ballot.ts";
 import type { CallId } from "../protocol/call-id.ts";
 import { Completions, NO_TOKEN } from "../protocol/completions.ts";
-import type { LogProposal } from "./log-term.ts";
+import type { LogProposal } from "./proposal.ts";
 import type { PartitionRoot } from "./partition-root.ts";
 import { PendingRows } from "./pending-rows.ts";
 import { PromptPeers, ResendLimit } from "./voters.ts";
@@ -22,7 +22,7 @@ import type { LogEnv } from "./env.ts";
 import { Leader } from "./leader.ts";
 import { LogStore } from "./log-store.ts";
 import type { AcceptorResponse, LogMessage, LogRejection, LogTail } from "./messages.ts";
-import { StoredReplies } from "./stored-replies.ts";
+import { ReplySearch } from "./reply-search.ts";
 import type { Term } from "./term.ts";
 
 /** An entry with more rows is merged in several turns. */
@@ -94,7 +94,7 @@ export class ScriptedLeader {
       isUp: (node: string) => !this.down.has(node),
       send: (to: string, message: LogMessage) => void this.sent.push({ to, message }),
     };
-    const replies = new StoredReplies({ ...shared, replyStore: new ReplyStore(shared.deadlines) });
+    const replies = new ReplySearch({ ...shared, replyStore: new ReplyStore(shared.deadlines) });
     const acceptor = new LogAcceptor(
       store,
       this.#rows(),

@@ -29,7 +29,8 @@ import { routeChanges } from "../model/crdt/row-router.ts";
 import type { Key } from "../model/keys/key.ts";
 import { checkCallTime, decodeReply, encodeReply, staleCall, unknownCall } from "./calls.ts";
 import type { CallReply } from "../protocol/call-id.ts";
-import type { LogProposal, LogTerm, ProposalFate } from "./log-term.ts";
+import type { LogProposal, ProposalFate } from "./proposal.ts";
+import type { Term } from "./term.ts";
 import { type CoreReceipt, type Failed, failed, type Outcome } from "../protocol/outcomes.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 import { DAMAGED } from "../storage/engine.ts";
@@ -71,7 +72,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   declare readonly env: LinearizableEnv;
   readonly plan: Plan;
   /** It is set once this node leads. */
-  #term: LogTerm | undefined = undefined;
+  #term: Term | undefined = undefined;
   #keys: PreparedKeys | undefined = undefined;
   /** The replicas that the reads of the prepare may count. */
   #readable = 0;
@@ -257,7 +258,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   /** Returns false if the first command needs the prepare and its plan. */
-  #tryPlain(now: Instant, term: LogTerm): boolean {
+  #tryPlain(now: Instant, term: Term): boolean {
     const { env, admitted } = this;
     const { request, rowId } = admitted;
     const isGet = request.operation === "get";
@@ -424,7 +425,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
     this.#staged = this.#freeEntries = undefined;
   }
 
-  #begin(now: Instant, term: LogTerm): void {
+  #begin(now: Instant, term: Term): void {
     const { env, admitted } = this;
     if (this.hasResponded) return;
     if (term.isOver) return this.#startOver(now);
@@ -470,7 +471,7 @@ export class LinearizableOperation extends CoordinatorOperation implements Plann
   }
 
   /** A plain range need not wait, because it comes before the pending changes. */
-  #mustWait(term: LogTerm, { keys, ranges = [] }: Reads, writes: boolean): boolean {
+  #mustWait(term: Term, { keys, ranges = [] }: Reads, writes: boolean): boolean {
     // Rule L43: The rows must not show a part of a large entry, even to a plain range.
     const isPlain = keys.length === 0 && !term.isMerging;
     if (!writes && (isPlain || ranges.length === 0)) return false;

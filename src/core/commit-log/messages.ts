@@ -23,7 +23,6 @@
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { CallId } from "../protocol/call-id.ts";
 import type { LogRow } from "../journal/written-row.ts";
-import type { StoredReply } from "./log-term.ts";
 import type { PartitionRoot } from "./partition-root.ts";
 import { type Ballot, isHigherBallot, isSameBallot } from "../protocol/ballot.ts";
 
@@ -38,7 +37,7 @@ export interface LogEntry {
   readonly stamp: number;
   /** No call in this entry or an earlier one has a later time in its ID. */
   readonly fenceMs: number;
-  /** The replies of its calls. See `stored-replies.ts`. */
+  /** The replies of its calls. See `reply-search.ts`. */
   readonly replies: Uint8Array;
   /** See `entry-codec.ts`. An entry never has views of a receive buffer, so it can be kept. */
   readonly encoded?: Uint8Array;
@@ -183,6 +182,13 @@ export interface ReplyRequest {
   readonly kind: "log-reply-request";
   readonly partition: number;
   readonly call: CallId;
+}
+
+export interface StoredReply {
+  /** The fencing token of the commit. */
+  readonly token: number;
+  /** See `outcome-codec.ts`. */
+  readonly outcome: Uint8Array;
 }
 
 export interface ReplyResponse extends Omit<ReplyRequest, "kind"> {

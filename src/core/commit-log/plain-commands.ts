@@ -22,10 +22,10 @@ import { loadRow, nextDotOf } from "../plans/local-rows.ts";
 import { planTimeOf, writeTimeOf } from "../plans/plan.ts";
 import { storedOutcome, valueDelta } from "../plans/value-plan.ts";
 import { onlyValueOutcome, valueOutcome } from "../quorum/reads/read-outcomes.ts";
-import type { LogTerm } from "./log-term.ts";
+import type { Term } from "./term.ts";
 
 /** Whether the leader's rows of the partition need no prepare, as long as they are readable. */
-export function hasCurrentRows(env: PlanEnv, term: LogTerm, partition: number): boolean {
+export function hasCurrentRows(env: PlanEnv, term: Term, partition: number): boolean {
   // Rule L14: Without an agreement, the leader may have missed entries of any key.
   return term.agreement.isReached() && !env.isRefilling(partition);
 }

@@ -8,7 +8,7 @@
  * append to the same block, which therefore stays in the CPU's cache.
  */
 import { assert } from "../base/assert.ts";
-import { ByteReader, ByteWriter } from "../base/bytes.ts";
+import { allocTransient, ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { Deadline, type DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import {
@@ -17,7 +17,9 @@ import {
   isSameCall,
   readCallId,
   type CallReply,
+  writeCallId,
 } from "../protocol/call-id.ts";
+import type { LogProposal } from "./proposal.ts";
 
 export const RETENTION_MS = 60_000;
 /** The most bytes that a reply needs beside its payload. */
@@ -150,4 +152,24 @@ function bytesOf({ writer }: Block): number {
 
 export function replyBytes(reply: CallReply | undefined): number {
   return reply === undefined ? 0 : REPLY_HEAD_BYTES + reply.outcome.length;
+}
+
+/** Returns the value of `LogEntry.replies`. */
+export function encodeReplies(
+  proposals: readonly LogProposal[],
+  tokens: readonly number[],
+): Uint8Array {
+  assert(tokens.length === proposals.length, "a proposal has no fencing token");
+  let bytes = 0;
+  for (const { reply } of proposals) bytes += replyBytes(reply);
+  if (bytes === 0) return EMPTY_BYTES;
+  const writer = new ByteWriter(allocTransient(bytes + REPLY_HEAD_BYTES));
+  for (let at = 0; at < proposals.length; at++) {
+    const { reply } = proposals[at]!;
+    if (reply === undefined) continue;
+    writeCallId(writer, reply.call);
+    writer.u64(tokens[at]!);
+    writer.blob(reply.outcome);
+  }
+  return writer.view();
 }

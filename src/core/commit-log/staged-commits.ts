@@ -18,11 +18,11 @@ import { entryBytesMax } from "../plans/draft.ts";
 import type { PlanEnv } from "../plans/env.ts";
 import { loadRow } from "../plans/local-rows.ts";
 import type { PlannedWrite } from "../plans/plan.ts";
-import type { LocalLogs } from "./log-term.ts";
+import type { CommitLogs } from "./commit-logs.ts";
 import type { PendingRows } from "./pending-rows.ts";
 
 export interface LinearizableEnv extends PlanEnv {
-  readonly logs: LocalLogs;
+  readonly logs: CommitLogs;
   readonly pending: PendingRows;
   /** Returns a failure if the write adds data, and too many replicas are full. */
   readonly checkSpace: ((request: ClientRequest) => Failed | undefined) | undefined;

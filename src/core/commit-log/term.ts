@@ -20,7 +20,7 @@ import type { NodeId } from "../model/node-id.ts";
 import { type Ballot, isSameBallot } from "../protocol/ballot.ts";
 import { type CallId, isSameCall } from "../protocol/call-id.ts";
 import type { LogRow } from "../journal/written-row.ts";
-import type { LogProposal, LogTerm, ProposalFate, ReplyLookup } from "./log-term.ts";
+import type { LogProposal, ProposalFate } from "./proposal.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 import type { MergeResult, PlannedRows } from "./acceptor.ts";
 import type { CurrentKeys } from "./current-keys.ts";
@@ -36,8 +36,8 @@ import {
   type LogTail,
   rowBytes,
 } from "./messages.ts";
-import { replyBytes } from "./reply-store.ts";
-import { encodeReplies } from "./stored-replies.ts";
+import { encodeReplies, replyBytes } from "./reply-store.ts";
+import type { ReplyLookup } from "./reply-search.ts";
 import { TermAgreement } from "./term-agreement.ts";
 import type { Voters } from "./voters.ts";
 
@@ -93,14 +93,23 @@ export interface TermOwner {
   onQuorumFull(now: Instant): void;
 }
 
-export class Term implements LogTerm, DeadlineTarget {
+/**
+ * The callbacks of a request are never called at once. They are also called when the term ends, so
+ * they must check `isOver`.
+ */
+export class Term implements DeadlineTarget {
   readonly ballot: Ballot;
   readonly voters: Voters;
+  /** Once it is reached, all readable local rows have every chosen entry. */
   readonly agreement: TermAgreement;
+  /** Whether this node is the only voter, so that no other node can take the ballot. */
   readonly isSoleVoter: boolean;
   sequence = 0;
+  /** No chosen commit has a higher fencing token, and every later one does. */
   token = 0;
+  /** No chosen call has a later time in its ID. */
   fenceMs = 0;
+  /** A bitmask of the holders that vote in this term. Only their rows count in a read. */
   responders = 0;
   isLeading = false;
   isOver = false;
@@ -150,6 +159,7 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#confirmedRounds = voters.nodes.map((node) => (node === env.self ? Infinity : 0));
   }
 
+  /** The number of owners whose rows together have every chosen entry. */
   get ownersNeeded(): number {
     return this.voters.ownersNeeded;
   }
@@ -161,10 +171,12 @@ export class Term implements LogTerm, DeadlineTarget {
     this.#start(now, { sequence, entry, previous, ...commits, accepted: 0, full: 0 });
   }
 
+  /** Whether the rows have only a part of the last entry, which is being merged in slices. */
   get isMerging(): boolean {
     return this.#merge !== undefined;
   }
 
+  /** Whether one row is known to have every chosen entry, so that it needs no quorum read. */
   isCurrent(key: Key): boolean {
     return this.#current.has(key);
   }
@@ -173,10 +185,15 @@ export class Term implements LogTerm, DeadlineTarget {
     return this.#current;
   }
 
+  /** Records that a quorum read has shown this. Every later entry is merged here first. */
   markCurrent(key: Key): void {
     if (!this.isOver) this.#owner.currentKeys.add(this.#current, key);
   }
 
+  /**
+   * Returns true if a key with one of the prefixes has pending changes, which no range shows,
+   * or if another plan waits for that. `resume` is then called after the next entry, or earlier.
+   */
   awaitRanges(prefixes: readonly Key[], resume: Callback): boolean {
     const isInRange = (key: Key): boolean => prefixes.some((prefix) => key.startsWith(prefix));
     // Rule L18: A range shows only the rows. Later plans wait too, or the first could starve.
@@ -186,10 +203,12 @@ export class Term implements LogTerm, DeadlineTarget {
     return mustWait;
   }
 
+  /** Whether a plan waits in `awaitRanges`. */
   get hasWaiters(): boolean {
     return this.#waiters.length > 0;
   }
 
+  /** Whether a proposal that is queued or in flight has a reply of the call. */
   isProposed(call: CallId): boolean {
     if (!call.isResent && call.timeMs > this.#resentMs) return false;
     const isOfCall = ({ reply }: LogProposal): boolean => isSameCall(call, reply?.call);
@@ -197,10 +216,12 @@ export class Term implements LogTerm, DeadlineTarget {
     return this.#queue.some(isOfCall) || this.#round?.proposals.some(isOfCall) === true;
   }
 
+  /** Returns undefined while other nodes are asked, and calls `resume` when there is news. */
   lookUp(now: Instant, call: CallId, resume: Callback): ReplyLookup | undefined {
     return this.#env.replies.lookUp(now, this.#owner.partition, this.sequence, call, resume);
   }
 
+  /** The changes must be pending (`pending-rows.ts`). They stay so until their fate is known. */
   propose(now: Instant, proposal: LogProposal): void {
     assert(this.isLeading && !this.isOver, "a commit is proposed outside of a term");
     assert(proposal.changes.length === proposal.rows.length, "a commit lacks one of its deltas");
@@ -213,16 +234,22 @@ export class Term implements LogTerm, DeadlineTarget {
     else this.#env.deadlines.deferSlice(now, { onDeadline: () => this.#defer() });
   }
 
+  /** Whether a direct commit would be the next commit of the log now. */
   acceptsDirect(now: Instant): boolean {
     return this.#queue.length + this.#waiters.length === 0 && this.#mayStoreDirectly(now);
   }
 
+  /** Returns the token of a direct commit that has just been stored. */
   takeDirectToken(): number {
     assert(this.isSoleVoter && this.#round === undefined, "a direct commit overtakes the log");
     assert(this.token < this.#directTokenMax, "a direct commit has no reserved token");
     return ++this.token;
   }
 
+  /**
+   * Calls `done` once a quorum has confirmed that no other node led at the time of this call. After
+   * `until`, it may forget the call.
+   */
   confirm(until: Instant, done: Callback): void {
     assert(this.isLeading, "a read precedes the inherited entry of its term");
     const last = this.#reads.at(-1);

@@ -133,7 +133,7 @@ class PreparedEntry {
   }
 }
 
-/** What the leader of a commit log knows of its rows, as implemented by `LogTerm`. */
+/** What the leader of a commit log knows of its rows, as implemented by `Term`. */
 interface ReadTerm {
   readonly agreement: { isReached(): boolean };
   isCurrent(key: Key): boolean;

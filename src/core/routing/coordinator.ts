@@ -71,7 +71,7 @@ import type { ListedKeys, ListQuery, ProgramEnd, CallProgress } from "../protoco
 import { Turns } from "../plans/turns.ts";
 import { UniquePlan } from "../plans/unique-plan.ts";
 import { PutOperation } from "../dynamo/put.ts";
-import type { LocalLogs } from "../commit-log/log-term.ts";
+import type { CommitLogs } from "../commit-log/commit-logs.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
 import { LinearizableOperation } from "../commit-log/linearizable.ts";
 import { type RouterEnv, RequestRouter } from "./router.ts";
@@ -119,7 +119,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
   readonly hints: LocalHints;
   readonly journals: LocalJournals;
   readonly indexes: LocalUniqueIndexes;
-  readonly logs: LocalLogs;
+  readonly logs: CommitLogs;
   readonly pending: PendingRows;
   readonly sizeLimits: LocalSizeLimits;
   readonly collections: LocalCollections;

@@ -13,12 +13,12 @@ import {
   type LogMessage,
   type LogTail,
   NO_ENTRY,
+  type StoredReply,
 } from "../commit-log/messages.ts";
 import { readOptionalVersion, writeOptionalVersion } from "../model/crdt/key-version.ts";
 import { PARTITION_COUNT_MAX } from "../model/ring/slot.ts";
 import { type Ballot, readBallot, writeBallot } from "../protocol/ballot.ts";
 import { type CallId, readCallId, writeCallId } from "../protocol/call-id.ts";
-import type { StoredReply } from "../commit-log/log-term.ts";
 import {
   blob,
   bool,

@@ -11,7 +11,7 @@ import { failed, type Outcome } from "#src/core/protocol/outcomes.ts";
 import { type ClientRequest, clientRequest, operationOf } from "#src/core/protocol/requests.ts";
 import { laterOutcomesOf } from "#src/core/protocol/run.ts";
 import { groupsOf } from "#src/core/commit-log/messages.ts";
-import type { LogTerm } from "#src/core/commit-log/log-term.ts";
+import type { Term } from "#src/core/commit-log/term.ts";
 import { hasCurrentRows } from "#src/core/commit-log/plain-commands.ts";
 import type { PlanEnv } from "#src/core/plans/env.ts";
 import { Draft } from "#src/core/plans/draft.ts";
@@ -509,7 +509,7 @@ test("runs: a size limit or a unique index checks each command of one key", () =
 });
 
 test("rule L14: the rows of a node that is refilling them are not current", () => {
-  const term = { agreement: { isReached: () => true } } as LogTerm;
+  const term = { agreement: { isReached: () => true } } as Term;
   const env = { isRefilling: (partition: number) => partition === 1 } as unknown as PlanEnv;
   assert.deepEqual([hasCurrentRows(env, term, 0), hasCurrentRows(env, term, 1)], [true, false]);
 });

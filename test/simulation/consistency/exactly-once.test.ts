@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { StoredReplies } from "#src/core/commit-log/stored-replies.ts";
+import { ReplySearch } from "#src/core/commit-log/reply-search.ts";
 import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
 import type { BucketSettingsChange } from "#src/core/model/buckets/catalogue.ts";
 import type { Outcome } from "#src/core/protocol/outcomes.ts";
@@ -135,8 +135,8 @@ const BUGS = {
   missingFence: () =>
     patchMethod(LinearizableOperation.prototype, "mustStoreReply", () => () => false),
   lostFence: () =>
-    patchMethod(StoredReplies.prototype, "add", (original) => {
-      return function (this: StoredReplies, now, partition, sequence, entry) {
+    patchMethod(ReplySearch.prototype, "add", (original) => {
+      return function (this: ReplySearch, now, partition, sequence, entry) {
         original.call(this, now, partition, sequence, { ...entry, fenceMs: 0 });
       };
     }),

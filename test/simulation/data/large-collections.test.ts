@@ -5,7 +5,7 @@ import { callOf } from "#src/core/commands/command.ts";
 import { CHECK_MARKER } from "#src/core/commands/keys.ts";
 import { Term } from "#src/core/commit-log/term.ts";
 import { kindOf } from "#src/core/model/keys/key.ts";
-import type { LogProposal } from "#src/core/commit-log/log-term.ts";
+import type { LogProposal } from "#src/core/commit-log/proposal.ts";
 import { rowsOf } from "#src/core/protocol/messages.ts";
 import { failed } from "#src/core/protocol/outcomes.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";

@@ -22,7 +22,7 @@ import { type Key, keyOf, userKeyOf } from "#src/core/model/keys/key.ts";
 import type { Layout } from "#src/core/model/ring/layout.ts";
 import type { NodeId } from "#src/core/model/node-id.ts";
 import { Completions } from "#src/core/protocol/completions.ts";
-import type { LogProposal, ProposalFate } from "#src/core/commit-log/log-term.ts";
+import type { LogProposal, ProposalFate } from "#src/core/commit-log/proposal.ts";
 import type { RowDelta } from "#src/core/protocol/messages.ts";
 import { PendingRows } from "#src/core/commit-log/pending-rows.ts";
 import { ReplyStore } from "#src/core/commit-log/reply-store.ts";

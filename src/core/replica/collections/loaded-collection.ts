@@ -60,7 +60,7 @@ export class LoadedCollection {
    * first sync replaces that row, but no majority has every write of every level.
    */
   unsynced: Set<NodeId> | undefined = undefined;
-  /** The last sync with a quorum by the leader of a commit log. See `LogTerm.isCurrent`. */
+  /** The last sync with a quorum by the leader of a commit log. See `Term.isCurrent`. */
   syncedIn: { readonly term: object; readonly generation: number } | undefined = undefined;
   readonly #env: CollectionsEnv;
   readonly #onResize: (bytes: number) => void;

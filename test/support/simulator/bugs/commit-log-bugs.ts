@@ -2,7 +2,7 @@
 import { LogAcceptor } from "#src/core/commit-log/acceptor.ts";
 import { LogStore } from "#src/core/commit-log/log-store.ts";
 import { LogRecovery } from "#src/core/commit-log/recovery.ts";
-import { StoredReplies } from "#src/core/commit-log/stored-replies.ts";
+import { ReplySearch } from "#src/core/commit-log/reply-search.ts";
 import { Term } from "#src/core/commit-log/term.ts";
 import { PendingRows } from "#src/core/commit-log/pending-rows.ts";
 import { LaterCommands } from "#src/core/commit-log/later-commands.ts";
@@ -81,7 +81,7 @@ function resendNotRecognized(): Undo {
 }
 
 function repliesForgotten(): Undo {
-  return patchMethod(StoredReplies.prototype, "lookUp", () => (_now, _partition, _last, call) => {
+  return patchMethod(ReplySearch.prototype, "lookUp", () => (_now, _partition, _last, call) => {
     return call.isResent ? "unknown" : "absent";
   });
 }

@@ -4,10 +4,10 @@ import { DeadlineWheel } from "../base/deadlines.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import { type NodeId, nodeId } from "../model/node-id.ts";
 import type { CallId } from "../protocol/call-id.ts";
-import type { LogProposal, ReplyLookup } from "./log-term.ts";
-import { ReplyStore, RETENTION_MS } from "./reply-store.ts";
+import type { LogProposal } from "./proposal.ts";
+import { encodeReplies, ReplyStore, RETENTION_MS } from "./reply-store.ts";
 import { NO_ENTRY, type ReplyRequest } from "./messages.ts";
-import { encodeReplies, StoredReplies } from "./stored-replies.ts";
+import { type ReplyLookup, ReplySearch } from "./reply-search.ts";
 
 const [A, B, C, OUTSIDER, DOWN] = ["a", "b", "c", "outsider", "down"].map(nodeId) as [
   NodeId,
@@ -41,7 +41,7 @@ function replyOf(sequence: number): ReplyLookup {
 class TestNode {
   readonly deadlines: DeadlineWheel = new DeadlineWheel();
   readonly sent: [to: NodeId, request: ReplyRequest][] = [];
-  readonly replies: StoredReplies = new StoredReplies({
+  readonly replies: ReplySearch = new ReplySearch({
     self: A,
     replyStore: new ReplyStore(new DeadlineWheel()),
     deadlines: this.deadlines,

@@ -1,6 +1,7 @@
 /**
- * Remembers the replies in recently chosen entries, so that a leader can tell whether a call has
- * already been committed. See docs/internals/exactly-once.md.
+ * Searches the recently chosen entries for the reply of a call, so that a leader can tell whether
+ * the call has already been committed. Each node keeps the replies in its `reply-store.ts`, and
+ * records here which entries it has seen. See docs/internals/exactly-once.md.
  *
  *     this node has its reply ────────────────────────────────▶ the reply
  *     this node has every entry that could hold the call ─────▶ absent
@@ -9,18 +10,19 @@
  *                          └── some are still missing ───────────▶ unknown
  */
 import { assert } from "../base/assert.ts";
-import { allocTransient, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { Deadline, type DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/node-id.ts";
-import { type CallId, writeCallId } from "../protocol/call-id.ts";
-import type { LogProposal, ReplyLookup, StoredReply } from "./log-term.ts";
-import { REPLY_HEAD_BYTES, type ReplyStore, replyBytes } from "./reply-store.ts";
-import type { EntrySpan, LogEntry, ReplyRequest, ReplyResponse } from "./messages.ts";
+import type { CallId } from "../protocol/call-id.ts";
+import type { ReplyStore } from "./reply-store.ts";
+import type { EntrySpan, LogEntry, ReplyRequest, ReplyResponse, StoredReply } from "./messages.ts";
 
 const SPANS_MAX = 256;
 const SEARCH = { rounds: 4, roundMs: 100 };
+
+/** A call is absent if no chosen entry has it, and unknown if no node can tell any more. */
+export type ReplyLookup = StoredReply | "absent" | "unknown";
 
 /** What the other nodes have reported about one call. */
 interface Search {
@@ -41,7 +43,7 @@ export interface ReplyEnv {
   readonly send: (to: NodeId, request: ReplyRequest) => void;
 }
 
-export class StoredReplies {
+export class ReplySearch {
   readonly #env: ReplyEnv;
   /** By partition, in the order of the log. */
   readonly #spans: ((EntrySpan & { last: number })[] | undefined)[] = [];
@@ -76,7 +78,7 @@ export class StoredReplies {
     return last && { token: last.token, outcome: last.payload };
   }
 
-  /** For the leader, whose last chosen entry is `sequence`. See `LogTerm.lookUp`. */
+  /** For the leader, whose last chosen entry is `sequence`. See `Term.lookUp`. */
   lookUp(
     now: Instant,
     partition: number,
@@ -170,26 +172,6 @@ export class StoredReplies {
       round === 0 ? layout().holders(request.partition).all : layout().nodes.map(({ id }) => id);
     return nodes.filter((node) => node !== self && isUp(node) && !spans.has(node));
   }
-}
-
-/** Returns the value of `LogEntry.replies`: for each one, `call ID · u64 token · blob outcome`. */
-export function encodeReplies(
-  proposals: readonly LogProposal[],
-  tokens: readonly number[],
-): Uint8Array {
-  assert(tokens.length === proposals.length, "a proposal has no fencing token");
-  let bytes = 0;
-  for (const { reply } of proposals) bytes += replyBytes(reply);
-  if (bytes === 0) return EMPTY_BYTES;
-  const writer = new ByteWriter(allocTransient(bytes + REPLY_HEAD_BYTES));
-  for (let at = 0; at < proposals.length; at++) {
-    const { reply } = proposals[at]!;
-    if (reply === undefined) continue;
-    writeCallId(writer, reply.call);
-    writer.u64(tokens[at]!);
-    writer.blob(reply.outcome);
-  }
-  return writer.view();
 }
 
 function nameOf({ partition, call }: Omit<ReplyRequest, "kind">): string {
