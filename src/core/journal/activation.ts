@@ -10,13 +10,13 @@ import { US_PER_MS } from "./cluster-clock.ts";
 import { NO_HISTORY, withCopysets } from "./copyset-history.ts";
 import { ALL_BUCKETS } from "./reads.ts";
 import type { Journal } from "./journal.ts";
-import type { JournalsDeps, JournalSet } from "./journal-set.ts";
+import type { JournalDeps, JournalStore } from "./store.ts";
 
 const LEASED_JOURNALS_MAX = 256;
 
 export class JournalActivation {
-  readonly #deps: JournalsDeps;
-  readonly #set: JournalSet;
+  readonly #deps: JournalDeps;
+  readonly #store: JournalStore;
   /**
    * The journals that have begun while no peer was connected. Their hole must cover all entries of
    * a lost disk, so they begin again if the clock turns out to be behind while the peers connect.
@@ -29,9 +29,9 @@ export class JournalActivation {
   /** Set after a start or a layout change, until the journals have their settings. */
   #needsSettings = false;
 
-  constructor(deps: JournalsDeps, set: JournalSet) {
+  constructor(deps: JournalDeps, store: JournalStore) {
     this.#deps = deps;
-    this.#set = set;
+    this.#store = store;
   }
 
   invalidate(): void {
@@ -48,12 +48,12 @@ export class JournalActivation {
   }
 
   onTimeAgreed(): void {
-    if (this.#set.all.size > 0) this.apply();
+    if (this.#store.all.size > 0) this.apply();
   }
 
   /** Returns the names of the journals that are on. */
   inUse(): readonly string[] {
-    return [...this.#set.on.keys()];
+    return [...this.#store.on.keys()];
   }
 
   onClock(now: Instant, from: NodeId, time: number): void {
@@ -64,10 +64,10 @@ export class JournalActivation {
       if (layout().nodes.every(({ id }) => isKnown(id))) begun.length = 0;
       this.#heard.add(from);
     }
-    const wasBehind = begun.length > 0 && this.#set.time() < time;
-    this.#set.clock.observe(now, time);
+    const wasBehind = begun.length > 0 && this.#store.time() < time;
+    this.#store.clock.observe(now, time);
     for (const journal of wasBehind ? begun : []) {
-      this.#set.write(journal.reset(this.#set.time()));
+      this.#store.write(journal.reset(this.#store.time()));
       this.#recordCopysets(journal);
     }
   }
@@ -78,34 +78,34 @@ export class JournalActivation {
     if (this.#needsSettings) {
       this.#needsSettings = false;
       for (const [bucket, { journal }] of layout.catalogue.entries) {
-        if (journal) this.#set.open(bucket);
+        if (journal) this.#store.open(bucket);
       }
     }
-    const time = this.#set.time();
-    for (const journal of this.#set.all.values()) this.#configure(journal, time);
+    const time = this.#store.time();
+    for (const journal of this.#store.all.values()) this.#configure(journal, time);
   }
 
   lease(name: string, leaseMs: number): void {
-    const leased = [...this.#set.on.values()].filter(({ head }) => head.leaseMs > 0);
+    const leased = [...this.#store.on.values()].filter(({ head }) => head.leaseMs > 0);
     // Watches of many buckets must not prevent a backup.
-    const isExempt = name === ALL_BUCKETS || this.#set.on.has(name);
+    const isExempt = name === ALL_BUCKETS || this.#store.on.has(name);
     if (leased.length >= LEASED_JOURNALS_MAX && !isExempt) return;
-    const journal = this.#set.open(name);
+    const journal = this.#store.open(name);
     const { head } = journal;
-    const time = this.#set.time();
+    const time = this.#store.time();
     const until = time + leaseMs * US_PER_MS;
     if (until <= head.leasedUntil && leaseMs <= head.leaseMs) return;
     head.leaseMs = Math.max(head.leaseMs, leaseMs);
     // The margin spares most reads a write.
     head.leasedUntil = Math.max(head.leasedUntil, until + (leaseMs * US_PER_MS) / 8);
     this.#configure(journal, time);
-    this.#set.write([journal.headWrite()]);
+    this.#store.write([journal.headWrite()]);
   }
 
   #configure(journal: Journal, time: number): void {
     const { name, head, isOn } = journal;
     if (journal.author !== undefined) {
-      if (head.leasedUntil < this.#set.expiryTime(time, head.retentionMs)) head.retentionMs = 0;
+      if (head.leasedUntil < this.#store.expiryTime(time, head.retentionMs)) head.retentionMs = 0;
       return;
     }
     // A new member has had no writes yet, so its journal is complete from the start.
@@ -115,14 +115,14 @@ export class JournalActivation {
     // A layout from before this node joined does not show whether it has lost a journal.
     if (!isOn && this.#deps.layout().node(this.#deps.self) === undefined) return;
     const setting = this.#deps.layout().catalogue.get(name)?.journal;
-    if (head.leasedUntil < this.#set.expiryTime(time, head.leaseMs)) head.leaseMs = 0;
+    if (head.leasedUntil < this.#store.expiryTime(time, head.leaseMs)) head.leaseMs = 0;
     const retentionMs = Math.max(setting?.retentionMs ?? 0, head.leaseMs);
     head.retentionMs = retentionMs;
     head.maxBytes = setting?.maxBytes ?? JOURNAL_BYTES_DEFAULT;
-    if (retentionMs > 0) this.#set.on.set(name, journal);
-    else this.#set.on.delete(name);
+    if (retentionMs > 0) this.#store.on.set(name, journal);
+    else this.#store.on.delete(name);
     const isSwitched = isOn !== retentionMs > 0;
-    if (isSwitched) this.#set.write(journal.reset(isNew ? 0 : time));
+    if (isSwitched) this.#store.write(journal.reset(isNew ? 0 : time));
     this.#recordCopysets(journal);
     if (!isSwitched) return;
     const { self, layout, isUp } = this.#deps;
@@ -150,12 +150,12 @@ export class JournalActivation {
     const inputs = `${epoch} ${config.w}`;
     if (history !== NO_HISTORY && this.#recorded.get(journal) === inputs) return;
     this.#recorded.set(journal, inputs);
-    const step = { time: this.#set.time(), epoch };
+    const step = { time: this.#store.time(), epoch };
     const sets =
       name === ALL_BUCKETS
         ? copysetsOfAll(layout(), config.w)
         : copysetsOf(layout(), name, config.w);
     journal.history = withCopysets(history, step, sets, head.floor);
-    if (journal.history !== history) this.#set.write([journal.historyWrite()]);
+    if (journal.history !== history) this.#store.write([journal.historyWrite()]);
   }
 }

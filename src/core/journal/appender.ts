@@ -11,7 +11,7 @@ import { US_PER_MS } from "./cluster-clock.ts";
 import { entryBytesMax, type JournalEntry, type JournalRow, NO_STAMP } from "./entry.ts";
 import { ALL_BUCKETS } from "./reads.ts";
 import type { Journal } from "./journal.ts";
-import type { JournalsDeps, JournalSet } from "./journal-set.ts";
+import type { JournalDeps, JournalStore } from "./store.ts";
 import type { JournalActivation } from "./activation.ts";
 
 /** The stamp of a write that this member is coordinating right now. */
@@ -41,30 +41,30 @@ type Selection = readonly (readonly [Journal, readonly JournalRow[]])[];
 export class JournalAppender {
   /** Grows whenever entries become readable. */
   version = 0;
-  readonly #deps: JournalsDeps;
-  readonly #set: JournalSet;
+  readonly #deps: JournalDeps;
+  readonly #store: JournalStore;
   readonly #activation: JournalActivation;
   #combined: Combined | undefined = undefined;
   /** The tokens and first times of the writes that are not durable yet, from `#unsyncedAt` on. */
   #unsynced: number[] = [];
   #unsyncedAt = 0;
 
-  constructor(deps: JournalsDeps, set: JournalSet, activation: JournalActivation) {
+  constructor(deps: JournalDeps, store: JournalStore, activation: JournalActivation) {
     this.#deps = deps;
-    this.#set = set;
+    this.#store = store;
     this.#activation = activation;
   }
 
   /** Whether a write of this key must go through `persist`. */
   covers(key: Key): boolean {
     this.#activation.applyIfDue();
-    const on = this.#set.on;
+    const on = this.#store.on;
     return on.size > 0 && (on.has(ALL_BUCKETS) || on.has(bucketOf(key)));
   }
 
   /** Whether the journal of the key's bucket is on. */
   hasFeed(key: Key): boolean {
-    return this.covers(key) && this.#set.on.has(bucketOf(key));
+    return this.covers(key) && this.#store.on.has(bucketOf(key));
   }
 
   /** Whether the key's bucket has a feed that gets its changes from the commit logs. */
@@ -74,8 +74,8 @@ export class JournalAppender {
 
   /** Returns the stamp for the messages of a write that has started at `startedAt`. */
   stampOf(now: Instant, startedAt: Instant | undefined): number {
-    if (this.#set.on.size === 0 || startedAt === undefined) return NO_STAMP;
-    return Math.max(1, this.#set.timeOfWrite() - Math.ceil((now - startedAt) * US_PER_MS));
+    if (this.#store.on.size === 0 || startedAt === undefined) return NO_STAMP;
+    return Math.max(1, this.#store.timeOfWrite() - Math.ceil((now - startedAt) * US_PER_MS));
   }
 
   /**
@@ -90,7 +90,7 @@ export class JournalAppender {
     { rows, stamp, origin, commit }: JournaledWrite,
     canUseReserve = true,
   ): boolean {
-    const time = this.#set.timeOfWrite();
+    const time = this.#store.timeOfWrite();
     // The commits of a linearizable bucket show every state that a repair could copy. A repaired
     // row could also reach a backup before the other rows of its commit.
     const isCopy = commit === undefined && stamp === NO_STAMP;
@@ -120,12 +120,12 @@ export class JournalAppender {
   /** Returns each journal that is on for some of the rows, with those rows. */
   #select(rows: readonly JournalRow[]): Selection {
     const selected: [Journal, readonly JournalRow[]][] = [];
-    const all = this.#set.on.get(ALL_BUCKETS);
+    const all = this.#store.on.get(ALL_BUCKETS);
     if (all !== undefined) selected.push([all, rows]);
     const isSingle = rows.length === 1;
     const first = bucketOf(rows[0]!.key);
     for (const name of isSingle ? [first] : new Set(rows.map(({ key }) => bucketOf(key)))) {
-      const journal = this.#set.on.get(name);
+      const journal = this.#store.on.get(name);
       if (journal === undefined) continue;
       selected.push([journal, isSingle ? rows : rows.filter(({ key }) => bucketOf(key) === name)]);
     }
@@ -177,7 +177,8 @@ export class JournalAppender {
 
   #commit(journals: readonly Journal[], isStored: boolean): void {
     for (const journal of journals) journal.commit(isStored);
-    for (const journal of journals) if (journal.hasEmptyTail) this.#set.trim(journal, journal.last);
+    for (const journal of journals)
+      if (journal.hasEmptyTail) this.#store.trim(journal, journal.last);
   }
 
   #isLinearizable(key: Key): boolean {

@@ -22,7 +22,7 @@ import {
   REGISTER_CONSUMER,
 } from "./reads.ts";
 import type { JournalAppender } from "./appender.ts";
-import { isComplete, type JournalsDeps, type JournalSet } from "./journal-set.ts";
+import { isComplete, type JournalDeps, type JournalStore } from "./store.ts";
 import type { JournalActivation } from "./activation.ts";
 
 const RESERVED_KEY = "@/reserved" as Key;
@@ -33,25 +33,25 @@ const CONSUMER_SAVE_MS = 5_000;
 const NO_LOGS = { logs: [], hasLostLogs: false };
 
 export class JournalReadHandler {
-  readonly #deps: JournalsDeps;
-  readonly #set: JournalSet;
+  readonly #deps: JournalDeps;
+  readonly #store: JournalStore;
   readonly #activation: JournalActivation;
   readonly #appender: JournalAppender;
   readonly #reserved: { requested: number; durable: number };
   #consumersSavedAt: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(
-    deps: JournalsDeps,
-    set: JournalSet,
+    deps: JournalDeps,
+    store: JournalStore,
     activation: JournalActivation,
     appender: JournalAppender,
   ) {
     this.#deps = deps;
-    this.#set = set;
+    this.#store = store;
     this.#activation = activation;
     this.#appender = appender;
     const row =
-      this.#set.all.size === 0 ? undefined : deps.rows.get(JOURNAL_PARTITION, RESERVED_KEY);
+      this.#store.all.size === 0 ? undefined : deps.rows.get(JOURNAL_PARTITION, RESERVED_KEY);
     const reserved = typeof row === "object" ? new ByteReader(row).varint() : 0;
     this.#reserved = { requested: reserved, durable: reserved };
   }
@@ -67,16 +67,16 @@ export class JournalReadHandler {
     if (query.leaseMs > 0) this.#activation.lease(name, query.leaseMs);
     if (query.consumer !== "") this.#recordConsumer(query);
     // The reader compares this time with that of other members, so it must not lack any downtime.
-    const time = this.#set.unconfirmed.isOpen ? this.#set.timeOfWrite() : this.#set.time();
-    const journal = this.#set.all.get(journalId(name, author || undefined));
+    const time = this.#store.unconfirmed.isOpen ? this.#store.timeOfWrite() : this.#store.time();
+    const journal = this.#store.all.get(journalId(name, author || undefined));
     const isKept = journal !== undefined && journal.isOn && isComplete(journal);
-    const inherited = [...this.#set.all.values()].flatMap((each) => {
+    const inherited = [...this.#store.all.values()].flatMap((each) => {
       const isListed = each.name === name && each.isOn && each.head.end > 0;
       return isListed ? [{ author: each.author!, end: each.head.end }] : [];
     });
     const logs =
       after === FROM_NOW && this.#mayFeedCommits(name) ? this.#deps.logsOf(name) : NO_LOGS;
-    const own = this.#set.on.get(name)?.history ?? NO_HISTORY;
+    const own = this.#store.on.get(name)?.history ?? NO_HISTORY;
     const lastStep = own.steps.at(-1)?.time ?? 0;
     const history = (query.knownStep ?? lastStep) === lastStep ? EMPTY_BYTES : encodeHistory(own);
     const result = { isKept, time, history, inherited, ...logs };
@@ -89,17 +89,17 @@ export class JournalReadHandler {
         ? Math.min(time, this.#appender.unsyncedFrom - 1, this.#reserved.durable)
         : time;
     const slice = journal.read(after, limit, bytesMax);
-    const unconfirmed = author === "" ? this.#set.unconfirmed.after(after) : undefined;
+    const unconfirmed = author === "" ? this.#store.unconfirmed.after(after) : undefined;
     return { ...result, ...slice, unconfirmed, entries: withPrefix(slice.entries, prefix) };
   }
 
   report(): readonly JournalReport[] {
-    const all = [...this.#set.all.values()];
-    const time = all.length === 0 ? 0 : this.#set.time();
+    const all = [...this.#store.all.values()];
+    const time = all.length === 0 ? 0 : this.#store.time();
     return [...new Set(all.map(({ name }) => name))].sort().map((name) => ({
       name,
       bytes: all.reduce((sum, each) => sum + (each.name === name ? each.bytes : 0), 0),
-      consumers: [...(this.#set.all.get(name)?.head.consumers ?? [])].map(([consumer, upTo]) => {
+      consumers: [...(this.#store.all.get(name)?.head.consumers ?? [])].map(([consumer, upTo]) => {
         return { name: consumer, lagMs: Math.max(0, Math.round((time - upTo) / US_PER_MS)) };
       }),
     }));
@@ -110,13 +110,13 @@ export class JournalReadHandler {
   }
 
   #recordConsumer({ journal: name, consumer, consumerTime }: JournalQuery): void {
-    const journal = this.#set.all.get(name);
+    const journal = this.#store.all.get(name);
     if (journal === undefined) return;
     const { consumers } = journal.head;
     const isKnown = consumers.has(consumer);
     const upTo =
       consumerTime === REGISTER_CONSUMER
-        ? (consumers.get(consumer) ?? this.#set.time())
+        ? (consumers.get(consumer) ?? this.#store.time())
         : consumerTime;
     if (upTo === 0) consumers.delete(consumer);
     else if (isKnown || consumers.size < CONSUMERS_MAX) consumers.set(consumer, upTo);
@@ -124,8 +124,8 @@ export class JournalReadHandler {
     const isDue = now >= this.#consumersSavedAt + CONSUMER_SAVE_MS;
     if (!isDue && isKnown === consumers.has(consumer)) return;
     this.#consumersSavedAt = now;
-    const reported = [...this.#set.all.values()].filter(({ head }) => head.consumers.size > 0);
-    this.#set.write([...new Set([journal, ...reported])].map((each) => each.headWrite()));
+    const reported = [...this.#store.all.values()].filter(({ head }) => head.consumers.size > 0);
+    this.#store.write([...new Set([journal, ...reported])].map((each) => each.headWrite()));
   }
 
   #reserve(time: number): void {
@@ -137,7 +137,7 @@ export class JournalReadHandler {
     reserved.requested = until;
     const row = writer.finish();
     const write = { partition: JOURNAL_PARTITION, key: RESERVED_KEY, row, canUseReserve: true };
-    this.#set.write([write], (_now, result) => {
+    this.#store.write([write], (_now, result) => {
       if (result === "durable") reserved.durable = until;
     });
   }

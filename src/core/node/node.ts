@@ -416,7 +416,7 @@ export class Node extends Subsystems {
     return this.journals.reads.report();
   }
 
-  /** See `Journals.shed`. */
+  /** See `JournalSubsystem.shed`. */
   shedJournals(now: Instant, bytesKept: number): void {
     this.now = now;
     this.journals.shed(bytesKept);

@@ -33,7 +33,7 @@ import type { Collections } from "../replica/collections/collections.ts";
 import { ReplyStore } from "../commit-log/reply-store.ts";
 import { Coordinator } from "../routing/coordinator.ts";
 import { Handoff } from "../dynamo/handoff/handoff.ts";
-import { Journals } from "../journal/journals.ts";
+import { JournalSubsystem } from "../journal/subsystem.ts";
 import { KeyWatches } from "../replica/key-watch/key-watches.ts";
 import { Replica } from "../replica/replica.ts";
 import { LocalIndexes } from "../replica/secondary-index/local-indexes.ts";
@@ -97,7 +97,7 @@ export abstract class Subsystems {
   readonly deps: Pick<NodeDeps, "config" | "rows" | "epochs">;
   protected readonly gate: LayoutGate;
   protected readonly loader: RowLoader;
-  readonly journals: Journals;
+  readonly journals: JournalSubsystem;
   protected readonly indexes: LocalIndexes;
   protected readonly replica: Replica;
   readonly handoff: Handoff;
@@ -540,8 +540,8 @@ export abstract class Subsystems {
     });
   }
 
-  #createJournals(deps: NodeDeps): Journals {
-    return new Journals({
+  #createJournals(deps: NodeDeps): JournalSubsystem {
+    return new JournalSubsystem({
       ...deps,
       ...this.#backgroundDeps(),
       self: deps.id,

@@ -66,7 +66,7 @@ export interface PeerDelegate {
   /** Receives the format version of a peer. This node supports it. */
   onFormatVersion(version: number): void;
   readonly traffic: TrafficStats;
-  /** See `Journals.clusterTime`. */
+  /** See `JournalSubsystem.clusterTime`. */
   readonly clusterTime: number;
   receive(from: NodeId, message: Message): void;
   emit(event: NodeEvent): void;

@@ -12,7 +12,7 @@ import { US_PER_MS } from "./cluster-clock.ts";
 import { decodeEntries } from "./entry.ts";
 import { JournalHandover } from "./handover.ts";
 import type { JournalMessage, JournalPart } from "./messages.ts";
-import { isComplete, type JournalsDeps, JournalSet, TRIM } from "./journal-set.ts";
+import { isComplete, type JournalDeps, JournalStore, TRIM } from "./store.ts";
 import { JournalActivation } from "./activation.ts";
 import { JournalAppender } from "./appender.ts";
 import { JournalReadHandler } from "./read-handler.ts";
@@ -23,7 +23,7 @@ const CONNECT_MS = 30_000;
 const CONSUMER_FORGET_MS = 7 * 24 * 60 * 60 * 1_000;
 const PART_OVERHEAD_BYTES = 1024 * 1024;
 
-export class Journals implements Subsystem, DeadlineTarget {
+export class JournalSubsystem implements Subsystem, DeadlineTarget {
   readonly handlers: MessageHandlers<JournalMessage> = {
     clock: (now, from, { time }) => this.activation.onClock(now, from, time),
     "journal-part": (_now, from, part) => this.#inherit(from, part),
@@ -33,46 +33,46 @@ export class Journals implements Subsystem, DeadlineTarget {
   readonly appender: JournalAppender;
   readonly reads: JournalReadHandler;
   readonly handover: JournalHandover;
-  readonly #deps: JournalsDeps;
-  readonly #set: JournalSet;
+  readonly #deps: JournalDeps;
+  readonly #store: JournalStore;
   readonly #deadline: Deadline = new Deadline(this);
   #startedAt: Instant = 0;
   #shedAt: Instant = Number.NEGATIVE_INFINITY;
   /** Set if the timer has fired within a tick. Its work waits, so that the tick has one row. */
   #isTrimDue = false;
 
-  constructor(deps: JournalsDeps) {
+  constructor(deps: JournalDeps) {
     this.#deps = deps;
-    this.#set = new JournalSet(deps, this.#deadline);
-    this.activation = new JournalActivation(deps, this.#set);
-    this.appender = new JournalAppender(deps, this.#set, this.activation);
-    this.reads = new JournalReadHandler(deps, this.#set, this.activation, this.appender);
+    this.#store = new JournalStore(deps, this.#deadline);
+    this.activation = new JournalActivation(deps, this.#store);
+    this.appender = new JournalAppender(deps, this.#store, this.activation);
+    this.reads = new JournalReadHandler(deps, this.#store, this.activation, this.appender);
     this.handover = new JournalHandover({
       ...deps,
       firstId: deps.random.next() * 0x1_0000,
       partBytesMax: deps.config.valueBytesMax + PART_OVERHEAD_BYTES,
-      journals: () => [...this.#set.all.values()].filter((each) => each.isOn && isComplete(each)),
+      journals: () => [...this.#store.all.values()].filter((each) => each.isOn && isComplete(each)),
       send: (to, part) => deps.effects.send(to, part, true),
     });
   }
 
   /** The host must send this in a `clock` message before the node's next message to a peer. */
   get clusterTime(): number {
-    return this.#set.clock.latest;
+    return this.#store.clock.latest;
   }
 
   start(now: Instant): void {
     this.#startedAt = now;
-    this.#set.clock.observe(now, this.reads.reservedUntil);
-    for (const { last, history } of this.#set.all.values()) {
-      this.#set.clock.observe(now, Math.max(last, history.steps.at(-1)?.time ?? 0));
+    this.#store.clock.observe(now, this.reads.reservedUntil);
+    for (const { last, history } of this.#store.all.values()) {
+      this.#store.clock.observe(now, Math.max(last, history.steps.at(-1)?.time ?? 0));
     }
     this.onLayout(now);
   }
 
   onLayout(now: Instant): void {
     const isUsed = this.#deps.layout().catalogue.entries.some(([, { journal }]) => journal);
-    if (!isUsed && this.#set.all.size === 0) return;
+    if (!isUsed && this.#store.all.size === 0) return;
     // At startup, the wall clock is not known before the first timer or request.
     this.#deps.deadlines.set(this.#deadline, now);
     this.activation.invalidate();
@@ -93,18 +93,18 @@ export class Journals implements Subsystem, DeadlineTarget {
    */
   shed(bytesKept: number): void {
     this.appender.flush();
-    const [largest] = [...this.#set.all.values()].sort((left, right) => right.bytes - left.bytes);
+    const [largest] = [...this.#store.all.values()].sort((left, right) => right.bytes - left.bytes);
     if (largest === undefined || this.#deps.now() < this.#shedAt) return;
-    const time = this.#set.time();
+    const time = this.#store.time();
     // The host sheds after every completion, so a rejected removal would otherwise repeat forever.
     const onCompleted: OnCompleted = (now, result) => {
       if (result === "full") this.#shedAt = now + TRIM.intervalMs;
     };
     for (let count = 0; count < TRIM.pages; count++) {
-      const bytes = [...this.#set.all.values()].reduce((sum, each) => sum + each.bytes, 0);
+      const bytes = [...this.#store.all.values()].reduce((sum, each) => sum + each.bytes, 0);
       const upTo = bytes > bytesKept ? Infinity : time - SHED_AGE_MS * US_PER_MS;
-      const writes = largest.trim(this.#set.expiryTime(time, largest.head.retentionMs), upTo);
-      if (writes === undefined || !this.#set.write(writes, onCompleted)) return;
+      const writes = largest.trim(this.#store.expiryTime(time, largest.head.retentionMs), upTo);
+      if (writes === undefined || !this.#store.write(writes, onCompleted)) return;
     }
   }
 
@@ -113,38 +113,38 @@ export class Journals implements Subsystem, DeadlineTarget {
     if (this.#isTrimDue) return;
     this.activation.apply();
     if (now > this.#startedAt + CONNECT_MS) this.activation.stopAwaitingPeers();
-    const time = this.#set.time();
+    const time = this.#store.time();
     let isBusy = false;
-    for (const [id, journal] of this.#set.all) {
+    for (const [id, journal] of this.#store.all) {
       const { consumers } = journal.head;
       for (const [name, upTo] of consumers) {
         const isOld = upTo < time - CONSUMER_FORGET_MS * US_PER_MS;
         if (isOld && name !== BACKUP_CONSUMER) consumers.delete(name);
       }
-      if (this.#set.trim(journal, time)) isBusy = true;
+      if (this.#store.trim(journal, time)) isBusy = true;
       else if (!journal.isOn && consumers.size === 0 && this.#deps.wall.isAgreed) {
-        this.#set.write(journal.removal());
-        this.#set.all.delete(id);
+        this.#store.write(journal.removal());
+        this.#store.all.delete(id);
       }
     }
     this.handover.check(now);
-    if (this.#set.all.size === 0) return;
+    if (this.#store.all.size === 0) return;
     this.#deps.deadlines.set(this.#deadline, now + (isBusy ? TRIM.busyMs : TRIM.intervalMs));
   }
 
   #inherit(from: NodeId, part: JournalPart): void {
     const { id, retentionMs, maxBytes, floor, end, entries } = part;
-    const journal = this.#set.open(part.journal, part.author);
+    const journal = this.#store.open(part.journal, part.author);
     const time = decodeEntries(entries)?.at(-1)?.time;
     // Even a journal without entries is kept for its retention, to show that it has no hole.
-    const leasedUntil = this.#set.time() + retentionMs * US_PER_MS;
+    const leasedUntil = this.#store.time() + retentionMs * US_PER_MS;
     Object.assign(journal.head, { retentionMs, maxBytes, leasedUntil });
     journal.head.floor = Math.max(journal.head.floor, floor);
     const endBefore = journal.head.end;
     journal.head.end = Math.max(journal.head.end, end);
     journal.last = Math.max(journal.last, floor, end, time ?? 0);
     const pages = time === undefined ? [] : [journal.pageWrite(time, entries.slice())];
-    const isStored = this.#set.write([...pages, journal.headWrite()], (_now, result) => {
+    const isStored = this.#store.write([...pages, journal.headWrite()], (_now, result) => {
       const ack = { kind: "journal-part-ack", id, isStored: result === "durable" } as const;
       this.#deps.effects.send(from, ack);
     });

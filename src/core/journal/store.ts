@@ -1,4 +1,4 @@
-/** The journals that a member has, and the cluster time by which they are written and trimmed. */
+/** Holds all journals of a member, and the cluster time by which they are written and trimmed. */
 import type { Deadline, DeadlineWheel } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
 import type { Random } from "../base/random.ts";
@@ -16,7 +16,7 @@ import type { JournalResult } from "./reads.ts";
 import { UnconfirmedPeriod } from "./unconfirmed-period.ts";
 import type { WallTime } from "../base/wall-time.ts";
 
-export interface JournalsDeps {
+export interface JournalDeps {
   readonly self: NodeId;
   readonly actor: ActorId;
   readonly config: Pick<NodeConfig, "w" | "valueBytesMax">;
@@ -40,18 +40,18 @@ export const TRIM = { intervalMs: 1_000, busyMs: 2, pages: 4 } as const;
 /** Cluster time never goes back, so an unconfirmed clock may advance it by at most this. */
 const DOWNTIME_MS_MAX = 7 * 24 * 60 * 60 * 1_000;
 
-export class JournalSet {
+export class JournalStore {
   readonly clock: ClusterClock = new ClusterClock();
   /** All journals by ID, including those that are off and still have rows. */
   readonly all: Map<string, Journal> = new Map();
   /** The own journals that are on, by name. */
   readonly on: Map<string, Journal> = new Map();
   readonly unconfirmed: UnconfirmedPeriod;
-  readonly #deps: JournalsDeps;
+  readonly #deps: JournalDeps;
   /** The timer that trims the journals. */
   readonly #deadline: Deadline;
 
-  constructor(deps: JournalsDeps, deadline: Deadline) {
+  constructor(deps: JournalDeps, deadline: Deadline) {
     this.#deps = deps;
     this.#deadline = deadline;
     for (const journal of Journal.load(deps.rows, deps.actor)) {
