@@ -171,9 +171,9 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./cluster/repair.ts")).defineRepair,
     },
     {
-      name: "log-recovery",
+      name: "commit-log-recovery",
       summary: "Monitor or force the recovery of commit logs after disk loss",
-      load: async () => (await import("./cluster/log-recovery.ts")).defineLogRecovery,
+      load: async () => (await import("./cluster/commit-log-recovery.ts")).defineCommitLogRecovery,
     },
   ],
   "Backups and storage": [

@@ -75,7 +75,7 @@ function listSamples(lengthOf: (limit: number) => number): readonly Sample[] {
       "repair.list",
       { ...emptyRepairReport(3), pending: { down: 1 }, pairStatuses },
     ],
-    ["adminResponse", "log-recovery.list", { partitions: 3, forced: 1, waits }],
+    ["adminResponse", "commit-log-recovery.list", { partitions: 3, forced: 1, waits }],
     ["adminResponse", "layout.status", { ...emptyReport(7), ...lists }],
     ["adminResponse", "layout.change", { kind: "rejected", problem }],
   ];

@@ -188,8 +188,8 @@ interface AdminApi {
       readonly isDiscarded: boolean;
     }
   >;
-  "log-recovery.list": Unaudited<NoParams, LogRecoveryReport>;
-  "log-recovery.force": Audited<NoParams, LogRecoveryReport>;
+  "commit-log-recovery.list": Unaudited<NoParams, LogRecoveryReport>;
+  "commit-log-recovery.force": Audited<NoParams, LogRecoveryReport>;
   "layout.status": Unaudited<NoParams, LayoutReport | LayoutRejection, "monitor">;
   "layout.change": Audited<LayoutChangeRequest, LayoutCommandResult>;
   "layout.revert": Audited<{ readonly changeId?: Count | undefined }, LayoutCommandResult>;

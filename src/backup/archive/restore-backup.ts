@@ -34,7 +34,7 @@ import { DAMAGED_LISTED_MAX, isIncomplete, lostRows, printableKey } from "./mani
 import { RecordWriter, type WriteReport } from "./record-writer.ts";
 import { planCollectionRestore } from "./restore-collection.ts";
 import { JobOrderRestore } from "./restore-job-order.ts";
-import { replaceTogether, restoreThroughLog } from "./restore-linearizable.ts";
+import { replaceTogether, restoreThroughCommitLog } from "./restore-linearizable.ts";
 import { planRestore, rewrite } from "./restore-plan.ts";
 import { type KeyRestoreResult, RestoreTally } from "./restore-tally.ts";
 import { sendInBlocks } from "./send-in-blocks.ts";
@@ -239,7 +239,7 @@ class KeyRestore {
     if (!this.#client.isLinearizable(saved.key)) return this.#plan(saved);
     if (this.#jobOrder.is("order", saved.key)) return void this.#jobLists.push(saved);
     const options = { overwrite: this.#overwrite, dryRun: this.#options.dryRun === true };
-    const result = await restoreThroughLog(this.#client, saved, options);
+    const result = await restoreThroughCommitLog(this.#client, saved, options);
     // The restore of its list writes a trigger again, so a trigger is never skipped.
     const isSkipped = result === "changed" || result === "deleted";
     const isRewritten = isSkipped && this.#jobOrder.is("trigger", saved.key);

@@ -9,7 +9,7 @@ import { LPUSH_SIGNATURE } from "../../core/commands/signatures.ts";
 import { isQueue } from "../../core/model/buckets/index-definition.ts";
 import { bucketOf, type Key } from "../../core/model/keys/key.ts";
 import type { KeyClient } from "./key-client.ts";
-import { contentOf, restoreThroughLog } from "./restore-linearizable.ts";
+import { contentOf, restoreThroughCommitLog } from "./restore-linearizable.ts";
 import type { KeyRestoreResult } from "./restore-tally.ts";
 import type { SavedKey, Snapshot } from "./snapshot.ts";
 
@@ -31,7 +31,7 @@ export class JobOrderRestore {
   /** Only an exact restore may replace a list, because only it removes the newer jobs. */
   async restoreList(saved: SavedKey, exact: boolean, dryRun: boolean): Promise<KeyRestoreResult> {
     const client = this.#client;
-    const result = await restoreThroughLog(client, saved, { overwrite: exact, dryRun });
+    const result = await restoreThroughCommitLog(client, saved, { overwrite: exact, dryRun });
     const prepends = result === "changed" || result === "deleted";
     if (dryRun) return prepends ? "replaced" : result;
     // The saved jobs are older than those of the cluster, so their entries must come first.

@@ -51,7 +51,7 @@ interface Options {
 const PAGE = { partsMax: 2_048, bytesMax: 1024 * 1024 };
 const NOTE_TTL_MS = 30 * 24 * 60 * 60 * 1_000;
 
-export async function restoreThroughLog(
+export async function restoreThroughCommitLog(
   client: KeyClient,
   saved: SavedKey,
   { overwrite, dryRun }: Options,

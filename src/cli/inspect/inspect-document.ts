@@ -6,13 +6,13 @@ import { fromBinary, toBinary } from "../../core/base/utf8.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import { bucketOf, isOrdered, type Key, userKeyOf } from "../../core/model/keys/key.ts";
 import { FIRST_POSITION } from "../../core/storage/key-table.ts";
-import { type LogIndex, DAMAGED_LENGTH } from "../../core/storage/log/log-index.ts";
-import { RECORD_HEADER_BYTES } from "../../core/storage/log/log-record.ts";
-import type { RecoveryFindings } from "../../core/storage/log/log-recovery.ts";
-import type { Segment, LogPosition } from "../../core/storage/log/segment.ts";
-import type { Segments } from "../../core/storage/log/segments.ts";
+import { type KeyIndex, DAMAGED_LENGTH } from "../../core/storage/log-engine/key-index.ts";
+import { RECORD_HEADER_BYTES } from "../../core/storage/log-engine/record.ts";
+import type { RecoveryFindings } from "../../core/storage/log-engine/recovery.ts";
+import type { Segment, RecordPosition } from "../../core/storage/log-engine/segment.ts";
+import type { Segments } from "../../core/storage/log-engine/segments.ts";
 import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
-import type { InspectedLog, InspectedManifest, InspectedStore } from "./inspect-store.ts";
+import type { InspectedSegments, InspectedManifest, InspectedStore } from "./inspect-store.ts";
 import { formatUserKey } from "../../core/model/keys/tuple.ts";
 
 export interface StoreDocument {
@@ -20,7 +20,7 @@ export interface StoreDocument {
   readonly engine: string | null;
   readonly verdict: "good" | "damaged";
   readonly identity: IdentityDocument;
-  readonly log: LogDocument | null;
+  readonly log: LogEngineDocument | null;
   /** Null without `--keys`, or for an engine other than `log`. */
   readonly keys: readonly KeyDocument[] | null;
 }
@@ -42,13 +42,13 @@ export interface IdentityDocument {
   readonly hasMatchingRows: boolean | null;
 }
 
-export interface LogDocument {
+export interface LogEngineDocument {
   readonly store: string;
   readonly manifests: readonly ManifestDocument[];
   readonly segments: readonly SegmentDocument[];
   readonly totals: TotalsDocument;
   readonly findings: RecoveryFindings;
-  readonly loss: LogPosition | null;
+  readonly loss: RecordPosition | null;
   /** Null without `--check`. */
   readonly check: CheckDocument | null;
 }
@@ -139,14 +139,14 @@ function identityDocument({ stored, fingerprint, log }: InspectedStore): Identit
 
 function hasMatchingRows(
   known: StoreMark | undefined,
-  log: InspectedLog | undefined,
+  log: InspectedSegments | undefined,
 ): boolean | null {
   if (known === undefined || log === undefined) return null;
   const { store, sequence: writes } = log.recovered;
   return !isBehind({ store, writes }, known);
 }
 
-function logDocument({ recovered, manifests, checks }: InspectedLog): LogDocument {
+function logDocument({ recovered, manifests, checks }: InspectedSegments): LogEngineDocument {
   const { store, segments: all, index, findings, sequence } = recovered;
   const counts = countKeys(index, all);
   const list = [...all];
@@ -203,7 +203,7 @@ function countRecords(
 }
 
 function countKeys(
-  index: LogIndex,
+  index: KeyIndex,
   segments: Segments,
 ): ReadonlyMap<number, { keys: number; damagedKeys: number }> {
   const counts = new Map<number, { keys: number; damagedKeys: number }>();
@@ -227,7 +227,7 @@ function checkDocument(checks: readonly CheckDocument[]): CheckDocument {
   };
 }
 
-function listKeys({ recovered }: InspectedLog, keysMax: number): readonly KeyDocument[] {
+function listKeys({ recovered }: InspectedSegments, keysMax: number): readonly KeyDocument[] {
   const { index, segments } = recovered;
   const { keys } = index;
   const found: KeyDocument[] = [];
@@ -244,14 +244,14 @@ function listKeys({ recovered }: InspectedLog, keysMax: number): readonly KeyDoc
   return found;
 }
 
-function keyNumbers({ keys }: LogIndex, partition: number): number[] {
+function keyNumbers({ keys }: KeyIndex, partition: number): number[] {
   const numbers: number[] = [];
   keys.walk(partition, FIRST_POSITION, Infinity, numbers);
   return numbers;
 }
 
 function keyDocument(
-  index: LogIndex,
+  index: KeyIndex,
   segments: Segments,
   partition: number,
   number: number,

@@ -5,7 +5,7 @@
 import type {
   IdentityDocument,
   KeyDocument,
-  LogDocument,
+  LogEngineDocument,
   SegmentDocument,
   StoreDocument,
 } from "./inspect-document.ts";
@@ -14,7 +14,7 @@ import { colorize, formatCount, print, formatBytes, formatTable } from "../share
 export function printReport(store: StoreDocument): void {
   print(`data directory ${colorize("bold", store.directory)}`);
   printIdentity(store.identity);
-  if (store.log !== null) printLog(store.log);
+  if (store.log !== null) printLogEngine(store.log);
   else if (store.engine === null) print("rows       none stored yet");
   else print(`rows       stored by the ${store.engine} engine; inspect them with its own tools`);
   if (store.keys !== null && store.log !== null) printKeys(store.keys, store.log.totals.keys);
@@ -60,7 +60,7 @@ function describeShutdown({
   return "unclean shutdown: the next start raises the boot floor";
 }
 
-function printLog(log: LogDocument): void {
+function printLogEngine(log: LogEngineDocument): void {
   const manifests = log.manifests.map(({ file, state, generation }) => {
     return `${file} ${state === "good" ? `generation ${generation}` : state}`;
   });
@@ -92,7 +92,7 @@ function tableRow(segment: SegmentDocument): readonly string[] {
   ];
 }
 
-function printFindings({ findings, totals, loss, check }: LogDocument): void {
+function printFindings({ findings, totals, loss, check }: LogEngineDocument): void {
   const lines: string[] = [];
   if (findings.tornBytes > 0) {
     const torn = `${findings.tornBytes} bytes of an incomplete write left by a crash`;

@@ -8,12 +8,15 @@ import { join, resolve } from "node:path";
 import { IDENTITY_FILES, type StoredIdentity } from "../../core/cluster/identity/identity-file.ts";
 import { type Disk, type FileEntry, UNREADABLE } from "../../core/storage/disk.ts";
 import type { EngineKind } from "../../core/storage/engine.ts";
-import { type LogOptions, DEFAULT_LOG_SIZES } from "../../core/storage/log/log-options.ts";
-import { type RecoveredLog, recoverLog } from "../../core/storage/log/log-recovery.ts";
-import { MANIFEST_FILES } from "../../core/storage/log/manifest-file.ts";
-import { decodeManifest } from "../../core/storage/log/manifest.ts";
-import { type SegmentCheck, checkSegment } from "../../core/storage/log/scrub.ts";
-import { LOG_STORE_ID_BYTES } from "../../core/storage/log/segment.ts";
+import {
+  type LogEngineOptions,
+  DEFAULT_LOG_ENGINE_SIZES,
+} from "../../core/storage/log-engine/options.ts";
+import { type RecoveredSegments, recoverSegments } from "../../core/storage/log-engine/recovery.ts";
+import { MANIFEST_FILES } from "../../core/storage/log-engine/manifest-file.ts";
+import { decodeManifest } from "../../core/storage/log-engine/manifest.ts";
+import { type SegmentCheck, checkSegment } from "../../core/storage/log-engine/scrub.ts";
+import { STORE_ID_BYTES } from "../../core/storage/log-engine/segment.ts";
 import {
   type DataDirectory,
   openDataDirectory,
@@ -36,11 +39,11 @@ export interface InspectedStore {
   /** The directory fingerprint, as a boot would compute it. */
   readonly fingerprint: string;
   /** Undefined unless the engine is `log`. */
-  readonly log: InspectedLog | undefined;
+  readonly log: InspectedSegments | undefined;
 }
 
-export interface InspectedLog {
-  readonly recovered: RecoveredLog;
+export interface InspectedSegments {
+  readonly recovered: RecoveredSegments;
   readonly manifests: readonly InspectedManifest[];
   /** The check results by segment number, or undefined without `--check`. */
   readonly checks: ReadonlyMap<number, SegmentCheck> | undefined;
@@ -111,7 +114,7 @@ export async function inspectStore(
   const engine = findEngine(path);
   const { stored } = identityFile;
   if (engine !== "log") return { path, engine, stored, fingerprint, log: undefined };
-  const log = await withLog(path, async (disk) => {
+  const log = await withSegments(path, async (disk) => {
     const dryRun = new DryRunDisk(disk);
     const recovered = await recover(path, dryRun);
     const checks = onChecked === undefined ? undefined : checkAll(dryRun, recovered, onChecked);
@@ -120,7 +123,7 @@ export async function inspectStore(
   return { path, engine, stored, fingerprint, log };
 }
 
-export async function withLog<Result>(
+export async function withSegments<Result>(
   path: string,
   run: (disk: FileDisk) => Promise<Result>,
 ): Promise<Result> {
@@ -133,16 +136,16 @@ export async function withLog<Result>(
 }
 
 /** Throws a DirectoryError if a boot would reject the log. */
-export async function recover(path: string, disk: Disk): Promise<RecoveredLog> {
+export async function recover(path: string, disk: Disk): Promise<RecoveredSegments> {
   const seed = randomBytes(8);
-  const options: LogOptions = {
-    ...DEFAULT_LOG_SIZES,
+  const options: LogEngineOptions = {
+    ...DEFAULT_LOG_ENGINE_SIZES,
     sync: "always",
     hashSecret: { high: seed.readInt32BE(0), low: seed.readInt32BE(4) },
-    newStoreId: new Uint8Array(LOG_STORE_ID_BYTES),
+    newStoreId: new Uint8Array(STORE_ID_BYTES),
   };
-  const log = await new Promise<RecoveredLog | { readonly problem: string }>((recovered) => {
-    recoverLog(disk, options, recovered);
+  const log = await new Promise<RecoveredSegments | { readonly problem: string }>((recovered) => {
+    recoverSegments(disk, options, recovered);
   });
   if ("problem" in log) {
     throw new DirectoryError(path, log.problem, "the directory was not modified");
@@ -166,7 +169,7 @@ function readManifests(disk: Disk): readonly InspectedManifest[] {
 
 function checkAll(
   disk: Disk,
-  { segments, index }: RecoveredLog,
+  { segments, index }: RecoveredSegments,
   onChecked: OnChecked,
 ): ReadonlyMap<number, SegmentCheck> {
   const checks = new Map<number, SegmentCheck>();

@@ -6,8 +6,8 @@
 import { join } from "node:path";
 import type { Command } from "commander";
 import type { AppendResult } from "../../core/storage/disk.ts";
-import { acceptLosses } from "../../core/storage/log/accept-losses.ts";
-import type { LogPosition } from "../../core/storage/log/segment.ts";
+import { acceptLosses } from "../../core/storage/log-engine/accept-losses.ts";
+import type { RecordPosition } from "../../core/storage/log-engine/segment.ts";
 import type { DataDirectory } from "../../server/disk/directory/data-directory.ts";
 import { DirectoryError } from "../../server/disk/directory/directory-error.ts";
 import { discardSecondaryIndexes, withStore } from "../../server/disk/offline-store.ts";
@@ -19,7 +19,13 @@ import { print, printJson, printStderr } from "../shared/output.ts";
 import { Progress } from "../shared/progress.ts";
 import { storeDocument, type StoreDocument } from "./inspect-document.ts";
 import { printReport } from "./inspect-report.ts";
-import { recover, withLog, inspectStore, type OnChecked, withDirectory } from "./inspect-store.ts";
+import {
+  recover,
+  withSegments,
+  inspectStore,
+  type OnChecked,
+  withDirectory,
+} from "./inspect-store.ts";
 
 interface InspectFlags {
   readonly check?: true;
@@ -158,8 +164,10 @@ class CheckProgress {
 }
 
 /** Returns the position of the loss, or undefined if there is none. Throws a DirectoryError. */
-async function acceptDirectoryLosses(directory: DataDirectory): Promise<LogPosition | undefined> {
-  return withLog(directory.path, async (disk) => {
+async function acceptDirectoryLosses(
+  directory: DataDirectory,
+): Promise<RecordPosition | undefined> {
+  return withSegments(directory.path, async (disk) => {
     const log = await recover(directory.path, disk);
     const { loss } = log.segments;
     if (loss === undefined) return undefined;

@@ -35,7 +35,7 @@ import { CommandError, EXIT } from "../shared/exit-codes.ts";
 import { BASE_PORT_DEFAULT, integerIn } from "../shared/flags.ts";
 import { importCompiled } from "./import-compiled.ts";
 import { areFree } from "./local-cluster.ts";
-import { stackOf } from "./process-log.ts";
+import { stackOf } from "./process-output.ts";
 
 /** The access settings that all gateways of a process share. */
 interface GatewayAccess {

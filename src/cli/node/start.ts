@@ -49,8 +49,8 @@ import {
   exitAfterFailure,
   logFailure,
   notifySystemd,
-  startLog,
-} from "./process-log.ts";
+  startNodeLog,
+} from "./process-output.ts";
 import { addStartFlags, readStartConfig, type ResolvedConfig } from "./resolved-config.ts";
 import { SettingsReloader } from "./settings-reloader.ts";
 import type { WorkerGroup } from "./worker-group.ts";
@@ -71,7 +71,10 @@ export function defineStart(command: Command): void {
   command.action(async () => {
     try {
       const config = await readStartConfig(command);
-      const log = startLog(workerId(config.node.id, await workerIndex(config)), config.process.log);
+      const log = startNodeLog(
+        workerId(config.node.id, await workerIndex(config)),
+        config.process.log,
+      );
       const reloader = new SettingsReloader(command, config, log);
       await start(config, log, reloader).catch((error: unknown) => logFailure(log, error));
     } finally {

@@ -11,7 +11,7 @@ import { claimForWorkers } from "../../server/disk/directory/worker-marker.ts";
 import type { NodeLog } from "../../server/runtime/node-log.ts";
 import { EXIT } from "../shared/exit-codes.ts";
 import { NODE_STOP_SIGNALS, waitForParentExit, waitForStopSignal } from "../shared/stop-signal.ts";
-import { beginStopping } from "./process-log.ts";
+import { beginStopping } from "./process-output.ts";
 import type { ResolvedConfig } from "./resolved-config.ts";
 import { STARTING, type WorkerMessage, type WorkerState } from "./worker-messages.ts";
 

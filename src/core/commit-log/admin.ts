@@ -1,5 +1,5 @@
 /**
- * Types for the `log-recovery` admin commands, which concern the commit logs that a node has lost.
+ * Types for the `commit-log-recovery` admin commands, which concern the logs that a node has lost.
  *
  *     list     how many partitions are being recovered, and which holders they wait for
  *     force    stop waiting for votes that no holder has; recover the rest as usual

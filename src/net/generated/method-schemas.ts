@@ -357,13 +357,13 @@ export const METHOD_SCHEMAS = {
       isDiscarded: v.boolean(),
     }),
   },
-  "log-recovery.list": {
+  "commit-log-recovery.list": {
     permission: "admin",
     isAudited: false,
     params: v.strictObject({}),
     result: LogRecoveryReport,
   },
-  "log-recovery.force": {
+  "commit-log-recovery.force": {
     permission: "admin",
     isAudited: true,
     params: v.strictObject({}),

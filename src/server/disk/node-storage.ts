@@ -38,7 +38,7 @@ import type { Layout } from "../../core/model/ring/layout.ts";
 import { memberName, type NodeId } from "../../core/model/node-id.ts";
 import type { AppendResult, DiskError } from "../../core/storage/disk.ts";
 import type { Engine, DiskWriteResult, EngineEvents } from "../../core/storage/engine.ts";
-import type { ScrubResult } from "../../core/storage/log/scrub.ts";
+import type { ScrubResult } from "../../core/storage/log-engine/scrub.ts";
 import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
 import type { StoredEndpoint } from "../../net/tcp/address.ts";
 import { AddressFile, deleteAddressFiles } from "./directory/address-file.ts";
@@ -66,7 +66,7 @@ import { BootMarker } from "./directory/boot-marker.ts";
 import { storedEngines } from "./stored-engines.ts";
 import { engineKindOf, type StorageSettings } from "./storage-settings.ts";
 import { claimForWorkers } from "./directory/worker-marker.ts";
-import type { LogActivity } from "../../core/storage/log/log-activity.ts";
+import type { LogEngineActivity } from "../../core/storage/log-engine/activity.ts";
 import type { DiskSpace } from "../../core/node/reports/status.ts";
 import { measureDiskSpace } from "./disk-space.ts";
 
@@ -278,7 +278,7 @@ export class NodeStorage {
     return this.#opened.lastScrub;
   }
 
-  get activity(): LogActivity | undefined {
+  get activity(): LogEngineActivity | undefined {
     return this.#opened.activity;
   }
 

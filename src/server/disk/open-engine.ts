@@ -8,15 +8,18 @@ import { join } from "node:path";
 import type { BackgroundJob } from "../../core/base/background-scheduler.ts";
 import type { DiskError } from "../../core/storage/disk.ts";
 import type { Engine, EngineEvents } from "../../core/storage/engine.ts";
-import { LogEngine } from "../../core/storage/log/log-engine.ts";
-import { type LogOptions, DEFAULT_LOG_SIZES } from "../../core/storage/log/log-options.ts";
+import { LogEngine } from "../../core/storage/log-engine/log-engine.ts";
+import {
+  type LogEngineOptions,
+  DEFAULT_LOG_ENGINE_SIZES,
+} from "../../core/storage/log-engine/options.ts";
 import {
   type RecoveryFindings,
-  type RecoveredLog,
-  recoverLog,
-} from "../../core/storage/log/log-recovery.ts";
-import { RESERVE_FILE } from "../../core/storage/log/reserve.ts";
-import type { ScrubResult } from "../../core/storage/log/scrub.ts";
+  type RecoveredSegments,
+  recoverSegments,
+} from "../../core/storage/log-engine/recovery.ts";
+import { RESERVE_FILE } from "../../core/storage/log-engine/reserve.ts";
+import type { ScrubResult } from "../../core/storage/log-engine/scrub.ts";
 import type { StoreMark } from "../../core/storage/store-mark.ts";
 import { DirectoryError, systemErrorCode, errorMessage } from "./directory/directory-error.ts";
 import { lmdbEngine } from "./engines/lmdb-engine.ts";
@@ -30,8 +33,8 @@ import { FileDisk } from "./file-disk.ts";
 import { ensureDirectory } from "./directory/ensure-directory.ts";
 import type { StorageSettings } from "./storage-settings.ts";
 import { ScrubSchedule } from "./scrub-schedule.ts";
-import { LogWorker } from "./log-worker.ts";
-import type { LogActivity } from "../../core/storage/log/log-activity.ts";
+import { LogEngineRunner } from "./log-engine-runner.ts";
+import type { LogEngineActivity } from "../../core/storage/log-engine/activity.ts";
 
 export interface OpenedEngine {
   /** A description of the problems found during recovery, or an empty string. */
@@ -48,7 +51,7 @@ export interface OpenedEngine {
   /** The result of the last completed scrub, or undefined if there has been none. */
   readonly lastScrub: ScrubResult | undefined;
   /** Available for the `log` engine after `start`. */
-  readonly activity?: LogActivity | undefined;
+  readonly activity?: LogEngineActivity | undefined;
   /**
    * Creates the engine. Call it once. `job` returns the job that schedules background work, if
    * there is one yet. It is not called before `start` returns.
@@ -145,8 +148,8 @@ async function openLog(
   removeIfSparse(join(ensureDirectory(path), RESERVE_FILE));
   const disk = new FileDisk(path);
   const options = { ...logOptions(settings), rowCacheBytes };
-  const log = await new Promise<RecoveredLog | { readonly problem: string }>((recovered) => {
-    recoverLog(disk, options, recovered);
+  const log = await new Promise<RecoveredSegments | { readonly problem: string }>((recovered) => {
+    recoverSegments(disk, options, recovered);
   });
   if ("problem" in log) {
     await new Promise((done) => disk.close(done));
@@ -178,10 +181,10 @@ function logOptions({
   segmentBytes,
   reserveBytes,
   tailCacheBytes,
-}: StorageSettings): LogOptions {
+}: StorageSettings): LogEngineOptions {
   const random = randomBytes(16);
   return {
-    ...DEFAULT_LOG_SIZES,
+    ...DEFAULT_LOG_ENGINE_SIZES,
     sync: sync === "always" ? "always" : "later",
     segmentBytes,
     reserveBytes,
@@ -195,16 +198,21 @@ function logOptions({
 class OpenedLog implements OpenedEngine {
   readonly findings: string;
   readonly #disk: FileDisk;
-  readonly #options: LogOptions;
-  readonly #log: RecoveredLog;
+  readonly #options: LogEngineOptions;
+  readonly #log: RecoveredSegments;
   readonly #settings: StorageSettings;
   #engine: LogEngine | undefined = undefined;
-  #worker: LogWorker | undefined = undefined;
+  #worker: LogEngineRunner | undefined = undefined;
   #syncTimer: NodeJS.Timeout | undefined = undefined;
   #schedule: ScrubSchedule | undefined = undefined;
   #closing: Promise<"done" | DiskError> | undefined = undefined;
 
-  constructor(disk: FileDisk, options: LogOptions, log: RecoveredLog, settings: StorageSettings) {
+  constructor(
+    disk: FileDisk,
+    options: LogEngineOptions,
+    log: RecoveredSegments,
+    settings: StorageSettings,
+  ) {
     this.findings = formatFindings(log.findings);
     this.#disk = disk;
     this.#options = options;
@@ -221,7 +229,7 @@ class OpenedLog implements OpenedEngine {
     return this.#schedule?.last;
   }
 
-  get activity(): LogActivity | undefined {
+  get activity(): LogEngineActivity | undefined {
     return this.#engine?.activity;
   }
 
@@ -232,7 +240,7 @@ class OpenedLog implements OpenedEngine {
   start(events: EngineEvents, job: () => BackgroundJob | undefined = () => undefined): Engine {
     const engine = new LogEngine(this.#disk, this.#options, this.#log, events);
     this.#engine = engine;
-    this.#worker = new LogWorker(engine, job);
+    this.#worker = new LogEngineRunner(engine, job);
     this.#schedule = new ScrubSchedule(
       {
         scrub: (from, done) => engine.scrub(done, Number(from) || 0),

@@ -6,7 +6,7 @@
  * The file is not synced. If it is lost, the scrub starts from the beginning.
  */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
-import type { ScrubResult } from "../../core/storage/log/scrub.ts";
+import type { ScrubResult } from "../../core/storage/log-engine/scrub.ts";
 
 export interface Scrubbed {
   /** Starts a pass at a position that `position` has returned, or at the beginning. */

@@ -134,7 +134,7 @@ export class NodeHandle {
     return this.#deps.host.hasLayoutVote;
   }
 
-  /** Runs a `log-recovery` command. Returns undefined if the node is down. */
+  /** Runs a `commit-log-recovery` command. Returns undefined if the node is down. */
   logRecovery(command: LogRecoveryCommand): LogRecoveryReport | undefined {
     return this.#deps.host.logRecovery(command);
   }

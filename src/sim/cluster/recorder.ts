@@ -23,7 +23,7 @@ import type { HistoryEntry } from "./history.ts";
 import type { IndexQueryRecord } from "./index-history.ts";
 import type { Observer } from "./observer.ts";
 import { Trace } from "./trace.ts";
-import type { LogStorageEventName } from "../storage/simulated-storage.ts";
+import type { LogEngineEventName } from "../storage/simulated-storage.ts";
 
 /** A core event kind, followed by its reason or outcome if the recorder counts those separately. */
 type CoreEventName<Event extends CoreEvent = CoreEvent> = Event extends {
@@ -39,7 +39,7 @@ type CoreEventName<Event extends CoreEvent = CoreEvent> = Event extends {
 /** Every name under which a run counts an event. A stale name is a compile error. */
 export type EventName =
   | CoreEventName
-  | LogStorageEventName
+  | LogEngineEventName
   | "row-loaded"
   | `restore-check/${Exclude<RestoreVerdict, "wait"> | "emptied"}`
   | `subset/${"read" | "write" | "read-write" | "skipped"}`;

@@ -22,7 +22,7 @@ import {
   type TombstoneGcConfig,
   DEFAULT_TOMBSTONE_GC_CONFIG,
 } from "../../core/repair/tombstone-gc/config.ts";
-import type { LogSizes } from "../../core/storage/log/log-options.ts";
+import type { LogEngineSizes } from "../../core/storage/log-engine/options.ts";
 import { type DiskOptions, FAST_DISK } from "../storage/simulated-engine.ts";
 import type { StorageKind } from "../storage/simulated-storage.ts";
 import { type SimulatedConnectionOptions, DEFAULT_CONNECTIONS } from "./connections.ts";
@@ -92,7 +92,7 @@ export interface SimulationSettings {
   /** The latency of the disks. */
   readonly disk: DiskOptions;
   /** The segment, reserve and buffer sizes of the log engine. */
-  readonly log: LogSizes;
+  readonly log: LogEngineSizes;
   /** The limits of wall clock skew. */
   readonly wall: ClockSkewOptions;
   /**
@@ -133,13 +133,13 @@ export interface SimulationOptions extends Partial<
   /** Overrides the latency of the disks. */
   readonly disk?: Partial<DiskOptions>;
   /** Overrides the sizes that the log engine uses. */
-  readonly log?: Partial<LogSizes>;
+  readonly log?: Partial<LogEngineSizes>;
   /** Sets the limits of wall clock skew. Clocks are exact by default. */
   readonly wall?: Partial<ClockSkewOptions>;
 }
 
 /** Small enough that a run of a few seconds crosses every size boundary. */
-const TINY_LOG: LogSizes = {
+const TINY_LOG: LogEngineSizes = {
   segmentBytes: 4096,
   reserveBytes: 8192,
   reserveBytesMin: 8192,

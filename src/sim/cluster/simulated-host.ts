@@ -51,8 +51,8 @@ import {
   JOURNAL_PARTITION,
   type RowWrite,
 } from "../../core/storage/engine.ts";
-import type { LogSizes } from "../../core/storage/log/log-options.ts";
-import { type LogProcess, LogStorage } from "../storage/log-storage.ts";
+import type { LogEngineSizes } from "../../core/storage/log-engine/options.ts";
+import { type LogEngineProcess, LogEngineStorage } from "../storage/log-engine-storage.ts";
 import { type ModelQueue, ModelStorage } from "../storage/model-storage.ts";
 import type { DiskOptions } from "../storage/simulated-engine.ts";
 import type {
@@ -98,7 +98,7 @@ interface SimulatedHostDeps {
   readonly storage: StorageKind;
   readonly disk: DiskOptions;
   /** Used only by log storage. */
-  readonly log: LogSizes;
+  readonly log: LogEngineSizes;
   readonly leaseBlock: number;
   readonly wall: WallClock;
   /** Passes messages and outcomes as bytes, and overwrites each frame after it is read. */
@@ -911,7 +911,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     this.#hadRejectedWrite = false;
   }
 
-  #process(): LogProcess {
+  #process(): LogEngineProcess {
     return {
       opened: (storage) => this.#onOpened(storage),
       completed: (token, answer) => this.#onCompleted(token, answer),
@@ -975,7 +975,7 @@ const ANY_BOOT = -1;
  */
 function hostStorage(
   deps: SimulatedHostDeps,
-  process: LogProcess,
+  process: LogEngineProcess,
   bootId: () => number,
 ): SimulatedStorage {
   return deps.storage === "model"
@@ -985,7 +985,7 @@ function hostStorage(
 
 function modelStorage(
   deps: SimulatedHostDeps,
-  events: LogProcess,
+  events: LogEngineProcess,
   bootId: () => number,
 ): ModelStorage {
   const { random, disk, leaseBlock, scheduler, recorder, index } = deps;
@@ -1001,9 +1001,13 @@ function modelStorage(
   return new ModelStorage({ random, disk, leaseBlock, deadEntriesMin, queue, events });
 }
 
-function logStorage(deps: SimulatedHostDeps, process: LogProcess, nodeId: NodeId): LogStorage {
+function logStorage(
+  deps: SimulatedHostDeps,
+  process: LogEngineProcess,
+  nodeId: NodeId,
+): LogEngineStorage {
   const { random, disk, log, leaseBlock, layout, scheduler, recorder, index } = deps;
-  return new LogStorage({
+  return new LogEngineStorage({
     clusterId: layout.clusterId,
     nodeId,
     random,

@@ -7,7 +7,7 @@
  *        └────────────────┴───── crash ──────┴────────────────┘
  *
  * There are two implementations. `ModelStorage` keeps rows in a map and restarts instantly; it is
- * fast and models the storage contract. `LogStorage` runs the production log engine and identity
+ * fast and models the storage contract. `LogEngineStorage` runs the production log engine and identity
  * files on a faulty disk.
  */
 import type { BootDecision } from "../../core/cluster/identity/boot.ts";
@@ -128,7 +128,7 @@ export interface StorageFaults {
 }
 
 /** The events that the log storage counts. The core does not emit them. */
-export type LogStorageEventName =
+export type LogEngineEventName =
   | `boot/${BootDecision["reason"]}`
   | "lease-rejected"
   | "log-full"

@@ -6,10 +6,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { keyOf } from "#src/core/model/keys/key.ts";
-import { LogEngine } from "#src/core/storage/log/log-engine.ts";
-import type { LogOptions } from "#src/core/storage/log/log-options.ts";
-import type { RecoveredLog } from "#src/core/storage/log/log-recovery.ts";
-import { recoverLog } from "#src/core/storage/log/log-recovery.ts";
+import { LogEngine } from "#src/core/storage/log-engine/log-engine.ts";
+import type { LogEngineOptions } from "#src/core/storage/log-engine/options.ts";
+import type { RecoveredSegments } from "#src/core/storage/log-engine/recovery.ts";
+import { recoverSegments } from "#src/core/storage/log-engine/recovery.ts";
 import { openDataDirectory } from "#src/server/disk/directory/data-directory.ts";
 import type { StoreMark } from "#src/core/storage/store-mark.ts";
 import { FileDisk } from "#src/server/disk/file-disk.ts";
@@ -17,7 +17,7 @@ import { NodeStorage } from "#src/server/disk/node-storage.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 import { gramme } from "../../support/clusters/cli.ts";
 
-const OPTIONS: LogOptions = {
+const OPTIONS: LogEngineOptions = {
   segmentBytes: 4096,
   reserveBytes: 1024,
   reserveBytesMin: 1024 * 1024,
@@ -63,8 +63,8 @@ async function stored(rows = 100, known?: StoreMark): Promise<string> {
 
 async function fill(path: string, rows: number): Promise<void> {
   const disk = new FileDisk(path);
-  const log = await new Promise<RecoveredLog | { problem: string }>((done) => {
-    recoverLog(disk, OPTIONS, done);
+  const log = await new Promise<RecoveredSegments | { problem: string }>((done) => {
+    recoverSegments(disk, OPTIONS, done);
   });
   if ("problem" in log) throw new Error(log.problem);
   let completed: () => void = () => {};
@@ -253,8 +253,8 @@ test("inspect: reports a torn tail without treating it as corruption or removing
 test("inspect: --check finds corruption that a hint file hides", async () => {
   const dir = await stored();
   const disk = new FileDisk(join(dir, "log"));
-  const log = await new Promise<RecoveredLog>((done) => {
-    recoverLog(disk, OPTIONS, (each) => done(each as RecoveredLog));
+  const log = await new Promise<RecoveredSegments>((done) => {
+    recoverSegments(disk, OPTIONS, (each) => done(each as RecoveredSegments));
   });
   const engine = new LogEngine(disk, OPTIONS, log, { completed: () => {}, failed: assert.fail });
   while (engine.work(1 << 20)) await new Promise((next) => setImmediate(next));

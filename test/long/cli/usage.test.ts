@@ -173,7 +173,7 @@ test("cli: every duration flag of every command takes a unit", async () => {
 
 test("cli: every command has help with examples", async () => {
   const pages = await helpPages();
-  for (const command of ["dev", "start", "put", "log-recovery force", "layout revert"]) {
+  for (const command of ["dev", "start", "put", "commit-log-recovery force", "layout revert"]) {
     assert.ok(pages.has(command), command);
   }
   for (const [command, page] of pages) {

@@ -1,18 +1,18 @@
 import assert from "node:assert/strict";
 import { Random } from "#src/core/base/random.ts";
 import type { EngineEvents } from "#src/core/storage/engine.ts";
-import { LogEngine } from "#src/core/storage/log/log-engine.ts";
-import type { LogOptions } from "#src/core/storage/log/log-options.ts";
-import { recoverLog, type RecoveredLog } from "#src/core/storage/log/log-recovery.ts";
+import { LogEngine } from "#src/core/storage/log-engine/log-engine.ts";
+import type { LogEngineOptions } from "#src/core/storage/log-engine/options.ts";
+import { recoverSegments, type RecoveredSegments } from "#src/core/storage/log-engine/recovery.ts";
 import { FAST_LATENCY } from "#src/sim/storage/disk/disk-latency.ts";
 import { SimulatedDisk } from "#src/sim/storage/disk/simulated-disk.ts";
 import { testCrashes } from "#src/conformance/engine-crash.ts";
 import { engineOnDisk, temporaryDirectory } from "#src/conformance/engine-on-disk.ts";
 import type { EngineUnderTest } from "#src/conformance/engine-harness.ts";
 import { testDurableEngine } from "#src/conformance/engine.ts";
-import { AlwaysLog, IntervalLog, NeverLog } from "./log-on-files.ts";
+import { AlwaysLog, IntervalLog, NeverLog } from "./log-engine-on-files.ts";
 
-const OPTIONS: LogOptions = {
+const OPTIONS: LogEngineOptions = {
   sync: "always",
   segmentBytes: 64 * 1024,
   reserveBytes: 64 * 1024,
@@ -42,8 +42,8 @@ class DiskHarness {
 }
 
 function simulated(diskHarness: DiskHarness, events: EngineEvents): EngineUnderTest {
-  const recovered: RecoveredLog[] = [];
-  recoverLog(diskHarness.disk, OPTIONS, (log) => {
+  const recovered: RecoveredSegments[] = [];
+  recoverSegments(diskHarness.disk, OPTIONS, (log) => {
     assert.ok(!("problem" in log));
     recovered.push(log);
   });

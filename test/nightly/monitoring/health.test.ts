@@ -33,14 +33,14 @@ test("health: two lost disks make linearizable keys wait for an operator", { ski
   await using cluster = await TroubledCluster.start();
   await cluster.loseDisks(1, 2);
   const { problems } = await expectVerdict(cluster, "unavailable", "logs-lost");
-  assert.match(problems[0]!.nextStep, /gramme log-recovery force/);
+  assert.match(problems[0]!.nextStep, /gramme commit-log-recovery force/);
   const failures = await cluster.probe();
   assert.ok(
     failures.length > 0 && failures.every((each) => each.startsWith("locks")),
     failures.join(),
   );
   assert.equal(await isSafeToStop(cluster, 0), false);
-  assert.equal((await cli(cluster, "log-recovery", "force", "--yes")).code, 0);
+  assert.equal((await cli(cluster, "commit-log-recovery", "force", "--yes")).code, 0);
   await expectVerdict(cluster, "healthy");
   assert.deepEqual(await cluster.probe(), []);
 });

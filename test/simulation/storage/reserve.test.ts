@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Random } from "#src/core/base/random.ts";
 import type { AppendResult } from "#src/core/storage/disk.ts";
-import { runTask } from "#src/core/storage/log/disk-task.ts";
-import { DiskReserve, RESERVE_FILE } from "#src/core/storage/log/reserve.ts";
+import { runTask } from "#src/core/storage/log-engine/disk-task.ts";
+import { DiskReserve, RESERVE_FILE } from "#src/core/storage/log-engine/reserve.ts";
 import { FAST_LATENCY } from "#src/sim/storage/disk/disk-latency.ts";
 import { SimulatedDisk } from "#src/sim/storage/disk/simulated-disk.ts";
 

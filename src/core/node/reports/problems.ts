@@ -95,7 +95,7 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   "logs-lost": kind(
     "critical",
     "LogsLost",
-    "Bring back the lost disks, or accept the loss with gramme log-recovery force.",
+    "Bring back the lost disks, or accept the loss with gramme commit-log-recovery force.",
   ),
   "keys-damaged": kind(
     "critical",
@@ -136,7 +136,7 @@ export const PROBLEM_KINDS: Readonly<Record<ProblemCode, ProblemKind>> = {
   ),
   refilling: kind("warning", "NodeNotReady", "Wait, and stop no other node meanwhile."),
   "restore-check": kind("warning", "NodeNotReady", "Start all other members."),
-  "logs-recovering": kind("warning", "LogsRecovering", "See gramme log-recovery status."),
+  "logs-recovering": kind("warning", "LogsRecovering", "See gramme commit-log-recovery status."),
   "rows-damaged": kind("warning", "RowsDamaged", "Run gramme repair, and check the disk."),
   "clock-wrong": kind("warning", "ClockWrong", "Check the time synchronization of the machine."),
   "node-slow": kind("warning", "NodeSlow", "Check its CPU limits, its machine and its network."),

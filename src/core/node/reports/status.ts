@@ -13,9 +13,9 @@ import type { HintReport } from "../../dynamo/handoff/admin.ts";
 import type { JournalReport } from "../../journal/reads.ts";
 import type { TombstoneGcReport } from "../../repair/tombstone-gc/tombstone-gc.ts";
 import type { EngineKind, SyncKind } from "../../storage/engine.ts";
-import type { ScrubResult } from "../../storage/log/scrub.ts";
+import type { ScrubResult } from "../../storage/log-engine/scrub.ts";
 import type { BucketUsageReport } from "../../replica/size-limit/admin.ts";
-import type { LogActivity } from "../../storage/log/log-activity.ts";
+import type { LogEngineActivity } from "../../storage/log-engine/activity.ts";
 import type { RegionLag } from "./region-lag.ts";
 import type { NodeCondition } from "../condition.ts";
 import type { NodeCounters } from "./counters.ts";
@@ -178,7 +178,7 @@ export interface NodeStatus extends NodeCounters {
   /** Number of native client connections. */
   readonly clients: Count;
   /** Activity of the `log` engine, or null for other engines. */
-  readonly log: LogActivity | null;
+  readonly log: LogEngineActivity | null;
   /** Time since the node started. */
   readonly uptimeMs: number;
   /** Null for a node that stores its data in memory. */

@@ -185,7 +185,7 @@ const TransferStatus = v.object({
   elapsedMs: v.number(),
 });
 
-const LogActivity = v.object({
+const LogEngineActivity = v.object({
   rowsWritten: v.number(),
   writesRejected: v.number(),
   memoryReads: v.number(),
@@ -263,7 +263,7 @@ const NodeStatus = v.object({
   certificateExpiresAt: v.union([v.string(), v.null()]),
   listeners: v.record(v.string(), v.string()),
   clients: rules.COUNT,
-  log: v.union([LogActivity, v.null()]),
+  log: v.union([LogEngineActivity, v.null()]),
   uptimeMs: v.number(),
   storage: v.union([StorageStatus, v.null()]),
 });
@@ -664,7 +664,7 @@ export const REPORT_SCHEMAS = {
   BucketUsageReport,
   JournalReport,
   TransferStatus,
-  LogActivity,
+  LogEngineActivity,
   SyncKind,
   DiskSpace,
   BootReason,

@@ -10,7 +10,7 @@ import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promi
 import { type BackgroundJob, SLICE_ROWS } from "../../../core/base/background-scheduler.ts";
 import { boundAfter, type KeyBounds } from "../../../core/model/keys/key.ts";
 import { DAMAGED } from "../../../core/storage/engine.ts";
-import type { ScrubResult } from "../../../core/storage/log/scrub.ts";
+import type { ScrubResult } from "../../../core/storage/log-engine/scrub.ts";
 import { LEAVES } from "../../../core/storage/merkle-shape.ts";
 import { KEYS_END } from "../../../core/storage/ordered-keys.ts";
 import { type Scrubbed, SLICES_PER_PAUSE } from "../scrub-schedule.ts";

@@ -8,11 +8,11 @@
 import { IdentityFile } from "#src/core/cluster/identity/identity-file.ts";
 import type { NodeIdentity } from "#src/core/cluster/identity/identity.ts";
 import { Subsystems } from "#src/core/node/subsystems.ts";
-import { LogWriter } from "#src/core/storage/log/log-writer.ts";
+import { SegmentWriter } from "#src/core/storage/log-engine/segment-writer.ts";
 import { RowCache } from "#src/core/storage/row-cache.ts";
 import { withCommands, withLinearizable } from "../runner/command-run.ts";
 import type { RunOptions } from "../runner/swarm.ts";
-import { LogStorage } from "#src/sim/storage/log-storage.ts";
+import { LogEngineStorage } from "#src/sim/storage/log-engine-storage.ts";
 import { ModelStorage } from "#src/sim/storage/model-storage.ts";
 import type { SimulatedStorage, Corruption } from "#src/sim/storage/simulated-storage.ts";
 import { ProcessDisk } from "#src/sim/storage/process-disk.ts";
@@ -113,10 +113,10 @@ function recoveryTruncatesTooMuch(): Undo {
 /** Hint files and compaction do not wait for the replacement of a row to become durable. */
 function barrierIgnored(): Undo {
   return patchMethod(
-    LogWriter.prototype,
+    SegmentWriter.prototype,
     "barrier",
     () =>
-      function (this: LogWriter, passed) {
+      function (this: SegmentWriter, passed) {
         this.flush();
         passed("done");
       },
@@ -270,7 +270,7 @@ function cleanStopAfterRejectedWrite(): Undo {
           original.call(this, true);
         },
     );
-  return undoAll([trusted(ModelStorage.prototype), trusted(LogStorage.prototype)]);
+  return undoAll([trusted(ModelStorage.prototype), trusted(LogEngineStorage.prototype)]);
 }
 
 export const DISK_BUGS: readonly (readonly [string, InjectedBug])[] = [
