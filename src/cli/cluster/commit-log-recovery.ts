@@ -1,6 +1,7 @@
 /**
- * `gramme commit-log-recovery`: shows which nodes are recovering the commit logs of linearizable buckets
- * after a disk loss, and forces recovery to finish when a majority of replicas has lost them.
+ * `gramme commit-log-recovery`: shows which nodes are recovering the commit logs of linearizable
+ * buckets after a disk loss, and forces recovery to finish when a majority of replicas has lost
+ * them.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";

@@ -9,7 +9,7 @@ import { FIRST_POSITION } from "../../core/storage/key-table.ts";
 import { type KeyIndex, DAMAGED_LENGTH } from "../../core/storage/log-engine/key-index.ts";
 import { RECORD_HEADER_BYTES } from "../../core/storage/log-engine/record.ts";
 import type { RecoveryFindings } from "../../core/storage/log-engine/recovery.ts";
-import type { Segment, RecordPosition } from "../../core/storage/log-engine/segment.ts";
+import type { Segment, SegmentPosition } from "../../core/storage/log-engine/segment.ts";
 import type { Segments } from "../../core/storage/log-engine/segments.ts";
 import { isBehind, type StoreMark } from "../../core/storage/store-mark.ts";
 import type { InspectedSegments, InspectedManifest, InspectedStore } from "./inspect-store.ts";
@@ -48,7 +48,7 @@ export interface LogEngineDocument {
   readonly segments: readonly SegmentDocument[];
   readonly totals: TotalsDocument;
   readonly findings: RecoveryFindings;
-  readonly loss: RecordPosition | null;
+  readonly loss: SegmentPosition | null;
   /** Null without `--check`. */
   readonly check: CheckDocument | null;
 }
@@ -69,7 +69,7 @@ export interface SegmentDocument {
   readonly keys: number;
   readonly damagedKeys: number;
   readonly first: number;
-  readonly hasHint: boolean;
+  readonly isIndexed: boolean;
 }
 
 interface TotalsDocument {
@@ -151,7 +151,7 @@ function logDocument({ recovered, manifests, checks }: InspectedSegments): LogEn
   const counts = countKeys(index, all);
   const list = [...all];
   const segments = list.map((segment, at): SegmentDocument => {
-    const { number, isSealed, end, liveBytes: live, firstSequence, hasHint } = segment;
+    const { number, isSealed, end, liveBytes: live, firstSequence, isIndexed } = segment;
     const counted = checks?.get(number)?.records;
     // Sequence numbers are skipped after an unreadable segment, so they do not yield a count.
     const isUncertain = all.isBeforeLoss(number, 0);
@@ -163,7 +163,7 @@ function logDocument({ recovered, manifests, checks }: InspectedSegments): LogEn
       records: counted ?? (isUncertain ? null : countRecords(segment, list[at + 1], sequence)),
       ...(counts.get(number) ?? { keys: 0, damagedKeys: 0 }),
       first: firstSequence,
-      hasHint,
+      isIndexed,
     };
   });
   const bytes = sum(segments.map((segment) => segment.bytes));

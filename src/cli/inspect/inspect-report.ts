@@ -66,7 +66,17 @@ function printLogEngine(log: LogEngineDocument): void {
   });
   print(`log        store ${log.store}; ${manifests.join(", ")}`);
   print("");
-  const head = ["SEGMENT", "STATE", "BYTES", "LIVE", "RECORDS", "KEYS", "DAMAGED", "FIRST", "HINT"];
+  const head = [
+    "SEGMENT",
+    "STATE",
+    "BYTES",
+    "LIVE",
+    "RECORDS",
+    "KEYS",
+    "DAMAGED",
+    "FIRST",
+    "INDEXED",
+  ];
   const right = ["SEGMENT", "BYTES", "LIVE", "RECORDS", "KEYS", "DAMAGED", "FIRST"];
   print(formatTable({ head, right, rows: log.segments.map(tableRow) }));
   print("");
@@ -78,7 +88,7 @@ function printLogEngine(log: LogEngineDocument): void {
 }
 
 function tableRow(segment: SegmentDocument): readonly string[] {
-  const { number, state, bytes, liveBytes, records, keys, damagedKeys, first, hasHint } = segment;
+  const { number, state, bytes, liveBytes, records, keys, damagedKeys, first, isIndexed } = segment;
   return [
     String(number),
     state,
@@ -88,7 +98,7 @@ function tableRow(segment: SegmentDocument): readonly string[] {
     String(keys),
     damagedKeys === 0 ? "0" : colorize("red", String(damagedKeys)),
     String(first),
-    hasHint ? "yes" : "no",
+    isIndexed ? "yes" : "no",
   ];
 }
 
@@ -114,7 +124,7 @@ function printFindings({ findings, totals, loss, check }: LogEngineDocument): vo
   }
   if (check === null) {
     if (lines.length === 0) lines.push("no problems that affect startup");
-    lines.push("segments with hint files were not read: use --check to read every record");
+    lines.push("indexed segments were not read: use --check to read every record");
   } else {
     const { records, bytes, damagedRows, corruptRegions } = check;
     lines.push(`every record was read: ${formatCount(records, "record")}, ${formatBytes(bytes)}`);

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import type { Command } from "commander";
 import type { AppendResult } from "../../core/storage/disk.ts";
 import { acceptLosses } from "../../core/storage/log-engine/accept-losses.ts";
-import type { RecordPosition } from "../../core/storage/log-engine/segment.ts";
+import type { SegmentPosition } from "../../core/storage/log-engine/segment.ts";
 import type { DataDirectory } from "../../server/disk/directory/data-directory.ts";
 import { DirectoryError } from "../../server/disk/directory/directory-error.ts";
 import { discardSecondaryIndexes, withStore } from "../../server/disk/offline-store.ts";
@@ -166,7 +166,7 @@ class CheckProgress {
 /** Returns the position of the loss, or undefined if there is none. Throws a DirectoryError. */
 async function acceptDirectoryLosses(
   directory: DataDirectory,
-): Promise<RecordPosition | undefined> {
+): Promise<SegmentPosition | undefined> {
   return withSegments(directory.path, async (disk) => {
     const log = await recover(directory.path, disk);
     const { loss } = log.segments;

@@ -177,8 +177,9 @@ export class JournalAppender {
 
   #commit(journals: readonly Journal[], isStored: boolean): void {
     for (const journal of journals) journal.commit(isStored);
-    for (const journal of journals)
+    for (const journal of journals) {
       if (journal.hasEmptyTail) this.#store.trim(journal, journal.last);
+    }
   }
 
   #isLinearizable(key: Key): boolean {

@@ -1,5 +1,5 @@
 /**
- * Runs the log engine's compaction, scrub and segment hint files as the background job `storage`. A
+ * Runs the log engine's compaction, scrub and segment indexes as the background job `storage`. A
  * slice is charged with its measured time, which includes synchronous disk reads.
  */
 import { type BackgroundJob, SLICE_ROWS } from "../../core/base/background-scheduler.ts";

@@ -7,8 +7,8 @@
  *        └────────────────┴───── crash ──────┴────────────────┘
  *
  * There are two implementations. `ModelStorage` keeps rows in a map and restarts instantly; it is
- * fast and models the storage contract. `LogEngineStorage` runs the production log engine and identity
- * files on a faulty disk.
+ * fast and models the storage contract. `LogEngineStorage` runs the production log engine and
+ * identity files on a faulty disk.
  */
 import type { BootDecision } from "../../core/cluster/identity/boot.ts";
 import type { StoredIdentity } from "../../core/cluster/identity/identity-file.ts";

@@ -1,6 +1,6 @@
 /**
- * Tests `gramme commit-log-recovery` after a majority of replicas lose their state. The cluster has five
- * nodes, two of which restart together with empty disks.
+ * Tests `gramme commit-log-recovery` after a majority of replicas lose their state. The cluster has
+ * five nodes, two of which restart together with empty disks.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";

@@ -196,7 +196,7 @@ test("inspect: reports every field for an intact store", async () => {
     "keys",
     "damagedKeys",
     "first",
-    "hasHint",
+    "isIndexed",
   ]);
   assert.equal(totals["keys"], 100);
   assert.equal(totals["keyAndRowBytes"], 100 * (RECORD_BYTES - 28));
@@ -250,7 +250,7 @@ test("inspect: reports a torn tail without treating it as corruption or removing
   assert.match((await gramme(["inspect", dir])).stdout, /50 bytes of an incomplete write/);
 });
 
-test("inspect: --check finds corruption that a hint file hides", async () => {
+test("inspect: --check finds corruption that a segment index hides", async () => {
   const dir = await stored();
   const disk = new FileDisk(join(dir, "log"));
   const log = await new Promise<RecoveredSegments>((done) => {
@@ -263,7 +263,7 @@ test("inspect: --check finds corruption that a hint file hides", async () => {
   corrupt(segmentPath(dir, 1), HEAD_BYTES + 3);
   corrupt(segmentPath(dir, 1), HEAD_BYTES + 3 * RECORD_BYTES - 1);
   const unread = await inspected(dir, 0);
-  assert.equal(unread.log.segments[0]!["hasHint"], true);
+  assert.equal(unread.log.segments[0]!["isIndexed"], true);
   const report = await inspected(dir, 6, "--check");
   assert.equal(report.log.check!["damagedRows"], 2);
   assert.equal(report.log.check!["corruptRegions"], 1);

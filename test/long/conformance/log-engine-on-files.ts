@@ -6,7 +6,7 @@ import { openEngine } from "#src/server/disk/open-engine.ts";
 import { STORAGE_DEFAULTS } from "#src/server/disk/storage-settings.ts";
 import type { Opened, OpenEngine } from "#src/conformance/engine-on-disk.ts";
 
-/** Small sizes, so that a test covers many segments, hint files and compactions. */
+/** Small sizes, so that a test covers many segments, segment indexes and compactions. */
 const SIZES = { segmentBytes: 256 * 1024, reserveBytes: 64 * 1024, tailCacheBytes: 64 * 1024 };
 
 async function openLog(sync: SyncKind, directory: string): Promise<Opened> {

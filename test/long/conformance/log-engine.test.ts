@@ -72,7 +72,7 @@ for (const [policy, log] of [
   const name = `log engine, real files, ${policy}`;
   testDurableEngine(name, (events) => engineOnDisk(log.open, temporaryDirectory(), events));
   testCrashes(name, {
-    module: import.meta.resolve("./log-on-files.js"),
+    module: import.meta.resolve("./log-engine-on-files.js"),
     exportName: `${policy[0]!.toUpperCase()}${policy.slice(1)}Log`,
   });
 }

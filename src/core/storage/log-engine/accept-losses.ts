@@ -3,16 +3,16 @@
  * that may have been among them reads as damaged. Only an operator can decide that the remaining
  * records are authoritative instead.
  *
- *     recover the log ─▶ write hint files up to the loss ─▶ save a manifest without the loss
+ *     recover the log ─▶ write segment indexes up to the loss ─▶ save a manifest without the loss
  *
- * The hint files come first because they list the contents of a segment without its corrupt
+ * The segment indexes come first because they list the contents of a segment without its corrupt
  * regions, so a later recovery does not detect the loss again. After a crash before the manifest is
  * saved, the loss is still recorded.
  */
 import type { AppendResult, Disk } from "../disk.ts";
 import type { DiskTask } from "./disk-task.ts";
 import { runTask } from "./disk-task.ts";
-import { collectHints, storeHints } from "./hint-job.ts";
+import { collectSegmentIndex, storeSegmentIndex } from "./segment-index-job.ts";
 import type { KeyIndex } from "./key-index.ts";
 import type { RecoveredSegments } from "./recovery.ts";
 import type { Segment } from "./segment.ts";
@@ -31,8 +31,12 @@ function* accept(
   { segments, index, manifest }: RecoveredSegments,
 ): DiskTask<AppendResult> {
   for (const segment of segments) {
-    if (segment.hasHint || !segments.isBeforeLoss(segment.number, 0)) continue;
-    const stored = yield* storeHints(disk, segment, collectHintsSync(disk, segment, index));
+    if (segment.isIndexed || !segments.isBeforeLoss(segment.number, 0)) continue;
+    const stored = yield* storeSegmentIndex(
+      disk,
+      segment,
+      collectSegmentIndexSync(disk, segment, index),
+    );
     if (stored !== "done") return stored;
   }
   segments.acceptLoss();
@@ -40,11 +44,11 @@ function* accept(
 }
 
 /**
- * Runs without pausing, because no requests are waiting. Unlike `hintJob`, it need not wait for a
- * sync, because all recovered records are durable.
+ * Runs without pausing, because no requests are waiting. Unlike `segmentIndexJob`, it need not wait
+ * for a sync, because all recovered records are durable.
  */
-function collectHintsSync(disk: Disk, segment: Segment, index: KeyIndex): Uint8Array {
-  const collecting = collectHints(disk, segment, index);
+function collectSegmentIndexSync(disk: Disk, segment: Segment, index: KeyIndex): Uint8Array {
+  const collecting = collectSegmentIndex(disk, segment, index);
   let step = collecting.next();
   while (step.done !== true) step = collecting.next();
   return step.value.bytes;

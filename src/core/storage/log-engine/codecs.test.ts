@@ -1,5 +1,6 @@
 /**
- * Tests the four log codecs against bytes assembled by hand from `docs/internals/formats/log-engine.md`.
+ * Tests the four log codecs against bytes assembled by hand from
+ * `docs/internals/formats/log-engine.md`.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,7 +10,7 @@ import { utf8Encode } from "../../base/utf8.ts";
 import type { Key } from "../../model/keys/key.ts";
 import { keyOf } from "../../model/keys/key.ts";
 import { DAMAGED_SUMMARY } from "../row-index.ts";
-import { type HintVisitor, HintWriter, readHints } from "./hint-file.ts";
+import { type SegmentIndexVisitor, SegmentIndexWriter, readSegmentIndex } from "./segment-index.ts";
 import { isRowIntact, readHeader, RecordHeader, recordLength, writeRecord } from "./record.ts";
 import { decodeManifest, encodeManifest } from "./manifest.ts";
 import { finish, PlainDisk, STORE } from "./plain-disk.fixture.ts";
@@ -61,9 +62,9 @@ test("segment header: matches the documented bytes and detects every bit flip", 
 test("segment: converts between segment numbers and file names", () => {
   const segment = new Segment(17, 1);
   assert.equal(segment.file, "segment-0000000017.log");
-  assert.equal(segment.hintFile, "segment-0000000017.hint");
+  assert.equal(segment.indexFile, "segment-0000000017.index");
   assert.equal(segmentNumberOf(segment.file), 17);
-  assert.equal(segmentNumberOf(segment.hintFile), 17);
+  assert.equal(segmentNumberOf(segment.indexFile), 17);
   assert.equal(segmentNumberOf("segment-4294967295.log"), 0xffff_ffff);
   for (const name of ["segment-4294967296.log", "segment-17.log", "manifest-0", "reserve"]) {
     assert.equal(segmentNumberOf(name), undefined, name);
@@ -202,47 +203,53 @@ test("manifest: rejects a segment count of 2^32 - 1 without allocating", () => {
 });
 
 const LONG: Key = keyOf("b", "k".repeat(198));
-const HINTS = bytesOf(
+const SEGMENT_INDEX = bytesOf(
   `47524d49 0001 00000003 00001000
    0005 0000001e 00000000 00000000 00000000 fffffffe 03 622f6b
    0006 0000003d 0000012c 89abcdef 01234567 6553f100 c801 622f
    ${"6b".repeat(198)} 00000000000c 1e457656`.replaceAll("\n", ""),
 );
 
-function readHintBytes(
+function readIndexBytes(
   bytes: Uint8Array,
   number: number,
   end: number,
-  visit: HintVisitor,
+  visit: SegmentIndexVisitor,
 ): number | undefined {
   const segment = Object.assign(new Segment(number, 1), { end });
   const disk = new PlainDisk();
-  disk.files.set(segment.hintFile, bytes);
-  return finish(readHints(disk, segment, bytes.length, visit));
+  disk.files.set(segment.indexFile, bytes);
+  return finish(readSegmentIndex(disk, segment, bytes.length, visit));
 }
 
-test("hint file: matches the documented bytes and detects bit flips and truncation", () => {
-  const writer = new HintWriter(3, 4096);
+test("segment index: matches the documented bytes and detects bit flips and truncation", () => {
+  const writer = new SegmentIndexWriter(3, 4096);
   const summary = { high: 0x89ab_cdef, low: 0x0123_4567, dueSecond: 1_700_000_000 };
   writer.add(5, KEY, 30, 0, DAMAGED_SUMMARY);
   writer.add(6, LONG, 61, 300, summary);
-  assert.equal(hexOf(writer.finish(12)), hexOf(HINTS));
+  assert.equal(hexOf(writer.finish(12)), hexOf(SEGMENT_INDEX));
   const met: unknown[] = [];
   const read = (bytes: Uint8Array, segment = 3, segmentBytes = 4096): number | undefined =>
-    readHintBytes(bytes, segment, segmentBytes, (...entry) => met.push(entry));
-  assert.equal(read(HINTS), 12);
+    readIndexBytes(bytes, segment, segmentBytes, (...entry) => met.push(entry));
+  assert.equal(read(SEGMENT_INDEX), 12);
   assert.deepEqual(met.splice(0), [
     [5, KEY, 30, 0, DAMAGED_SUMMARY],
     [6, LONG, 61, 300, summary],
   ]);
-  for (const [bit, wrong] of flipped(HINTS)) assert.equal(read(wrong), undefined, `bit ${bit}`);
-  for (let length = 0; length < HINTS.length; length++) {
-    assert.equal(read(HINTS.subarray(0, length)), undefined);
+  for (const [bit, wrong] of flipped(SEGMENT_INDEX)) {
+    assert.equal(read(wrong), undefined, `bit ${bit}`);
   }
-  assert.equal(read(HINTS, 4), undefined);
-  assert.equal(read(resealed(HINTS, 3, 0x48, HINTS.length - 4)), undefined, "another magic");
-  assert.equal(read(HINTS, 3, 4097), undefined);
-  assert.equal(read(resealed(HINTS, 5, 2, HINTS.length - 4)), undefined);
+  for (let length = 0; length < SEGMENT_INDEX.length; length++) {
+    assert.equal(read(SEGMENT_INDEX.subarray(0, length)), undefined);
+  }
+  assert.equal(read(SEGMENT_INDEX, 4), undefined);
+  assert.equal(
+    read(resealed(SEGMENT_INDEX, 3, 0x48, SEGMENT_INDEX.length - 4)),
+    undefined,
+    "another magic",
+  );
+  assert.equal(read(SEGMENT_INDEX, 3, 4097), undefined);
+  assert.equal(read(resealed(SEGMENT_INDEX, 5, 2, SEGMENT_INDEX.length - 4)), undefined);
   assert.deepEqual(met, [], "an entry of an invalid file was visited");
 });
 
@@ -256,7 +263,7 @@ test("codecs: never throw on arbitrary bytes", () => {
       for (const each of [bytes, sealed]) {
         decodeSegmentHeader(each);
         decodeManifest(each);
-        readHintBytes(each, 1, 1, () => {});
+        readIndexBytes(each, 1, 1, () => {});
         const isRead = readHeader(header, each, 0, each.length, 1, offset);
         assert.equal(isRead && isRowIntact(header, each, 0, each.length), false);
       }

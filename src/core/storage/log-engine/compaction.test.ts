@@ -6,22 +6,25 @@ import { OpenedEngine, PlainDisk } from "./plain-disk.fixture.ts";
 
 const ROW = new Uint8Array(1000).fill(7);
 
-test("compaction: continuous writes starve neither compaction nor hint files", () => {
+test("compaction: continuous writes starve neither compaction nor segment indexes", () => {
   const disk = new PlainDisk();
   const opened = new OpenedEngine(disk);
-  const hints = new Set<string>();
+  const indexes = new Set<string>();
   const logs = new Set<string>();
-  // Segments fill up much faster than the background job writes their hint files.
+  // Segments fill up much faster than the background job writes their segment indexes.
   for (let round = 0; round < 400; round++) {
     for (let i = 0; i < 5; i++) opened.put(0, keyOf("b", `${i}`), ROW);
     opened.settle();
     opened.engine.work(1 << 20);
     disk.settle();
-    for (const name of disk.files.keys()) (name.endsWith(".hint") ? hints : logs).add(name);
+    for (const name of disk.files.keys()) (name.endsWith(".index") ? indexes : logs).add(name);
   }
   const removed = [...logs].filter((name) => !disk.files.has(name)).length;
   assert.ok(removed > 20, `${removed} of ${logs.size} segments were compacted`);
-  assert.ok(hints.size > 20, `${hints.size} hint files were written for ${logs.size} segments`);
+  assert.ok(
+    indexes.size > 20,
+    `${indexes.size} segment indexes were written for ${logs.size} segments`,
+  );
 });
 
 test("compaction: a row that the log does not copy survives a move and a restart", () => {

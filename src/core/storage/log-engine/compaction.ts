@@ -150,7 +150,7 @@ export function* compactionJob(segment: Segment, deps: CompactionDeps): EngineJo
   segments.delete(segment);
   const removed = yield (done) => disk.remove(segment.file, 0, done);
   if (removed !== "done") return removed;
-  return yield (done) => disk.remove(segment.hintFile, 0, done);
+  return yield (done) => disk.remove(segment.indexFile, 0, done);
 }
 
 interface MoveResult {

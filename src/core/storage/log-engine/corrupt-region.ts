@@ -1,5 +1,5 @@
 /**
- * Helpers for compaction, hint files and the scrub when part of a segment is unreadable. The
+ * Helpers for compaction, segment indexes and the scrub when part of a segment is unreadable. The
  * in-memory index still has the keys whose current records are in that part. Finding them takes a
  * sliced scan of all keys, which is acceptable because corruption is rare.
  *

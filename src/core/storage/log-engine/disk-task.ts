@@ -29,7 +29,7 @@ export type Pause = (resume: () => void) => void;
 /** A task that also yields the cost of the work that it has done, in bytes. */
 export type SlicedTask<Result> = Generator<number | DiskStep, Result, AppendResult>;
 
-/** Indexing this many bytes of hint entries or small records takes a few milliseconds. */
+/** Indexing this many bytes of index entries or small records takes a few milliseconds. */
 export const SLICE_BYTES: number = 32 * 1024;
 
 /** Runs a task, and pauses it after each `SLICE_BYTES` of work. */

@@ -20,7 +20,7 @@ import { keyOf } from "../../model/keys/key.ts";
 import { DAMAGED } from "../engine.ts";
 import { summaryOf } from "../row-index.ts";
 import { runTask } from "./disk-task.ts";
-import { collectHints, storeHints } from "./hint-job.ts";
+import { collectSegmentIndex, storeSegmentIndex } from "./segment-index-job.ts";
 import { DAMAGED_LENGTH } from "./key-index.ts";
 import { KIND_DAMAGED, KIND_REMOVED, KIND_ROW, recordLength } from "./record.ts";
 import { SegmentWriter } from "./segment-writer.ts";
@@ -30,7 +30,7 @@ import { TailCache } from "./tail-cache.ts";
 import { SegmentReader } from "./segment-reader.ts";
 
 const FIXTURES = new URL("../../../../src/core/storage/log-engine/fixtures/", import.meta.url);
-const HINT = "segment-0000000001.hint";
+const SEGMENT_INDEX = "segment-0000000001.index";
 
 const LONG_KEY: Key = keyOf(
   "b".repeat(64),
@@ -105,10 +105,10 @@ function fixtures(store: keyof typeof STORES): PlainDisk {
   return disk;
 }
 
-for (const withHint of [true, false]) {
-  test(`golden log: every row is read, ${withHint ? "with" : "without"} the hint file`, () => {
+for (const withIndex of [true, false]) {
+  test(`golden log: every row is read, ${withIndex ? "with" : "without"} the segment index`, () => {
     const disk = fixtures("v1");
-    if (!withHint) disk.files.delete(HINT);
+    if (!withIndex) disk.files.delete(SEGMENT_INDEX);
     const { engine, log } = new OpenedEngine(disk);
     assert.equal(engine.stats().keys, CURRENT.length + 1);
     for (const { partition, key, row: bytes } of CURRENT) {
@@ -121,14 +121,14 @@ for (const withHint of [true, false]) {
     assert.deepEqual(log.store, STORE);
     assert.equal(log.sequence, 10);
     assert.equal(log.active?.number, 2);
-    assert.equal(log.segments.get(1).hasHint, withHint);
+    assert.equal(log.segments.get(1).isIndexed, withIndex);
   });
 }
 
-for (const withHint of [true, false]) {
-  test(`golden log: removed keys are absent, ${withHint ? "with" : "without"} the hint file`, () => {
+for (const withIndex of [true, false]) {
+  test(`golden log: removed keys are absent, ${withIndex ? "with" : "without"} the segment index`, () => {
     const disk = fixtures("v1-removed");
-    if (!withHint) disk.files.delete(HINT);
+    if (!withIndex) disk.files.delete(SEGMENT_INDEX);
     const { engine, log } = new OpenedEngine(disk);
     const last = WRITES_AND_REMOVALS.at(-1)![1]!;
     const current = [WRITES_AND_REMOVALS[4]![1]!, ...WRITES_AND_REMOVALS[6]!, last];
@@ -141,7 +141,7 @@ for (const withHint of [true, false]) {
     assert.equal(engine.get(65_535, keyOf("carts", "d")), undefined);
     assert.deepEqual(engine.findings, { tornBytes: 0, damagedRows: 0, lostRegions: 0 });
     assert.equal(log.sequence, 12);
-    assert.equal(log.segments.get(1).hasHint, withHint);
+    assert.equal(log.segments.get(1).isIndexed, withIndex);
   });
 }
 
@@ -211,10 +211,10 @@ for (const [store, writes] of Object.entries(STORES)) {
       writer.flush();
       disk.settle();
     }
-    const collecting = collectHints(disk, segments.get(1), index);
+    const collecting = collectSegmentIndex(disk, segments.get(1), index);
     let step = collecting.next();
     while (step.done !== true) step = collecting.next();
-    runTask(storeHints(disk, segments.get(1), step.value.bytes), (result) =>
+    runTask(storeSegmentIndex(disk, segments.get(1), step.value.bytes), (result) =>
       assert.equal(result, "done"),
     );
     disk.settle();

@@ -14,7 +14,7 @@ import { SEGMENT_HEADER_BYTES } from "./segment.ts";
 const PARTITIONS = [0, 1, 2];
 const KEYS: readonly Key[] = Array.from({ length: 300 }, (_, n) => keyOf("b", `k${n}`));
 
-/** Returns an engine whose sealed segments have hint files, and hold rows of all kinds. */
+/** Returns an engine whose sealed segments have segment indexes, and hold rows of all kinds. */
 function filled(): OpenedEngine {
   const opened = new OpenedEngine(new PlainDisk());
   for (let n = 0; n < KEYS.length + 60; n++) {
@@ -42,7 +42,7 @@ function indexesOf(engine: LogEngine): { readonly roots: unknown; readonly due: 
   };
 }
 
-test("log index: a restart restores trees and due rows, and reads no row that has a hint", (t) => {
+test("key index: a restart restores trees and due rows, and reads no row that a segment index lists", (t) => {
   const before = filled();
   const expected = indexesOf(before.engine);
   assert.ok(expected.due.length > 100);
@@ -54,11 +54,11 @@ test("log index: a restart restores trees and due rows, and reads no row that ha
   for (const [file, offset, length] of read.mock.calls.map((call) => call.arguments)) {
     assert.ok(!sealed.has(file) || offset + length <= SEGMENT_HEADER_BYTES, `${file} was read`);
   }
-  for (const file of disk.files.keys()) if (file.endsWith(".hint")) disk.files.delete(file);
-  assert.deepEqual(indexesOf(new OpenedEngine(disk).engine), expected, "without hint files");
+  for (const file of disk.files.keys()) if (file.endsWith(".index")) disk.files.delete(file);
+  assert.deepEqual(indexesOf(new OpenedEngine(disk).engine), expected, "without segment indexes");
 });
 
-test("log index: listing leaves reads no row", () => {
+test("key index: listing leaves reads no row", () => {
   const { engine, disk } = filled();
   const leaves = KEYS.slice(0, 150).map((key) => leafOf(keyHash(key)));
   const expected = KEYS.flatMap((key) => {
@@ -94,7 +94,7 @@ test("log scrub: after a restart, a scrub resumes at the segment that it had rea
   assert.deepEqual([results[0]?.segments, engine.scrubPosition], [sealed.length - 2, undefined]);
 });
 
-test("log index: a full key arena rejects new keys, and accepts other writes", (t) => {
+test("key index: a full key arena rejects new keys, and accepts other writes", (t) => {
   const disk = new PlainDisk();
   const results: string[] = [];
   const engine = new LogEngine(disk, OPTIONS, recovered(disk), {

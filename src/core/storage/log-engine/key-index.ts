@@ -24,7 +24,7 @@ import { loadNumbers, type SavedArrays, saveNumbers } from "../saved-arrays.ts";
 
 /** The length that marks a damaged row. */
 export const DAMAGED_LENGTH = 0;
-/** The length that marks a removal in hint files and during recovery. No record is this short. */
+/** The length that marks a removal in segment indexes and in recovery. No record is this short. */
 export const REMOVED_LENGTH = 1;
 
 const SEGMENT = 0;

@@ -6,7 +6,7 @@
  *            └▶ KeyIndex: key ─▶ position of the record           (visible immediately)
  *     get    ─▶ KeyIndex ─▶ TailCache, RowCache, or the disk with both checksums verified
  *     load   ─▶ the disk, in the background ─▶ RowCache
- *     work   ─▶ JobRunner: hint files, compaction, refilling the reserve; then Scrub
+ *     work   ─▶ JobRunner: segment indexes, compaction, refilling the reserve; then Scrub
  *     start  ─▶ recoverSegments
  *     close  ─▶ the final manifest ─▶ saveIndex
  *
@@ -51,7 +51,7 @@ import {
   segmentBytesFor,
 } from "./compaction.ts";
 import { type EngineJob, JobRunner, runInSlices } from "./disk-task.ts";
-import { hintJob } from "./hint-job.ts";
+import { segmentIndexJob } from "./segment-index-job.ts";
 import { type KeyIndex, DAMAGED_LENGTH } from "./key-index.ts";
 import type { LogEngineOptions } from "./options.ts";
 import { isRecordOf, KIND_REMOVED, KIND_ROW, RECORD_HEADER_BYTES, recordLength } from "./record.ts";
@@ -124,7 +124,7 @@ export class LogEngine implements Engine {
   #nextBackoffRounds = BACKOFF_ROUNDS_MIN;
   #isRefillDue = true;
   /**
-   * Jobs that write hint files (segment indexes) alternate with compactions, so that continuous
+   * Jobs that write segment indexes alternate with compactions, so that continuous
    * writes cannot starve either.
    */
   #isCompactionNext = false;
@@ -598,8 +598,8 @@ export class LogEngine implements Engine {
     }
     if (this.isFull) return this.#nextWhenFull();
     this.#nextBackoffRounds = BACKOFF_ROUNDS_MIN;
-    const unhinted = this.#nextUnhinted();
-    const shouldCompact = this.#isCompactionNext || unhinted === undefined;
+    const unindexed = this.#nextUnindexed();
+    const shouldCompact = this.#isCompactionNext || unindexed === undefined;
     const target = shouldCompact
       ? pickCompactionTarget(this.#segments, this.#isLowOnSpace ? Infinity : undefined)
       : undefined;
@@ -608,12 +608,12 @@ export class LogEngine implements Engine {
     if (target !== undefined && this.#claimSpace(0, target)) {
       return this.#compact(target);
     }
-    return unhinted === undefined ? undefined : this.#createHintJob(unhinted);
+    return unindexed === undefined ? undefined : this.#createSegmentIndexJob(unindexed);
   }
 
-  #nextUnhinted(): Segment | undefined {
+  #nextUnindexed(): Segment | undefined {
     for (const segment of this.#segments) {
-      if (!segment.hasHint && this.#segments.isReplaceable(segment)) return segment;
+      if (!segment.isIndexed && this.#segments.isReplaceable(segment)) return segment;
     }
     return undefined;
   }
@@ -640,8 +640,8 @@ export class LogEngine implements Engine {
     return result === "full" ? "done" : result;
   }
 
-  #createHintJob(segment: Segment): EngineJob {
-    return hintJob(segment, {
+  #createSegmentIndexJob(segment: Segment): EngineJob {
+    return segmentIndexJob(segment, {
       disk: this.#disk,
       segments: this.#segments,
       index: this.#index,

@@ -4,7 +4,7 @@
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/hashes/crc32c.ts";
-import { type RecordPosition, FILE_VERSION, STORE_ID_BYTES } from "./segment.ts";
+import { type SegmentPosition, FILE_VERSION, STORE_ID_BYTES } from "./segment.ts";
 
 export interface ManifestSegment {
   readonly number: number;
@@ -18,7 +18,7 @@ export interface SegmentManifest {
   readonly store: Uint8Array;
   readonly generation: number;
   /** Records with unknown keys were lost before this position. */
-  readonly loss: RecordPosition | undefined;
+  readonly loss: SegmentPosition | undefined;
   /** In ascending order of segment number. */
   readonly segments: readonly ManifestSegment[];
 }

@@ -161,7 +161,7 @@ test("recovery: does not rescan the active segment for each damaged row", () => 
 
 test("recovery: never throws or hangs on arbitrary bytes", () => {
   const file = fc.uint8Array({ maxLength: 3000 });
-  const names = [FIRST, SECOND, "segment-0000000001.hint", ...MANIFEST_FILES];
+  const names = [FIRST, SECOND, "segment-0000000001.index", ...MANIFEST_FILES];
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.constantFrom(...names), file), { maxLength: 4 }), (files) => {
       const disk = new PlainDisk();
@@ -358,7 +358,7 @@ test("a combined write keeps the space for its last rows from other writes", () 
   assert.ok(engine.write(write(1), 0));
 });
 
-test("recovery pauses after a bounded amount of work, in hint files, segments and losses", (t) => {
+test("recovery pauses after a bounded amount of work, in segment indexes, segments and losses", (t) => {
   const keys = 12_000;
   const disk = new PlainDisk();
   const opened = new OpenedEngine(disk, { segmentBytes: 100_000, reserveBytes: 1 << 20 });
@@ -368,7 +368,7 @@ test("recovery pauses after a bounded amount of work, in hint files, segments an
   }
   opened.drain();
   opened.close();
-  assert.ok(disk.files.has("segment-0000000001.hint"));
+  assert.ok(disk.files.has("segment-0000000001.index"));
   disk.corrupt("segment-0000000003.log", SEGMENT_HEADER_BYTES);
   const [set, offsetOf] = (["set", "offsetOf"] as const).map(
     (method) => t.mock.method(KeyIndex.prototype, method).mock,

@@ -2,12 +2,11 @@
  * Recovers a log at startup: rebuilds the index and the segment list from the files, and reports
  * any damage.
  *
- * Without a valid saved index, segments are read in order, from their hint files where possible.
- * An invalid record is either a
- * torn write, which is truncated before anything is appended, or corruption, which is left in place
- * and never treated as an absent row. `docs/internals/formats/log-engine.md` explains how the two are
- * distinguished. Recovery runs in slices, because an embedded store shares its event loop with the
- * application.
+ * Without a valid saved index, segments are read in order, from their segment indexes where
+ * possible. An invalid record is either a torn write, which is truncated before anything is
+ * appended, or corruption, which is left in place and never treated as an absent row.
+ * `docs/internals/formats/log-engine.md` explains how the two are distinguished. Recovery runs in
+ * slices, because an embedded store shares its event loop with the application.
  */
 import { bytesEqual } from "../../base/bytes.ts";
 import type { Key } from "../../model/keys/key.ts";
@@ -15,7 +14,7 @@ import type { AppendResult, Disk } from "../disk.ts";
 import { UNREADABLE } from "../disk.ts";
 import type { DiskTask, SlicedTask } from "./disk-task.ts";
 import { runInSlices } from "./disk-task.ts";
-import { type HintVisitor, readHints } from "./hint-file.ts";
+import { type SegmentIndexVisitor, readSegmentIndex } from "./segment-index.ts";
 import { DAMAGED_LENGTH, KeyIndex, REMOVED_LENGTH } from "./key-index.ts";
 import type { LogEngineOptions } from "./options.ts";
 import type { RecordHeader } from "./record.ts";
@@ -221,7 +220,7 @@ class LogRecovery {
     segment.end =
       listed?.isSealed === true ? listed.bytes : Math.max(fileBytes, SEGMENT_HEADER_BYTES);
     this.#segments.add(segment);
-    if (segment.isSealed && (yield* this.#loadHints(segment, isReadable))) return undefined;
+    if (segment.isSealed && (yield* this.#loadSegmentIndex(segment, isReadable))) return undefined;
     if (isReadable) return yield* this.#scan(segment, listed?.bytes ?? 0);
     segment.isSealed = true;
     this.#recordLoss(number, OFFSET_MAX);
@@ -239,18 +238,18 @@ class LogRecovery {
     return bytesEqual(store, this.#store);
   }
 
-  *#loadHints(segment: Segment, isReadable: boolean): SlicedTask<boolean> {
-    const visit: HintVisitor = (partition, key, offset, hinted, stored) => {
+  *#loadSegmentIndex(segment: Segment, isReadable: boolean): SlicedTask<boolean> {
+    const visit: SegmentIndexVisitor = (partition, key, offset, listed, stored) => {
       // A removal has no row to read, so it is valid even if the segment is unreadable.
-      const length = isReadable || hinted === REMOVED_LENGTH ? hinted : DAMAGED_LENGTH;
+      const length = isReadable || listed === REMOVED_LENGTH ? listed : DAMAGED_LENGTH;
       const summary = isReadable ? stored : DAMAGED_SUMMARY;
       this.#applyEntry(segment, { partition, key, offset, length, summary });
       if (length === DAMAGED_LENGTH) this.#findings.damagedRows++;
     };
-    const fileBytes = this.#files.get(segment.hintFile) ?? 0;
-    const lastSequence = yield* readHints(this.#disk, segment, fileBytes, visit);
+    const fileBytes = this.#files.get(segment.indexFile) ?? 0;
+    const lastSequence = yield* readSegmentIndex(this.#disk, segment, fileBytes, visit);
     if (lastSequence === undefined) return false;
-    segment.hasHint = true;
+    segment.isIndexed = true;
     this.#sequence = Math.max(this.#sequence, lastSequence);
     return true;
   }

@@ -29,9 +29,9 @@ function logFiles(disk: PlainDisk): readonly string[] {
   return [...disk.files.keys()].filter((name) => name.endsWith(".log")).sort();
 }
 
-function dropHints(disk: PlainDisk): PlainDisk {
+function dropSegmentIndexes(disk: PlainDisk): PlainDisk {
   const copy = disk.copy();
-  for (const name of copy.files.keys()) if (name.endsWith(".hint")) copy.files.delete(name);
+  for (const name of copy.files.keys()) if (name.endsWith(".index")) copy.files.delete(name);
   return copy;
 }
 
@@ -67,7 +67,7 @@ test("removal: compaction copies it while an older segment may hold the key", ()
   for (let round = 0; round < 40; round++) {
     opened.fill(100, 20);
     opened.drain();
-    for (const found of [disk.copy(), dropHints(disk)]) {
+    for (const found of [disk.copy(), dropSegmentIndexes(disk)]) {
       const again = new OpenedEngine(found);
       assert.equal(again.engine.get(0, nth(3)), undefined, `round ${round}`);
       assert.deepEqual(again.engine.get(0, nth(4)), ROW);
@@ -151,7 +151,7 @@ test("removal: removes a damaged row, including one that compaction marked as da
     opened.remove(0, nth(3));
     assert.equal(opened.engine.get(0, nth(3)), undefined);
     opened.drain();
-    for (const found of [disk.copy(), dropHints(disk)]) {
+    for (const found of [disk.copy(), dropSegmentIndexes(disk)]) {
       assert.equal(new OpenedEngine(found).engine.get(0, nth(3)), undefined);
     }
   }
@@ -169,7 +169,7 @@ function removedInTheSecond(): RemovalHarness {
   return opened;
 }
 
-test("removal: a corrupt removal record blocks compaction and the hint file of its segment", () => {
+test("removal: a corrupt removal record blocks compaction and the index of its segment", () => {
   const opened = removedInTheSecond();
   const { disk } = opened;
   const second = logFiles(disk)[1]!;
@@ -179,7 +179,7 @@ test("removal: a corrupt removal record blocks compaction and the hint file of i
   opened.drain();
   assert.equal(opened.engine.get(0, nth(3)), undefined);
   assert.ok(disk.files.has(second), "the segment was compacted");
-  assert.ok(!disk.files.has(second.replace(".log", ".hint")), "the segment has a hint file");
+  assert.ok(!disk.files.has(second.replace(".log", ".index")), "the segment has an index");
   assert.equal(new OpenedEngine(disk.copy()).engine.get(0, nth(3)), DAMAGED);
   // Once it is the first segment, there is no older row for the removal to hide.
   opened.fill(0, PER_SEGMENT);
@@ -190,12 +190,12 @@ test("removal: a corrupt removal record blocks compaction and the hint file of i
   assert.equal(new OpenedEngine(disk.copy()).engine.get(0, nth(3)), undefined);
 });
 
-test("removal: an existing hint file preserves a removal whose record is corrupted later", () => {
+test("removal: an existing segment index preserves a removal whose record is corrupted later", () => {
   const opened = removedInTheSecond();
   const { disk } = opened;
   opened.drain();
   const second = logFiles(disk)[1]!;
-  assert.ok(disk.files.has(second.replace(".log", ".hint")));
+  assert.ok(disk.files.has(second.replace(".log", ".index")));
   disk.corrupt(second, SEGMENT_HEADER_BYTES + 9);
   opened.fill(100, PER_SEGMENT);
   opened.drain();
@@ -238,9 +238,9 @@ test("removal: after a loss, only keys removed after the loss are absent", () =>
 });
 
 test("removal: accepting losses does not undo a readable removal", () => {
-  for (const withHints of [true, false]) {
+  for (const withIndexes of [true, false]) {
     const opened = removedInTheSecond();
-    if (withHints) opened.drain();
+    if (withIndexes) opened.drain();
     opened.close();
     const { disk } = opened;
     disk.files.delete(logFiles(disk)[2]!);

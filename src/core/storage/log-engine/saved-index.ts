@@ -81,7 +81,7 @@ export function* loadIndex(
   }
   for (const segment of step.value?.segments ?? []) {
     if (files.get(segment.file) !== segment.end) return undefined;
-    segment.hasHint &&= files.has(segment.hintFile);
+    segment.isIndexed &&= files.has(segment.indexFile);
     if (!(yield* isIntact(disk, manifest.store, segment))) return undefined;
   }
   return step.value;
@@ -90,8 +90,8 @@ export function* loadIndex(
 function* arraysOf(disk: Disk, manifest: SegmentManifest, log: IndexedSegments): SavedArrays {
   yield* describeLog(disk, manifest);
   for (const { number } of manifest.segments) {
-    const { liveBytes, removalBytes, hasHint } = log.segments.get(number);
-    yield saveNumbers(liveBytes, removalBytes, Number(hasHint));
+    const { liveBytes, removalBytes, isIndexed } = log.segments.get(number);
+    yield saveNumbers(liveBytes, removalBytes, Number(isIndexed));
   }
   yield saveNumbers(log.sequence);
   yield* log.index.save();
@@ -109,14 +109,14 @@ function* load(
   }
   const segments = new Segments();
   for (const { number, first, isSealed, bytes } of manifest.segments) {
-    const saved = yield* loadNumbers("liveBytes", "removalBytes", "hasHint");
+    const saved = yield* loadNumbers("liveBytes", "removalBytes", "isIndexed");
     const segment = new Segment(number, first);
     segment.isCreated = true;
     segment.isSealed = isSealed;
     segment.end = bytes;
     segment.liveBytes = saved.liveBytes;
     segment.removalBytes = saved.removalBytes;
-    segment.hasHint = saved.hasHint === 1;
+    segment.isIndexed = saved.isIndexed === 1;
     segments.add(segment);
   }
   const { sequence } = yield* loadNumbers("sequence");
@@ -138,14 +138,14 @@ function describeLog(disk: Disk, manifest: SegmentManifest): readonly ArrayBuffe
   return [saveNumbers(SAVED_INDEX_VERSION), encodeManifest(manifest), new Float64Array(checksums)];
 }
 
-/** Checks what a rebuild would: the header of a segment, and its records if it has no hint file. */
+/** Checks what a rebuild would: the header of a segment, and its records if it has no index. */
 function* isIntact(disk: Disk, store: Uint8Array, segment: Segment): SlicedTask<boolean> {
   const header = disk.read(segment.file, 0, SEGMENT_HEADER_BYTES);
   const { number, firstSequence: first } = segment;
   const expected = encodeSegmentHeader({ number, first, store });
   if (header === UNREADABLE || !bytesEqual(header, expected)) return false;
   yield SEGMENT_TAIL_BYTES;
-  if (segment.hasHint) return true;
+  if (segment.isIndexed) return true;
   const reader = new SegmentReader(disk, segment, segment.end);
   for (let found = reader.next(); found !== "end"; found = reader.next()) {
     if (found === "bad" || !reader.isIntact) return false;

@@ -1,5 +1,5 @@
 /**
- * The scrub reads all sealed segments and their hint files, from oldest to newest, to detect
+ * The scrub reads all sealed segments and their indexes, from oldest to newest, to detect
  * corruption while another replica still has a good copy.
  *
  * Each step reads one slice and runs only when there is no other background job, so the caller
@@ -7,7 +7,7 @@
  */
 import { type Disk, UNREADABLE } from "../disk.ts";
 import { skipCorruptRegion } from "./corrupt-region.ts";
-import { readHints } from "./hint-file.ts";
+import { readSegmentIndex } from "./segment-index.ts";
 import { type KeyIndex, DAMAGED_LENGTH } from "./key-index.ts";
 import { isRecordOf, KIND_ROW } from "./record.ts";
 import { SegmentReader } from "./segment-reader.ts";
@@ -93,11 +93,11 @@ export class Scrub {
     this.#damagedRows += check.damagedRows;
     if (check.damagedRows > 0) this.#firstDamaged ??= segment.number;
     segment.isUnreadable = false;
-    if (!segment.hasHint) return;
-    // An invalid hint file (the segment's index on disk) is rewritten while the in-memory index
+    if (!segment.isIndexed) return;
+    // An invalid segment index is rewritten while the in-memory index
     // still has every key.
-    const length = disk.list().find(({ name }) => name === segment.hintFile)?.bytes ?? 0;
-    segment.hasHint = (yield* readHints(disk, segment, length)) !== undefined;
+    const length = disk.list().find(({ name }) => name === segment.indexFile)?.bytes ?? 0;
+    segment.isIndexed = (yield* readSegmentIndex(disk, segment, length)) !== undefined;
   }
 }
 

@@ -12,14 +12,14 @@ export const FILE_VERSION = 1;
 const MAGIC = 0x47524d53;
 const CHECKED_BYTES = SEGMENT_HEADER_BYTES - 4;
 const NUMBER_MAX = 0xffff_ffff;
-const NAME = /^segment-([0-9]{10})\.(log|hint)$/;
+const NAME = /^segment-([0-9]{10})\.(log|index)$/;
 
 export class Segment {
   readonly number: number;
   /** The sequence number of its first record. */
   readonly firstSequence: number;
   readonly file: string;
-  readonly hintFile: string;
+  readonly indexFile: string;
   /** The offset of the next record, or the length of a sealed segment. */
   end: number = SEGMENT_HEADER_BYTES;
   /** The number of bytes known to be durable. */
@@ -35,7 +35,7 @@ export class Segment {
   isSealed = false;
   /** All live records are durable in other segments, so the next manifest omits this one. */
   isCompacted = false;
-  hasHint = false;
+  isIndexed = false;
   /**
    * A live row had a possibly transient read error. The segment is left alone until the next scrub.
    */
@@ -47,7 +47,7 @@ export class Segment {
     this.number = number;
     this.firstSequence = firstSequence;
     this.file = segmentFile(number);
-    this.hintFile = fileName(number, "hint");
+    this.indexFile = fileName(number, "index");
   }
 }
 
@@ -85,7 +85,7 @@ export function decodeSegmentHeader(
   return version === FILE_VERSION ? { number, first, store } : { version };
 }
 
-/** Returns the segment number in the name of a segment file or hint file. */
+/** Returns the segment number in the name of a segment or of its index. */
 export function segmentNumberOf(file: string): number | undefined {
   const number = Number(NAME.exec(file)?.[1]);
   return number <= NUMBER_MAX ? number : undefined;
@@ -95,17 +95,17 @@ export function segmentFile(number: number): string {
   return fileName(number, "log");
 }
 
-function fileName(number: number, extension: "log" | "hint"): string {
+function fileName(number: number, extension: "log" | "index"): string {
   return `segment-${String(number).padStart(10, "0")}.${extension}`;
 }
 
 /** A position in the log. Positions are totally ordered across segments. */
 
-export interface RecordPosition {
+export interface SegmentPosition {
   readonly segment: number;
   readonly offset: number;
 }
 
-export function isBefore(left: RecordPosition, right: RecordPosition): boolean {
+export function isBefore(left: SegmentPosition, right: SegmentPosition): boolean {
   return left.segment !== right.segment ? left.segment < right.segment : left.offset < right.offset;
 }

@@ -1,13 +1,13 @@
 /** The ordered set of the segments of a log, and the position of the last data loss, if any. */
 import { assert } from "../../base/assert.ts";
 import type { ManifestSegment } from "./manifest.ts";
-import { type RecordPosition, isBefore, type Segment } from "./segment.ts";
+import { type SegmentPosition, isBefore, type Segment } from "./segment.ts";
 
 export class Segments implements Iterable<Segment> {
   /** Iterates in segment order, because a Map keeps insertion order and numbers only increase. */
   readonly #byNumber: Map<number, Segment> = new Map();
   #last: Segment | undefined = undefined;
-  #loss: RecordPosition | undefined = undefined;
+  #loss: SegmentPosition | undefined = undefined;
 
   get first(): Segment | undefined {
     return this.#byNumber.values().next().value;
@@ -31,11 +31,11 @@ export class Segments implements Iterable<Segment> {
    * The position of the last region in which records with unknown keys were lost. Any earlier
    * record may be stale, and any key that is not found may have been in that region.
    */
-  get loss(): RecordPosition | undefined {
+  get loss(): SegmentPosition | undefined {
     return this.#loss;
   }
 
-  recordLoss(position: RecordPosition): void {
+  recordLoss(position: SegmentPosition): void {
     if (this.#loss === undefined || isBefore(this.#loss, position)) this.#loss = position;
   }
 
@@ -84,7 +84,7 @@ export class Segments implements Iterable<Segment> {
     return segment.mayHideRemovals;
   }
 
-  /** Returns whether the segment may be compacted or summarized in a hint file. */
+  /** Returns whether the segment may be compacted or summarized in a segment index. */
   isReplaceable(segment: Segment): boolean {
     if (!segment.isSealed || segment.isUnreadable) return false;
     if (this.isBeforeLoss(segment.number, 0)) return false;

@@ -89,8 +89,8 @@ for (const isBusy of [false, true]) {
   });
 }
 
-test("read errors: compaction and hint files do not record a transient error as damage", () => {
-  for (const unreadableUntil of ["hints", "compaction"]) {
+test("read errors: compaction and segment indexes do not record a transient error as damage", () => {
+  for (const unreadableUntil of ["indexes", "compaction"]) {
     const disk = new FlakyDisk();
     const opened = new OpenedEngine(disk);
     fill(opened, 0, 100);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Disk } from "#src/core/storage/disk.ts";
-import { HintWriter } from "#src/core/storage/log-engine/hint-file.ts";
+import { SegmentIndexWriter } from "#src/core/storage/log-engine/segment-index.ts";
 import { REMOVED_LENGTH } from "#src/core/storage/log-engine/key-index.ts";
 import { Segments } from "#src/core/storage/log-engine/segments.ts";
 import { patchMethod, type Undo } from "../../../support/simulator/bugs/patch.ts";
@@ -86,16 +86,16 @@ test("injected bugs: detects dropping removals while older segments exist", () =
   assert.match(caughtWith("removals dropped", undo), /missing|never written/);
 });
 
-test("injected bugs: detects hint files that omit removals", () => {
+test("injected bugs: detects segment indexes that omit removals", () => {
   const undo = patchMethod(
-    HintWriter.prototype,
+    SegmentIndexWriter.prototype,
     "add",
     (original) =>
-      function (this: HintWriter, partition, key, offset, length, summary) {
+      function (this: SegmentIndexWriter, partition, key, offset, length, summary) {
         if (length !== REMOVED_LENGTH) original.call(this, partition, key, offset, length, summary);
       },
   );
-  assert.match(caughtWith("removals not hinted", undo), /missing|never written/);
+  assert.match(caughtWith("removals not indexed", undo), /missing|never written/);
 });
 
 function bound(disk: Disk): Disk {

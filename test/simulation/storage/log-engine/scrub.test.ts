@@ -5,7 +5,7 @@ import type { ScrubResult } from "#src/core/storage/log-engine/scrub.ts";
 import { LogEngineScenario } from "./scenario.ts";
 import { scaled } from "#src/core/base/sweep-size.fixture.ts";
 
-/** Returns a store with several segments, all durable and with their hint files. */
+/** Returns a store with several segments, all durable and with their segment indexes. */
 function filled(seed: string, steps = 250): LogEngineScenario {
   const scenario = new LogEngineScenario(seed);
   assert.equal(scenario.open(), undefined);
@@ -120,15 +120,15 @@ test("scrub: finishes during writes, compaction and corruption without false pos
   }
 });
 
-test("scrub: a corrupt hint file is rewritten", () => {
-  const scenario = filled("hint");
-  const hint = scenario.disk.list().find(({ name }) => name.endsWith(".hint"))!.name;
-  const before = scenario.disk.read(hint, 0, Infinity);
-  scenario.disk.damage.rot(hint, 0);
-  assert.notDeepEqual(scenario.disk.read(hint, 0, Infinity), before);
+test("scrub: a corrupt segment index is rewritten", () => {
+  const scenario = filled("index");
+  const index = scenario.disk.list().find(({ name }) => name.endsWith(".index"))!.name;
+  const before = scenario.disk.read(index, 0, Infinity);
+  scenario.disk.damage.rot(index, 0);
+  assert.notDeepEqual(scenario.disk.read(index, 0, Infinity), before);
   scrubbed(scenario);
   scenario.drain();
-  assert.deepEqual(scenario.disk.read(hint, 0, Infinity), before);
+  assert.deepEqual(scenario.disk.read(index, 0, Infinity), before);
   scenario.checkCurrent();
 });
 

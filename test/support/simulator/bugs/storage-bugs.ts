@@ -2,8 +2,7 @@
  * Injected bugs in the log engine, the identity files and the handling of a full disk. Most patch
  * the layer between storage and the disk, which makes a correct engine behave like a faulty one.
  *
- * A hint file is the log engine's index of one segment and is unrelated to hinted handoff. A lease
- * is the range of actor epochs that a node has reserved in its identity files.
+ * A lease is the range of actor epochs that a node has reserved in its identity files.
  */
 import { IdentityFile } from "#src/core/cluster/identity/identity-file.ts";
 import type { NodeIdentity } from "#src/core/cluster/identity/identity.ts";
@@ -110,7 +109,7 @@ function recoveryTruncatesTooMuch(): Undo {
   );
 }
 
-/** Hint files and compaction do not wait for the replacement of a row to become durable. */
+/** Segment indexes and compaction do not wait for the replacement of a row to become durable. */
 function barrierIgnored(): Undo {
   return patchMethod(
     SegmentWriter.prototype,
@@ -193,7 +192,7 @@ export const STORAGE_BUGS: readonly (readonly [string, InjectedBug])[] = [
   [
     "barrier-ignored",
     {
-      description: "a hint file omits a row whose replacement is not durable yet",
+      description: "a segment index omits a row whose replacement is not durable yet",
       checker: "storage-durability",
       apply: barrierIgnored,
       provoke: powerLossOnSlowDisks,

@@ -1,8 +1,7 @@
 /**
- * The codec for hint files, which are unrelated to hinted handoff. A hint file lists the positions
- * and summaries of the records of a sealed segment that were live when it was written, and the keys
- * that the segment removes. Recovery reads it instead of the segment. See
- * `docs/internals/formats/log-engine.md`.
+ * The codec for segment indexes. A segment index lists the positions and summaries of the records
+ * of a sealed segment that were live when it was written, and the keys that the segment removes.
+ * Recovery reads it instead of the segment. See `docs/internals/formats/log-engine.md`.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { crc32c } from "../../base/hashes/crc32c.ts";
@@ -19,8 +18,8 @@ const FIRST_BYTES = 64 * 1024;
 const CHECKSUM_STEP_BYTES = 16 * 1024;
 const READ_BYTES = 256 * 1024;
 
-/** Builds a hint file while its segment is being read. */
-export class HintWriter {
+/** Builds a segment index while its segment is being read. */
+export class SegmentIndexWriter {
   readonly #writer = new ByteWriter(FIRST_BYTES);
   /** The checksum grows with the file, because that of a whole file takes several milliseconds. */
   #checksum = 0;
@@ -61,8 +60,8 @@ export class HintWriter {
   }
 }
 
-/** Receives each entry of a hint file, in order. */
-export type HintVisitor = (
+/** Receives each entry of a segment index, in order. */
+export type SegmentIndexVisitor = (
   partition: number,
   key: Key,
   offset: number,
@@ -72,21 +71,21 @@ export type HintVisitor = (
 
 /**
  * Visits every entry and returns the last sequence number of the segment. Returns undefined and
- * visits nothing unless the file is a valid hint file for this segment number and length. Without
- * `visit`, it only checks that. It yields the cost of each slice.
+ * visits nothing unless the file is a valid segment index for this segment number and length.
+ * Without `visit`, it only checks that. It yields the cost of each slice.
  */
-export function* readHints(
+export function* readSegmentIndex(
   disk: Disk,
-  { number, end, hintFile }: Segment,
+  { number, end, indexFile }: Segment,
   fileBytes: number,
-  visit?: HintVisitor,
+  visit?: SegmentIndexVisitor,
 ): Generator<number, number | undefined, unknown> {
   const entriesEnd = fileBytes - TAIL_BYTES;
   if (entriesEnd < HEADER_BYTES) return undefined;
   const bytes = new Uint8Array(fileBytes);
   let checksum = 0;
   for (let at = 0; at < fileBytes; at += READ_BYTES) {
-    const piece = disk.read(hintFile, at, Math.min(READ_BYTES, fileBytes - at));
+    const piece = disk.read(indexFile, at, Math.min(READ_BYTES, fileBytes - at));
     if (piece === UNREADABLE) return undefined;
     bytes.set(piece, at);
     checksum = crc32c(bytes, at, Math.max(at, Math.min(at + READ_BYTES, fileBytes - 4)), checksum);
@@ -107,7 +106,7 @@ export function* readHints(
   return lastSequence;
 }
 
-function visitEntries(reader: ByteReader, end: number, visit: HintVisitor): void {
+function visitEntries(reader: ByteReader, end: number, visit: SegmentIndexVisitor): void {
   while (reader.offset < end) {
     const partition = reader.u16();
     const offset = reader.u32();

@@ -1,5 +1,5 @@
 /**
- * The background job that writes the hint file of a sealed segment. The file lists every key whose
+ * The background job that writes the index of a sealed segment. The file lists every key whose
  * current record is in the segment, and every absent key that the segment removes.
  *
  *     collect from the segment and index ─▶ wait until appends are durable ─▶ write the file
@@ -13,7 +13,7 @@ import { type AppendResult, type Disk, UNREADABLE } from "../disk.ts";
 import { NO_KEY_ID } from "../key-table.ts";
 import { skipCorruptRegion, rereadRow } from "./corrupt-region.ts";
 import { type EngineJob, type DiskTask, SLICE_BYTES } from "./disk-task.ts";
-import { HintWriter } from "./hint-file.ts";
+import { SegmentIndexWriter } from "./segment-index.ts";
 import { type KeyIndex, DAMAGED_LENGTH, REMOVED_LENGTH } from "./key-index.ts";
 import { KIND_REMOVED, KIND_ROW, recordLength } from "./record.ts";
 import type { SegmentWriter } from "./segment-writer.ts";
@@ -22,49 +22,53 @@ import type { Segment } from "./segment.ts";
 import type { Segments } from "./segments.ts";
 import { DAMAGED_SUMMARY, NO_SUMMARY } from "../row-index.ts";
 
-export interface HintDeps {
+export interface SegmentIndexDeps {
   readonly disk: Disk;
   readonly segments: Segments;
   readonly index: KeyIndex;
   readonly writer: SegmentWriter;
 }
 
-export interface CollectedHints {
+export interface CollectedIndex {
   readonly bytes: Uint8Array;
   /**
-   * Part of the segment is corrupt. The entries cover the rows in that part, but not its removals.
+   * Part of the segment is corrupt. The index covers the rows in that part, but not its removals.
    */
   readonly hasCorruptRegion: boolean;
   /** A row is listed as damaged because of a read error, which may be transient. */
   readonly isUnreadable: boolean;
 }
 
-export function* hintJob(segment: Segment, { disk, segments, index, writer }: HintDeps): EngineJob {
-  const { bytes, hasCorruptRegion, isUnreadable } = yield* collectHints(disk, segment, index);
+export function* segmentIndexJob(
+  segment: Segment,
+  { disk, segments, index, writer }: SegmentIndexDeps,
+): EngineJob {
+  const { bytes, hasCorruptRegion, isUnreadable } = yield* collectSegmentIndex(
+    disk,
+    segment,
+    index,
+  );
   segment.isUnreadable = isUnreadable;
   if (isUnreadable) return "done";
   if (hasCorruptRegion && segments.markUnreadableRemovals(segment)) return "done";
   const passed = yield (done) => writer.barrier(done);
-  return passed === "done" ? yield* storeHints(disk, segment, bytes) : passed;
+  return passed === "done" ? yield* storeSegmentIndex(disk, segment, bytes) : passed;
 }
 
-/**
- * Builds the contents of the hint file in slices. A hint file is an index of one segment and is
- * unrelated to hinted handoff.
- */
-export function* collectHints(
+/** Builds the contents of the segment index in slices. */
+export function* collectSegmentIndex(
   disk: Disk,
   segment: Segment,
   index: KeyIndex,
-): Generator<number, CollectedHints, unknown> {
+): Generator<number, CollectedIndex, unknown> {
   const reader = new SegmentReader(disk, segment, segment.end);
-  const hints = new HintWriter(segment.number, segment.end);
+  const entries = new SegmentIndexWriter(segment.number, segment.end);
   const { header } = reader;
   let lastSequence = segment.firstSequence - 1;
   let hasCorruptRegion = false;
   let isUnreadable = false;
   const addRow = (partition: number, key: Key, offset: number, row: Uint8Array): void =>
-    hints.add(
+    entries.add(
       partition,
       key,
       offset,
@@ -75,7 +79,7 @@ export function* collectHints(
     const row = rereadRow(disk, segment, offset, key.length);
     if (row === UNREADABLE) isUnreadable = true;
     if (typeof row === "object") addRow(partition, key, offset, row);
-    else hints.add(partition, key, offset, DAMAGED_LENGTH, DAMAGED_SUMMARY);
+    else entries.add(partition, key, offset, DAMAGED_LENGTH, DAMAGED_SUMMARY);
   };
   let sliceEnd = SLICE_BYTES;
   let found = reader.next();
@@ -93,7 +97,7 @@ export function* collectHints(
     if (header.kind === KIND_REMOVED) {
       // If the key has a row again, that row already hides older records.
       if (number === NO_KEY_ID) {
-        hints.add(header.partition, key, reader.offset, REMOVED_LENGTH, NO_SUMMARY);
+        entries.add(header.partition, key, reader.offset, REMOVED_LENGTH, NO_SUMMARY);
       }
     } else if (index.isAt(number, segment.number, reader.offset)) {
       const isIntact = header.kind === KIND_ROW && reader.isIntact;
@@ -106,20 +110,20 @@ export function* collectHints(
     }
     found = reader.next();
   }
-  return { bytes: hints.finish(lastSequence), hasCorruptRegion, isUnreadable };
+  return { bytes: entries.finish(lastSequence), hasCorruptRegion, isUnreadable };
 }
 
-/** Writes the hint file. All records appended before the collection ended must be durable. */
-export function* storeHints(
+/** Writes the segment index. All records appended before the collection ended must be durable. */
+export function* storeSegmentIndex(
   disk: Disk,
   segment: Segment,
   bytes: Uint8Array,
 ): DiskTask<AppendResult> {
-  const removed = yield (done) => disk.remove(segment.hintFile, 0, done);
+  const removed = yield (done) => disk.remove(segment.indexFile, 0, done);
   if (removed !== "done") return removed;
-  const appended = yield (done) => disk.append(segment.hintFile, [bytes], done);
+  const appended = yield (done) => disk.append(segment.indexFile, [bytes], done);
   if (appended !== "done") return appended;
-  const synced = yield (done) => disk.sync(segment.hintFile, done);
-  if (synced === "done") segment.hasHint = true;
+  const synced = yield (done) => disk.sync(segment.indexFile, done);
+  if (synced === "done") segment.isIndexed = true;
   return synced;
 }
