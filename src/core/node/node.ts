@@ -43,7 +43,7 @@ import type { DiskWriteResult, RowAddress } from "../storage/engine.ts";
 import type { Message, FrequentMessage } from "./messages.ts";
 import type { CoreSettings } from "./node-deps.ts";
 import { type RegionLag, regionLag } from "./reports/region-lag.ts";
-import type { HeldInput, HeldRequest } from "./held-input.ts";
+import type { HeldInput, HeldRequest } from "./held-inputs.ts";
 import type { LogEnvelope } from "../commit-log/messages.ts";
 import { checkSpace } from "./reports/check-space.ts";
 import { type CoreCondition, type RowDamage, keyHashOf, type Shortage } from "./condition.ts";
@@ -484,7 +484,7 @@ export class Node extends Subsystems {
    * The number of requests and shutdown pings that still await a response. It is 0 on an idle node.
    */
   get openRequests(): number {
-    return this.coordinator.openCount + this.heldRequests + this.peerEvents.leaveUnackedCount;
+    return this.coordinator.openCount + this.held.requestCount + this.peerEvents.leaveUnackedCount;
   }
 
   #onRequestBatch(now: Instant, from: NodeId, { requests }: RequestBatch): void {

@@ -16,37 +16,35 @@
  *
  * This stage does nothing while the engine's reads are fast.
  */
-import { Deadline, type DeadlineWheel } from "../base/deadlines.ts";
 import { IdTable } from "../base/id-table.ts";
 import type { Instant } from "../base/instant.ts";
 import type { Key } from "../model/keys/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/node-id.ts";
 import { batchKeysOf } from "../protocol/atomic-batch.ts";
+import type { NodeConfig } from "../protocol/config.ts";
 import { type Forwarded, requestBatch, rowsOf } from "../protocol/messages.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
 import { storedBounds, isValidRangeQuery, type RangeQuery } from "../protocol/range.ts";
 import type { ClientRequest } from "../protocol/requests.ts";
+import { timeoutMsOf } from "../quorum/request-timeout.ts";
 import type { RowLoads, RowRange, ScanPosition } from "../storage/engine.ts";
 import type { KeyLoader, Loading } from "../storage/row-cache.ts";
-import { afterWaiting, type HeldInput, type HeldRequest, requestOf } from "./held-input.ts";
+import {
+  type Held,
+  type HeldInput,
+  type HeldInputs,
+  type HeldRequest,
+  requestOf,
+} from "./held-inputs.ts";
 import { detached, type Message } from "./messages.ts";
 
 export interface RowLoaderDeps {
   readonly self: NodeId;
   readonly rows: RowLoads;
-  readonly deadlines: DeadlineWheel;
+  readonly config: NodeConfig;
   readonly layout: () => Layout;
-  /** Whether the coordinator would admit a request. If not, it is passed on to be rejected. */
-  readonly hasCapacity: (now: Instant, timeoutMs: number) => boolean;
-  /** Called before a request is held, because it then counts as open. */
-  readonly makeRoom: (now: Instant) => void;
-  /** The latest reading of the wall clock. */
-  readonly wallMs: () => number;
-  /** Returns the timeout of a request, which may be a default. */
-  readonly timeoutMsOf: (request: ClientRequest) => number;
-  /** Called for an input whose rows cannot be loaded in time. */
-  readonly reject: (input: HeldInput) => void;
+  readonly inputs: HeldInputs;
   /** Runs inputs that were held, in order. */
   readonly run: (now: Instant, inputs: readonly HeldInput[]) => void;
 }
@@ -70,7 +68,9 @@ class Wait implements Loading {
   earlier = 0;
   readonly later: Wait[] = [];
   /** Undefined for the wait of a background job. */
-  held: { input: HeldInput; at: Instant; bytes: number; deadline: Deadline } | undefined;
+  held: Held | undefined;
+  /** The size of a held message. */
+  bytes = 0;
 
   constructor(token: number, keys: readonly Key[]) {
     this.token = token;
@@ -99,8 +99,6 @@ const MESSAGE_BYTES_MAX: number = 16 * 1024 * 1024;
 const KEY_BYTES = 1_024;
 
 export class RowLoader implements KeyLoader {
-  /** The number of held inputs that are not messages. */
-  heldRequests = 0;
   #heldCount = 0;
   readonly #deps: RowLoaderDeps;
   /** The waits that have loads in progress. */
@@ -187,14 +185,13 @@ export class RowLoader implements KeyLoader {
 
   #holdRequest(now: Instant, input: HeldRequest): boolean {
     const request = requestOf(input);
-    const timeoutMs = this.#deps.timeoutMsOf(request);
-    if (!this.#deps.hasCapacity(now, timeoutMs)) return false;
+    const timeoutMs = timeoutMsOf(request, this.#deps.config);
+    // The coordinator rejects a request for which it has no capacity.
+    if (!this.#deps.inputs.hasCapacity(now, timeoutMs)) return false;
     const needs = needsOfRequest(request);
     if (this.#rejects(input, needs, timeoutMs / 2)) return true;
     const wait = this.#waitFor(needs);
     if (wait.isDone) return false;
-    this.#deps.makeRoom(now);
-    this.heldRequests++;
     this.#hold(now, wait, input, 0, timeoutMs / 2);
     return true;
   }
@@ -204,7 +201,7 @@ export class RowLoader implements KeyLoader {
     const expectedMs = this.#loads * this.#msPerLoad;
     const isBehind = this.#loads >= LOADS_MAX || expectedMs > holdMs * EXPECTED_SHARE_MAX;
     if (!isBehind || this.#countLoads(needs, undefined) === 0) return false;
-    this.#deps.reject(input);
+    this.#deps.inputs.reject(input, unloadedFailure(this.#deps.self));
     return true;
   }
 
@@ -246,9 +243,8 @@ export class RowLoader implements KeyLoader {
   }
 
   #hold(now: Instant, wait: Wait, input: HeldInput, bytes: number, holdMs: number): void {
-    const deadline = new Deadline({ onDeadline: (at) => this.#giveUp(at, wait) });
-    this.#deps.deadlines.set(deadline, now + holdMs);
-    wait.held = { input, at: now, bytes, deadline };
+    wait.held = this.#deps.inputs.hold(now, input, holdMs, (at) => this.#giveUp(at, wait));
+    wait.bytes = bytes;
     this.#heldCount++;
     this.#messageBytes += bytes;
     for (const key of wait.keys) this.#latest.set(key, wait);
@@ -264,12 +260,11 @@ export class RowLoader implements KeyLoader {
   #release(now: Instant, ready: Wait[]): void {
     const inputs: HeldInput[] = [];
     for (const wait of ready) {
-      const { input, at, bytes, deadline } = wait.held!;
-      this.#deps.deadlines.cancel(deadline);
+      const { input, at } = wait.held!;
+      this.#deps.inputs.release(wait.held!);
       this.#heldCount--;
-      if (input.kind !== "message") this.heldRequests--;
-      this.#messageBytes -= bytes;
-      if (wait.isLate) this.#deps.reject(input);
+      this.#messageBytes -= wait.bytes;
+      if (wait.isLate) this.#deps.inputs.reject(input, unloadedFailure(this.#deps.self));
       else inputs.push(this.#afterWaiting(input, Math.floor(now - at)));
       for (const key of wait.keys) if (this.#latest.get(key) === wait) this.#latest.delete(key);
       for (const later of wait.later) if (--later.earlier === 0 && later.isDone) ready.push(later);
@@ -279,13 +274,13 @@ export class RowLoader implements KeyLoader {
 
   #afterWaiting(input: HeldInput, waitedMs: number): HeldInput {
     if (input.kind === "message" || waitedMs === 0) return input;
-    const leftMs = Math.max(1, this.#deps.timeoutMsOf(requestOf(input)) - waitedMs);
-    return afterWaiting(input, leftMs, this.#deps.wallMs());
+    const leftMs = Math.max(1, timeoutMsOf(requestOf(input), this.#deps.config) - waitedMs);
+    return this.#deps.inputs.afterWaiting(input, leftMs);
   }
 }
 
 /** The failure of a request whose rows the disk cannot deliver in time. */
-export function unloadedFailure(self: NodeId): Failed {
+function unloadedFailure(self: NodeId): Failed {
   const detail =
     `the disk of node ${self} has more reads to do than it can finish within the ` +
     "timeout; nothing was written";

@@ -49,7 +49,6 @@ import {
   type RowAccess,
   transferStore,
 } from "./background-wiring.ts";
-import { timeoutMsOf } from "../quorum/request-timeout.ts";
 import { PeerEventDispatcher } from "./peer-events.ts";
 import { dropsExpiredValue } from "./dropped-keys.ts";
 import type { CoreEvent } from "./events.ts";
@@ -62,9 +61,9 @@ import {
 import type { CoreSettings, NodeDeps } from "./node-deps.ts";
 import { preferredCoordinator } from "./preferred-coordinator.ts";
 import { Outbox } from "./outbox.ts";
-import type { HeldInput, HeldRequest } from "./held-input.ts";
-import { LayoutGate } from "./layout-gate.ts";
-import { RowLoader, unloadedFailure } from "./row-loader.ts";
+import { type HeldInput, HeldInputs, type HeldRequest } from "./held-inputs.ts";
+import { AdmissionGate } from "./admission-gate.ts";
+import { RowLoader } from "./row-loader.ts";
 import { ReplicaHandler } from "./replica-handler.ts";
 import { CommitLogs } from "../commit-log/commit-logs.ts";
 import type { AddressedRecord } from "../stream/block.ts";
@@ -95,7 +94,8 @@ export abstract class Subsystems {
   protected readonly keyWatches: KeyWatches;
   readonly #lostKeys: LostKeys;
   readonly deps: Pick<NodeDeps, "config" | "rows" | "epochs">;
-  protected readonly gate: LayoutGate;
+  protected readonly held: HeldInputs = new HeldInputs(this.deadlines, () => this.coordinator);
+  protected readonly gate: AdmissionGate;
   protected readonly loader: RowLoader;
   readonly journals: JournalSubsystem;
   protected readonly indexes: LocalIndexes;
@@ -265,10 +265,6 @@ export abstract class Subsystems {
       else this.effects.send(to, rejected(id, "full", this.layout.epoch));
     } else if (isOwn) this.coordinator.onWriteAck(now, this.id, id);
     else this.effects.send(to, conflict ? conflictAck(id, conflict) : writeAck(id));
-  }
-
-  protected get heldRequests(): number {
-    return this.gate.heldRequests + this.loader.heldRequests;
   }
 
   /**
@@ -505,17 +501,14 @@ export abstract class Subsystems {
     });
   }
 
-  #createGate({ config }: NodeDeps): LayoutGate {
-    return new LayoutGate({
+  #createGate({ config }: NodeDeps): AdmissionGate {
+    return new AdmissionGate({
       config,
       deadlines: this.deadlines,
       layouts: this.layouts.freshness,
       clocks: this.clocks,
       isGcEpochBehind: () => this.tombstoneGc.isGcEpochBehind,
-      hasCapacity: (now, timeoutMs) => this.coordinator.capacity.admits(now, timeoutMs),
-      makeRoom: (now) => this.coordinator.makeRoom(now),
-      wallMs: () => this.wall.ms,
-      reject: (request, from, failure) => this.coordinator.rejectHeld(request, from, failure),
+      inputs: this.held,
       run: (now, input) => this.runHeld(now, input),
     });
   }
@@ -524,18 +517,9 @@ export abstract class Subsystems {
     return new RowLoader({
       self: deps.id,
       rows: deps.rows,
-      deadlines: this.deadlines,
+      config: deps.config,
       layout: () => this.layout,
-      hasCapacity: (now, timeoutMs) => this.coordinator.capacity.admits(now, timeoutMs),
-      makeRoom: (now) => this.coordinator.makeRoom(now),
-      wallMs: () => this.wall.ms,
-      timeoutMsOf: (request) => timeoutMsOf(request, this.coordinator.config),
-      reject: (input) => {
-        if (input.kind === "message") return this.drop(input.from, "expired");
-        const { request, from } =
-          input.kind === "request" ? { ...input, from: undefined } : input.forwarded;
-        this.coordinator.rejectHeld(request, from, unloadedFailure(this.id));
-      },
+      inputs: this.held,
       run: (now, inputs) => this.runLoaded(now, inputs),
     });
   }
@@ -773,7 +757,7 @@ export abstract class Subsystems {
       mayRepair: (now) => this.load.pressure.mayRepair(now),
       isRefilling: (partition) => this.layouts.isRefilling(partition),
       mayBeBehind: () => this.layouts.mayBeBehind(),
-      heldRequests: () => this.heldRequests,
+      heldRequests: () => this.held.requestCount,
       inputSource: () => this.inputSource,
     });
   }

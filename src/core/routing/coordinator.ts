@@ -261,7 +261,7 @@ export class Coordinator implements Subsystem, RouterEnv, SilenceEnv {
     operation.start(now);
   }
 
-  /** Rejects a request that has waited in vain for its rows or for the layout. */
+  /** Rejects a request that has waited in vain before its admission. */
   rejectHeld(request: ClientRequest, forwarder: NodeId | undefined, failure: Failed): void {
     this.#reject(request, forwarder, failure);
   }

@@ -5,7 +5,6 @@
  *     Dynamo         any replica; the first responsive one if the request `needsCoordinator`
  *     linearizable   the first responsive replica that can lead the partition's log
  */
-import type { BackgroundScheduler } from "../base/background-scheduler.ts";
 import type { Instant } from "../base/instant.ts";
 import type { NodeId } from "../model/node-id.ts";
 import { type Failed, failed } from "../protocol/outcomes.ts";
@@ -29,24 +28,24 @@ import { ReadPlan } from "../plans/read-plan.ts";
 import { UniquePlan } from "../plans/unique-plan.ts";
 import { ValuePlan } from "../plans/value-plan.ts";
 import { CollectionRead } from "../quorum/reads/collection-read.ts";
-import { type AdmissionEnv, admitLaterCommands } from "./admission.ts";
-import { DeferredRequest } from "./deferred-request.ts";
+import { admitLaterCommands } from "./admission.ts";
 import { FormerCallOperation } from "./former-call.ts";
 import { firstResponsive, type ForwardEnv, ForwardOperation } from "./forward.ts";
-import { StalledWrite, type StallTotals } from "./stalled-write.ts";
+import { laterLayout, WaitingRequest } from "./waiting-request.ts";
+import { WriteStall, type WriteStallEnv } from "./write-stall.ts";
 
-export interface RouterEnv extends AdmissionEnv, ForwardEnv, DynamoEnv, LinearizableEnv {
+export interface RouterEnv extends WriteStallEnv, ForwardEnv, DynamoEnv, LinearizableEnv {
   readonly logs: LinearizableEnv["logs"];
   readonly pending: LinearizableEnv["pending"];
-  readonly scheduler: BackgroundScheduler;
 }
 
 export class RequestRouter {
   readonly #env: RouterEnv;
-  readonly #stalled: StallTotals = { count: 0, bytes: 0 };
+  readonly #stall: WriteStall;
 
   constructor(env: RouterEnv) {
     this.#env = env;
+    this.#stall = new WriteStall(env);
   }
 
   /** `isNew` is false for a request that restarts. */
@@ -75,7 +74,7 @@ export class RequestRouter {
     if (this.#shouldForward(now, admitted)) return new ForwardOperation(env, admitted);
     if (!isReadOnly(request.operation)) {
       return (
-        this.#stall(now, admitted, isNew) ??
+        this.#stall.check(now, admitted, isNew) ??
         new PutOperation(env, admitted, {
           plan: writePlanOf(env, admitted),
           sent: undefined,
@@ -83,7 +82,9 @@ export class RequestRouter {
         })
       );
     }
-    if (readNeeded === 1 && env.mayBeBehind()) return new DeferredRequest(env, admitted);
+    if (readNeeded === 1 && env.mayBeBehind()) {
+      return new WaitingRequest(env, admitted, laterLayout(env));
+    }
     if (request.operation === "get") return new GetOperation(env, admitted);
     if (request.operation === "range") return new RangeOperation(env, admitted);
     const hasChunks = needsIndex || (isCollectionQuery(request) && isLarge(now, env, rowId));
@@ -106,7 +107,7 @@ export class RequestRouter {
       return new LinearizableOperation(env, admitted, new ReadPlan(admitted), later);
     }
     return (
-      this.#stall(now, admitted, isNew) ??
+      this.#stall.check(now, admitted, isNew) ??
       new LinearizableOperation(env, admitted, checkedPlanOf(env, admitted), later)
     );
   }
@@ -176,41 +177,6 @@ export class RequestRouter {
 
   #isFirstResponsive(admitted: AdmittedRequest): boolean {
     return firstResponsive(this.#env, admitted, coordinatorsOf(admitted)) === this.#env.self;
-  }
-
-  /** A new write counts toward the write stall. One that restarts waits only for eviction. */
-  #stall(
-    now: Instant,
-    admitted: AdmittedRequest,
-    isNew: boolean,
-  ): StalledWrite | Failed | undefined {
-    if (admitted.skipsStall === true) return undefined;
-    const { scheduler } = this.#env;
-    const stall = this.#checkWrite(now, admitted, isNew ? scheduler.writeDelayMs(now) : 0);
-    const isRefused = stall !== undefined && "kind" in stall;
-    if (isNew && !isRefused) scheduler.onClientWrite(now, admitted.bytes);
-    return stall;
-  }
-
-  /** Returns the failure of a write, its stall, or undefined if it may run at once. */
-  #checkWrite(
-    now: Instant,
-    admitted: AdmittedRequest,
-    delayMs: number,
-  ): Failed | StalledWrite | undefined {
-    const { request, rowId } = admitted;
-    const limit = this.#env.sizeLimits.ofWrite(request);
-    // A resent write may have filled the bucket itself. Its commit is checked in any case.
-    const excess = request.call?.isResent ? undefined : limit?.check(request, rowId.partition);
-    if (excess !== undefined) return excess;
-    const mustWait = delayMs > 0 || limit?.mustWait(request) === true;
-    if (!mustWait) return undefined;
-    // Waiting writes must leave capacity for reads.
-    const isFull = this.#env.capacity.exceedsHalf(this.#stalled.count, this.#stalled.bytes);
-    if (isFull || !StalledWrite.canWait(admitted, delayMs)) {
-      return StalledWrite.rejection(this.#env.self, delayMs);
-    }
-    return new StalledWrite(this.#env, { ...admitted, runsAt: now + delayMs }, this.#stalled);
   }
 }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MembershipCheck } from "#src/core/cluster/startup/membership-check.ts";
 import { balancedPlacement } from "#src/core/model/ring/placement/balanced-placement.ts";
-import { LayoutGate } from "#src/core/node/layout-gate.ts";
+import { AdmissionGate } from "#src/core/node/admission-gate.ts";
 import type { ClientOperation } from "#src/sim/cluster/client-operation.ts";
 import { Simulation } from "#src/sim/index.ts";
 import { patchGetter } from "../../support/simulator/bugs/patch.ts";
@@ -57,7 +57,7 @@ for (const boot of ["new-identity", "unclean"] as const) {
 }
 
 test("startup: with the injected bug that an empty node serves at once, a key lacks its TTL", (t) => {
-  t.after(patchGetter(LayoutGate.prototype, "isOpen", () => true));
+  t.after(patchGetter(AdmissionGate.prototype, "isOpen", () => true));
   const sim = started();
   sim.changeBucket("default", { ttlMs: TTL_MS }, "n1");
   sim.runFor(1_000);
