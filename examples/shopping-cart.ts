@@ -2,7 +2,8 @@
  * The shopping cart from the Dynamo paper, in which "add to cart" is never lost.
  *
  * Two devices read the same cart and add to it concurrently. Gramme keeps both values as siblings,
- * and the bucket's resolver merges them into one cart on every read.
+ * and the bucket's resolver merges them into one cart on every read. As in the paper, an item that
+ * one device removes meanwhile comes back. docs/tutorial/shopping-cart.md avoids that with a map.
  */
 import { json, open, resolver } from "gramme";
 
@@ -23,7 +24,7 @@ const union = resolver<Cart>("cart-union", (carts) => {
 await using db = await open({ memory: true });
 const carts = db.bucket("carts", json<Cart>(), { merge: union });
 
-await carts.put("ada", { book: 1 });
+await carts.update("ada", () => ({ book: 1 }));
 
 // The phone and the laptop read the same cart, so they write with the same context.
 const { values, context } = await carts.getSiblings("ada");

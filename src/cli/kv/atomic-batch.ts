@@ -45,7 +45,7 @@ export function defineAtomicBatch(command: Command): void {
   ]);
   command.action(async (args: readonly string[], flags: RequestFlags) => {
     const { items, checks } = parseSteps(args);
-    const batch = toAtomicBatch(flags.bucket, bytes, items, checks);
+    const batch = toAtomicBatch({ name: flags.bucket, codec: bytes }, items, { checks });
     checkAtomicBatchSize(batch);
     const target = { key: toUserKey(batchKeysOf(batch)[0]!), body: batch };
     const done = await withCluster(flags, (client) => {

@@ -22,7 +22,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { parseVersion } from "../request/key-version.ts";
 import { fencingTokenOf, receiptOf } from "../request/receipt.ts";
 import { toFullKey, type UserKey } from "../request/user-key.ts";
-import { type BatchItem, type BatchSuccess, checkItems } from "./batch.ts";
+import { type BatchItem, type BatchSuccess, type BatchTarget, checkItems } from "./batch.ts";
 import { type BucketRef, sendRequest } from "./key-request.ts";
 import { rangeBoundsOf, type RangeOptions } from "./range.ts";
 import { ADD_SIGNATURE } from "../../core/commands/signatures.ts";
@@ -59,18 +59,19 @@ const RANGE_CHECK_FIELDS = new Set(["prefix", "start", "end", "ifVersions"]);
 
 /** Validates and encodes the items and checks. */
 export function toAtomicBatch<V>(
-  bucket: string,
-  codec: Codec<V>,
+  target: BatchTarget & { readonly codec: Codec<V> },
   items: readonly AtomicBatchItem<V>[],
-  checks: readonly AtomicBatchCheck[] = [],
+  options: AtomicBatchOptions = {},
 ): AtomicBatch {
+  const { name: bucket, codec } = target;
+  const { checks = [] } = options;
   if (!Array.isArray(items)) throw invalidOption("items", "an array", items);
   if (!Array.isArray(checks)) throw invalidOption("checks", "an array", checks);
   // For the search for duplicate keys, a delete stands for each addition.
   const plain = items.map((item) =>
     item?.type === "add" ? { type: "delete" as const, key: item.key } : item,
   );
-  checkItems({ fullKey: (key) => toFullKey(bucket, key) }, plain);
+  checkItems(target, plain, options);
   return {
     checks: checks.map((check, index) => toBatchCheck(bucket, check, `check ${index}`)),
     items: items.map((item, index): AtomicItem => {

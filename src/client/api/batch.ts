@@ -5,14 +5,14 @@
  * have no defined winner.
  */
 import type { BatchOptions } from "../request/call-options.ts";
-import { checkNames, checkOptions, checkTtl, invalidOption } from "../request/call-options.ts";
+import { checkNames, checkTtl, invalidOption } from "../request/call-options.ts";
 import type { ClientClock } from "../request/clock.ts";
 import type { Context } from "../request/context.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
 import type { SingleKeyOps, PutResult } from "./single-key.ts";
 import { TimeBudget } from "../request/time-budget.ts";
-import type { UserKey } from "../request/user-key.ts";
+import { toFullKey, type UserKey } from "../request/user-key.ts";
 
 /** One write in a {@link Bucket.batch}. `context` has the same meaning as in `put` and `delete`. */
 export type BatchItem<V, K extends UserKey = UserKey> =
@@ -38,6 +38,12 @@ export type BatchSuccess =
 /** The result of one item of {@link Bucket.batchSettled}. Check `ok` first, and then `type`. */
 export type BatchResult = BatchSuccess | { readonly ok: false; readonly error: GrammeError };
 
+/** The bucket of a batch. See `BucketAccess.checkPut`. */
+export interface BatchTarget {
+  readonly name: string;
+  checkPut?(context: Context | undefined, asSibling: boolean | undefined): void;
+}
+
 const ITEM_FIELDS = {
   put: new Set(["type", "key", "value", "context", "ttlMs"]),
   delete: new Set(["type", "key", "context"]),
@@ -46,15 +52,13 @@ const ITEM_FIELDS = {
 export async function runBatch<V>(
   bucket: SingleKeyOps<V>,
   items: readonly BatchItem<V>[],
-  options: BatchOptions | undefined,
+  options: BatchOptions,
   clock: ClientClock,
 ): Promise<BatchResult[]> {
-  const checked: BatchOptions = checkOptions("batch", options);
-  checkItems(bucket, items);
-  const budget = new TimeBudget(checked.timeoutMs, clock);
+  const budget = new TimeBudget(options.timeoutMs, clock);
   return mapConcurrent(items, async (item) => {
     try {
-      return await runItem(bucket, item, budget.withRemaining(checked));
+      return await runItem(bucket, item, budget.withRemaining(options));
     } catch (error) {
       if (GrammeError.is(error)) return { ok: false, error };
       throw error;
@@ -68,7 +72,7 @@ async function runItem<V>(
   options: BatchOptions,
 ): Promise<BatchResult> {
   const { key, context } = item;
-  const { r, pr, ttlMs, ...shared } = options;
+  const { r, pr, ttlMs, asSibling, ...shared } = options;
   if (item.type === "delete") {
     const existed = await bucket.delete(key, {
       ...shared,
@@ -79,6 +83,7 @@ async function runItem<V>(
   const stored = await bucket.put(key, item.value, {
     ...shared,
     context,
+    asSibling,
     ttlMs: item.ttlMs ?? ttlMs,
   });
   return { ok: true, type: "put", ...stored };
@@ -86,8 +91,9 @@ async function runItem<V>(
 
 /** Validates every item before the first is sent, so that an invalid batch has no effect. */
 export function checkItems<V>(
-  bucket: Pick<SingleKeyOps<V>, "fullKey">,
+  bucket: BatchTarget,
   items: readonly BatchItem<V>[],
+  { asSibling }: BatchOptions,
 ): void {
   const isArray: boolean = Array.isArray(items);
   if (!isArray) throw invalidOption("items", "an array", items);
@@ -100,7 +106,8 @@ export function checkItems<V>(
     }
     checkNames(`batch item ${index}`, item, ITEM_FIELDS[type]);
     if (item.type === "put" && item.ttlMs !== undefined) checkTtl(item.ttlMs);
-    keys.add(bucket.fullKey(item.key));
+    if (item.type === "put") bucket.checkPut?.(item.context, asSibling);
+    keys.add(toFullKey(bucket.name, item.key));
     if (keys.size > index) continue;
     const hint = "Use one item per key, because a batch is unordered";
     const problem = `batch item ${index} has the same key as an earlier item`;

@@ -52,5 +52,4 @@ export interface Versioned<V> {
 export interface SingleKeyOps<V> {
   put(key: UserKey, value: V, options?: PutOptions): Promise<PutResult>;
   delete(key: UserKey, options?: DeleteOptions): Promise<boolean>;
-  fullKey(key: UserKey): string;
 }

@@ -60,6 +60,7 @@ export interface NoLevels {
   readonly pw?: undefined;
   readonly session?: undefined;
   readonly context?: undefined;
+  readonly asSibling?: undefined;
 }
 
 /** No write of a Dynamo bucket depends on a condition. */

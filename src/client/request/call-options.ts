@@ -78,6 +78,14 @@ interface ContextOptions {
   readonly context?: Context | undefined;
 }
 
+interface SiblingOptions {
+  /**
+   * Lets a handle with a resolver put a value without a context. The value replaces nothing, and
+   * becomes one more sibling of its key until an `update` replaces them.
+   */
+  readonly asSibling?: boolean | undefined;
+}
+
 interface VersionOptions {
   /**
    * Fails with `CONFLICT` unless the key still has this version. Undefined is rejected, because a
@@ -87,7 +95,8 @@ interface VersionOptions {
 }
 
 /** Options for {@link Bucket.put}. */
-export interface PutOptions extends WriteOptions, ContextOptions, VersionOptions, TtlOptions {
+export interface PutOptions
+  extends WriteOptions, ContextOptions, SiblingOptions, VersionOptions, TtlOptions {
   /** Fails with `CONFLICT` if the key exists. It excludes `ifVersion`. */
   readonly ifAbsent?: boolean | undefined;
 }
@@ -102,7 +111,7 @@ export interface DeleteOptions extends GetOptions, WriteOptions, ContextOptions,
 export interface ReadWriteOptions extends GetOptions, WriteOptions {}
 
 /** Options for {@link Bucket.batch}. `ttlMs` applies to the puts that do not set their own. */
-export interface BatchOptions extends ReadWriteOptions, TtlOptions {}
+export interface BatchOptions extends ReadWriteOptions, SiblingOptions, TtlOptions {}
 
 /** Options for {@link LinearizableBucket.transaction}. */
 export type TransactionOptions = Omit<CallOptions, "consistency" | "session">;
@@ -154,6 +163,7 @@ const PUT: ReadonlySet<string> = new Set<OptionName>([
   ...CALL,
   ...WRITE,
   "context",
+  "asSibling",
   "ifVersion",
   "ifAbsent",
   "ttlMs",
@@ -172,9 +182,9 @@ const KNOWN: { readonly [Name in CallName]: ReadonlySet<string> } = {
   put: PUT,
   delete: DELETE,
   update: new Set([...READ_WRITE, "ttlMs"]),
-  batch: new Set([...READ_WRITE, "ttlMs"]),
+  batch: new Set([...READ_WRITE, "ttlMs", "asSibling"]),
   transaction: READ_WRITE,
-  atomicBatch: new Set([...READ_WRITE, "ttlMs", "checks"]),
+  atomicBatch: new Set([...READ_WRITE, "ttlMs", "asSibling", "checks"]),
   touch: READ_WRITE,
   clear: new Set([...READ_WRITE, "prefix", "all"]),
   mutate: CHANGE,

@@ -161,7 +161,7 @@ test("indexes: a query returns the merged value of siblings, if that matches", a
   const merge = resolver<{ n: number }>("largest", (all) => all.toSorted((a, b) => b.n - a.n)[0]!);
   const bucket = db.bucket("merged", json<{ n: number }>(), { merge });
   const { byN } = await bucket.configureIndexes({ byN: { paths: ["n"] } });
-  for (const n of [2, 1]) await bucket.put("k", { n });
+  for (const n of [2, 1]) await bucket.put("k", { n }, { asSibling: true });
   assert.deepEqual([await byN.find([1]), (await byN.find([2]))?.value], [undefined, { n: 2 }]);
 });
 

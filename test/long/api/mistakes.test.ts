@@ -41,7 +41,7 @@ test("mistakes: a resolver that returns nothing or a promise cannot discard sibl
   for (const resolve of [() => undefined, () => Promise.reject(new Error("late"))]) {
     await using db = await open({ memory: true });
     const bucket = db.bucket("merged", json(), { merge: resolver<unknown>("broken", resolve) });
-    for (const value of [1, 2]) await bucket.put("key", value);
+    for (const value of [1, 2]) await bucket.put("key", value, { asSibling: true });
     await assert.rejects(bucket.get("key"), { code: "RESOLVER_FAILED" });
     await assert.rejects(
       bucket.update("key", () => 0),

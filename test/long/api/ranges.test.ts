@@ -72,8 +72,8 @@ test("ranges: tuple keys work with resolvers, updates, counters and watches", as
   const merge = resolver<number>("sum", (siblings) => siblings.reduce((sum, one) => sum + one));
   const bucket = db.bucket("merged", json(v.number()), { merge });
   using watch = await bucket.watch({ prefix: ["ada"] });
-  await bucket.put(["bob", 1], 1);
-  for (const value of [1, 2]) await bucket.put(["ada", 1], value);
+  await bucket.update(["bob", 1], () => 1);
+  for (const value of [1, 2]) await bucket.put(["ada", 1], value, { asSibling: true });
   for await (const event of watch) {
     if (event.type === "gap") continue;
     assert.deepEqual(event.key, ["ada", 1]);

@@ -86,7 +86,7 @@ test("settings: the default TTL applies to new keys, and an update keeps the exp
   const buckets = [db.bucket("merged", json<number>(), { merge }), db.bucket<number>("exact")];
   for (const bucket of buckets) {
     await bucket.configure({ ttlMs: HOUR_MS });
-    await bucket.put("put", 1);
+    await bucket.put("put", 1, (bucket.kind === "dynamo" ? { asSibling: true } : {}) as never);
     await bucket.update("updated", () => 1);
     for (const key of ["put", "updated"]) {
       assert.ok(isAboutAnHour(await bucket.ttl(key)), `${bucket.name} ${key}`);

@@ -244,10 +244,10 @@ test("a resolver", () =>
       [...new Set(siblings.flat())].sort(),
     );
     const tags = db.bucket("tags", json<string[]>(), { merge: union });
-    await tags.put("post", ["a", "b"]);
-    await tags.put("post", ["b", "c"]);
-    const all = await tags.get("post"); // ["a", "b", "c"]
-    assert.deepEqual(all, ["a", "b", "c"]);
+    await tags.update("post", (all = []) => [...all, "a"]);
+    await tags.put("post", ["b"], { asSibling: true });
+    const all = await tags.get("post"); // ["a", "b"]
+    assert.deepEqual(all, ["a", "b"]);
   }));
 
 test("node failures", async (t) => {

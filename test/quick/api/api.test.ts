@@ -4,7 +4,17 @@
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { Context, DELETE, GrammeError, bytes, json, open, resolver, text } from "gramme";
+import {
+  type DynamoBucket,
+  Context,
+  DELETE,
+  GrammeError,
+  bytes,
+  json,
+  open,
+  resolver,
+  text,
+} from "gramme";
 import type { Store } from "gramme";
 import { connect } from "gramme/client";
 import type { Cluster } from "../../support/clusters/api-cluster.ts";
@@ -76,7 +86,8 @@ for (const access of ACCESSES) {
         const hours = async (): Promise<number> => Math.round((await texts.ttl(key))! / 3_600_000);
         assert.deepEqual([await texts.has(key), await texts.ttl(key)], [false, undefined]);
         assert.equal(await texts.touch(key, 1_000), false);
-        await texts.put(key, "a", { ttlMs: 3_600_000 });
+        const options = kind === "dynamo" ? { asSibling: true } : {};
+        await texts.put(key, "a", { ...options, ttlMs: 3_600_000 } as never);
         await texts.update(key, (value) => `${value}b`);
         assert.equal(await hours(), 1);
         assert.equal(await texts.touch(key, 7_200_000), true);
@@ -242,9 +253,10 @@ for (const access of ACCESSES) {
         merge: db.bucket("by-merge", text, { merge: union }),
       };
       const shown: Record<string, unknown> = {};
-      for (const [rule, bucket] of Object.entries(buckets)) {
-        await bucket.put(key, "ab", { consistency: "all" });
-        await bucket.put(key, "bc", { consistency: "all" });
+      for (const [rule, bucket] of Object.entries<DynamoBucket<string>>(buckets)) {
+        const options = { consistency: "all", asSibling: rule === "merge" } as const;
+        await bucket.put(key, "ab", options);
+        await bucket.put(key, "bc", options);
         const { values } = await bucket.getSiblings(key, { consistency: "all" });
         shown[rule] = [await bucket.get(key, { consistency: "all" }), values.length];
       }

@@ -41,13 +41,13 @@ test("kinds: concurrent first calls of several clients declare a bucket once", a
   const other = cluster.stores[1]!.bucket("carts", json<string[]>(), { merge: UNION });
   await Promise.all([
     carts().get("ada", { r: 1 }),
-    carts().put("ada", ["tea"]),
-    carts().put("ada", ["ink"]),
-    other.put("ada", ["pen"]),
+    carts().put("ada", ["tea"], { asSibling: true }),
+    carts().put("ada", ["ink"], { asSibling: true }),
+    other.put("ada", ["pen"], { asSibling: true }),
   ]);
   assert.deepEqual(await other.get("ada", { r: "all" }), ["ink", "pen", "tea"]);
   const { epoch } = client.layout();
-  await carts().put("bob", []);
+  await carts().put("bob", [], { asSibling: true });
   await client.bucket("undeclared").put("k", 1);
   assert.deepEqual([client.layout().epoch, client.bucket("undeclared").settings()], [epoch, {}]);
 });

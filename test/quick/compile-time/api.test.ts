@@ -40,7 +40,8 @@ type OrderKey = [customer: string, kind: "order", id: number];
 type NoteKey = [customer: string, kind: "note", day: string, line: number];
 
 declare const db: Store;
-declare const users: MergingBucket<User>;
+declare const users: DynamoBucket<User>;
+declare const merged: MergingBucket<User>;
 declare const accounts: LinearizableBucket<User>;
 declare const userSchema: StandardSchema<NewUser, User>;
 declare const anyOutput: StandardSchema<string, Date>;
@@ -76,7 +77,7 @@ test("results have the documented types, with undefined for a missing value", ()
     expectTypeOf(await users.getSiblings("ada")).toEqualTypeOf<Siblings<User>>();
     expectTypeOf(await users.put("ada", { name: "Ada", age: 36 })).toEqualTypeOf<PutResult>();
     expectTypeOf(await users.delete("ada")).toEqualTypeOf<boolean>();
-    expectTypeOf(await users.update("ada", (user) => user)).toEqualTypeOf<User | undefined>();
+    expectTypeOf(await merged.update("ada", (user) => user)).toEqualTypeOf<User | undefined>();
     expectTypeOf(await users.batchSettled([])).toEqualTypeOf<BatchResult[]>();
     expectTypeOf(db.layout()).toEqualTypeOf<LayoutView>();
     expectTypeOf(await db.status()).toEqualTypeOf<readonly NodeStatus[]>();
@@ -99,11 +100,11 @@ test("getMany returns a tuple with one value per key", () => {
 
 test("an update callback receives the current value", () => {
   typeChecks(
-    () => users.update("ada", (user) => void expectTypeOf(user).toEqualTypeOf<User | undefined>()),
+    () => merged.update("ada", (user) => void expectTypeOf(user).toEqualTypeOf<User | undefined>()),
     // @ts-expect-error the callback must be synchronous
-    () => users.update("ada", async () => ({ name: "Ada", age: 36 })),
+    () => merged.update("ada", async () => ({ name: "Ada", age: 36 })),
     // @ts-expect-error the callback must return a complete value
-    () => users.update("ada", () => ({ name: "Ada" })),
+    () => merged.update("ada", () => ({ name: "Ada" })),
   );
 });
 
@@ -144,8 +145,22 @@ test("each call accepts only its own options", () => {
     // @ts-expect-error a context is not text
     () => users.put("ada", { name: "Ada", age: 36 }, { context: "abc" }),
     // @ts-expect-error update uses the context of its own read
-    () => users.update("ada", (user) => user, { context: Context.parse("") }),
+    () => merged.update("ada", (user) => user, { context: Context.parse("") }),
   );
+});
+
+test("a put through a resolver needs a context or asSibling", () => {
+  typeChecks(async (user: User = { name: "Ada", age: 36 }) => {
+    const { context } = await merged.getSiblings("ada");
+    await merged.put("ada", user, { context });
+    await merged.put("ada", user, { asSibling: true, w: 1 });
+    // @ts-expect-error it would add a sibling
+    await merged.put("ada", user);
+    // @ts-expect-error it would add a sibling
+    await merged.put("ada", user, { ttlMs: 1, context: undefined });
+    // @ts-expect-error a linearizable bucket has no siblings
+    await accounts.put("ada", user, { asSibling: true });
+  });
 });
 
 test("the options of a bucket select its type", () => {
@@ -158,6 +173,7 @@ test("the options of a bucket select its type", () => {
       expectTypeOf(from.bucket("a", text, { merge: rule })).toEqualTypeOf<MergingBucket<string>>();
     }
     expectTypeOf(db).toExtend<DynamoBucket<unknown>>();
+    expectTypeOf(merged).toExtend<DynamoBucket<User>>();
     expectTypeOf(users).toExtend<Bucket<User>>();
     expectTypeOf(accounts).toExtend<Bucket<User>>();
     expectTypeOf(users).not.toExtend<LinearizableBucket<User>>();

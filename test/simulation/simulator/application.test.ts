@@ -36,7 +36,7 @@ function visits(
         if (kind === "linearizable") await linearizable(db).update("home", next);
         else if (kind === "counter") await dynamo(db).counter("home").add();
         else if (kind === "update") await dynamo(db).update("home", next, { consistency: "one" });
-        else await dynamo(db).put("home", next(await dynamo(db).get("home")));
+        else await dynamo(db).put("home", next(await dynamo(db).get("home")), { asSibling: true });
         state.confirmed++;
         // Without a fault, all replicas have the update before its client reads again.
         if (kind === "update") await sleep(100);

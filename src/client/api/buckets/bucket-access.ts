@@ -10,10 +10,10 @@ import { catalogueOf } from "../../request/declared-settings.ts";
 import type { SuccessOutcome } from "../../request/call.ts";
 import { closed } from "../../request/call.ts";
 import type { CallOptions, GetOptions, PutOptions } from "../../request/call-options.ts";
-import { checkOptions } from "../../request/call-options.ts";
+import { checkOptions, invalidOption } from "../../request/call-options.ts";
 import type { Codec } from "../../request/codec.ts";
 import { decodeWith, encodeWith } from "../../request/codec.ts";
-import { Context } from "../../request/context.ts";
+import { Context, contextBytes } from "../../request/context.ts";
 import { GrammeError, levelMismatch } from "../../request/gramme-error.ts";
 import { readListedValue, type ListedRead, NEVER_SEEN } from "../listed-value.ts";
 import { fencingTokenOf, receiptOf } from "../../request/receipt.ts";
@@ -301,6 +301,24 @@ export class BucketAccess<V> {
     const read = { values, context, version: versionIn(done)!, receipt };
     return fencingToken === undefined ? read : { ...read, fencingToken };
   };
+
+  /**
+   * A put without a context adds a sibling, which a resolver merges with the old value. Its caller
+   * most likely wants to replace that value, so a handle with a resolver needs `asSibling` for it.
+   */
+  checkPut(context: Context | undefined, asSibling: boolean | undefined): void {
+    if (asSibling === true && this.keepsSiblings) return;
+    if (asSibling !== undefined && asSibling !== false) {
+      throw invalidOption("asSibling", "omitted, or true under the rule siblings", asSibling);
+    }
+    if (this.merge === undefined || contextBytes(context).length > 0) return;
+    const problem =
+      `bucket ${this.name} has a resolver, so a put without a context ` +
+      "would add a sibling and replace nothing";
+    const hint =
+      "Use update to change the value, or pass the context of getSiblings or asSibling: true";
+    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+  }
 
   /**
    * Encodes the value of a put, with the unknown fields of the value that its context or version

@@ -132,11 +132,11 @@ test("the session option reaches every request of reads, writes, updates and bat
   const options = { session: true };
   await bucket.get("k", options);
   await bucket.getSiblings("k", options);
-  await bucket.put("k", "v", options);
+  await bucket.put("k", "v", { ...options, asSibling: true });
   await bucket.delete("k", options);
   await bucket.update("k", () => "w", { ...options, ttlMs: 1 });
   await bucket.getMany(["k"], options);
-  await bucket.batch([{ type: "put", key: "k", value: "v" }], options);
+  await bucket.batch([{ type: "put", key: "k", value: "v" }], { ...options, asSibling: true });
   assert.equal(backend.requests.length, 8);
   assert.ok(backend.requests.every(({ session }) => session));
   await bucket.get("k");
@@ -148,7 +148,7 @@ test("invalid arguments reject the promise without throwing or sending a request
   const mistakes = [
     bucket.get(""),
     bucket.get("k", { nonsense: 1 } as never),
-    bucket.put("k", 7 as never),
+    bucket.put("k", 7 as never, { asSibling: true }),
     bucket.put("k", "v", { context: "text" as never }),
     bucket.delete(null as never),
     bucket.getMany(["k", ""]),
@@ -358,7 +358,7 @@ test("batch: returns one result per item, in order", async () => {
       { type: "put", key: "c", value: 3 as never },
       { type: "delete", key: "d" },
     ],
-    { w: 2 },
+    { w: 2, asSibling: true },
   );
   const visible = results.map((result) => {
     if (!result.ok) return result.error.code;
@@ -393,7 +393,7 @@ test("update and batch: pass traceparent to every request", async () => {
     { type: "put", key: "b", value: "2" },
     { type: "delete", key: "c" },
   ] as const;
-  await bucket.batch(items, { traceparent, r: 1 });
+  await bucket.batch(items, { traceparent, r: 1, asSibling: true });
   const sent = backend.requests.map((request) => request.traceparent);
   assert.deepEqual(sent, [traceparent, traceparent, traceparent, traceparent]);
 });

@@ -32,7 +32,7 @@ import type {
   WithPrefix,
 } from "../type-parameters.ts";
 import type { BatchItem, BatchResult, BatchSuccess } from "../batch.ts";
-import { runBatch } from "../batch.ts";
+import { checkItems, runBatch } from "../batch.ts";
 import type { SuccessOutcome } from "../../request/call.ts";
 import { clockOf, closed } from "../../request/call.ts";
 import type {
@@ -389,6 +389,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     const result = new Promise<PutResult>((resolve, reject) => {
       const checked = checkOptions("put", options);
       const at = toFullKey(this.name, key);
+      this.#access.checkPut(checked.context, checked.asSibling);
       const send = (encoded: Uint8Array, sent: PutOptions, hasWaited?: boolean): void => {
         const request = keyRequest(at, { operation: "put", value: encoded }, sent);
         const caller = { read: readStored, resolve, reject };
@@ -505,11 +506,13 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   }
 
   /** Like {@link Bucket.batch}, but returns the error of a failed item as its result. */
-  batchSettled(
+  async batchSettled(
     items: readonly (BatchItem<Input, K> & Limits)[],
     options?: BatchOptions & Limits,
   ): Promise<BatchResult[]> {
-    return runBatch(this.#untyped, items, options, clockOf(this.#access.scope));
+    const checked = checkOptions("batch", options);
+    checkItems(this.#access, items, checked);
+    return runBatch(this.#untyped, items, checked, clockOf(this.#access.scope));
   }
 
   /**
@@ -533,7 +536,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     options?: AtomicBatchOptions<K> & Limits,
   ): Promise<AtomicBatchResult[]> {
     const checked = checkOptions("atomicBatch", options);
-    const batch = toAtomicBatch(this.name, this.#access.codec, items, options?.checks);
+    const batch = toAtomicBatch(this.#access, items, options);
     const types = items.map(({ type }) => type);
     const { bucket } = this.#access;
     return sendAtomicBatch(bucket, batch, checked, (done) => readAtomicResults(types, done));

@@ -1,9 +1,11 @@
 /** The `DynamoBucket` class, and its subclass for a bucket that has a resolver. */
-import type { UpdateOptions } from "../../request/call-options.ts";
+import type { PutOptions, UpdateOptions } from "../../request/call-options.ts";
+import type { Context } from "../../request/context.ts";
 import { kindMismatch } from "../../request/gramme-error.ts";
 import type { UserKey } from "../../request/user-key.ts";
 import { Bucket } from "./bucket.ts";
 import type { BucketAccess } from "./bucket-access.ts";
+import type { PutResult } from "../single-key.ts";
 import type { TransactionAttempt } from "../transaction-attempt.ts";
 import type { NoConditions } from "../type-parameters.ts";
 import { runUpdate, type Updater } from "../update.ts";
@@ -57,12 +59,12 @@ for (const [name, value] of Object.entries(REFUSALS)) {
 }
 
 /**
- * A {@link DynamoBucket} whose reads combine siblings with a resolver.
+ * A {@link DynamoBucket} whose reads combine siblings with a resolver. Write with `update`.
  *
  * @example
  * ```ts
  * const union = resolver<string[]>("union", (all) => [...new Set(all.flat())].sort());
- * const carts = db.bucket("carts", json<string[]>(), { merge: union });
+ * const tags = db.bucket("tags", json<string[]>(), { merge: union });
  * ```
  */
 export class MergingBucket<V, K extends UserKey = UserKey, Input = V> extends DynamoBucket<
@@ -84,6 +86,20 @@ export class MergingBucket<V, K extends UserKey = UserKey, Input = V> extends Dy
   }
 
   /**
+   * Replaces the siblings that `context` covers, or with `asSibling` adds one. Without either, it
+   * fails with `INVALID_ARGUMENT`, and so does a batch. To change a value, use {@link update}.
+   */
+  override put(
+    key: K,
+    value: Input,
+    options: PutOptions &
+      NoConditions &
+      ({ readonly context: Context } | { readonly asSibling: true }),
+  ): Promise<PutResult> {
+    return super.put(key, value, options);
+  }
+
+  /**
    * Reads and merges the siblings of a key, calls `change` to compute a new value, and replaces
    * those siblings with it. A concurrent write remains as a sibling, which the next read merges.
    * Returns the new value. If `change` returns `DELETE`, the siblings are deleted. The key's expiry
@@ -91,7 +107,7 @@ export class MergingBucket<V, K extends UserKey = UserKey, Input = V> extends Dy
    *
    * @example
    * ```ts
-   * await carts.update("ada", (items = []) => [...items, "tea"]);
+   * await tags.update("post", (all = []) => [...all, "tea"]);
    * ```
    */
   update(key: K, change: Updater<V, Input>, options?: UpdateOptions): Promise<V | undefined> {
