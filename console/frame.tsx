@@ -127,7 +127,7 @@ function ConnectionBanner({ error, last }: BannerProps) {
   return (
     <Notice tone="danger" title={title}>
       {last && `This page shows the state at ${formatTime(last.time)}. `}
-      {error.hint && sentence(error.hint)} The console keeps retrying.
+      {error.remedy && sentence(error.remedy)} The console keeps retrying.
     </Notice>
   );
 }

@@ -14,8 +14,8 @@ async function assertAccepted(token: string): Promise<void> {
   if (isWellFormed && (await getJson<GrantsView>("v1/grants", { headers })).grants.length > 0) {
     return;
   }
-  const hint = "Check that you copied all of it, and that it is in this node's token file";
-  throw new ApiError("UNAUTHENTICATED", "the node does not accept this token", hint, 401);
+  const remedy = "Check that you copied all of it, and that it is in this node's token file";
+  throw new ApiError("UNAUTHENTICATED", "the node does not accept this token", remedy, 401);
 }
 
 export function SignIn({ onToken }: { readonly onToken: (token: string) => void }) {
@@ -40,7 +40,7 @@ export function SignIn({ onToken }: { readonly onToken: (token: string) => void 
         )}
         <Field
           label="Token"
-          hint={
+          help={
             <>
               Create one with <code>gramme tokens create</code>. It is stored until you close this
               tab.

@@ -74,11 +74,11 @@ export * from "./client/index.ts";
 export async function open(options: OpenOptions): Promise<Store> {
   const targets = [options?.memory, options?.dataDir, options?.node, options?.cluster];
   if (targets.filter((target) => target !== undefined).length !== 1) {
-    const hint = "Pass { memory: true }, { dataDir: … }, { node: { … } } or { cluster: [ … ] }";
+    const remedy = "Pass { memory: true }, { dataDir: … }, { node: { … } } or { cluster: [ … ] }";
     throw new GrammeError(
       "INVALID_ARGUMENT",
       "open needs exactly one of memory, dataDir, node and cluster",
-      { hint },
+      { remedy },
     );
   }
   if (options.cluster !== undefined) {

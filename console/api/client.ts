@@ -3,14 +3,14 @@
 /** An error response of the API, or a request that got no response (code `UNREACHABLE`). */
 export class ApiError extends Error {
   readonly code: string;
-  readonly hint: string;
+  readonly remedy: string;
   /** The HTTP status, or 0 if there was no response. */
   readonly status: number;
 
-  constructor(code: string, message: string, hint: string, status: number) {
+  constructor(code: string, message: string, remedy: string, status: number) {
     super(message);
     this.code = code;
-    this.hint = hint;
+    this.remedy = remedy;
     this.status = status;
   }
 }
@@ -65,26 +65,26 @@ export async function postJson<T>(path: string, document: unknown = {}): Promise
 }
 
 function unreachable(method: string): ApiError {
-  const hint =
+  const remedy =
     method === "GET"
       ? "Check that the node is running, or open the console of another node"
       : "The request may have been applied, so check before you repeat it";
-  return new ApiError("UNREACHABLE", "the node did not respond", hint, 0);
+  return new ApiError("UNREACHABLE", "the node did not respond", remedy, 0);
 }
 
 async function errorOf(response: Response): Promise<ApiError> {
   const { status } = response;
   const document = (await response.json().catch(() => undefined)) as
-    | { readonly error?: Pick<ApiError, "code" | "message" | "hint"> }
+    | { readonly error?: Pick<ApiError, "code" | "message" | "remedy"> }
     | undefined;
   const error = document?.error;
   if (error?.code !== undefined) {
-    // A message may repeat the code and the hint, which are displayed separately.
+    // A message may repeat the code and the remedy, which are displayed separately.
     const problem = error.message
       .replace(`${error.code}: `, "")
-      .replace(error.hint ? `. ${error.hint}.` : /\.$/, "");
-    return new ApiError(error.code, problem, error.hint, status);
+      .replace(error.remedy ? `. ${error.remedy}.` : /\.$/, "");
+    return new ApiError(error.code, problem, error.remedy, status);
   }
-  const hint = "Check the node, and any proxy in front of it";
-  return new ApiError("BAD_RESPONSE", `the response has status ${status}`, hint, status);
+  const remedy = "Check the node, and any proxy in front of it";
+  return new ApiError("BAD_RESPONSE", `the response has status ${status}`, remedy, status);
 }

@@ -3,18 +3,18 @@ import type { ComponentChildren } from "preact";
 
 interface FieldProps {
   readonly label: string;
-  readonly hint?: ComponentChildren;
+  readonly help?: ComponentChildren;
   readonly children: ComponentChildren;
 }
 
-export function Field({ label, hint, children }: FieldProps) {
+export function Field({ label, help, children }: FieldProps) {
   return (
     <div class="field">
       <label>
         <span>{label}</span>
         {children}
       </label>
-      {hint && <small class="muted">{hint}</small>}
+      {help && <small class="muted">{help}</small>}
     </div>
   );
 }

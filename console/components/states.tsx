@@ -35,11 +35,15 @@ export function Notice({ tone, title, children }: MessageProps & { readonly tone
 }
 
 /** Renders nothing without an error. */
-export function ErrorState({ error }: { readonly error: (Error & { hint?: string }) | undefined }) {
+export function ErrorState({
+  error,
+}: {
+  readonly error: (Error & { remedy?: string }) | undefined;
+}) {
   if (error === undefined) return null;
   return (
     <Notice tone="danger" title={sentence(error.message)}>
-      {error.hint && !error.message.includes(error.hint) && sentence(error.hint)}
+      {error.remedy && !error.message.includes(error.remedy) && sentence(error.remedy)}
     </Notice>
   );
 }

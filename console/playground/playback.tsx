@@ -20,8 +20,8 @@ export function formatTime(ms: number): string {
   return `${(ms / 1000).toFixed(3)} s`;
 }
 
-export function Playback(props: Controls & { hint: string; children: ComponentChildren }) {
-  const { frame, send, hint, children } = props;
+export function Playback(props: Controls & { help: string; children: ComponentChildren }) {
+  const { frame, send, help, children } = props;
   const { isPlaying, topics } = frame;
   const toggle = (topic: Topic) => {
     const others = topics.filter((each) => each !== topic);
@@ -50,7 +50,7 @@ export function Playback(props: Controls & { hint: string; children: ComponentCh
     </>
   );
   return (
-    <Card title="Network" description={hint} actions={actions}>
+    <Card title="Network" description={help} actions={actions}>
       {children}
       {frame.world.kind === "ring" && (
         <div class="row topics" role="group" aria-label="Visible messages">

@@ -67,7 +67,7 @@ function Session(controls: Controls) {
       ) : (
         <div class="panels">
           <div class="stack">
-            <Playback {...controls} hint="Click a node to crash or restart it.">
+            <Playback {...controls} help="Click a node to crash or restart it.">
               <OverlayStage {...controls} world={world} />
             </Playback>
             <EventLog log={log} />
@@ -91,7 +91,7 @@ function ClusterPanels(props: Controls & { readonly world: RingSnapshot }) {
   return (
     <div class="panels">
       <div class="stack">
-        <Playback {...props} hint="Click a link to cut it, or a node to crash it.">
+        <Playback {...props} help="Click a link to cut it, or a node to crash it.">
           <ClusterStage {...props} shown={shown} />
         </Playback>
         <Replicas {...props} shown={shown} choose={choose} />

@@ -11,14 +11,14 @@ export function selectBucket<V>(
   openDefault: (store: Buckets) => Bucket<V>,
 ): Bucket<V> {
   if (typeof (target as Partial<Bucket<V>> | undefined)?.put !== "function") {
-    const hint = "Pass the awaited result of open() or connect(), or one of its buckets";
-    throw new GrammeError("INVALID_ARGUMENT", "the adapter needs a store or a bucket", { hint });
+    const remedy = "Pass the awaited result of open() or connect(), or one of its buckets";
+    throw new GrammeError("INVALID_ARGUMENT", "the adapter needs a store or a bucket", { remedy });
   }
   if ("bucket" in target) return openDefault(target);
   if (!target["~keepsSiblings"]) return target;
   const problem = `bucket ${target.name} keeps siblings, so a put does not replace the old value`;
-  const hint = 'Pass a linearizable bucket, or one with { conflicts: "newest" }, to the adapter';
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+  const remedy = 'Pass a linearizable bucket, or one with { conflicts: "newest" }, to the adapter';
+  throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
 }
 
 /** Reads a value. A set or map counts as missing, because the adapted libraries have neither. */

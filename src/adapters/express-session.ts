@@ -67,8 +67,8 @@ export function createSessionStore<Base extends SessionStoreBase>(
   options: SessionStoreOptions = {},
 ): Required<Base> {
   if (typeof expressSession?.Store !== "function") {
-    const hint = 'Pass the default export of "express-session" before the store';
-    throw new GrammeError("INVALID_ARGUMENT", "the first argument has no Store class", { hint });
+    const remedy = 'Pass the default export of "express-session" before the store';
+    throw new GrammeError("INVALID_ARGUMENT", "the first argument has no Store class", { remedy });
   }
   checkNames("createSessionStore", options, OPTION_NAMES);
   const { ttlMs = TTL_MS_DEFAULT } = options;

@@ -128,8 +128,8 @@ async function assertRepeatable<State>(
   const problem =
     `the application is not deterministic: two runs of seed ${first.plan.seed} ` +
     `differ in ${difference}`;
-  const hint =
+  const remedy =
     "Use random, now and sleep from the context instead of Math.random, Date and timers, " +
     "and create all mutable state in setup";
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint, cause: first.violation?.error });
+  throw new GrammeError("INVALID_ARGUMENT", problem, { remedy, cause: first.violation?.error });
 }

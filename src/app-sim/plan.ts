@@ -89,7 +89,7 @@ export function drawPlan<State>(
 export function checkPlan<State>(app: ResolvedApplication<State>, plan: ApplicationPlan): void {
   const invalid = (problem: string): GrammeError =>
     new GrammeError("INVALID_ARGUMENT", problem, {
-      hint: "Pass the plan of an ApplicationFailure of this application",
+      remedy: "Pass the plan of an ApplicationFailure of this application",
     });
   if (!Number.isSafeInteger(plan?.seed) || !Array.isArray(plan.steps)) {
     throw invalid("the plan needs a seed and steps");

@@ -264,8 +264,8 @@ class Runner<State> {
     const problem =
       `${source.replace("The", "the")} waits for something outside the simulation, ` +
       "such as a real timer, a file or a socket";
-    const hint = "Await only the db and the sleep function of the context";
-    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+    const remedy = "Await only the db and the sleep function of the context";
+    throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
   }
 
   async #finishOperations(): Promise<void> {
@@ -279,8 +279,8 @@ class Runner<State> {
   #connect(name: string): Session {
     const backend = new SimulatedBackend(this.#sim, this.#time, name);
     const status = (): never => {
-      const hint = "Call status only on a store from open() or connect()";
-      throw new GrammeError("INVALID_ARGUMENT", "a simulated store has no status", { hint });
+      const remedy = "Call status only on a store from open() or connect()";
+      throw new GrammeError("INVALID_ARGUMENT", "a simulated store has no status", { remedy });
     };
     const confirm: Confirm = (bucket, stated) =>
       confirmInCatalogue(backend, backend, bucket, stated);

@@ -39,10 +39,9 @@ export function checkAddresses(cluster: readonly string[]): void {
     cluster.length === 0 ||
     cluster.some((address) => typeof address !== "string")
   ) {
-    const hint = 'Pass the address of at least one node, such as ["127.0.0.1:7411"]';
-    throw new GrammeError("INVALID_ARGUMENT", "cluster must be a non-empty array of addresses", {
-      hint,
-    });
+    const remedy = 'Pass the address of at least one node, such as ["127.0.0.1:7411"]';
+    const problem = "cluster must be a non-empty array of addresses";
+    throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
   }
 }
 
@@ -61,19 +60,19 @@ async function connectClient(
 export function connectFailure(cause: ConnectError): GrammeError {
   const { code, message } = cause;
   if (code === "INVALID_ADDRESS") {
-    const hint = "Use an address such as 127.0.0.1:7411 or [::1]:7411";
-    return new GrammeError("INVALID_ARGUMENT", message, { hint, cause });
+    const remedy = "Use an address such as 127.0.0.1:7411 or [::1]:7411";
+    return new GrammeError("INVALID_ARGUMENT", message, { remedy, cause });
   }
   if (code === UNAUTHENTICATED) {
-    const hint = "Pass a valid token from gramme tokens create in the option token";
-    return new GrammeError("FORBIDDEN", message, { hint, cause });
+    const remedy = "Pass a valid token from gramme tokens create in the option token";
+    return new GrammeError("FORBIDDEN", message, { remedy, cause });
   }
   const retryable = code === "UNAVAILABLE";
-  const hint = retryable
+  const remedy = retryable
     ? "Check the addresses and that the nodes are running, then retry"
     : "Check that the addresses belong to this cluster, and that protocol versions and " +
       "TLS settings match";
-  return new GrammeError("OPEN_FAILED", message, { hint, retryable, cause });
+  return new GrammeError("OPEN_FAILED", message, { remedy, retryable, cause });
 }
 
 /** Returns the status of each member that responds. The others appear in their peers' status. */

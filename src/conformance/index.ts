@@ -21,8 +21,8 @@ import { testDurableEngine } from "./engine.ts";
 export function testStorageEngine(module: URL, exportName: string): void {
   if (!(module instanceof URL) || typeof exportName !== "string") {
     const problem = "testStorageEngine needs the URL of a module and the name of an export";
-    const hint = 'Pass new URL("./my-engine.js", import.meta.url) and a name such as "default"';
-    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+    const remedy = 'Pass new URL("./my-engine.js", import.meta.url) and a name such as "default"';
+    throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
   }
   const source = { module: module.href, exportName, isCustom: true };
   testDatabase(exportName, () => importCustomEngine(source));

@@ -109,7 +109,7 @@ test("open: the error names a dataDir that is not a directory", async (t) => {
   );
 });
 
-test("open: the message of OPEN_FAILED has its hint once", async (t) => {
+test("open: the message of OPEN_FAILED has its remedy once", async (t) => {
   const dataDir = temporaryDirectory(t);
   await using _db = await open({ dataDir });
   await assert.rejects(open({ dataDir, sync: "never" }), {

@@ -205,8 +205,8 @@ async function openMemory(options: MemoryOptions, onFatal: FatalListener): Promi
   rejectUnknownOptions(options, MEMORY_OPTION_NAMES);
   const { memory, ...settings } = options;
   if (memory !== true) {
-    const hint = "Pass { memory: true }";
-    throw new GrammeError("INVALID_ARGUMENT", "memory must be true", { hint });
+    const remedy = "Pass { memory: true }";
+    throw new GrammeError("INVALID_ARGUMENT", "memory must be true", { remedy });
   }
   try {
     const node = await startStandaloneNode({ ...settings, onFatal });
@@ -320,8 +320,8 @@ async function startNodeOrThrow(
 function rejectUnknownOptions(options: object, known: ReadonlySet<string>): void {
   for (const name of Object.keys(options)) {
     if (known.has(name)) continue;
-    const hint = `Valid options are ${[...known].join(", ")}`;
-    throw new GrammeError("INVALID_ARGUMENT", `unknown option ${name} for open`, { hint });
+    const remedy = `Valid options are ${[...known].join(", ")}`;
+    throw new GrammeError("INVALID_ARGUMENT", `unknown option ${name} for open`, { remedy });
   }
 }
 
@@ -330,32 +330,32 @@ function rejectUnknownOptions(options: object, known: ReadonlySet<string>): void
  */
 function toOpenError(error: unknown): unknown {
   if (error instanceof SettingsError) {
-    const { message, hint, cause = error } = error;
-    return new GrammeError("INVALID_ARGUMENT", message, { hint: capitalize(hint), cause });
+    const { message, remedy, cause = error } = error;
+    return new GrammeError("INVALID_ARGUMENT", message, { remedy: capitalize(remedy), cause });
   }
   if (error instanceof DirectoryError) {
-    const { summary, hint } = error;
-    return new GrammeError("OPEN_FAILED", summary, { hint: capitalize(hint), cause: error });
+    const { summary, remedy } = error;
+    return new GrammeError("OPEN_FAILED", summary, { remedy: capitalize(remedy), cause: error });
   }
   if (error instanceof StartupAbortedError) {
-    const hint = "Start the other members and call open again; onEvent reports why a node waits";
-    return new GrammeError("OPEN_FAILED", error.message, { hint, cause: error });
+    const remedy = "Start the other members and call open again; onEvent reports why a node waits";
+    return new GrammeError("OPEN_FAILED", error.message, { remedy, cause: error });
   }
   if (error instanceof MissingPackageError) {
-    const hint = "Install it, or set engine to log, which needs no package";
-    return new GrammeError("OPEN_FAILED", error.message, { hint, cause: error });
+    const remedy = "Install it, or set engine to log, which needs no package";
+    return new GrammeError("OPEN_FAILED", error.message, { remedy, cause: error });
   }
   const cause = listenErrorCause(error);
   if (cause !== undefined) {
-    const hint = "Choose another address or port for listen";
+    const remedy = "Choose another address or port for listen";
     const problem = `the node cannot listen: ${cause}`;
-    return new GrammeError("OPEN_FAILED", problem, { hint, cause: error });
+    return new GrammeError("OPEN_FAILED", problem, { remedy, cause: error });
   }
   return error;
 }
 
-function capitalize(hint: string): string {
-  return hint.slice(0, 1).toUpperCase() + hint.slice(1);
+function capitalize(remedy: string): string {
+  return remedy.slice(0, 1).toUpperCase() + remedy.slice(1);
 }
 
 /** Starts the HTTP gateway of an embedded member. Its code is loaded only when it is used. */

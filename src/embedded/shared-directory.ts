@@ -107,8 +107,8 @@ export class SharedDirectory {
   async connect(protocol: LocalProtocol): Promise<Socket> {
     const socket = (await this.#reach(protocol)) ?? (await this.#dial(protocol));
     if (socket !== undefined) return socket;
-    const hint = "check the disk and its free space, and open the store again";
-    throw new DirectoryError(this.path, "its node does not accept connections", hint);
+    const remedy = "check the disk and its free space, and open the store again";
+    throw new DirectoryError(this.path, "its node does not accept connections", remedy);
   }
 
   /** Stops the node if this process runs it. */
@@ -142,15 +142,15 @@ export class SharedDirectory {
 
   /** Throws unless the holder of the lock may still open its socket or release the lock. */
   #checkWait(holder: string, waitedMs: number): void {
-    const fail = (problem: string, hint: string): never => {
-      throw new DirectoryError(this.path, `it is in use by ${holder}, ${problem}`, hint);
+    const fail = (problem: string, remedy: string): never => {
+      throw new DirectoryError(this.path, `it is in use by ${holder}, ${problem}`, remedy);
     };
     if (readAccess(this.path) === "forbidden") {
       fail("and only the user of that process can share it", "run this process as that user");
     }
     if (!hasAccessFile(this.path) && waitedMs > UNANNOUNCED_WAIT_MS) {
-      const hint = "connect to the address of that node, with open({ cluster }) or --node";
-      fail("and not as an embedded store", hint);
+      const remedy = "connect to the address of that node, with open({ cluster }) or --node";
+      fail("and not as an embedded store", remedy);
     }
     if (waitedMs > LOCAL_TIMEOUT_MS) {
       fail("and its local socket does not respond", "wait for that process, or stop it");

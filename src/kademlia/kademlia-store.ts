@@ -117,7 +117,8 @@ export class KademliaStore extends Buckets {
     if (!(value instanceof Uint8Array)) throw invalidOption("the value", "a Uint8Array", value);
     if (value.length > RECORD_BYTES_MAX) {
       const problem = `the value has ${value.length} bytes, but the limit is ${RECORD_BYTES_MAX}`;
-      throw new GrammeError("VALUE_TOO_LARGE", problem, { hint: "Store it in a bucket with put" });
+      const remedy = "Store it in a bucket with put";
+      throw new GrammeError("VALUE_TOO_LARGE", problem, { remedy });
     }
     this.#overlay.lastFailure = undefined;
     const stored = await this.#overlay.store(
@@ -128,8 +129,9 @@ export class KademliaStore extends Buckets {
     if (this.#overlay.lastFailure !== undefined) {
       throw this.#failure("no node confirmed the record");
     }
-    const hint = "Wait until records expire, or raise overlay.recordsMax";
-    throw new GrammeError("OVERLOADED", "the closest nodes have no room for the record", { hint });
+    const remedy = "Wait until records expire, or raise overlay.recordsMax";
+    const problem = "the closest nodes have no room for the record";
+    throw new GrammeError("OVERLOADED", problem, { remedy });
   }
 
   /** Kademlia's `FIND_VALUE`: returns the newest overlay record of a key on the closest nodes. */
@@ -146,8 +148,8 @@ export class KademliaStore extends Buckets {
     const { address, reason, code } = this.#overlay.lastFailure ?? {};
     if (code === "FORBIDDEN" || code === "OVERLOADED") return new GrammeError(code, reason!);
     const detail = address === undefined ? problem : `${problem} (${address}: ${reason!})`;
-    const hint = "Check that the nodes are running, and retry";
-    return new GrammeError("UNAVAILABLE", detail, { hint, retryable: true });
+    const remedy = "Check that the nodes are running, and retry";
+    return new GrammeError("UNAVAILABLE", detail, { remedy, retryable: true });
   }
 }
 
@@ -157,6 +159,6 @@ function connectErrorOf({ lastFailure }: OverlayHost): GrammeError {
     reason: "no response",
   };
   if (code !== NO_OVERLAY) return connectFailure(new ConnectError(code, [attempt]));
-  const hint = "Start the nodes with --kademlia, or use a client that fetches the layout";
-  return new GrammeError("OPEN_FAILED", `${attempt.address}: ${attempt.reason}`, { hint });
+  const remedy = "Start the nodes with --kademlia, or use a client that fetches the layout";
+  return new GrammeError("OPEN_FAILED", `${attempt.address}: ${attempt.reason}`, { remedy });
 }

@@ -47,10 +47,10 @@ export function pythonWith(module: string, debian: string): Program {
 /** Finds the Python environment with the packages of `applications/requirements.txt`. */
 export function applicationPython(): Program {
   const program = "import celery, rq, django_redis; assert celery.VERSION >= (5, 7)";
-  const hint =
+  const remedy =
     "install test/support/applications/requirements.txt in a virtual environment, and set " +
     "APPLICATION_PYTHON to its interpreter";
-  return firstOf([process.env["APPLICATION_PYTHON"] ?? "python3"], ["-c", program], hint);
+  return firstOf([process.env["APPLICATION_PYTHON"] ?? "python3"], ["-c", program], remedy);
 }
 
 /**
@@ -65,10 +65,10 @@ export function enginePackage(engine: string): Pick<Program, "skip"> {
   return missing("requires RocksDB: use Node.js 24, and run npm run install:rocksdb");
 }
 
-function firstOf(paths: readonly string[], args: readonly string[], hint: string): Program {
+function firstOf(paths: readonly string[], args: readonly string[], remedy: string): Program {
   const path = paths.find((each) => spawnSync(each, args).status === 0);
   if (path !== undefined) return { path, skip: false };
-  return missing(`requires ${paths[0]}: ${hint}`);
+  return missing(`requires ${paths[0]}: ${remedy}`);
 }
 
 function missing(reason: string): Program {

@@ -60,7 +60,7 @@ export interface KeyRead extends InspectedKey {
 
 interface LastLine {
   readonly next?: string | null;
-  readonly error?: Pick<ApiError, "code" | "message" | "hint">;
+  readonly error?: Pick<ApiError, "code" | "message" | "remedy">;
 }
 
 const PAGE_KEYS = 50;
@@ -91,7 +91,7 @@ export async function listKeys(ref: BucketRef, query: KeyQuery, cursor = ""): Pr
 async function readListing(url: string): Promise<KeyListing> {
   const lines = (await (await request(url)).text()).trim().split("\n");
   const { next, error } = JSON.parse(lines.pop()!) as LastLine;
-  if (error !== undefined) throw new ApiError(error.code, error.message, error.hint, 200);
+  if (error !== undefined) throw new ApiError(error.code, error.message, error.remedy, 200);
   if (next === undefined) throw new Error("the list of keys was truncated; search again");
   const keys = lines.map((line) => {
     const key = JSON.parse(line) as KeyFields;

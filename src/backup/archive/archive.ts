@@ -30,8 +30,8 @@ export class DamagedObjectError extends BackupError {
   readonly damage: { readonly object: string; readonly problem: string };
 
   constructor(location: string, object: string, problem: string) {
-    const hint = "run gramme verify to list all damage, and use another copy of the backup";
-    super("damaged", `${location}: the backup is damaged: ${object} ${problem}`, hint);
+    const remedy = "run gramme verify to list all damage, and use another copy of the backup";
+    super("damaged", `${location}: the backup is damaged: ${object} ${problem}`, remedy);
     this.damage = { object, problem };
   }
 }
@@ -69,14 +69,14 @@ export class Archive {
     source: ArchiveSource,
     key?: Uint8Array,
   ): Promise<Archive> {
-    const hint = "choose a new or empty location";
+    const remedy = "choose a new or empty location";
     const names = await store.list();
     if (names.length === 0) {
       const id = randomBytes(8).toString("hex");
       const description = { version: VERSION, id, ...source, keyCheck: keyCheckOf(id, key) };
       await store.create(DESCRIPTION_NAME, Buffer.from(`${JSON.stringify(description)}\n`));
     } else if (!names.includes(DESCRIPTION_NAME)) {
-      throw new BackupError("storage", `${store.location}: the location is not empty`, hint);
+      throw new BackupError("storage", `${store.location}: the location is not empty`, remedy);
     }
     const archive = await Archive.open(store, key);
     const [found, wanted] = [formatSource(archive.source), formatSource(source)];
@@ -85,7 +85,7 @@ export class Archive {
     if (found === wanted && storageId === archive.source.storageId) return archive;
     const other = found === wanted ? "another data directory" : `${found}, not of ${wanted}`;
     const problem = `${store.location} holds a backup of ${other}`;
-    throw new BackupError("storage", problem, hint);
+    throw new BackupError("storage", problem, remedy);
   }
 
   private constructor(store: ObjectStore, description: string, key: Uint8Array | undefined) {
@@ -152,10 +152,10 @@ function keyCheckOf(id: string, key: Uint8Array | undefined): string | undefined
 
 function keyError(location: string, keyCheck?: string, key?: Uint8Array): BackupError {
   if (keyCheck === undefined) {
-    const hint = "omit --encryption-key-file, or choose another location";
-    return new BackupError("usage", `${location}: the backup is not encrypted`, hint);
+    const remedy = "omit --encryption-key-file, or choose another location";
+    return new BackupError("usage", `${location}: the backup is not encrypted`, remedy);
   }
   const problem = `the backup is encrypted${key === undefined ? "" : " with another key"}`;
-  const hint = "pass the file with its key as --encryption-key-file";
-  return new BackupError("usage", `${location}: ${problem}`, hint);
+  const remedy = "pass the file with its key as --encryption-key-file";
+  return new BackupError("usage", `${location}: ${problem}`, remedy);
 }

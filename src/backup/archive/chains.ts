@@ -201,11 +201,11 @@ export async function findRestorePoint(archive: Archive, atMs?: number): Promise
     : pointAt(archive, bases, atMs));
   if (point !== undefined) return point;
   const periods = (await readPeriods(archive, bases)).map(formatPeriod);
-  const hint =
+  const remedy =
     periods.length === 0
       ? "omit --at, because the backup is not consistent"
       : `choose a moment in a recoverable period: ${periods.join(", ")}`;
-  throw new BackupError("usage", `${location} cannot restore ${formatMoment(atMs!)}`, hint);
+  throw new BackupError("usage", `${location} cannot restore ${formatMoment(atMs!)}`, remedy);
 }
 
 /**

@@ -6,12 +6,12 @@ export class BackupError extends Error {
   override readonly name = "BackupError";
   readonly problem: BackupErrorKind;
   /** The suggested next step, or empty if the message is enough. */
-  readonly hint: string;
+  readonly remedy: string;
 
-  constructor(problem: BackupErrorKind, message: string, hint = "") {
+  constructor(problem: BackupErrorKind, message: string, remedy = "") {
     super(message);
     this.problem = problem;
-    this.hint = hint;
+    this.remedy = remedy;
   }
 }
 
@@ -22,11 +22,11 @@ export async function withFileErrors<T>(path: string, run: () => Promise<T>): Pr
   } catch (error) {
     const code = systemErrorCode(error);
     if (code === undefined) throw error;
-    const hint =
+    const remedy =
       code === "ENOSPC" || code === "EDQUOT"
         ? "free some disk space, then run the command again"
         : "check that the path is a directory that this user may use";
-    throw new BackupError("storage", `${path}: ${(error as Error).message}`, hint);
+    throw new BackupError("storage", `${path}: ${(error as Error).message}`, remedy);
   }
 }
 

@@ -41,15 +41,15 @@ export async function findCredentialProvider(
   if (accessKeyId || secretAccessKey) throw new BackupError("usage", missing, SET_KEYS);
 
   const aws = await importOptional<ProviderPackage>(PACKAGE).catch(() => {
-    const hint = `${SET_KEYS}, or run npm install ${PACKAGE} to use a role`;
-    throw new BackupError("usage", missing, hint);
+    const remedy = `${SET_KEYS}, or run npm install ${PACKAGE} to use a role`;
+    throw new BackupError("usage", missing, remedy);
   });
   const provider = aws.defaultProvider(PROVIDER_OPTIONS);
   try {
     await provider();
   } catch (error) {
-    const hint = `${SET_KEYS}, or check the instance role or the web identity`;
-    throw new BackupError("usage", `${missing}: ${(error as Error).message}`, hint);
+    const remedy = `${SET_KEYS}, or check the instance role or the web identity`;
+    throw new BackupError("usage", `${missing}: ${(error as Error).message}`, remedy);
   }
   return provider;
 }

@@ -23,7 +23,7 @@ const ENTITIES: Readonly<Record<string, string>> = {
   lt: "<",
   quot: '"',
 };
-const HINT =
+const REMEDY =
   "check that the bucket exists, and check AWS_ENDPOINT_URL, AWS_REGION and the credentials";
 
 export class S3Store implements ObjectStore {
@@ -100,7 +100,7 @@ export class S3Store implements ObjectStore {
     const region = this.#env["AWS_REGION"] || "us-east-1";
     const url = this.#env["AWS_ENDPOINT_URL"] || `https://s3.${region}.amazonaws.com`;
     if (!/^https?:\/\//.test(url) || !URL.canParse(url)) {
-      throw new BackupError("usage", `${this.location}: the endpoint is not an HTTP URL`, HINT);
+      throw new BackupError("usage", `${this.location}: the endpoint is not an HTTP URL`, REMEDY);
     }
     const endpoint = new URL(url);
     for (let tries = 1, scale = 1; ; tries++, scale *= 2) {
@@ -124,7 +124,7 @@ export class S3Store implements ObjectStore {
   }
 
   #error(problem: string): BackupError {
-    return new BackupError("storage", `${this.location}: ${problem}`, HINT);
+    return new BackupError("storage", `${this.location}: ${problem}`, REMEDY);
   }
 }
 

@@ -66,8 +66,8 @@ export async function storeAt(location: string): Promise<ObjectStore> {
   }
   const scheme = /^[a-z0-9]+:\/\//i.exec(location)?.[0];
   if (scheme === undefined) return new DirectoryStore(location);
-  const hint = "pass a directory or s3://BUCKET/PREFIX";
-  throw new BackupError("usage", `a location cannot start with ${scheme}`, hint);
+  const remedy = "pass a directory or s3://BUCKET/PREFIX";
+  throw new BackupError("usage", `a location cannot start with ${scheme}`, remedy);
 }
 
 export function encryptionKeyOf({ encryptionKeyFile }: ArchiveFlags): Uint8Array | undefined {
@@ -80,6 +80,6 @@ export function encryptionKeyOf({ encryptionKeyFile }: ArchiveFlags): Uint8Array
   } catch (error) {
     problem = `cannot read the file: ${(error as NodeJS.ErrnoException).code!}`;
   }
-  const hint = "pass the path of a key file; openssl rand -hex 32 prints a new key";
-  throw new BackupError("usage", `--encryption-key-file: ${problem}`, hint);
+  const remedy = "pass the path of a key file; openssl rand -hex 32 prints a new key";
+  throw new BackupError("usage", `--encryption-key-file: ${problem}`, remedy);
 }

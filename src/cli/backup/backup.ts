@@ -115,8 +115,8 @@ export function defineBackup(command: Command): void {
     }
     if (flags.forget) return withCluster(flags, (client) => forget(client, flags));
     if (location === undefined) {
-      const hint = "name a directory or s3://BUCKET/PREFIX";
-      throw new CommandError(EXIT.usage, "missing required argument 'location'", hint);
+      const remedy = "name a directory or s3://BUCKET/PREFIX";
+      throw new CommandError(EXIT.usage, "missing required argument 'location'", remedy);
     }
     const [store, key] = [await storeAt(location), encryptionKeyOf(flags)];
     await withCluster(flags, async (client) => {

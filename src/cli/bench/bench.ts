@@ -110,8 +110,8 @@ export function defineBench(command: Command): void {
     if (flags.bucket !== undefined) toFullKey(flags.bucket, "any");
     else if ((flags.r ?? flags.w) !== undefined) {
       const problem = `--r and --w need a Dynamo bucket, but ${BUCKET} is linearizable`;
-      const hint = "Add --bucket default, or name another Dynamo bucket";
-      throw new GrammeError("KIND_MISMATCH", problem, { hint });
+      const remedy = "Add --bucket default, or name another Dynamo bucket";
+      throw new GrammeError("KIND_MISMATCH", problem, { remedy });
     }
     if (flags.protocol === "native") {
       rejectFlags(command, ["--connections"], "requires --protocol redis, http or grpc");

@@ -185,11 +185,11 @@ async function watchChange(
     const now = performance.now();
     if (next.reports.size > 0) respondedAt = now;
     if (now < respondedAt + NO_RESPONSE_TIMEOUT_MS) return next;
-    const hint = "the change continues when the nodes return; check it with gramme layout";
+    const remedy = "the change continues when the nodes return; check it with gramme layout";
     throw new CommandError(
       EXIT.unavailable,
       "all nodes stopped responding after the change was committed",
-      hint,
+      remedy,
     );
   };
   let isStopped = false;
@@ -265,7 +265,7 @@ function failureOf(
   view?: ClusterLayoutView,
   command = "the command",
 ): CommandError {
-  const hint =
+  const remedy =
     "once all voters are reachable, wait 15 seconds and run gramme layout to see the result; " +
     `repeating ${command} is safe`;
   switch (response.kind) {
@@ -279,20 +279,20 @@ function failureOf(
       return new CommandError(
         EXIT.unavailable,
         `${problem}; nothing was changed`,
-        `start ${down}, then run the command again${view ? `; ${view.removalHint}` : ""}`,
+        `start ${down}, then run the command again${view ? `; ${view.removalRemedy}` : ""}`,
       );
     }
     case "failed":
       return new CommandError(
         EXIT.unknownOutcome,
         `${response.detail}; the change may have been committed`,
-        hint,
+        remedy,
       );
     default:
       return new CommandError(
         EXIT.unknownOutcome,
         "it is unknown whether the change was committed",
-        hint,
+        remedy,
       );
   }
 }

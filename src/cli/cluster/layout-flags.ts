@@ -226,12 +226,12 @@ export function parseIds(text: string, before: readonly string[] | undefined): r
 /** Returns a parser for lists such as `n1=2`, whose values must match `pattern`. */
 export function nodeValueParser(
   pattern: RegExp,
-  hint: string,
+  remedy: string,
 ): (text: string, before: readonly NodeValue[] | undefined) => readonly NodeValue[] {
   return (text, before) => {
     const added = text.split(",").map((part) => {
       const [, id = "", value = ""] = /^([^=]+)=(.*)$/.exec(part.trim()) ?? [];
-      if (id === "" || !pattern.test(value)) throw new InvalidArgumentError(hint);
+      if (id === "" || !pattern.test(value)) throw new InvalidArgumentError(remedy);
       return { id, value };
     });
     return [...(before ?? []), ...added];

@@ -110,11 +110,11 @@ export class ClusterLayoutView {
   get waitReasons(): readonly string[] {
     if (this.layout.change?.isPaused === true) return [PAUSED];
     const reasons = this.waits.map((wait) => formatWait(wait, this.downVoters));
-    return this.isBlocked && this.problems.size > 0 ? [...reasons, this.removalHint] : reasons;
+    return this.isBlocked && this.problems.size > 0 ? [...reasons, this.removalRemedy] : reasons;
   }
 
   /** Explains how to continue without the members that did not respond. */
-  get removalHint(): string {
+  get removalRemedy(): string {
     const down = [...this.layout.workers.keys()].filter((id) => this.problems.has(id));
     if (down.length === 0) return "see gramme status";
     const kept = this.waits.filter(({ reason }) => reason === "only-copy").map(({ node }) => node);

@@ -80,7 +80,7 @@ async function convert(directory: DataDirectory, flags: ConvertFlags): Promise<C
     });
   } catch (error) {
     if (!(error instanceof DamagedStoreError)) throw error;
-    throw new CommandError(EXIT.damaged, error.summary, error.hint);
+    throw new CommandError(EXIT.damaged, error.summary, error.remedy);
   } finally {
     for (const bar of Object.values(bars)) bar.end();
   }

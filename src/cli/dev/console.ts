@@ -41,8 +41,8 @@ async function serve(directory: SharedDirectory, port: number): Promise<void> {
   const server = createProxy(async (request, response) => {
     const given = Buffer.from(request.url!).subarray(0, secret.length);
     if (given.length !== secret.length || !timingSafeEqual(given, Buffer.from(secret))) {
-      const hint = "Open the whole address that gramme console has printed";
-      throw new HttpError("FORBIDDEN", "the address lacks the secret of this console", hint);
+      const remedy = "Open the whole address that gramme console has printed";
+      throw new HttpError("FORBIDDEN", "the address lacks the secret of this console", remedy);
     }
     return handle(directory, request.url!.slice(secret.length - 1), request, response);
   });

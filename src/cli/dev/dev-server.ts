@@ -149,8 +149,8 @@ async function consolePage(): Promise<HttpResponse> {
 
 async function readAction(request: IncomingMessage): Promise<DevAction> {
   if (!/^application\/json *(;|$)/i.test(request.headers["content-type"] ?? "")) {
-    const hint = "Set the header Content-Type: application/json";
-    throw new HttpError("NOT_JSON", "the content type must be application/json", hint);
+    const remedy = "Set the header Content-Type: application/json";
+    throw new HttpError("NOT_JSON", "the content type must be application/json", remedy);
   }
   let body = Buffer.alloc(0);
   for await (const chunk of request) {

@@ -99,8 +99,8 @@ async function openUnlocked(path: string): Promise<DataDirectory> {
   } catch (error) {
     if (!(error instanceof DirectoryLockedError)) throw error;
     const problem = `it is in use by ${error.holder}`;
-    const hint = "stop that node first, or use gramme status to check a running node";
-    throw new DirectoryError(path, problem, hint, error);
+    const remedy = "stop that node first, or use gramme status to check a running node";
+    throw new DirectoryError(path, problem, remedy, error);
   }
 }
 

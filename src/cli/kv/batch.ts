@@ -44,8 +44,8 @@ function parsePairs(args: readonly string[], bucket: string): Map<string, Uint8A
     const [key, value] = [args[at]!, args[at + 1]];
     if (value === undefined || pairs.has(key)) {
       const problem = value === undefined ? "has no value" : "appears twice";
-      const hint = "pass each key once, followed by its value";
-      throw new CommandError(EXIT.usage, `the key ${JSON.stringify(key)} ${problem}`, hint);
+      const remedy = "pass each key once, followed by its value";
+      throw new CommandError(EXIT.usage, `the key ${JSON.stringify(key)} ${problem}`, remedy);
     }
     toFullKey(bucket, key);
     pairs.set(key, utf8Encode(value));

@@ -192,8 +192,8 @@ async function setBucket(bucket: string, flags: SetFlags): Promise<void> {
     database: flags.database,
   };
   if (Object.values(change).every((value) => value === undefined)) {
-    const hint = "pass a setting, such as --kind or --ttl; see gramme bucket set --help";
-    throw new CommandError(EXIT.usage, "there is nothing to set", hint);
+    const remedy = "pass a setting, such as --kind or --ttl; see gramme bucket set --help";
+    throw new CommandError(EXIT.usage, "there is nothing to set", remedy);
   }
   // The command has no other way to remove the settings of a Dynamo bucket in the same change.
   const removed = kind === "linearizable" ? KIND_SETTINGS.filter((name) => !change[name]) : [];
@@ -206,8 +206,8 @@ function journalOf({ journal, journalMaxBytes }: SetFlags): JournalSettings | un
     return journal === undefined ? undefined : { retentionMs: journal };
   }
   if (journal !== undefined) return { retentionMs: journal, maxBytes: journalMaxBytes };
-  const hint = "also pass the retention, such as --journal 1d";
-  throw new CommandError(EXIT.usage, "--journal-max-bytes needs --journal", hint);
+  const remedy = "also pass the retention, such as --journal 1d";
+  throw new CommandError(EXIT.usage, "--journal-max-bytes needs --journal", remedy);
 }
 
 function defineUnset(command: Command): void {

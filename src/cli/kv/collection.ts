@@ -196,6 +196,6 @@ function parseArgument(name: string, text: string): string | number | Uint8Array
   if (!NUMBERS.has(name)) return text;
   const number = parseScore(utf8Encode(text));
   if (number !== undefined) return number;
-  const hint = "See gramme collection change --help.";
-  throw new CommandError(EXIT.usage, `${name} must be a number, got ${text}`, hint);
+  const remedy = "See gramme collection change --help.";
+  throw new CommandError(EXIT.usage, `${name} must be a number, got ${text}`, remedy);
 }

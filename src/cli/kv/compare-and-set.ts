@@ -58,13 +58,14 @@ function assertExpectedValue(read: SuccessOutcome, expected: string | undefined)
     return;
   }
   if (found === undefined) {
-    const hint = "Omit --expect to create the key";
-    throw new GrammeError("CONFLICT", "the key has no value, but --expect requires one", { hint });
+    const remedy = "Omit --expect to create the key";
+    const problem = "the key has no value, but --expect requires one";
+    throw new GrammeError("CONFLICT", problem, { remedy });
   }
   const problem =
     expected === undefined
       ? "the key already has a value"
       : "the key has a different value than --expect";
-  const hint = "Read the value with gramme get, and pass it as --expect to replace it";
-  throw new GrammeError("CONFLICT", problem, { hint });
+  const remedy = "Read the value with gramme get, and pass it as --expect to replace it";
+  throw new GrammeError("CONFLICT", problem, { remedy });
 }

@@ -93,6 +93,6 @@ async function fetchCopy(
   if (record !== undefined) return record;
   const problem = `the copy on ${replica} is damaged`;
   const isDynamo = !layout.catalogue.rulesOf(key).isLinearizable;
-  const hint = `repair it with gramme ${isDynamo ? "get --consistency all" : "repair"}`;
-  throw new CommandError(EXIT.damaged, problem, hint);
+  const remedy = `repair it with gramme ${isDynamo ? "get --consistency all" : "repair"}`;
+  throw new CommandError(EXIT.damaged, problem, remedy);
 }

@@ -113,8 +113,8 @@ export function defineGet(command: Command): void {
       });
     }
     if (!isFound) {
-      const hint = flags.bucket === BUCKET_DEFAULT ? " (for Redis keys, try --bucket db0)" : "";
-      return printStderr(`not found in bucket ${flags.bucket}${hint}`);
+      const remedy = flags.bucket === BUCKET_DEFAULT ? " (for Redis keys, try --bucket db0)" : "";
+      return printStderr(`not found in bucket ${flags.bucket}${remedy}`);
     }
     printValues(result.done, result.rules, flags);
   });

@@ -21,7 +21,7 @@ import { StartupProgress } from "./startup-progress.ts";
 /** A stopping node waits up to `limits.drainMs` for open requests. After this time it is killed. */
 const STOP_TIMEOUT_MS = 8_000;
 const FILTER_TIMEOUT_MS = 2_000;
-const ERROR_PREFIX = /^(?:error|hint): +/;
+const ERROR_PREFIX = /^(?:error|remedy): +/;
 
 export class DevNode {
   readonly id: string;
@@ -102,16 +102,16 @@ export class DevNode {
 
   /** Returns the error for a node that exited before it was ready. */
   failure(): CommandError {
-    const [problem = `it ended with ${this.#exitStatus} and no error message`, nodeHint = ""] =
+    const [problem = `it ended with ${this.#exitStatus} and no error message`, nodeRemedy = ""] =
       this.#errors;
     const isUsageError = this.#exitCode === EXIT.usage;
-    // The node's own hint for a port names a flag of `gramme start`.
-    const hint = /^port \d+ is in use/.test(problem)
+    // The node's own remedy for a port names a flag of `gramme start`.
+    const remedy = /^port \d+ is in use/.test(problem)
       ? "stop that process, or choose other ports for gramme dev with --base-port, " +
         "--http-port, --grpc-port or --redis-port"
-      : nodeHint;
+      : nodeRemedy;
     const exitCode = isUsageError ? EXIT.usage : EXIT.unavailable;
-    return new CommandError(exitCode, `${this.id} could not start: ${problem}`, hint);
+    return new CommandError(exitCode, `${this.id} could not start: ${problem}`, remedy);
   }
 
   async stop(): Promise<void> {
@@ -182,11 +182,11 @@ export class DevNode {
   }
 
   #onEntry(entry: NodeLogEntry): void {
-    const { level, kind, message, problem, hint = "", stack } = entry;
+    const { level, kind, message, problem, remedy = "", stack } = entry;
     this.#progress!.onEntry(entry);
     if (kind === "ready") this.#isReady = true;
     if (kind === "node-failed" && !this.#isReady) {
-      this.#errors.push(problem as string, hint as string);
+      this.#errors.push(problem as string, remedy as string);
     } else if (level === "warn" || level === "error") this.#print(message);
     if (typeof stack === "string") this.#print(stack);
   }

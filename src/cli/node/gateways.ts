@@ -319,6 +319,6 @@ export function listenFailure(error: unknown, flag: string, listen: string): unk
       `stop that process, or choose another port with ${flag}`,
     );
   }
-  const hint = `choose another address or port with ${flag}`;
-  return new CommandError(EXIT.usage, `cannot listen at ${listen}: ${cause}`, hint);
+  const remedy = `choose another address or port with ${flag}`;
+  return new CommandError(EXIT.usage, `cannot listen at ${listen}: ${cause}`, remedy);
 }

@@ -33,13 +33,13 @@ export function logFailure(log: NodeLog, cause: unknown): void {
     cause instanceof DiskFailureError ? new CommandError(EXIT.storage, cause.message) : cause;
   process.exitCode = exitCodeOfError(error);
   if (process.exitCode !== EXIT.bug) {
-    const { message: problem, hint } = errorDocument(error);
-    return log.onEvent({ kind: "node-failed", problem, hint });
+    const { message: problem, remedy } = errorDocument(error);
+    return log.onEvent({ kind: "node-failed", problem, remedy });
   }
   log.onEvent({
     kind: "node-failed",
     problem: "an internal error has left its state unknown",
-    hint: "restart the node, which recovers as after a crash, and report this bug",
+    remedy: "restart the node, which recovers as after a crash, and report this bug",
     stack: stackOf(error),
   });
 }

@@ -181,7 +181,7 @@ test("settings: GRAMME_SECRET overrides the file's secretFile, and is not record
 test("settings: unknown variables of a section are rejected", async () => {
   const wrong = read([], { GRAMME_REQUEST_TIMEOUT: "5" });
   await assert.rejects(wrong, /GRAMME_REQUEST_TIMEOUT: there is no such setting/);
-  await assert.rejects(read([], { GRAMME_REQUEST_R: "1" }), { hint: "did you mean GRAMME_R?" });
+  await assert.rejects(read([], { GRAMME_REQUEST_R: "1" }), { remedy: "did you mean GRAMME_R?" });
 });
 
 test("settings: an error names the source of the invalid value", async () => {
@@ -191,8 +191,8 @@ test("settings: an error names the source of the invalid value", async () => {
   await assert.rejects(check(["--config", FILE]), /yaml:3: request\.r: .* 1 replica \(got 3\)/);
   await assert.rejects(check([], { GRAMME_SEEDS: "db1:0" }), /GRAMME_SEEDS: seeds\[0\]: /);
   await assert.rejects(check(["--weight", "0"]), /--weight: weight: .*\(got 0\)/);
-  await assert.rejects(check(["--id", "n0", "--engine", "lmdb"]), { hint: /--data-dir/ });
-  await assert.rejects(check(["--id", "n0", "--tls-ca", "ca"]), { hint: /--tls-cert/ });
+  await assert.rejects(check(["--id", "n0", "--engine", "lmdb"]), { remedy: /--data-dir/ });
+  await assert.rejects(check(["--id", "n0", "--tls-ca", "ca"]), { remedy: /--tls-cert/ });
   await assert.rejects(check(["--shutdown-delay", "1s"]), /--shutdown-delay: .*requires --http/);
 });
 

@@ -190,8 +190,8 @@ export function checkSettings(
     rejectExposedGateways(processSettings);
     checkStatefulSet(processSettings, resolved);
     if (processSettings.statefulset === undefined && configured.has("serviceAccountDir")) {
-      const hint = "set --statefulset, or remove serviceAccountDir";
-      throw new SettingsError("serviceAccountDir", undefined, "requires --statefulset", hint);
+      const remedy = "set --statefulset, or remove serviceAccountDir";
+      throw new SettingsError("serviceAccountDir", undefined, "requires --statefulset", remedy);
     }
     return { configured, node, resolved, process: processSettings };
   } catch (error) {
@@ -207,8 +207,8 @@ export function toUsageError(error: unknown, configured: ConfiguredSettings): un
   if (source !== undefined) return withSource(source, error);
   const setting = findSetting(name);
   if (setting === undefined || !error.message.endsWith(MISSING_SETTING)) return error;
-  const hint = `set it with ${flagName(setting)!}, ${setting.variable!}, or ${name} in a file`;
-  return new CommandError(EXIT.usage, error.message, hint);
+  const remedy = `set it with ${flagName(setting)!}, ${setting.variable!}, or ${name} in a file`;
+  return new CommandError(EXIT.usage, error.message, remedy);
 }
 
 /** Throws a SettingsError if a gateway has options but no address. */
@@ -316,8 +316,8 @@ function validated(setting: Setting, input: unknown, source: string): SourcedVal
   }
 }
 
-function withSource(source: string, { message, hint }: SettingsError): CommandError {
-  return new CommandError(EXIT.usage, `${source}: ${message}`, hint);
+function withSource(source: string, { message, remedy }: SettingsError): CommandError {
+  return new CommandError(EXIT.usage, `${source}: ${message}`, remedy);
 }
 
 function rejectUnknownVariables(): void {
@@ -325,8 +325,8 @@ function rejectUnknownVariables(): void {
   for (const name of Object.keys(process.env)) {
     if (!SECTION_VARIABLE.test(name) || known.has(name)) continue;
     const field = name.replace(SECTION_VARIABLE, "");
-    const hint = suggestSetting(field, SETTINGS, (setting) => setting.variable ?? setting.name);
-    throw new CommandError(EXIT.usage, `${name}: ${UNKNOWN_SETTING}`, hint);
+    const remedy = suggestSetting(field, SETTINGS, (setting) => setting.variable ?? setting.name);
+    throw new CommandError(EXIT.usage, `${name}: ${UNKNOWN_SETTING}`, remedy);
   }
 }
 
@@ -351,7 +351,7 @@ async function readConfigFile(
     );
   } catch (error) {
     if (error instanceof SettingsFileError) {
-      throw new CommandError(EXIT.usage, `${path}:${error.line}: ${error.message}`, error.hint);
+      throw new CommandError(EXIT.usage, `${path}:${error.line}: ${error.message}`, error.remedy);
     }
     if ((error as NodeJS.ErrnoException).code === undefined) throw error;
     throw new CommandError(EXIT.usage, `--config ${path}: ${(error as Error).message}`);

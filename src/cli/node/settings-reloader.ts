@@ -48,8 +48,8 @@ export class SettingsReloader {
       read = await this.#read();
       this.#current = withReloadable(previous, read);
     } catch (error) {
-      const { message, hint } = errorDocument(error);
-      const problem = hint ? `${message}; ${hint}` : message;
+      const { message, remedy } = errorDocument(error);
+      const problem = remedy ? `${message}; ${remedy}` : message;
       return this.#log.onEvent({ kind: "reload-failed", subject: "settings", problem });
     }
     this.#apply();

@@ -78,7 +78,7 @@ export async function superviseWorkers(
     if (status === EXIT.ok) return stopSoon();
     if (typeof status === "string") {
       const problem = `worker ${index} has ended with ${status}`;
-      log.onEvent({ kind: "node-failed", problem, hint: "restart the node" });
+      log.onEvent({ kind: "node-failed", problem, remedy: "restart the node" });
     }
     exitCode ||= typeof status === "string" ? EXIT.unavailable : status;
     stop();

@@ -56,16 +56,17 @@ export async function connectToCluster(
   } catch (error) {
     if (!(error instanceof ConnectError)) throw error;
     if (error.code === UNAUTHENTICATED) {
-      const hint = "Pass a valid token from gramme tokens create with --token-file or GRAMME_TOKEN";
-      throw new GrammeError("FORBIDDEN", error.message, { hint, cause: error });
+      const remedy =
+        "Pass a valid token from gramme tokens create with --token-file or GRAMME_TOKEN";
+      throw new GrammeError("FORBIDDEN", error.message, { remedy, cause: error });
     }
-    const hint =
+    const remedy =
       error.code === "NOT_SECURE"
         ? "Pass the cluster's CA certificate with --tls-ca, and a client certificate with " +
           "--tls-cert and --tls-key if the nodes require one"
         : "Check that the nodes are running (gramme dev). Only the addresses in --node or " +
           `GRAMME_NODE are tried (default ${NODE_DEFAULT}): list several, separated by commas`;
-    throw new GrammeError("UNAVAILABLE", error.message, { hint, retryable: true, cause: error });
+    throw new GrammeError("UNAVAILABLE", error.message, { remedy, retryable: true, cause: error });
   }
 }
 

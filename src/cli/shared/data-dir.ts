@@ -40,8 +40,8 @@ function findStore(path: string): string {
   } catch (error) {
     throw DirectoryError.of(path, "read it", error);
   }
-  const hint = "pass the dataDir of your program, or create an empty directory for a new store";
-  throw new DirectoryError(path, "it holds no store", hint);
+  const remedy = "pass the dataDir of your program, or create an empty directory for a new store";
+  throw new DirectoryError(path, "it holds no store", remedy);
 }
 
 function checkStart(path: string, options: SharedOptions): void {

@@ -39,12 +39,12 @@ export class CommandError extends Error {
   override readonly name = "CommandError";
   readonly exitCode: ExitCode;
   /** The suggested next step, or empty if the message is enough. */
-  readonly hint: string;
+  readonly remedy: string;
 
-  constructor(exitCode: ExitCode, message: string, hint = "") {
+  constructor(exitCode: ExitCode, message: string, remedy = "") {
     super(message);
     this.exitCode = exitCode;
-    this.hint = hint;
+    this.remedy = remedy;
   }
 }
 

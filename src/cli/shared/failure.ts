@@ -15,7 +15,7 @@ import { printJson, printStderr, printError } from "./output.ts";
 
 interface Failure {
   readonly exitCode: ExitCode;
-  /** For a GrammeError, the message already includes the hint. */
+  /** For a GrammeError, the message already includes the remedy. */
   readonly message: string;
   readonly document: ErrorDocument;
 }
@@ -25,7 +25,7 @@ interface ErrorDocument {
   readonly code: ErrorCode | "BUG";
   readonly message: string;
   readonly retryable: boolean;
-  readonly hint: string;
+  readonly remedy: string;
   readonly needed: number | null;
   readonly got: number | null;
   readonly retryAfterMs: number | null;
@@ -36,7 +36,7 @@ export function reportFailure(error: unknown, json: boolean): ExitCode {
   const { exitCode, message, document } = failureOf(error);
   if (json) printJson({ error: document });
   else if (error instanceof GrammeError) printError(message);
-  else printError(message, document.hint);
+  else printError(message, document.remedy);
   if (exitCode === EXIT.bug) printStderr((error instanceof Error && error.stack) || String(error));
   return exitCode;
 }
@@ -53,14 +53,14 @@ export function exitCodeOfError(error: unknown): ExitCode {
 function failureOf(error: unknown): Failure {
   if (error instanceof GrammeError) return fromGrammeError(error);
   if (error instanceof BackupError) {
-    return failureOf(new CommandError(EXIT[error.problem], error.message, error.hint));
+    return failureOf(new CommandError(EXIT[error.problem], error.message, error.remedy));
   }
   if (error instanceof CommandError) {
     const code = error.exitCode === EXIT.unavailable ? "UNAVAILABLE" : "INVALID_ARGUMENT";
-    return createFailure(error.exitCode, code, error.message, error.hint);
+    return createFailure(error.exitCode, code, error.message, error.remedy);
   }
   if (error instanceof SettingsError) {
-    return createFailure(EXIT.usage, "INVALID_ARGUMENT", error.message, error.hint);
+    return createFailure(EXIT.usage, "INVALID_ARGUMENT", error.message, error.remedy);
   }
   if (error instanceof DirectoryError || error instanceof MissingPackageError) {
     // The message already includes the next step.
@@ -70,12 +70,12 @@ function failureOf(error: unknown): Failure {
 }
 
 function fromGrammeError(error: GrammeError): Failure {
-  const { message, code, retryable, hint, needed, got, retryAfterMs } = error;
+  const { message, code, retryable, remedy, needed, got, retryAfterMs } = error;
   const document: ErrorDocument = {
     code,
     message,
     retryable,
-    hint,
+    remedy,
     needed: needed ?? null,
     got: got ?? null,
     retryAfterMs: retryAfterMs ?? null,
@@ -87,8 +87,8 @@ function createFailure(
   exitCode: ExitCode,
   code: ErrorDocument["code"],
   message: string,
-  hint: string,
+  remedy: string,
 ): Failure {
   const numbers = { needed: null, got: null, retryAfterMs: null };
-  return { exitCode, message, document: { code, message, retryable: false, hint, ...numbers } };
+  return { exitCode, message, document: { code, message, retryable: false, remedy, ...numbers } };
 }

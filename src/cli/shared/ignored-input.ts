@@ -33,8 +33,8 @@ export function rejectMissingValues(command: Command, args: readonly string[]): 
       if (value === "" && PATH.test(option.flags)) throw emptyPath(option.long!);
       const flag = command.options.find(({ long }) => long === value)?.long;
       if (flag === undefined || args.includes(`${option.long}=${flag}`)) continue;
-      const hint = `pass a value, or write ${option.long}=${flag} if that is the value`;
-      throw new CommandError(EXIT.usage, `${option.long} has no value before ${flag}`, hint);
+      const remedy = `pass a value, or write ${option.long}=${flag} if that is the value`;
+      throw new CommandError(EXIT.usage, `${option.long} has no value before ${flag}`, remedy);
     }
   }
   for (const [index, argument] of command.registeredArguments.entries()) {

@@ -25,9 +25,9 @@ export function printStderr(line: string): void {
   process.stderr.write(`${line}\n`);
 }
 
-export function printError(message: string, hint = ""): void {
+export function printError(message: string, remedy = ""): void {
   printStderr(`${colorize("red", "error:", process.stderr)} ${message}`);
-  if (hint !== "") printStderr(`${colorize("cyan", "hint:", process.stderr)}  ${hint}`);
+  if (remedy !== "") printStderr(`${colorize("cyan", "remedy:", process.stderr)} ${remedy}`);
 }
 
 /** Returns "1 hint" or "2 hints". The noun must have a regular plural. */

@@ -36,11 +36,11 @@ export function describeUnknownVariable(name: string): string | undefined {
       Number(right.endsWith(words)) - Number(left.endsWith(words)) || typos(left) - typos(right)
     );
   });
-  const hint =
+  const remedy =
     closest === undefined
       ? "run gramme config explain to list all settings"
       : `did you mean ${closest}?`;
-  return `the variable ${name} is unknown and has no effect; ${hint}`;
+  return `the variable ${name} is unknown and has no effect; ${remedy}`;
 }
 
 /** Returns the Levenshtein distance. */

@@ -73,8 +73,8 @@ export function withFileErrors<Result>(use: () => Result): Result {
 }
 
 export function fileError(error: unknown): CommandError {
-  const hint = "check the path, its permissions and the free space";
-  return new CommandError(EXIT.storage, (error as Error).message, hint);
+  const remedy = "check the path, its permissions and the free space";
+  return new CommandError(EXIT.storage, (error as Error).message, remedy);
 }
 
 /** A file that is only appended to. It keeps its first `bytes`, which a checkpoint covers. */

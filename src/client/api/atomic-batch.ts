@@ -98,8 +98,8 @@ export function checkAtomicBatchSize(batch: AtomicBatch): void {
   const problem =
     `a transaction or atomic batch may have ${ATOMIC_ITEMS_MAX} writes and ${ATOMIC_ITEMS_MAX} ` +
     `reads or checks, got ${items.length} and ${checks.length}`;
-  const hint = "Split it, or read many keys as a range";
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint, needed: ATOMIC_ITEMS_MAX, got });
+  const remedy = "Split it, or read many keys as a range";
+  throw new GrammeError("INVALID_ARGUMENT", problem, { remedy, needed: ATOMIC_ITEMS_MAX, got });
 }
 
 /** With `readConflict`, a failed check is a result and not an error. */

@@ -102,15 +102,15 @@ export function checkItems<V>(
     const type = (item as BatchItem<V> | undefined)?.type;
     if (type !== "put" && type !== "delete") {
       const problem = `batch item ${index} has the unknown type ${JSON.stringify(type)}`;
-      throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use the type put or delete" });
+      throw new GrammeError("INVALID_ARGUMENT", problem, { remedy: "Use the type put or delete" });
     }
     checkNames(`batch item ${index}`, item, ITEM_FIELDS[type]);
     if (item.type === "put" && item.ttlMs !== undefined) checkTtl(item.ttlMs);
     if (item.type === "put") bucket.checkPut?.(item.context, asSibling);
     keys.add(toFullKey(bucket.name, item.key));
     if (keys.size > index) continue;
-    const hint = "Use one item per key, because a batch is unordered";
+    const remedy = "Use one item per key, because a batch is unordered";
     const problem = `batch item ${index} has the same key as an earlier item`;
-    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+    throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
   }
 }

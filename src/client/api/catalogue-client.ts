@@ -23,7 +23,7 @@ import type { CallFailure } from "../../core/retry/call-outcome.ts";
 import { SILENCE_MS } from "../../core/retry/retries.ts";
 import type { AdminMethod, AdminParams, AdminResult } from "../../net/admin-methods.ts";
 import { awaitNodes, CallRetries, unlessClosed } from "../request/call-retries.ts";
-import { GrammeError, kindMismatch } from "../request/gramme-error.ts";
+import { type ErrorCode, GrammeError, kindMismatch } from "../request/gramme-error.ts";
 
 /** Calls admin methods on the members of a cluster. */
 export interface AdminBackend {
@@ -44,7 +44,7 @@ type MoveEnd = Extract<AdminResult<"bucket.await">, { kind: "moved" | "canceled"
 type ChangeResult = AdminResult<"bucket.change"> | CallFailure;
 type Agreed = Extract<ChangeResult, { kind: "agreed" | "unchanged" | "moving" }>;
 
-const MOVE_PROBLEMS: Record<MoveFailure["reason"], [GrammeError["code"], string, hint: string]> = {
+const MOVE_PROBLEMS: Record<MoveFailure["reason"], [ErrorCode, string, remedy: string]> = {
   down: [
     "QUORUM_NOT_MET",
     "is down, and the move needs every member",
@@ -234,17 +234,17 @@ function canceled(bucket: string, failure: MoveFailure | undefined): GrammeError
   const unchanged = `bucket ${bucket} is unchanged: its move was canceled`;
   if (failure === undefined) {
     const problem = `${unchanged} by a layout change, or by another change of its settings`;
-    return new GrammeError("CONFLICT", problem, { retryable: true, hint: "Repeat the change" });
+    return new GrammeError("CONFLICT", problem, { retryable: true, remedy: "Repeat the change" });
   }
-  const [code, problem, advice] = MOVE_PROBLEMS[failure.reason];
-  const details = { retryable: true, hint: `${advice}, then repeat the change` };
+  const [code, problem, remedy] = MOVE_PROBLEMS[failure.reason];
+  const details = { retryable: true, remedy: `${remedy}, then repeat the change` };
   return new GrammeError(code, `${unchanged}, because ${failure.node} ${problem}`, details);
 }
 
 function toError(
   result: Exclude<LayoutCommandResult, { kind: "agreed" }> | CallFailure,
 ): GrammeError {
-  const retry = { retryable: true, hint: "Repeat the change, which is safe" };
+  const retry = { retryable: true, remedy: "Repeat the change, which is safe" };
   switch (result.kind) {
     case "rejected":
       return invalid(result.problem);
@@ -253,8 +253,8 @@ function toError(
     case "unavailable": {
       const { needed, got } = result;
       const problem = `bucket settings need ${needed} layout voters, but only ${got} are reachable`;
-      const hint = "Restart or reconnect the unavailable members, then retry";
-      return new GrammeError("QUORUM_NOT_MET", problem, { needed, got, retryable: true, hint });
+      const remedy = "Restart or reconnect the unavailable members, then retry";
+      return new GrammeError("QUORUM_NOT_MET", problem, { needed, got, retryable: true, remedy });
     }
     case "unknown":
       return new GrammeError("OUTCOME_UNKNOWN", "the change was proposed but not confirmed", retry);
@@ -264,8 +264,8 @@ function toError(
 }
 
 function refusedDeclaration(problem: string): GrammeError {
-  const hint = "Change its settings explicitly, with gramme bucket set";
-  return new GrammeError("KIND_MISMATCH", problem, { hint });
+  const remedy = "Change its settings explicitly, with gramme bucket set";
+  return new GrammeError("KIND_MISMATCH", problem, { remedy });
 }
 
 function invalid(problem: string): GrammeError {

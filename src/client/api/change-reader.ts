@@ -72,8 +72,8 @@ export class ChangeReader<V> {
       const cursor = await this.#firstCursor();
       if (!isLate) return cursor;
       const problem = `the feed of ${bucket} took too long to start, and may have missed writes`;
-      const hint = "Check gramme status, and start the feed again";
-      throw new GrammeError("UNAVAILABLE", problem, { hint, retryable: true });
+      const remedy = "Check gramme status, and start the feed again";
+      throw new GrammeError("UNAVAILABLE", problem, { remedy, retryable: true });
     };
     try {
       const cursor = await (consumer?.register(this.#prefix, firstCursor) ?? firstCursor());
@@ -201,7 +201,8 @@ export class ChangeReader<V> {
     const { bucket, rows, leaseMs } = this.#source;
     if (leaseMs > 0 || rows.layout().catalogue.get(bucket)?.journal !== undefined) return;
     throw new GrammeError("INVALID_ARGUMENT", `bucket ${bucket} keeps no journal`, {
-      hint: "Configure it with { journal: { retentionMs } }, or use watch, which needs no setting",
+      remedy:
+        "Configure it with { journal: { retentionMs } }, or use watch, which needs no setting",
     });
   }
 

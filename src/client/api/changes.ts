@@ -52,8 +52,8 @@ export class Changes<V, K extends UserKey = UserKey>
   /** Yields the changes in batches, at least one per second. Leaving the loop closes the feed. */
   async *batches(): AsyncGenerator<ChangeBatch<V, K>, void> {
     if (this.#isRead) {
-      const hint = "Call changes() again, with the last cursor";
-      throw new GrammeError("INVALID_ARGUMENT", "a feed can be iterated only once", { hint });
+      const remedy = "Call changes() again, with the last cursor";
+      throw new GrammeError("INVALID_ARGUMENT", "a feed can be iterated only once", { remedy });
     }
     this.#isRead = true;
     try {

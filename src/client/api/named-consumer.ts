@@ -89,7 +89,7 @@ export class NamedConsumer {
       if (value?.prefix === prefix) return value.cursor;
       if (value !== undefined) {
         throw new GrammeError("INVALID_ARGUMENT", `consumer ${this.name} has another prefix`, {
-          hint: "Pass the prefix with which it was created, or remove the consumer",
+          remedy: "Pass the prefix with which it was created, or remove the consumer",
         });
       }
       const generation = crypto.randomUUID().slice(0, 8);
@@ -126,7 +126,7 @@ export class NamedConsumer {
       const stored = await this.read();
       if (lease === "" || stored.state.lease !== lease) {
         throw new GrammeError("CONFLICT", `this is not the latest lease of consumer ${this.name}`, {
-          hint: "Drop the changes that came with it, because another process has taken over",
+          remedy: "Drop the changes that came with it, because another process has taken over",
         });
       }
       if ((await this.write(stored, { cursor })) !== undefined) return;
@@ -148,7 +148,7 @@ export class NamedConsumer {
       } else if (version === first.version) await pause(this.clock, RENEW_MS);
       else {
         throw new GrammeError("CONFLICT", `consumer ${this.name} is running`, {
-          hint: "Stop all of its processes first",
+          remedy: "Stop all of its processes first",
         });
       }
     }
@@ -165,7 +165,7 @@ export class NamedConsumer {
       "INVALID_ARGUMENT",
       `bucket ${this.#bucket} has no consumer ${this.name}`,
       {
-        hint: "If it was removed, start its feed again to create it",
+        remedy: "If it was removed, start its feed again to create it",
       },
     );
   }
@@ -204,7 +204,7 @@ export async function removeLag(rows: RowBackend, journal: string, name: string)
     name === BACKUP_CONSUMER ? "the backup is forgotten" : `consumer ${name} is removed`;
   throw new GrammeError("UNAVAILABLE", `${subject}, but ${missed.join(", ")} did not confirm`, {
     retryable: true,
-    hint: "Repeat this when all members are up, so that none reports its lag",
+    remedy: "Repeat this when all members are up, so that none reports its lag",
   });
 }
 
@@ -298,9 +298,9 @@ export class Lease {
         await this.#write(true);
         if (!this.#options.commitsItself && clock.now() - this.#committedAt > COMMIT_WITHIN_MS) {
           const problem = `consumer ${name} has committed nothing for ${COMMIT_WITHIN_MS} ms`;
-          const hint =
+          const remedy =
             "Commit the latest processed cursor every few seconds, even if it is the same";
-          throw new GrammeError("TIMED_OUT", problem, { hint });
+          throw new GrammeError("TIMED_OUT", problem, { remedy });
         }
       } catch (error) {
         if (isTemporary(error)) continue;

@@ -62,9 +62,9 @@ export class OpenFeeds implements FeedRegistry {
       if (this.#bytes <= MIB_AFTER_CLOSING * 2 ** 20) break;
       this.#forgetUsage(largest);
       const problem = `the open change feeds hold ${MIB_MAX} MiB of recent writes`;
-      const hint = "Resume from the last cursor, with fewer feeds per store or gateway";
+      const remedy = "Resume from the last cursor, with fewer feeds per store or gateway";
       void largest.end(
-        new GrammeError("OVERLOADED", `${problem}, so this one was closed`, { hint }),
+        new GrammeError("OVERLOADED", `${problem}, so this one was closed`, { remedy }),
       );
     }
     return DIGEST_BYTES_MAX / Math.max(1, this.#limitOf(feed).size);
@@ -110,5 +110,5 @@ function evict(feed: OpenFeed): void {
 function tooMany({ isWatch }: OpenFeed, effect: string): GrammeError {
   const open = isWatch ? `${WATCHES_MAX} watches` : `${FEEDS_MAX} change feeds`;
   const problem = `${open} are open, which is the limit per store or gateway; ${effect}`;
-  return new GrammeError("OVERLOADED", problem, { hint: "Close one, or use another store" });
+  return new GrammeError("OVERLOADED", problem, { remedy: "Close one, or use another store" });
 }

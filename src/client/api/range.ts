@@ -148,8 +148,8 @@ export class KeyRange<V, K extends UserKey = UserKey> implements AsyncIterable<R
     const resumed = parseKeyCursor(deps.bucket, cursor);
     const first = sections.findIndex(({ key }) => resumed?.after?.startsWith(key) !== false);
     if (resumed === undefined || first < 0) {
-      const hint = "Pass the unmodified cursor of a range with the same prefix, or omit it";
-      throw new GrammeError("INVALID_ARGUMENT", "cursor is not a cursor of this range", { hint });
+      const remedy = "Pass the unmodified cursor of a range with the same prefix, or omit it";
+      throw new GrammeError("INVALID_ARGUMENT", "cursor is not a cursor of this range", { remedy });
     }
     this.#deps = deps;
     this.#getOptions = checkOptions("get", others);
@@ -270,8 +270,8 @@ export function rangeBoundsOf(
   const suffixOf = (name: string, bound: UserKey): string => {
     const whole = storedPrefix(bucket, bound);
     if (whole.startsWith(key)) return whole.slice(key.length);
-    const hint = "Pass whole keys, and do not mix plain keys with tuple keys";
-    throw new GrammeError("INVALID_ARGUMENT", `${name} must start with the prefix`, { hint });
+    const remedy = "Pass whole keys, and do not mix plain keys with tuple keys";
+    throw new GrammeError("INVALID_ARGUMENT", `${name} must start with the prefix`, { remedy });
   };
   const single = bounds.length === 1 ? bounds.find(isTupleKey) : undefined;
   const rest = single && suffixOf(start ? "start" : "end", single);
@@ -279,14 +279,14 @@ export function rangeBoundsOf(
   const from = start === undefined ? open.from : suffixOf("start", start);
   const to = end === undefined ? open.to : suffixOf("end", end);
   if (from <= to) return { key, bounds: { from, to } };
-  const hint = "Swap them. To list keys in descending order, set reverse";
-  throw new GrammeError("INVALID_ARGUMENT", "start must not be above end", { hint });
+  const remedy = "Swap them. To list keys in descending order, set reverse";
+  throw new GrammeError("INVALID_ARGUMENT", "start must not be above end", { remedy });
 }
 
 function defaultPrefix(bucket: string, bounds: readonly UserKey[]): UserKey {
   if (bounds.length === 0) {
-    const hint = 'In a grouped bucket, [] selects all tuple keys, and "" all plain keys';
-    throw new GrammeError("INVALID_ARGUMENT", "the check of a range needs a prefix", { hint });
+    const remedy = 'In a grouped bucket, [] selects all tuple keys, and "" all plain keys';
+    throw new GrammeError("INVALID_ARGUMENT", "the check of a range needs a prefix", { remedy });
   }
   if (!bounds.every(isTupleKey)) return "";
   if (bounds.length === 1) return bounds[0]!.slice(0, -1);

@@ -165,10 +165,10 @@ function contended(key: Key | undefined): GrammeError {
   if (key === undefined) {
     const problem =
       "other clients changed what the transaction read in every attempt, so it wrote nothing";
-    const hint = "Retry it, read less in it, or use a counter or collection without reading it";
-    return new GrammeError("CONFLICT", problem, { hint, retryable: true });
+    const remedy = "Retry it, read less in it, or use a counter or collection without reading it";
+    return new GrammeError("CONFLICT", problem, { remedy, retryable: true });
   }
   const problem = "another client changed the key during every attempt, so update changed nothing";
-  const hint = "Retry the update, or use a counter or collection for a key with many writers";
-  return new GrammeError("CONFLICT", problem, { hint, key, retryable: true });
+  const remedy = "Retry the update, or use a counter or collection for a key with many writers";
+  return new GrammeError("CONFLICT", problem, { remedy, key, retryable: true });
 }

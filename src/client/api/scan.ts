@@ -197,8 +197,8 @@ function cursorAfter({ sharded, grouped }: LastKeys, order: KeyPage["order"], ke
 function scanError({ failure }: ScanFailure): GrammeError {
   const { code, detail, needed, got } = failure;
   const problem = `scan failed, needed ${needed}, got ${got}: ${detail}`;
-  const hint = "Resume from the scan's cursor when those nodes are available";
-  return new GrammeError(code, problem, { hint, retryable: true, needed, got });
+  const remedy = "Resume from the scan's cursor when those nodes are available";
+  return new GrammeError(code, problem, { remedy, retryable: true, needed, got });
 }
 
 /** Validates options at run time, for JavaScript callers. */
@@ -221,6 +221,6 @@ function parseCursor(text: string | undefined, bucket: string): LastKeys {
   const [sharded, grouped] = parts.map((part) => parseKeyCursor(bucket, part));
   const cursor = { sharded: sharded?.after, grouped: grouped?.after };
   if (text === undefined || text === formatCursor(cursor)) return cursor;
-  const hint = "Pass the unmodified cursor of an earlier scan, or omit it";
-  throw new GrammeError("INVALID_ARGUMENT", "cursor is not a valid scan cursor", { hint });
+  const remedy = "Pass the unmodified cursor of an earlier scan, or omit it";
+  throw new GrammeError("INVALID_ARGUMENT", "cursor is not a valid scan cursor", { remedy });
 }

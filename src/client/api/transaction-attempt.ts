@@ -108,8 +108,8 @@ export class TransactionAttempt {
   /** Adds a bucket to the attempt. Throws unless it belongs to the same store. */
   join({ scope, declaration }: BucketRef, bucket: string): void {
     if (scope.backend !== this.bucket.scope.backend) {
-      const hint = "Open all buckets of a transaction from the result of one open() or connect()";
-      throw new GrammeError("INVALID_ARGUMENT", `bucket ${bucket} is of another store`, { hint });
+      const remedy = "Open all buckets of a transaction from the result of one open() or connect()";
+      throw new GrammeError("INVALID_ARGUMENT", `bucket ${bucket} is of another store`, { remedy });
     }
     if (declaration?.kind === "dynamo") this.refuse(bucket);
     this.#joined.set(bucket, { scope: this.bucket.scope, declaration });
@@ -331,18 +331,18 @@ export class TransactionAttempt {
 
   #assertRunning(): void {
     if (!this.#hasEnded) return;
-    const hint = "Await every read in the callback, and do not keep tx after it returns";
-    throw new GrammeError("INVALID_ARGUMENT", "the transaction has already ended", { hint });
+    const remedy = "Await every read in the callback, and do not keep tx after it returns";
+    throw new GrammeError("INVALID_ARGUMENT", "the transaction has already ended", { remedy });
   }
 }
 
 function indexOutOfScope(name: string, { bucket, paths }: IndexSelection): GrammeError {
   const problem = `the query of index ${name} covers all partitions of bucket ${bucket}`;
   const scoped = JSON.stringify([...new Set([PARTITION_KEY_PATH, ...paths])]);
-  const hint =
+  const remedy =
     `Use an index with { paths: ${scoped} } and a prefix that starts with the first part of the ` +
     'keys, or open the bucket in a group, as in db.group("main").bucket(…)';
-  return new GrammeError("CROSS_PARTITION", problem, { hint });
+  return new GrammeError("CROSS_PARTITION", problem, { remedy });
 }
 
 function ignoreCollection(error: unknown): undefined {

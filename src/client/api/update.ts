@@ -145,8 +145,8 @@ function changedValue<V>(
     change(access.fold(reads.decode(access.codec, used, key), key)),
   );
   if (isDiscardedPromise(changed)) {
-    const hint = "Do asynchronous work before the call, or in the callback of a transaction";
-    throw new GrammeError("INVALID_ARGUMENT", "the update callback returned a promise", { hint });
+    const remedy = "Do asynchronous work before the call, or in the callback of a transaction";
+    throw new GrammeError("INVALID_ARGUMENT", "the update callback returned a promise", { remedy });
   }
   if (changed !== undefined && changed !== DELETE) return reads.encode(access.codec, changed, key);
   if (!exists) return undefined;
@@ -163,6 +163,6 @@ function ttlToWrite<V>({ scope, name }: BucketAccess<V>, ttlMs: number): number 
 
 function returnedNothing(key: Key): GrammeError {
   const problem = "the update callback returned undefined, so update changed nothing";
-  const hint = 'Return the new value, or import DELETE from "gramme" and return it';
-  return new GrammeError("INVALID_ARGUMENT", problem, { hint, key });
+  const remedy = 'Return the new value, or import DELETE from "gramme" and return it';
+  return new GrammeError("INVALID_ARGUMENT", problem, { remedy, key });
 }

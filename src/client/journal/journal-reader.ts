@@ -215,7 +215,7 @@ export class JournalReader {
       if (this.#error !== undefined) throw this.#error;
       if (!(await retries.wait())) {
         const problem = `too few members serve the journal ${journal}: ${this.#problem}`;
-        throw new GrammeError("UNAVAILABLE", problem, { hint: "Check gramme status, and retry" });
+        throw new GrammeError("UNAVAILABLE", problem, { remedy: "Check gramme status, and retry" });
       }
     }
   }
@@ -337,6 +337,6 @@ export function parseCursor(cursor: string, journal: string): FeedPosition {
       ? "the cursor is not one of a change feed"
       : `the cursor belongs to the changes of ${position.journal}, not of ${journal}`;
   throw new GrammeError("INVALID_ARGUMENT", problem, {
-    hint: "Pass the cursor of a change, as it is",
+    remedy: "Pass the cursor of a change, as it is",
   });
 }

@@ -373,9 +373,9 @@ export class RemoteClient implements Backend, PoolDelegate, DeadlineTarget {
     if (regions.length === 0) return;
     if (regions.includes(region)) return this.#pool.reachRegion();
     await this.close();
-    const hint = `Use one of ${regions.join(", ")}`;
+    const remedy = `Use one of ${regions.join(", ")}`;
     throw new GrammeError("INVALID_ARGUMENT", `cluster ${clusterId} has no region ${region}`, {
-      hint,
+      remedy,
     });
   }
 
@@ -543,12 +543,12 @@ async function clientSecurity(files: TlsFiles): Promise<TransportSecurity> {
     return new TlsSecurity(new Credentials(files), {});
   } catch (error) {
     if (!(error instanceof CredentialsError)) throw error;
-    const hint =
+    const remedy =
       "Check the path and the file, or create a new certificate with gramme certs client " +
       "(see docs/reference/security.md)";
     const { message } = error;
     throw new GrammeError("INVALID_ARGUMENT", `tls.${error.field}: ${message}`, {
-      hint,
+      remedy,
       cause: error,
     });
   }

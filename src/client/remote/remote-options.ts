@@ -105,26 +105,26 @@ function checkNumber(field: keyof typeof BOUNDS, value: unknown): void {
   const { min, max } = BOUNDS[field];
   if (Number.isInteger(value) && (value as number) >= min && (value as number) <= max) return;
   const problem = `${field} must be an integer from ${min} to ${max}, got ${String(value)}`;
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Omit it to use the default" });
+  throw new GrammeError("INVALID_ARGUMENT", problem, { remedy: "Omit it to use the default" });
 }
 
 function checkClusterId(value: unknown): void {
   if (typeof value === "string" && CLUSTER_ID.test(value)) return;
   const problem = "clusterId must have at most 64 characters of A-Z a-z 0-9 . _ -";
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Omit it to accept any cluster" });
+  throw new GrammeError("INVALID_ARGUMENT", problem, { remedy: "Omit it to accept any cluster" });
 }
 
 function checkRegion(value: unknown): void {
   if (value === undefined || (typeof value === "string" && REGION_PATTERN.test(value))) return;
-  const hint = "Omit it to use the region of the first node that responds";
-  throw new GrammeError("INVALID_ARGUMENT", "region must be a name like eu-west", { hint });
+  const remedy = "Omit it to use the region of the first node that responds";
+  throw new GrammeError("INVALID_ARGUMENT", "region must be a name like eu-west", { remedy });
 }
 
 /** The error does not repeat the value, which may be a secret. */
 function checkToken(value: unknown): void {
   if (value === undefined || (typeof value === "string" && tokenName(value) !== undefined)) return;
   throw new GrammeError("INVALID_ARGUMENT", "the token must have the form gramme_NAME_SECRET", {
-    hint: "Use the whole output of gramme tokens create",
+    remedy: "Use the whole output of gramme tokens create",
   });
 }
 
@@ -138,11 +138,12 @@ function checkTls(value: unknown): void {
   if (value === undefined || (isKnown && isComplete)) return;
   const problem =
     "tls needs the path of a PEM file in ca, and either both or neither of cert and key";
-  const hint = 'For example: { ca: "ca.crt", cert: "client-app.crt", key: "client-app.key" }';
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+  const remedy = 'For example: { ca: "ca.crt", cert: "client-app.crt", key: "client-app.key" }';
+  throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
 }
 
 function unknownSetting(field: string): GrammeError {
-  const hint = `Valid options are clusterId, tls, token, region, ${Object.keys(BOUNDS).join(", ")}`;
-  return new GrammeError("INVALID_ARGUMENT", `unknown client option ${field}`, { hint });
+  const known = `clusterId, tls, token, region, ${Object.keys(BOUNDS).join(", ")}`;
+  const remedy = `Valid options are ${known}`;
+  return new GrammeError("INVALID_ARGUMENT", `unknown client option ${field}`, { remedy });
 }

@@ -247,8 +247,8 @@ export function checkNames(subject: string, options: object, known: ReadonlySet<
   }
   for (const name in options) {
     if (known.has(name)) continue;
-    const hint = `Valid options are ${[...known].join(", ")}`;
-    throw new GrammeError("INVALID_ARGUMENT", `unknown option ${name} for ${subject}`, { hint });
+    const remedy = `Valid options are ${[...known].join(", ")}`;
+    throw new GrammeError("INVALID_ARGUMENT", `unknown option ${name} for ${subject}`, { remedy });
   }
 }
 
@@ -269,7 +269,7 @@ export function requestTimeoutMs(options: AnyOptions): ClientRequest["timeoutMs"
 function checkContextUse({ ifVersion, ifAbsent, r, pr }: AnyOptions): void {
   if (ifVersion === undefined && ifAbsent !== true && r === undefined && pr === undefined) return;
   const problem = "ifVersion, ifAbsent, r and pr have no effect together with context";
-  throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Remove them, or remove context" });
+  throw new GrammeError("INVALID_ARGUMENT", problem, { remedy: "Remove them, or remove context" });
 }
 
 function checkCount(name: string, count: ConsistencyLevel | undefined): void {

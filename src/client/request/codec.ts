@@ -31,7 +31,7 @@ export interface Codec<V, Input = V> {
   decode(bytes: Uint8Array): V;
 }
 
-const HINTS = {
+const REMEDIES = {
   encode: "",
   decode: "Open the bucket with the codec that wrote the value, or pass upgrade to a JSON codec",
 };
@@ -77,13 +77,13 @@ export class CodecRejection extends Error {
   }
 
   override readonly name = "CodecRejection";
-  readonly hint: string | undefined;
+  readonly remedy: string | undefined;
   /** Private, because the issues may quote the value and this error is printed as a cause. */
   readonly #issues: readonly SchemaIssue[] | undefined;
 
-  constructor(message: string, hint?: string, issues?: readonly SchemaIssue[]) {
+  constructor(message: string, remedy?: string, issues?: readonly SchemaIssue[]) {
     super(message);
-    this.hint = hint;
+    this.remedy = remedy;
     this.#issues = issues;
   }
 
@@ -195,7 +195,8 @@ function codecFailure(
   const because = rejection === undefined ? "" : `: ${rejection.message}`;
   const subject = attempt === "encode" ? "the value" : "the stored value";
   const problem = `codec ${codec.name} could not ${attempt} ${subject}${because}`;
-  const hint =
-    rejection === undefined ? "See the error's cause" : (rejection.hint ?? HINTS[attempt]);
-  return new GrammeError("CODEC_FAILED", problem, { hint, key, issues: rejection?.issues, cause });
+  const remedy =
+    rejection === undefined ? "See the error's cause" : (rejection.remedy ?? REMEDIES[attempt]);
+  const issues = rejection?.issues;
+  return new GrammeError("CODEC_FAILED", problem, { remedy, key, issues, cause });
 }

@@ -37,10 +37,10 @@ export class Context {
    */
   static parse(text: string): Context {
     if (typeof text !== "string" || !BASE64URL.test(text)) {
-      const hint = "Pass the unmodified result of a context's toString(), or an unmodified version";
-      throw new GrammeError("INVALID_ARGUMENT", "the text is not a valid context or version", {
-        hint,
-      });
+      const remedy =
+        "Pass the unmodified result of a context's toString(), or an unmodified version";
+      const problem = "the text is not a valid context or version";
+      throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
     }
     return new Context(new Uint8Array(Buffer.from(text, "base64url")));
   }
@@ -60,6 +60,7 @@ export class Context {
 export function contextBytes(context: Context | undefined): Uint8Array {
   if (context === undefined) return EMPTY_BYTES;
   if (context instanceof Context) return context.bytes;
-  const hint = "Pass the context from getSiblings or put, or the result of Context.parse";
-  throw new GrammeError("INVALID_ARGUMENT", "the context option is not a Context object", { hint });
+  const remedy = "Pass the context from getSiblings or put, or the result of Context.parse";
+  const problem = "the context option is not a Context object";
+  throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
 }

@@ -9,7 +9,7 @@ import { toGrammeError, GrammeError } from "./gramme-error.ts";
 
 const KEY = keyOf("users", "ada@example.com");
 
-test("the message has the cause, both numbers and a hint, but no key or value", () => {
+test("the message has the cause, both numbers and a remedy, but no key or value", () => {
   const request = clientRequest({ operation: "put", key: KEY, value: utf8Encode("top secret") });
   const failure = failed("QUORUM_NOT_MET", "too few replicas are reachable", { needed: 2, got: 1 });
   const error = toGrammeError(failure, request);
@@ -26,19 +26,19 @@ test("the message has the cause, both numbers and a hint, but no key or value", 
   assert.ok(!error.message.includes("secret"));
 });
 
-test("every node failure code that has a general remedy has it as its hint", () => {
+test("every node failure code that has a general remedy states it", () => {
   const request = clientRequest({ operation: "get", key: KEY });
   for (const code of FAILURE_CODES) {
     const error = toGrammeError(failed(code, "some detail"), request);
-    assert.equal(error.hint === "", code === "INVALID_REQUEST" || code === "KIND_MISMATCH");
-    const hint = error.hint && ` ${error.hint}.`;
-    assert.equal(error.message, `${code}: get failed, some detail.${hint}`);
+    assert.equal(error.remedy === "", code === "INVALID_REQUEST" || code === "KIND_MISMATCH");
+    const remedy = error.remedy && ` ${error.remedy}.`;
+    assert.equal(error.message, `${code}: get failed, some detail.${remedy}`);
   }
 });
 
 test("unset fields are absent from the error", () => {
   const error = new GrammeError("CLOSED", "the store is closed");
-  assert.deepEqual(Object.keys(error).sort(), ["code", "hint", "name", "retryable"]);
+  assert.deepEqual(Object.keys(error).sort(), ["code", "name", "remedy", "retryable"]);
   assert.equal("cause" in error, false);
 });
 

@@ -1,5 +1,5 @@
 /**
- * `GrammeError`, the error type of the public API, and the default hint for each code.
+ * `GrammeError`, the error type of the public API, and the default remedy for each code.
  *
  * Messages name options, limits, nodes, buckets and resolvers. They never contain a value or a key,
  * because messages end up in logs.
@@ -56,8 +56,8 @@ export interface IndexDuplicate {
 }
 
 export interface ErrorDetails {
-  /** Overrides the default hint for the code. */
-  readonly hint?: string;
+  /** Overrides the default remedy for the code. */
+  readonly remedy?: string;
   readonly retryable?: boolean;
   readonly needed?: number;
   readonly got?: number;
@@ -96,7 +96,7 @@ export class GrammeError extends Error {
   /** Whether the failure may be temporary and repeating the same request is safe. */
   readonly retryable: boolean;
   /** The suggested next step, which ends the message. It is empty if the problem implies it. */
-  readonly hint: string;
+  readonly remedy: string;
   /**
    * For a quorum, the number of replicas required. For a limit, the limit or the amount requested.
    */
@@ -129,10 +129,10 @@ export class GrammeError extends Error {
    */
   declare readonly duplicates?: readonly IndexDuplicate[];
 
-  /** Creates an error with the message "CODE: problem. Hint." */
+  /** Creates an error with the message "CODE: problem. Remedy." */
   constructor(code: ErrorCode, problem: string, details: ErrorDetails = {}) {
     const {
-      hint = HINTS[code],
+      remedy = REMEDIES[code],
       retryable = false,
       needed,
       got,
@@ -141,11 +141,11 @@ export class GrammeError extends Error {
       key,
       version,
     } = details;
-    const message = hint === "" ? `${code}: ${problem}.` : `${code}: ${problem}. ${hint}.`;
+    const message = remedy === "" ? `${code}: ${problem}.` : `${code}: ${problem}. ${remedy}.`;
     super(message, "cause" in details ? { cause: details.cause } : {});
     this.code = code;
     this.retryable = retryable;
-    this.hint = hint;
+    this.remedy = remedy;
     // Unset fields are omitted, so that a printed error shows only the relevant ones.
     if (needed !== undefined) this.needed = needed;
     if (got !== undefined) this.got = got;
@@ -172,8 +172,8 @@ function readableKey(key: string): string {
   return `${bucketOf(key)}/${formatUserKey(key)}`;
 }
 
-/** A code without a hint has no general remedy. Its problem states what is expected. */
-const HINTS: { readonly [Code in ErrorCode]: string } = {
+/** Some codes have no general remedy, because their problem states what is expected. */
+const REMEDIES: { readonly [Code in ErrorCode]: string } = {
   INVALID_REQUEST: "",
   CONTEXT_INVALID: "Read the key again and use the context of that read",
   VALUE_TOO_LARGE:
@@ -224,8 +224,8 @@ export function kindMismatch(bucket: string, feature: string): GrammeError {
 /** Refuses the read level of a listing in a linearizable bucket, which no coordinator checks. */
 export function levelMismatch(bucket: string): GrammeError {
   const problem = `bucket ${bucket} is linearizable, so it always uses a majority of the replicas`;
-  const hint = `Remove r and consistency, or run gramme bucket set ${bucket} --kind dynamo`;
-  return new GrammeError("KIND_MISMATCH", problem, { hint });
+  const remedy = `Remove r and consistency, or run gramme bucket set ${bucket} --kind dynamo`;
+  return new GrammeError("KIND_MISMATCH", problem, { remedy });
 }
 
 /** Converts a backend failure to the error that the API caller receives. */

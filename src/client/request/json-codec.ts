@@ -63,7 +63,7 @@ export interface JsonFormat {
 }
 
 const OPTIONS: ReadonlySet<string> = new Set<keyof JsonOptions>(["upgrade"]);
-const RICH_HINT =
+const RICH_REMEDY =
   'For dates, maps, sets, big integers and bytes, use richJson from "gramme/rich-json"';
 const ENCODER = new TextEncoder();
 const PATHS_SHOWN_MAX = 3;
@@ -146,8 +146,8 @@ const FORMAT: JsonFormat = {
   checkReadBack: (value, read) => {
     checkLossless(value, read);
     if (isSameJson(value, read)) return;
-    const hint = "Make the schema and the upgrade function leave their own output unchanged";
-    throw new CodecRejection("it would be read back as another value", hint);
+    const remedy = "Make the schema and the upgrade function leave their own output unchanged";
+    throw new CodecRejection("it would be read back as another value", remedy);
   },
 };
 
@@ -167,7 +167,7 @@ function stringify(value: unknown): Uint8Array {
     written = JSON.stringify(value);
   } catch {
     // The error is dropped, because its message quotes the names of fields.
-    throw new CodecRejection("JSON cannot represent a big integer or a cycle", RICH_HINT);
+    throw new CodecRejection("JSON cannot represent a big integer or a cycle", RICH_REMEDY);
   }
   // The result is undefined for undefined, functions and symbols, despite its declared type.
   if (written !== undefined) return ENCODER.encode(written);
@@ -187,8 +187,8 @@ function parseStored(stored: Uint8Array): unknown {
 function upgraded(options: JsonOptions, stored: unknown): unknown {
   const value = options.upgrade(stored);
   if (value !== undefined && !isDiscardedPromise(value)) return value;
-  const hint = "Return every value, also a current one, without async";
-  throw new CodecRejection("upgrade returned nothing or a promise", hint);
+  const remedy = "Return every value, also a current one, without async";
+  throw new CodecRejection("upgrade returned nothing or a promise", remedy);
 }
 
 function readBack(decode: (stored: Uint8Array) => unknown, encoded: Uint8Array): unknown {
@@ -196,8 +196,8 @@ function readBack(decode: (stored: Uint8Array) => unknown, encoded: Uint8Array):
     return decode(encoded);
   } catch (error) {
     if (!(error instanceof CodecRejection) || error.issues === undefined) throw error;
-    const hint = `Use a schema that accepts its own output after it was stored. ${RICH_HINT}`;
-    throw new CodecRejection(`a read would fail, because ${error.message}`, hint, error.issues);
+    const remedy = `Use a schema that accepts its own output after it was stored. ${RICH_REMEDY}`;
+    throw new CodecRejection(`a read would fail, because ${error.message}`, remedy, error.issues);
   }
 }
 
@@ -263,13 +263,13 @@ function checkLossless(value: unknown, read: unknown): void {
   if (typeof value === "string" || typeof value === "boolean" || value === null) return;
   if (typeof value === "number") {
     if (Number.isFinite(value)) return;
-    throw new CodecRejection("JSON cannot represent NaN or an infinite number", RICH_HINT);
+    throw new CodecRejection("JSON cannot represent NaN or an infinite number", RICH_REMEDY);
   }
   const twin = isObject(read) ? read : undefined;
   if (hasToJson(value)) {
     if (twin?.constructor === (value as object).constructor) return;
     const problem = "an object with toJSON, such as a Date, would be read back as another type";
-    throw new CodecRejection(problem, RICH_HINT);
+    throw new CodecRejection(problem, RICH_REMEDY);
   }
   if (Array.isArray(value)) {
     for (let index = 0; index < value.length; index++) checkLossless(value[index], twin?.[index]);
@@ -278,7 +278,7 @@ function checkLossless(value: unknown, read: unknown): void {
   const tag = Object.prototype.toString.call(value);
   if (tag !== "[object Object]") {
     const type = tag.slice("[object ".length, -1);
-    throw new CodecRejection(`JSON cannot represent a value of type ${type}`, RICH_HINT);
+    throw new CodecRejection(`JSON cannot represent a value of type ${type}`, RICH_REMEDY);
   }
   for (const name of Object.keys(value as object)) {
     const item = (value as Record<string, unknown>)[name];
@@ -290,7 +290,7 @@ function checked(standard: StandardSchema["~standard"], value: unknown): unknown
   const result = standard.validate(value);
   if (isDiscardedPromise(result)) {
     throw new GrammeError("INVALID_ARGUMENT", `the ${standard.vendor} schema is asynchronous`, {
-      hint: "Use a schema without asynchronous checks",
+      remedy: "Use a schema without asynchronous checks",
     });
   }
   if (result.issues === undefined) return result.value;

@@ -17,10 +17,9 @@ import { GrammeError } from "./gramme-error.ts";
 
 export function parseVersion(text: string): KeyVersion {
   if (typeof text !== "string" || !/^[0-9a-f]{16}$/.test(text)) {
-    const hint = "Pass an unmodified version from getVersioned, put, range or a CONFLICT error";
-    throw new GrammeError("INVALID_ARGUMENT", "the expected version is not a valid version", {
-      hint,
-    });
+    const remedy = "Pass an unmodified version from getVersioned, put, range or a CONFLICT error";
+    const problem = "the expected version is not a valid version";
+    throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
   }
   return { high: Number.parseInt(text.slice(0, 8), 16), low: Number.parseInt(text.slice(8), 16) };
 }

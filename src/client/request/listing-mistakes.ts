@@ -29,10 +29,10 @@ export async function refuseTuplePart(
       throw error;
     }
     const problem = "the string prefix finds no plain key, but is the first part of tuple keys";
-    const hint =
+    const remedy =
       'To select those, pass an array such as ["ada"] or [17]. ' +
       "A prefix of bytes selects plain keys without this check";
-    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+    throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
   }
 }
 

@@ -33,7 +33,7 @@ export function resolver<V>(name: string, resolve: (siblings: readonly V[]) => V
     const shown = JSON.stringify(name);
     const problem =
       `a resolver name must have 1 to 64 characters ` + `from A-Z a-z 0-9 . _ -, got ${shown}`;
-    throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Use a name such as cart-union" });
+    throw new GrammeError("INVALID_ARGUMENT", problem, { remedy: "Use a name such as cart-union" });
   }
   if (typeof resolve !== "function") throw invalidOption("resolve", "a function", resolve);
   return { name, resolve };
@@ -50,6 +50,6 @@ export function resolveWith<V>(rule: Resolver<V>, siblings: readonly V[], key: s
   // An update would replace all siblings with whatever it derives from such a result.
   if (merged !== undefined && !isDiscardedPromise(merged)) return merged;
   const problem = `resolver ${rule.name} returned nothing or a promise`;
-  const hint = "Return the merged value, without async";
-  throw new GrammeError("RESOLVER_FAILED", problem, { key, hint });
+  const remedy = "Return the merged value, without async";
+  throw new GrammeError("RESOLVER_FAILED", problem, { key, remedy });
 }

@@ -69,15 +69,15 @@ function isInTransaction(): boolean {
 export function refuseInCallback(bucket: string): void {
   if (tracking.update !== undefined) {
     const problem = `the callback of an update used bucket ${bucket}, but may run more than once`;
-    const hint = "Make that call after the update, or make both changes in a transaction";
-    throw (tracking.update.refusal = new GrammeError("INVALID_ARGUMENT", problem, { hint }));
+    const remedy = "Make that call after the update, or make both changes in a transaction";
+    throw (tracking.update.refusal = new GrammeError("INVALID_ARGUMENT", problem, { remedy }));
   }
   if (!isInTransaction()) return;
   const problem = `the callback of a transaction used bucket ${bucket} without tx`;
-  const hint =
+  const remedy =
     "Use tx.in(bucket) or tx.in(index). For a call that is not part of the transaction, and may " +
     "run more than once, use tx.outside(() => …)";
-  const error = new GrammeError("INVALID_ARGUMENT", problem, { hint });
+  const error = new GrammeError("INVALID_ARGUMENT", problem, { remedy });
   tracking.current!.getStore()!.onRefused(error);
   throw error;
 }

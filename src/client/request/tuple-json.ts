@@ -39,9 +39,9 @@ export function parsePrefix(text: string): string | TupleKey {
   try {
     json = JSON.parse(text);
   } catch {
-    const hint = 'Write ["ada"] for tuple keys, or "[a" for plain keys that start with [a';
+    const remedy = 'Write ["ada"] for tuple keys, or "[a" for plain keys that start with [a';
     const problem = 'a prefix that starts with [ or " must be valid JSON';
-    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+    throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
   }
   return typeof json === "string" ? json : tupleFromJson(json, "the prefix");
 }
@@ -51,12 +51,12 @@ export function parseIndexValues(text: string, name: string): readonly (string |
   try {
     return JSON.parse(text) as [];
   } catch {
-    const hint = 'Write it like ["open",17]';
-    throw new GrammeError("INVALID_ARGUMENT", `${name} must be a JSON array`, { hint });
+    const remedy = 'Write it like ["open",17]';
+    throw new GrammeError("INVALID_ARGUMENT", `${name} must be a JSON array`, { remedy });
   }
 }
 
 function invalid(problem: string): GrammeError {
-  const hint = 'Write it like ["ada",17,{"base64":"AP8="}]';
-  return new GrammeError("INVALID_ARGUMENT", problem, { hint });
+  const remedy = 'Write it like ["ada",17,{"base64":"AP8="}]';
+  return new GrammeError("INVALID_ARGUMENT", problem, { remedy });
 }

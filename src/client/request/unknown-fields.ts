@@ -262,9 +262,9 @@ function harmless(
   return holds(() => false) ? (path) => some.has(path) : isAny;
 }
 
-function ambiguous(problem: string, remedy: string): CodecRejection {
-  const hint = `${remedy}. To discard the field, remove it in the upgrade function`;
-  return new CodecRejection(`${problem} that the schema does not know`, hint);
+function ambiguous(problem: string, toKeep: string): CodecRejection {
+  const remedy = `${toKeep}. To discard the field, remove it in the upgrade function`;
+  return new CodecRejection(`${problem} that the schema does not know`, remedy);
 }
 
 function isEmpty({ own, inner }: UnknownFields): boolean {

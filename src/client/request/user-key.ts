@@ -71,10 +71,10 @@ function binaryOf(userKey: PlainKey): string {
   if (typeof userKey === "string") {
     const binary = toBinary(userKey);
     if (binary === userKey || !LONE_SURROGATE.test(userKey)) return binary;
-    const hint = "Use a well-formed string or a Uint8Array";
-    throw new GrammeError("INVALID_ARGUMENT", "the key contains a lone surrogate", { hint });
+    const remedy = "Use a well-formed string or a Uint8Array";
+    throw new GrammeError("INVALID_ARGUMENT", "the key contains a lone surrogate", { remedy });
   }
   if (userKey instanceof Uint8Array) return bytesToBinary(userKey);
-  const hint = "Use a string, a Uint8Array or an array of parts";
-  throw new GrammeError("INVALID_ARGUMENT", `a key cannot have type ${typeof userKey}`, { hint });
+  const remedy = "Use a string, a Uint8Array or an array of parts";
+  throw new GrammeError("INVALID_ARGUMENT", `a key cannot have type ${typeof userKey}`, { remedy });
 }

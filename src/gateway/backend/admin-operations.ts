@@ -54,7 +54,7 @@ export async function callAdmin<Method extends AdminMethod>(
 ): Promise<AdminResult<Method>> {
   if (/^(hints|repair)\./.test(method) && hasWorkers(host)) {
     throw new GrammeError("INVALID_REQUEST", "this call would reach only one worker of the node", {
-      hint:
+      remedy:
         method === "hints.list"
           ? "Use gramme hints"
           : "Use gramme hints or gramme repair, or set allNodes in an HTTP command",
@@ -173,7 +173,7 @@ function committedEpoch(result: LayoutCommandResult): CommittedEpoch {
 }
 
 function toError(response: Exclude<LayoutCommandResult, { kind: "agreed" }>): GrammeError {
-  const hint =
+  const remedy =
     "Check the layout to see whether it was committed, and repeat the request if it was not";
   switch (response.kind) {
     case "rejected":
@@ -181,7 +181,7 @@ function toError(response: Exclude<LayoutCommandResult, { kind: "agreed" }>): Gr
     case "outdated": {
       const problem = `the layout is now at epoch ${response.epoch}, so the change was not applied`;
       return new GrammeError("CONFLICT", problem, {
-        hint: "Plan the change again and apply it with the new epoch",
+        remedy: "Plan the change again and apply it with the new epoch",
       });
     }
     case "unavailable": {
@@ -191,7 +191,7 @@ function toError(response: Exclude<LayoutCommandResult, { kind: "agreed" }>): Gr
         needed,
         got,
         retryable: true,
-        hint: "Restart or reconnect the unavailable members, then retry",
+        remedy: "Restart or reconnect the unavailable members, then retry",
       });
     }
     default:
@@ -199,7 +199,7 @@ function toError(response: Exclude<LayoutCommandResult, { kind: "agreed" }>): Gr
         "OUTCOME_UNKNOWN",
         "the layout change was proposed but not confirmed, so it may have been committed",
         {
-          hint,
+          remedy,
         },
       );
   }
@@ -229,7 +229,7 @@ function toTargetLayout(layout: Layout, desired: DesiredLayoutInput | undefined)
     };
   } catch (error) {
     if (!(error instanceof SettingsError)) throw error;
-    throw new GrammeError("INVALID_ARGUMENT", error.message, { hint: error.hint });
+    throw new GrammeError("INVALID_ARGUMENT", error.message, { remedy: error.remedy });
   }
 }
 

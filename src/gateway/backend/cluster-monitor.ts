@@ -175,7 +175,7 @@ export class ClusterMonitor {
     const members = nodes.filter(({ id }) => only === undefined || nodeOf(id) === only);
     if (members.length === 0) {
       throw new GrammeError("INVALID_ARGUMENT", `the cluster has no node with the ID ${only}`, {
-        hint: "Use an ID that GET /v1/cluster lists",
+        remedy: "Use an ID that GET /v1/cluster lists",
       });
     }
     const now = Date.now();

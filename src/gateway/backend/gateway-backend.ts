@@ -156,7 +156,7 @@ export class GatewayBackend {
   #throwUnavailable(problem: string = this.readiness.reasons.join("; ")): never {
     throw new GrammeError("UNAVAILABLE", problem, {
       retryable: true,
-      hint: "Retry when the node is ready",
+      remedy: "Retry when the node is ready",
     });
   }
 }

@@ -105,8 +105,8 @@ export function resolveGatewayConfig(
 export function requireLoopback(name: "http" | "grpc" | "redis", listen: string): void {
   if (isLoopback(validateAddress(name, listen).host)) return;
   const problem = "without tokens, any host that can connect could read and write all data";
-  const hint = `set --tokens, listen on 127.0.0.1, or set --${name}-allow-anonymous`;
-  throw new SettingsError(name, listen, problem, hint);
+  const remedy = `set --tokens, listen on 127.0.0.1, or set --${name}-allow-anonymous`;
+  throw new SettingsError(name, listen, problem, remedy);
 }
 
 /** Returns the part of a node's TLS settings that applies to its gateways. */

@@ -30,7 +30,7 @@ function resolveLocation(
 ): { readonly bucket: AnyBucket; readonly key: UserKey } {
   if (location === undefined) {
     throw new GrammeError("INVALID_ARGUMENT", "location is required", {
-      hint: "Set location.key or location.tuple, and location.bucket for a named bucket",
+      remedy: "Set location.key or location.tuple, and location.bucket for a named bucket",
     });
   }
   return {
@@ -184,7 +184,8 @@ export function lists(backend: GatewayBackend): ServiceImpl<typeof Lists> {
         return { size: await at(request, scope).unshift(values[0]!, options) };
       }
       const problem = `a push to the front takes exactly one value, got ${values.length}`;
-      throw new GrammeError("INVALID_ARGUMENT", problem, { hint: "Send one push for each value" });
+      const remedy = "Send one push for each value";
+      throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
     },
     pop: async (request, scope) => {
       const options = toCallOptions(request.options, scope);

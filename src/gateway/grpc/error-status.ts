@@ -66,10 +66,10 @@ export function toConnectError(error: unknown, onBug: (error: unknown) => void):
 
 /** Builds the `Failure` detail for a failed call or batch item. */
 export function toFailure(error: GrammeError): Failure {
-  const { code, message, hint, retryable } = error;
+  const { code, message, remedy, retryable } = error;
   const { needed = 0, got = 0, retryAfterMs = 0, version = "" } = error;
   const numbers = { needed, got, retryAfterMs };
-  return create(FailureSchema, { code, message, hint, retryable, ...numbers, version });
+  return create(FailureSchema, { code, message, remedy, retryable, ...numbers, version });
 }
 
 /** Converts the errors of every call, including errors in the middle of a response stream. */

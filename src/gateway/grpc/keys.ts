@@ -11,7 +11,7 @@ export interface ProtoKey {
 export function keyFrom(key: Uint8Array, tuple: readonly KeyPart[]): UserKey {
   if (tuple.length === 0) return key;
   if (key.length === 0) return tupleFrom(tuple)!;
-  throw new GrammeError("INVALID_ARGUMENT", "key and tuple are both set", { hint: "Set only one" });
+  throw new GrammeError("INVALID_ARGUMENT", "key and tuple are both set", { remedy: "Omit one" });
 }
 
 /** Returns undefined if neither field is set. */
@@ -22,8 +22,8 @@ export function prefixFrom(request: {
   const { prefix, tuplePrefix } = request;
   if (prefix.length === 0) return tupleFrom(tuplePrefix);
   if (tuplePrefix.length === 0) return prefix;
-  const hint = "Set only one";
-  throw new GrammeError("INVALID_ARGUMENT", "prefix and tuple_prefix are both set", { hint });
+  const remedy = "Set only one";
+  throw new GrammeError("INVALID_ARGUMENT", "prefix and tuple_prefix are both set", { remedy });
 }
 
 /** Returns undefined if the field is not set. */

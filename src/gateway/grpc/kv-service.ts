@@ -232,8 +232,8 @@ function scanOf(from: AnyBucket, request: ScanRequest, scope: GrpcCallContext): 
   // The deadline ends the listing through the signal. `keys` rejects other unsupported options.
   const { timeoutMs: _, traceparent: __, ...listing } = callOptions;
   if ((request.options?.timeoutMs ?? 0) !== 0) {
-    const hint = "Set a deadline on the call instead";
-    throw new GrammeError("INVALID_ARGUMENT", "timeout_ms does not apply to keys_only", { hint });
+    const remedy = "Set a deadline on the call instead";
+    throw new GrammeError("INVALID_ARGUMENT", "timeout_ms does not apply to keys_only", { remedy });
   }
   return from.keys({ ...range, ...listing });
 }

@@ -181,8 +181,8 @@ async function sendCopyRequest(
   return response;
 }
 
-/** The problem and the hint for each reason that the bulk data service reports. */
-const REJECTIONS: Readonly<Record<string, readonly [problem: string, hint: string]>> = {
+/** The problem and the remedy for each reason that the bulk data service reports. */
+const REJECTIONS: Readonly<Record<string, readonly [problem: string, remedy: string]>> = {
   "not-owner": [
     "it is not a replica of this key or partition, or the partition does not exist",
     "Look up the replicas in the layout, and send the request to one of them",
@@ -206,7 +206,7 @@ const REJECTIONS: Readonly<Record<string, readonly [problem: string, hint: strin
 function rejection(reason: string): GrammeError {
   const retryable = !["malformed", "not-owner", "linearizable"].includes(reason);
   const code = retryable ? "UNAVAILABLE" : "INVALID_REQUEST";
-  const [problem, hint = "Retry after a short delay"] = REJECTIONS[reason] ?? [];
+  const [problem, remedy = "Retry after a short delay"] = REJECTIONS[reason] ?? [];
   const cause = problem === undefined ? reason : `${problem} (${reason})`;
-  return new GrammeError(code, `the node rejected the request: ${cause}`, { retryable, hint });
+  return new GrammeError(code, `the node rejected the request: ${cause}`, { retryable, remedy });
 }

@@ -114,6 +114,6 @@ export function toConsistencyLevel({ kind }: ReplicaCount): ConsistencyLevel | u
 function toNamedLevel(level: Level): CallOptions["consistency"] {
   if (level in LEVELS) return LEVELS[level];
   throw new GrammeError("INVALID_ARGUMENT", `${level} is not a value of the Level enum`, {
-    hint: "Use LEVEL_ONE, LEVEL_QUORUM or LEVEL_ALL",
+    remedy: "Use LEVEL_ONE, LEVEL_QUORUM or LEVEL_ALL",
   });
 }

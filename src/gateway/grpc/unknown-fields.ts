@@ -28,8 +28,8 @@ function assertKnownFields(request: Message): void {
   for (const part of [request, ...(Object.values(request) as unknown[])]) {
     if (!isMessage(part) || part.$unknown === undefined) continue;
     const problem = `${part.$typeName} has no field with the number ${part.$unknown[0]!.no}`;
-    const hint =
+    const remedy =
       "Remove the field, and generate the client from the schemas of this node's version";
-    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+    throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
   }
 }

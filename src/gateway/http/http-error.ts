@@ -3,7 +3,7 @@
  * details.
  *
  *     503  Retry-After: 1
- *     { "error": { "code": "QUORUM_NOT_MET", "message": "…", "hint": "…", "retryable": true,
+ *     { "error": { "code": "QUORUM_NOT_MET", "message": "…", "remedy": "…", "retryable": true,
  *                  "needed": 2, "got": 1 } }
  *
  * The codes are those of `GrammeError`, plus a few that are specific to HTTP.
@@ -72,13 +72,13 @@ export const STATUS_OF: { readonly [Code in HttpErrorCode]: number } = {
 export class HttpError extends ExpectedError {
   override readonly name = "HttpError";
   readonly code: HttpErrorCode;
-  readonly hint: string;
+  readonly remedy: string;
   readonly headers: Readonly<Record<string, string>>;
 
-  constructor(code: HttpErrorCode, message: string, hint: string, headers = {}) {
+  constructor(code: HttpErrorCode, message: string, remedy: string, headers = {}) {
     super(message);
     this.code = code;
-    this.hint = hint;
+    this.remedy = remedy;
     this.headers = headers;
   }
 }
@@ -101,17 +101,19 @@ export function errorResponse(error: unknown): HttpResponse | undefined {
 }
 
 function unauthenticatedError({ message }: UnauthenticatedError): HttpError {
-  const hint =
+  const remedy =
     "Send the header Authorization: Bearer gramme_…; create a token with gramme tokens create";
-  return new HttpError("UNAUTHENTICATED", message, hint, { "www-authenticate": "Bearer" });
+  return new HttpError("UNAUTHENTICATED", message, remedy, { "www-authenticate": "Bearer" });
 }
 
 /** Builds the JSON error object for a failed request or batch item. */
 export function errorDocument(error: GrammeError | HttpError): object {
-  const { code, message, hint } = error;
-  if (error instanceof HttpError) return { code, message, hint, retryable: code === "UNAVAILABLE" };
+  const { code, message, remedy } = error;
+  if (error instanceof HttpError) {
+    return { code, message, remedy, retryable: code === "UNAVAILABLE" };
+  }
   const { retryable, needed, got, retryAfterMs, version } = error;
-  return { code, message, hint, retryable, needed, got, retryAfterMs, version };
+  return { code, message, remedy, retryable, needed, got, retryAfterMs, version };
 }
 
 /** Rounds up, because Retry-After is in whole seconds. */

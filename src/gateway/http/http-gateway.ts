@@ -398,10 +398,10 @@ function readBody(
 }
 
 function tooLong(bytesMax: number): HttpError {
-  const hint = "Send a smaller value, or split the batch";
+  const remedy = "Send a smaller value, or split the batch";
   return new HttpError(
     "VALUE_TOO_LARGE",
     `the request body exceeds the HTTP gateway's limit of ${bytesMax} bytes per request`,
-    hint,
+    remedy,
   );
 }

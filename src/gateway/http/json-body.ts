@@ -64,9 +64,9 @@ export function withValue<Entries extends v.ObjectEntries>(entries: Entries): Wi
     v.transform(({ value, text, base64, ...rest }) => {
       const [given, other] = [value, text, base64].filter((each) => each !== undefined) as string[];
       if (given === undefined || other !== undefined) {
-        const hint = "Use value for JSON, text for plain text, or base64 for bytes";
+        const remedy = "Use value for JSON, text for plain text, or base64 for bytes";
         const problem = "a write must have exactly one of the fields value, text and base64";
-        throw new HttpError("MALFORMED", problem, hint);
+        throw new HttpError("MALFORMED", problem, remedy);
       }
       return { ...rest, value: base64 === undefined ? fromText(given) : fromBase64(given) };
     }),
@@ -89,8 +89,8 @@ export async function readJsonBody<Body>(
 ): Promise<Body> {
   const type = request.header("content-type") ?? "";
   if (!/^application\/json *(;|$)/i.test(type)) {
-    const hint = "Set the header Content-Type: application/json";
-    throw new HttpError("NOT_JSON", "the content type must be application/json", hint);
+    const remedy = "Set the header Content-Type: application/json";
+    throw new HttpError("NOT_JSON", "the content type must be application/json", remedy);
   }
   return parseJsonBody(await request.body(), schema, options);
 }

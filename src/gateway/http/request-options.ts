@@ -203,6 +203,6 @@ export function responseHeaders({
 function parseEntityTag(tag: string): string {
   const match = /^"([A-Za-z0-9_-]+)"$/.exec(tag);
   if (match !== null) return match[1]!;
-  const hint = "Send the ETag of an earlier response unchanged, including the quotes";
-  throw new HttpError("MALFORMED", "If-Match must contain exactly one strong entity tag", hint);
+  const remedy = "Send the ETag of an earlier response unchanged, including the quotes";
+  throw new HttpError("MALFORMED", "If-Match must contain exactly one strong entity tag", remedy);
 }

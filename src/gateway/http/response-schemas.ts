@@ -76,7 +76,7 @@ export const RESPONSE_SCHEMAS: Fields = {
     {
       code: oneOf(...Object.keys(STATUS_OF)),
       message: described(STRING, "A human-readable description of the error"),
-      hint: described(STRING, "The suggested next step"),
+      remedy: described(STRING, "The suggested next step"),
       retryable: described(BOOLEAN, "Whether it is safe to send the same request again"),
     },
     {

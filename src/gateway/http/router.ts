@@ -54,11 +54,11 @@ export class Router {
       const bytes =
         query["path"] === "base64url" ? base64UrlDecode(name, text) : percentDecode(text);
       if (bytes === undefined) {
-        const hint = "Encode a byte as % and two hex digits, and % itself as %25";
+        const remedy = "Encode a byte as % and two hex digits, and % itself as %25";
         throw new HttpError(
           "MALFORMED",
           `the ${name} in the path has invalid percent-encoding`,
-          hint,
+          remedy,
         );
       }
       pathParams[name] = bytes;
@@ -89,9 +89,9 @@ function parseQuery(route: Route, text: string): RouteRequest["query"] {
     const parameter = known.find((each) => each.name === name);
     if (parameter === undefined) {
       const names = known.map((each) => each.name).join(", ");
-      const hint =
+      const remedy =
         names === "" ? "This route has no query parameters" : `Supported parameters: ${names}`;
-      throw new HttpError("MALFORMED", `unknown query parameter ${quote(name)}`, hint);
+      throw new HttpError("MALFORMED", `unknown query parameter ${quote(name)}`, remedy);
     }
     if (name in query) {
       throw new HttpError("MALFORMED", `the query parameter ${name} is repeated`, "Set it once");
@@ -132,10 +132,10 @@ function invalidValue(name: string, expected: string, value: string): HttpError 
 }
 
 function notFoundError(path: string): HttpError {
-  const hint = path.startsWith("/v1/kv/")
+  const remedy = path.startsWith("/v1/kv/")
     ? "Use /v1/kv/BUCKET/KEY, and write a / inside a key as %2F"
     : "See /openapi.json";
-  return new HttpError("NO_SUCH_ROUTE", `no route matches ${quote(path)}`, hint);
+  return new HttpError("NO_SUCH_ROUTE", `no route matches ${quote(path)}`, remedy);
 }
 
 function methodNotAllowedError(method: string, candidates: readonly CompiledRoute[]): HttpError {
@@ -152,8 +152,8 @@ function quote(text: string): string {
 function base64UrlDecode(name: string, text: string): Uint8Array {
   const bytes = Buffer.from(text, "base64url");
   if (bytes.toString("base64url") === text) return new Uint8Array(bytes);
-  const hint = "Encode the bucket and the key as base64url without padding";
-  throw new HttpError("MALFORMED", `the ${name} in the path is not valid base64url`, hint);
+  const remedy = "Encode the bucket and the key as base64url without padding";
+  throw new HttpError("MALFORMED", `the ${name} in the path is not valid base64url`, remedy);
 }
 
 const PERCENT = "%".charCodeAt(0);

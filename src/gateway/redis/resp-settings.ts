@@ -42,6 +42,6 @@ export function resolveRespConfig(
     return { ...config, isCluster, published: address };
   }
   const problem = "needs a Redis Cluster listener and an address with a port other than 0";
-  const hint = "set it to the address that the clients dial, such as redis.example.com:7379";
-  throw new SettingsError("redis.clusterPublished", published, problem, hint);
+  const remedy = "set it to the address that the clients dial, such as redis.example.com:7379";
+  throw new SettingsError("redis.clusterPublished", published, problem, remedy);
 }

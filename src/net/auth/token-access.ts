@@ -81,8 +81,8 @@ export class TokenAccess {
       });
       if (permission === undefined) continue;
       const problem = `does not have ${permission} permission for this key`;
-      const advice = "use a token whose --allow grants cover it";
-      return this.#refuse(problem, advice, operation, key);
+      const remedy = "use a token whose --allow grants cover it";
+      return this.#refuse(problem, remedy, operation, key);
     }
     // A resent run cannot be split, so it must pass even if it is longer than a burst.
     const count = 1 + later.length;
@@ -110,18 +110,18 @@ export class TokenAccess {
     if (this.allows(permission, prefix)) return undefined;
     if (this.#file.revalidate(this.#presented) === undefined) return this.#invalid(action);
     if (prefix !== "") {
-      const advice = `use a prefix that its ${permission} grants cover`;
+      const remedy = `use a prefix that its ${permission} grants cover`;
       return this.#refuse(
         `may not ${permission} all keys with this prefix`,
-        advice,
+        remedy,
         action,
         prefix,
       );
     }
     const grant = formatGrant({ permission, prefix });
     const argument = grant === permission ? grant : `"${grant}"`;
-    const advice = `use a token created with --allow ${argument}`;
-    return this.#refuse(`does not have the ${grant} grant`, advice, action, prefix);
+    const remedy = `use a token created with --allow ${argument}`;
+    return this.#refuse(`does not have the ${grant} grant`, remedy, action, prefix);
   }
 
   /** Checks a change of settings, which needs `admin` unless it declares a queue. */
@@ -132,9 +132,9 @@ export class TokenAccess {
     }
     const prefix = `${request.bucket}/`;
     if (this.allows("queue", prefix)) return this.checkRate();
-    const advice = "use a token created with --allow admin";
+    const remedy = "use a token created with --allow admin";
     return (
-      this.checkToken() ?? this.#refuse("does not have the admin grant", advice, action, prefix)
+      this.checkToken() ?? this.#refuse("does not have the admin grant", remedy, action, prefix)
     );
   }
 
@@ -162,17 +162,17 @@ export class TokenAccess {
   }
 
   #invalid(action?: string): Failed {
-    const advice = "create a new one with gramme tokens create";
-    return this.#refuse("has expired or was revoked", advice, action, "");
+    const remedy = "create a new one with gramme tokens create";
+    return this.#refuse("has expired or was revoked", remedy, action, "");
   }
 
-  #refuse(problem: string, advice: string, action: string | undefined, path: string): Failed {
+  #refuse(problem: string, remedy: string, action: string | undefined, path: string): Failed {
     this.recordRefusal(problem, action, path);
     // A queue's first requests come before its declaration, so the catalogue cannot tell.
     const bucket = bucketIn(path) ?? DEFAULT_BUCKET;
     const mayBeQueue = bucket !== DEFAULT_BUCKET && bucket !== CONSUMERS_BUCKET;
     const forQueue = mayBeQueue ? ` (a queue needs "queue ${bucket}")` : "";
-    return failed("FORBIDDEN", `token ${this.tokenName} ${problem}; ${advice}${forQueue}`);
+    return failed("FORBIDDEN", `token ${this.tokenName} ${problem}; ${remedy}${forQueue}`);
   }
 }
 

@@ -165,6 +165,6 @@ export class Authentication {
 }
 
 function wrongSecret(problem: string): ConnectionRejection {
-  const advice = "give all nodes the same secret with --secret-file or GRAMME_SECRET";
-  return { code: "WRONG_SECRET", message: `${problem}; ${advice}` };
+  const remedy = "give all nodes the same secret with --secret-file or GRAMME_SECRET";
+  return { code: "WRONG_SECRET", message: `${problem}; ${remedy}` };
 }

@@ -15,12 +15,12 @@ export function openTokenFile(path: string, emit: TokenFileListener): TokenFile 
     return new TokenFile(path, emit);
   } catch (error) {
     if (!(error instanceof TokenFileError)) throw error;
-    const hint =
+    const remedy =
       error.cause === "ENOENT"
         ? "create the file with gramme tokens create"
         : "correct the file or its permissions, or pass another file with --tokens";
     // The message already contains the path.
-    throw new SettingsError("tokens", undefined, error.message, hint);
+    throw new SettingsError("tokens", undefined, error.message, remedy);
   }
 }
 

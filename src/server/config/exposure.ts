@@ -22,8 +22,8 @@ export function rejectInsecureListen({ listen, tls, allowInsecure }: ExposureSet
   if (allowInsecure === true || isSecure) return;
   if ("problem" in address || isLoopback(address.host)) return;
   const problem = "without TLS, any host that can connect could read and write all data";
-  const hint =
+  const remedy =
     "enable TLS (docs/reference/security.md), or on a trusted network set " +
     "--allow-insecure (allowInsecure)";
-  throw new SettingsError("listen", listen, problem, hint);
+  throw new SettingsError("listen", listen, problem, remedy);
 }

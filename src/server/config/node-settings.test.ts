@@ -84,7 +84,7 @@ test("settings: weight, zone, placement and virtual nodes reach the layout", () 
   assert.notEqual(few.fingerprint(), many.fingerprint());
 });
 
-test("settings: an invalid setting is rejected with its key and a hint", () => {
+test("settings: an invalid setting is rejected with its key and a remedy", () => {
   const cases: readonly (readonly [field: string, changes: Record<string, unknown>])[] = [
     ["id", { id: "a b" }],
     ["id", { id: 7 }],
@@ -135,7 +135,7 @@ test("settings: an invalid setting is rejected with its key and a hint", () => {
       (error) => {
         assert.ok(error instanceof SettingsError, `${field}: ${String(error)}`);
         assert.equal(error.field, field);
-        assert.ok(error.hint.length > 0 && error.message.startsWith(field));
+        assert.ok(error.remedy.length > 0 && error.message.startsWith(field));
         return true;
       },
     );

@@ -523,8 +523,9 @@ function ownMember(
   const listed = peers.find(({ id }) => id === input.id);
   const { region = listed?.region } = input;
   if (listed !== undefined && region !== listed.region) {
-    const hint = `list it as ${formatMember({ ...listed, region: region! })}`;
-    throw new SettingsError("region", region, "peers does not list this node in that region", hint);
+    const remedy = `list it as ${formatMember({ ...listed, region: region! })}`;
+    const problem = "peers does not list this node in that region";
+    throw new SettingsError("region", region, problem, remedy);
   }
   return {
     ...(region !== undefined && { region }),
@@ -543,8 +544,8 @@ function resolveInitialMembers(input: NodeSettings, id: NodeId): readonly NodeId
   rejectProvided(input, ["peers", "join", "autoJoin"], conflict);
   if (seeds.length === 0) {
     const problem = "there are no seeds through which the nodes could discover each other";
-    const hint = "set seeds to addresses that cover all nodes";
-    throw new SettingsError("bootstrapExpect", bootstrapExpect, problem, hint);
+    const remedy = "set seeds to addresses that cover all nodes";
+    throw new SettingsError("bootstrapExpect", bootstrapExpect, problem, remedy);
   }
   const initialMembers = deriveInitialMembers(id, bootstrapExpect);
   if (initialMembers.length > 0) return initialMembers;
@@ -604,12 +605,12 @@ function resolveRegionReplicas(items: readonly string[] = []): RegionReplicas {
 function checkInitialRegions(members: readonly NodeSpec[], replication: Replication): void {
   const problem = checkRegions(members, replication) ?? checkRegionSizes(members, replication);
   if (problem === undefined) return;
-  const hint = "write each member like n0=db0:7400@eu/, and check replicas and regionReplicas";
+  const remedy = "write each member like n0=db0:7400@eu/, and check replicas and regionReplicas";
   throw new SettingsError(
     "peers",
     members.map(({ id }) => id),
     problem,
-    hint,
+    remedy,
   );
 }
 

@@ -169,16 +169,17 @@ export function validateSetting(declared: Setting, input: unknown): unknown {
     return validate(schema, input, name);
   } catch (error) {
     if (!(error instanceof SettingsError)) throw error;
-    const hint = `run gramme config explain ${name} for details`;
-    throw Object.assign(error, { hint });
+    const remedy = `run gramme config explain ${name} for details`;
+    throw Object.assign(error, { remedy });
   }
 }
 
 /** Throws a SettingsError if a gateway has options but no address. */
 export function checkGateways({ http, grpc, redis }: ProcessSettings): void {
   if (redis.clusterPublished !== undefined && redis.cluster === undefined) {
-    const hint = "enable the listener with --redis-cluster, or remove redis.clusterPublished";
-    throw new SettingsError("redis.clusterPublished", undefined, "requires --redis-cluster", hint);
+    const remedy = "enable the listener with --redis-cluster, or remove redis.clusterPublished";
+    const problem = "requires --redis-cluster";
+    throw new SettingsError("redis.clusterPublished", undefined, problem, remedy);
   }
   const orphans = {
     "http.allowAnonymous": http.listen === undefined && http.allowAnonymous,
@@ -213,12 +214,13 @@ export function checkStatefulSet(
 ): void {
   if (statefulset === undefined) return;
   if (podOrdinal(statefulset, id) === undefined) {
-    const hint = `set --id to the name of the pod, such as ${statefulset}-0`;
-    throw new SettingsError("statefulset", statefulset, `${id} is not one of its pods`, hint);
+    const remedy = `set --id to the name of the pod, such as ${statefulset}-0`;
+    throw new SettingsError("statefulset", statefulset, `${id} is not one of its pods`, remedy);
   }
   if (autoJoin) return;
-  const hint = "add --bootstrap-expect, or --join with --auto-join";
-  throw new SettingsError("statefulset", statefulset, "new pods could not join the cluster", hint);
+  const remedy = "add --bootstrap-expect, or --join with --auto-join";
+  const problem = "new pods could not join the cluster";
+  throw new SettingsError("statefulset", statefulset, problem, remedy);
 }
 
 function allowAnonymous(protocol: string): SettingSchema<boolean> {

@@ -72,7 +72,9 @@ test("replication settings: an unknown key is rejected by name, with a suggestio
     const message = `request.${field}: there is no such setting`;
     assert.throws(() => configOf({ request }), { message });
   }
-  assert.throws(() => configOf({ hints: { window: 1 } }), { hint: "did you mean hints.windowMs?" });
+  assert.throws(() => configOf({ hints: { window: 1 } }), {
+    remedy: "did you mean hints.windowMs?",
+  });
 });
 
 test("replication settings: the default timeout cannot exceed the maximum", () => {

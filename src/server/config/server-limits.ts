@@ -77,13 +77,13 @@ export function checkLimits(limits: ServerLimits, config: NodeConfig): void {
   const { reconnectDelayMsMin, reconnectDelayMsMax, frameBytesMax } = limits;
   if (reconnectDelayMsMin > reconnectDelayMsMax) {
     const problem = `must not exceed limits.reconnectDelayMsMax, which is ${reconnectDelayMsMax}`;
-    const hint = "change one of the two";
-    throw new SettingsError("limits.reconnectDelayMsMin", reconnectDelayMsMin, problem, hint);
+    const remedy = "change one of the two";
+    throw new SettingsError("limits.reconnectDelayMsMin", reconnectDelayMsMin, problem, remedy);
   }
   const bytesMin = Math.max(config.valueBytesMax, config.recordBytesMax) + FRAME_OVERHEAD_BYTES;
   if (frameBytesMax < bytesMin) {
     const problem = `must be at least ${bytesMin} bytes to fit the largest record and its key`;
-    const hint = "raise it, or lower request.recordBytesMax and request.valueBytesMax";
-    throw new SettingsError("limits.frameBytesMax", frameBytesMax, problem, hint);
+    const remedy = "raise it, or lower request.recordBytesMax and request.valueBytesMax";
+    throw new SettingsError("limits.frameBytesMax", frameBytesMax, problem, remedy);
   }
 }

@@ -165,11 +165,11 @@ export function validate<Value>(
     );
   }
   const value = path.length === 0 ? input : path.at(-1)!.value;
-  const hint = "see docs/reference/configuration.md";
-  throw new SettingsError(field, field === "secret" ? undefined : value, message, hint);
+  const remedy = "see docs/reference/configuration.md";
+  throw new SettingsError(field, field === "secret" ? undefined : value, message, remedy);
 }
 
-/** Returns the hint for an unknown name: up to three settings with a similar key or flag. */
+/** Returns the remedy for an unknown name: up to three settings with a similar key or flag. */
 export function suggestSetting(
   name: string,
   settings: readonly Setting[],

@@ -4,13 +4,13 @@ export class SettingsError extends Error {
   readonly field: string;
   /** Undefined if the value is missing or must not be shown. */
   readonly value: unknown;
-  readonly hint: string;
+  readonly remedy: string;
 
-  constructor(field: string, value: unknown, problem: string, hint: string) {
+  constructor(field: string, value: unknown, problem: string, remedy: string) {
     super(`${field}: ${problem}${value === undefined ? "" : ` (got ${formatValue(value)})`}`);
     this.field = field;
     this.value = value;
-    this.hint = hint;
+    this.remedy = remedy;
   }
 }
 

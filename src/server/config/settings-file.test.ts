@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SettingsFileError, parseSettings } from "./settings-file.ts";
 
-async function rejected(text: string, line: number, message: RegExp, hint = /./): Promise<void> {
+async function rejected(text: string, line: number, message: RegExp, remedy = /./): Promise<void> {
   await assert.rejects(parseSettings(text), (error) => {
     assert.ok(error instanceof SettingsFileError, String(error));
     assert.match(error.message, message);
-    assert.match(error.hint, hint);
+    assert.match(error.remedy, remedy);
     assert.equal(error.line, line, error.message);
     return true;
   });

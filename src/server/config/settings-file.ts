@@ -19,16 +19,16 @@ export interface ConfiguredValue {
   readonly line: number;
 }
 
-/** An error in a configuration file, with its line number and a hint on how to fix it. */
+/** An error in a configuration file, with its line number and a remedy. */
 export class SettingsFileError extends Error {
   override readonly name = "SettingsFileError";
   readonly line: number;
-  readonly hint: string;
+  readonly remedy: string;
 
-  constructor(line: number, message: string, hint: string) {
+  constructor(line: number, message: string, remedy: string) {
     super(message);
     this.line = line;
-    this.hint = hint;
+    this.remedy = remedy;
   }
 }
 
@@ -122,6 +122,6 @@ function valueOf(
     return validateSetting(setting, input);
   } catch (error) {
     if (!(error instanceof SettingsError)) throw error;
-    throw new SettingsFileError(line, error.message, error.hint);
+    throw new SettingsFileError(line, error.message, error.remedy);
   }
 }

@@ -92,9 +92,9 @@ export function resolveStorage(
   storage: StorageSection,
   provided: StorageOptions = {},
 ): StorageSettings | undefined {
-  const reject = (field: keyof StorageSection, problem: string, hint: string): never => {
+  const reject = (field: keyof StorageSection, problem: string, remedy: string): never => {
     const value = field === "engine" && isCustom(provided.engine) ? undefined : storage[field];
-    throw new SettingsError(`storage.${field}`, value, problem, hint);
+    throw new SettingsError(`storage.${field}`, value, problem, remedy);
   };
   const fields = (Object.keys(provided) as (keyof StorageSection)[]).filter(
     (field) => provided[field] !== undefined,
@@ -114,12 +114,12 @@ export function resolveStorage(
     reject("discardRestoredData", "conflicts with trustRestoredData", "remove one of the two");
   }
   if (engine === "lmdb" && sync !== "always") {
-    const hint = "remove it: without syncs, a power failure can make an LMDB file unreadable";
-    reject("sync", "the engine lmdb always syncs", hint);
+    const remedy = "remove it: without syncs, a power failure can make an LMDB file unreadable";
+    reject("sync", "the engine lmdb always syncs", remedy);
   }
   if (sync !== "interval" && fields.includes("syncIntervalMs")) {
-    const hint = "remove it, or set --sync interval (storage.sync)";
-    reject("syncIntervalMs", "applies only to the sync policy interval", hint);
+    const remedy = "remove it, or set --sync interval (storage.sync)";
+    reject("syncIntervalMs", "applies only to the sync policy interval", remedy);
   }
   const logField = LOG_FIELDS.find((field) => fields.includes(field));
   if (engine !== "log" && logField !== undefined) {
@@ -139,14 +139,14 @@ export function withoutCustomEngine<Input extends { readonly storage?: StorageOp
 /** Throws a SettingsError. It does not show the engine, whose fields may include secrets. */
 export function checkCustomEngine(engine: unknown): StorageEngine {
   const { name, open } = (engine ?? {}) as Partial<Record<keyof StorageEngine, unknown>>;
-  const hint = "see docs/how-to/write-a-storage-engine.md";
+  const remedy = "see docs/how-to/write-a-storage-engine.md";
   if (typeof open !== "function") {
     const problem = `must be ${ENGINE_KINDS.join(", ")} or an object with an open method`;
-    throw new SettingsError("storage.engine", undefined, problem, hint);
+    throw new SettingsError("storage.engine", undefined, problem, remedy);
   }
   if (typeof name !== "string" || !CUSTOM_ENGINE_NAME.test(name)) {
     const problem = "must be 1 to 32 characters of a-z 0-9 -";
-    throw new SettingsError("storage.engine.name", name, problem, hint);
+    throw new SettingsError("storage.engine.name", name, problem, remedy);
   }
   return engine as StorageEngine;
 }

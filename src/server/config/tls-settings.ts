@@ -16,7 +16,7 @@ export interface TlsSettings extends TlsPolicy {
   readonly ca: string;
 }
 
-export const CERTS_HINT = "create certificates with gramme certs; see docs/reference/security.md";
+export const CERTS_REMEDY = "create certificates with gramme certs; see docs/reference/security.md";
 
 const PEM_FILE = text("the path of a PEM file, like /etc/gramme/n0.crt");
 
@@ -59,6 +59,6 @@ export function loadCredentials(
     return new Credentials(files, onReload);
   } catch (error) {
     if (!(error instanceof CredentialsError)) throw error;
-    throw new SettingsError(`tls.${error.field}`, error.path, error.problem, CERTS_HINT);
+    throw new SettingsError(`tls.${error.field}`, error.path, error.problem, CERTS_REMEDY);
   }
 }

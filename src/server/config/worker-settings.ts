@@ -29,8 +29,8 @@ export function settingsOfWorker(node: ResolvedSettings, worker: number): Resolv
 export function checkWorkers(process: ProcessSettings, node: ResolvedSettings): void {
   const { workers, http, grpc, redis } = process;
   if (workers === 1) return;
-  const reject = (problem: string, hint: string): never => {
-    throw new SettingsError("workers", workers, problem, hint);
+  const reject = (problem: string, remedy: string): never => {
+    throw new SettingsError("workers", workers, problem, remedy);
   };
   if (node.overlay !== undefined) {
     reject("cannot be combined with --kademlia", "remove one of them");
@@ -56,8 +56,9 @@ export function checkWorkers(process: ProcessSettings, node: ResolvedSettings): 
     for (let port = first; first > 0 && port < first + count; port++) {
       const other = flagOfPort.get(port);
       if (other !== undefined) {
-        const hint = "--listen and --redis-cluster use one port per worker; leave room after them";
-        reject(`--${other} and --${flag} both need port ${port}`, hint);
+        const remedy =
+          "--listen and --redis-cluster use one port per worker; leave room after them";
+        reject(`--${other} and --${flag} both need port ${port}`, remedy);
       }
       flagOfPort.set(port, flag);
     }

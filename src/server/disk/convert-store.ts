@@ -110,8 +110,8 @@ export async function convertStore(
 
 function sourceEngineOf({ path, identityFile }: DataDirectory): BuiltInEngineKind {
   if (identityFile.stored.kind === "newer") {
-    const hint = "run gramme convert from that release or a later one";
-    throw new DirectoryError(path, "its identity was written by a newer release", hint);
+    const remedy = "run gramme convert from that release or a later one";
+    throw new DirectoryError(path, "its identity was written by a newer release", remedy);
   }
   const [stored, other] = storedEngines(path);
   if (stored === undefined) {
@@ -214,8 +214,8 @@ function verifyCopy(
 ): void {
   const { engine, opened } = store;
   const reject = (problem: string): never => {
-    const hint = "the old rows are unchanged; check the disk, and run the command again";
-    throw new DirectoryError(path, `the copy is not correct: ${problem}`, hint);
+    const remedy = "the old rows are unchanged; check the disk, and run the command again";
+    throw new DirectoryError(path, `the copy is not correct: ${problem}`, remedy);
   };
   if (opened.findings !== "") reject(opened.findings);
   if (!isDeepStrictEqual(engine.stats(), copy.totals)) reject("it has other totals");

@@ -31,7 +31,7 @@ import { DescriptorCache } from "./descriptor-cache.ts";
 import {
   DirectoryError,
   systemErrorCode,
-  systemErrorHint,
+  systemErrorRemedy,
   isDiskFull,
   errorMessage,
 } from "./directory/directory-error.ts";
@@ -304,8 +304,8 @@ export class FileDisk implements Disk {
   /** The lock does not cover a new directory at the same path, which belongs to another store. */
   #checkPath(): void {
     if ((inodeOf(this.path) ?? this.#inode) === this.#inode) return;
-    const hint = "close a store before you delete or move its directory";
-    this.#problem ??= { problem: `${this.path} was replaced while it was in use: ${hint}` };
+    const remedy = "close a store before you delete or move its directory";
+    this.#problem ??= { problem: `${this.path} was replaced while it was in use: ${remedy}` };
   }
 
   #withDescriptor(file: FileState, then: () => void): void {
@@ -518,8 +518,8 @@ export class FileDisk implements Disk {
 
   /** Records a failure. All operations report the first one. */
   #fail(action: string, path: string, error: Error): DiskError {
-    const hint = systemErrorHint(error);
-    const problem = `could not ${action} ${path} (${errorMessage(error)}): ${hint}`;
+    const remedy = systemErrorRemedy(error);
+    const problem = `could not ${action} ${path} (${errorMessage(error)}): ${remedy}`;
     this.#problem ??= { problem };
     return this.#problem;
   }

@@ -327,8 +327,8 @@ export class NodeStorage {
   /** Writes and syncs of an open file succeed even after it is deleted, so only this notices it. */
   checkDirectory(): void {
     if (inodeOf(this.#enginePath) === this.#engineInode) return;
-    const hint = "close a store before you delete or move its directory";
-    this.#fail(`the files were deleted or replaced while they were in use: ${hint}`);
+    const remedy = "close a store before you delete or move its directory";
+    this.#fail(`the files were deleted or replaced while they were in use: ${remedy}`);
   }
 
   /**

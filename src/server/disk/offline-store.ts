@@ -70,8 +70,8 @@ export class OfflineStore {
     this.#batch.rows++;
     this.#batch.bytes += bytes;
     if (!this.engine.write([write], 0)) {
-      const hint = "free some disk space; for more keys than log can hold, use --engine rocksdb";
-      throw new DirectoryError(this.#path, "the engine has no space for more rows", hint);
+      const remedy = "free some disk space; for more keys than log can hold, use --engine rocksdb";
+      throw new DirectoryError(this.#path, "the engine has no space for more rows", remedy);
     }
     return this.#batch.rows >= BATCH.rows || this.#batch.bytes >= BATCH.bytes;
   }

@@ -106,10 +106,10 @@ async function openOrdered(
     const { cause } = (error ?? {}) as { readonly cause?: unknown };
     const detail =
       cause instanceof Error ? `${errorMessage(error)}: ${cause.message}` : errorMessage(error);
-    const hint =
+    const remedy =
       "check the free space and the permissions; if the files are corrupt, see " +
       "docs/how-to/recover-from-disk-loss.md";
-    throw new DirectoryError(path, `the engine cannot open it (${detail})`, hint, error);
+    throw new DirectoryError(path, `the engine cannot open it (${detail})`, remedy, error);
   });
   let scrub: OrderedScrub | undefined = undefined;
   let schedule: ScrubSchedule | undefined = undefined;

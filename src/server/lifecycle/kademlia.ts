@@ -35,8 +35,8 @@ export async function findNeighbors(context: StartupContext): Promise<readonly s
     context.onEvent({ kind: "neighbors-found", neighbors, queries: queried.length });
   } else if (overlay.lastFailure?.code === NO_OVERLAY) {
     const problem = `the node at ${overlay.lastFailure.address} was started without --kademlia`;
-    const hint = "start all nodes with --kademlia, or join that cluster with --join instead";
-    throw new SettingsError("seeds", settings.seeds, problem, hint);
+    const remedy = "start all nodes with --kademlia, or join that cluster with --join instead";
+    throw new SettingsError("seeds", settings.seeds, problem, remedy);
   }
   return closest.map(({ address }) => address);
 }

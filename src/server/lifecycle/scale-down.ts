@@ -60,8 +60,10 @@ export function planScaleDown(
   }
   const down = surplus.filter((id) => !isUp(id));
   if (down.length === 0) return { surplus, message: removing };
-  const hint = "if gramme layout shows that the change waits for them, scale up until it finishes";
-  return { surplus, message: `${removing}, without a handover from ${formatNames(down)}; ${hint}` };
+  const remedy =
+    "if gramme layout shows that the change waits for them, scale up until it finishes";
+  const message = `${removing}, without a handover from ${formatNames(down)}; ${remedy}`;
+  return { surplus, message };
 }
 
 function formatNames(ids: readonly NodeId[]): string {

@@ -18,7 +18,7 @@ export function watchWorkerCount(host: Host, settings: ResolvedSettings): void {
   host.onEvent((event) => {
     if (event.kind !== "members-updated") return;
     const error = mismatchOf(event.layout, host.id, settings);
-    if (error !== undefined) host.failed(`${error.message}; ${error.hint}`);
+    if (error !== undefined) host.failed(`${error.message}; ${error.remedy}`);
   });
 }
 
@@ -31,6 +31,6 @@ function mismatchOf(
   if (expected === workers) return undefined;
   const name = nodeName(id);
   const problem = `the cluster has ${name} as a member with --workers ${expected}`;
-  const hint = `use that number, or remove the node and add it as ${name}=HOST:PORT/${workers}`;
-  return new SettingsError("workers", workers, problem, hint);
+  const remedy = `use that number, or remove the node and add it as ${name}=HOST:PORT/${workers}`;
+  return new SettingsError("workers", workers, problem, remedy);
 }

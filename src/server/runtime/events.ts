@@ -148,7 +148,7 @@ export type ProcessEvent =
   | {
       readonly kind: "node-failed";
       readonly problem: string;
-      readonly hint: string;
+      readonly remedy: string;
       readonly stack?: string;
     };
 

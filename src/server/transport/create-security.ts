@@ -5,7 +5,7 @@ import type { ConnectionAuth, TransportSecurity } from "../../net/tcp/security.t
 import { identitiesOf, identityUri } from "../../net/tls/certificate-identity.ts";
 import { TlsSecurity } from "../../net/tls/tls-security.ts";
 import { SettingsError } from "../config/settings-error.ts";
-import { type TlsSettings, CERTS_HINT, loadCredentials } from "../config/tls-settings.ts";
+import { type TlsSettings, CERTS_REMEDY, loadCredentials } from "../config/tls-settings.ts";
 import type { NodeEvent } from "../runtime/events.ts";
 import { openTokenFile } from "../config/access-settings.ts";
 import type { ResolvedSettings } from "../config/node-settings.ts";
@@ -48,7 +48,7 @@ export function createSecurity(
       "tls.cert",
       cert,
       `the certificate ${found}, but this node is ${needed}`,
-      CERTS_HINT,
+      CERTS_REMEDY,
     );
   }
   return new TlsSecurity(credentials, rules);

@@ -347,9 +347,9 @@ export class TcpTransport
       return { code: UNREACHABLE, message: message.slice(0, REJECTION_MESSAGE_BYTES_MAX) };
     }
     if (!this.#relays.tryReserve(client.tokenName)) {
-      const advice = "close some, or raise limits.clientConnectionsMax";
+      const remedy = "close some, or raise limits.clientConnectionsMax";
       const limit = `its limit of ${this.#relays.size} relayed connections`;
-      return { code: "BUSY", message: `${this.id} has reached ${limit}; ${advice}` };
+      return { code: "BUSY", message: `${this.id} has reached ${limit}; ${remedy}` };
     }
     this.#relays.add(client.tokenName, client);
     return { ...address, lookup: this.memberLookup };

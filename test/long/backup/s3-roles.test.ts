@@ -115,7 +115,7 @@ test("S3 roles: a web identity is renewed with the current token file", async (t
 
 test("S3 roles: keys in the environment take precedence, and must be complete", async () => {
   process.env["AWS_ACCESS_KEY_ID"] = "key";
-  await assert.rejects(newStore().list(), { problem: "usage", hint: /AWS_SECRET_ACCESS_KEY/ });
+  await assert.rejects(newStore().list(), { problem: "usage", remedy: /AWS_SECRET_ACCESS_KEY/ });
   Object.assign(process.env, { AWS_SECRET_ACCESS_KEY: "secret", AWS_SESSION_TOKEN: "session" });
   assert.equal(await credentialsOf(newStore()), "key session");
   assert.equal(issuedCount, 0);
@@ -123,7 +123,7 @@ test("S3 roles: keys in the environment take precedence, and must be complete", 
 
 test("S3 roles: a missing or rejected role is a usage error", async () => {
   process.env["AWS_EC2_METADATA_DISABLED"] = "true";
-  await assert.rejects(newStore().list(), { problem: "usage", hint: /instance role/ });
+  await assert.rejects(newStore().list(), { problem: "usage", remedy: /instance role/ });
   useWebIdentity("revoked");
   await assert.rejects(newStore().list(), { problem: "usage", message: /Not authorized$/ });
 });

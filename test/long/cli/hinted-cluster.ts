@@ -70,7 +70,7 @@ export async function kill(dev: Dev, id: string): Promise<void> {
 }
 
 export async function startAgain(dev: Dev, id: string): Promise<RunningProcess> {
-  const hint = new RegExp(`^ +node .* (start --id ${id} .*)$`, "m");
-  await until("dev prints the restart command", () => hint.test(dev.running.stderr));
-  return RunningProcess.start(hint.exec(dev.running.stderr)![1]!.split(" "));
+  const restart = new RegExp(`^ +node .* (start --id ${id} .*)$`, "m");
+  await until("dev prints the restart command", () => restart.test(dev.running.stderr));
+  return RunningProcess.start(restart.exec(dev.running.stderr)![1]!.split(" "));
 }

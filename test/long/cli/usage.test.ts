@@ -122,7 +122,7 @@ test("cli: an unreachable cluster exits with 3, also with --json", async () => {
   const result = await gramme([...args, "--json"]);
   const { error } = JSON.parse(result.stdout) as { error: Record<string, unknown> };
   assert.equal(result.code, 3);
-  const fields = ["code", "message", "retryable", "hint", "needed", "got", "retryAfterMs"];
+  const fields = ["code", "message", "retryable", "remedy", "needed", "got", "retryAfterMs"];
   assert.deepEqual(Object.keys(error), fields);
   assert.equal(error["code"], "UNAVAILABLE");
   assert.equal(error["retryable"], true);

@@ -43,8 +43,8 @@ export function testChart(
     await withLoad(namespace, image, false, async (load) => {
       const dns = `DNS caching: ${await load.describeDns()}`;
       console.log(dns);
-      const hint = "enable it, or pass --allow-uncached-dns";
-      assert.ok(allowUncachedDns || dns.startsWith("DNS caching: on"), `${dns}; ${hint}`);
+      const remedy = "enable it, or pass --allow-uncached-dns";
+      assert.ok(allowUncachedDns || dns.startsWith("DNS caching: on"), `${dns}; ${remedy}`);
       await step("find no duplicate id in the logs", () => checkNoDuplicateId(namespace));
       await step("helm test", () => namespace.helm("test", "gramme"));
       await step("reject a client without a token", () => checkTokenIsRequired(namespace));

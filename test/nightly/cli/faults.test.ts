@@ -108,9 +108,9 @@ test("cli: the command that dev prints restarts a killed node", async () => {
   try {
     await dev.json(["put", "key", "value", ...LONG_TIMEOUT]);
     await dev.killNode("n2");
-    const hint = /^ +node .* (start --id n2 .*)$/m;
-    await until("dev prints the restart command", () => hint.test(dev.running.stderr));
-    const args = hint.exec(dev.running.stderr)![1]!.split(" ");
+    const restart = /^ +node .* (start --id n2 .*)$/m;
+    await until("dev prints the restart command", () => restart.test(dev.running.stderr));
+    const args = restart.exec(dev.running.stderr)![1]!.split(" ");
     const again = await RunningProcess.start(args);
     try {
       assert.match(again.readyLine, /^n2 is ready at /);

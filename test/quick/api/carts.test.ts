@@ -46,7 +46,7 @@ test("a handle with a resolver refuses each put without a context, and names upd
   for (const call of calls) {
     // The handle must not remember the context of this read.
     assert.deepEqual(await carts.get("{ada}:cart"), ["tea", "ink"]);
-    await assert.rejects(call, { code: "INVALID_ARGUMENT", hint: /^Use update / }, String(call));
+    await assert.rejects(call, { code: "INVALID_ARGUMENT", remedy: /^Use update / }, String(call));
   }
   assert.deepEqual(await carts.keys().toArray(), ["{ada}:cart"]);
 });

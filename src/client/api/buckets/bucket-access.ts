@@ -315,9 +315,9 @@ export class BucketAccess<V> {
     const problem =
       `bucket ${this.name} has a resolver, so a put without a context ` +
       "would add a sibling and replace nothing";
-    const hint =
+    const remedy =
       "Use update to change the value, or pass the context of getSiblings or asSibling: true";
-    throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+    throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
   }
 
   /**
@@ -353,7 +353,7 @@ export function unexpectedOutcome(done: SuccessOutcome): never {
 }
 
 function scanUnsupported(): GrammeError {
-  const hint = "Use a store from open() or connect() for scans, indexes and change feeds";
+  const remedy = "Use a store from open() or connect() for scans, indexes and change feeds";
   const problem = "a Kademlia client or a simulated store cannot list or watch keys";
-  return new GrammeError("INVALID_ARGUMENT", problem, { hint });
+  return new GrammeError("INVALID_ARGUMENT", problem, { remedy });
 }

@@ -139,8 +139,8 @@ export class BucketOpener {
       const access = this.#open(group, name, codec, {});
       if (access.kind === "dynamo") throw kindMismatch(name, "a queue");
       if (name.startsWith(CONSUMER_QUEUE_PREFIX)) {
-        const hint = "Choose another name, or call consumerQueue on the consumed bucket";
-        throw invalid(`only the queue of a consumer can have a name like ${name}`, hint);
+        const remedy = "Choose another name, or call consumerQueue on the consumed bucket";
+        throw invalid(`only the queue of a consumer can have a name like ${name}`, remedy);
       }
       checkNames("a queue", options, new Set(["ordered"]));
       const { ordered = false } = options;
@@ -213,6 +213,6 @@ function statedSettings(
   return stated;
 }
 
-function invalid(problem: string, hint: string): GrammeError {
-  return new GrammeError("INVALID_ARGUMENT", problem, { hint });
+function invalid(problem: string, remedy: string): GrammeError {
+  return new GrammeError("INVALID_ARGUMENT", problem, { remedy });
 }

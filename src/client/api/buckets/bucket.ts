@@ -258,8 +258,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     if (scope.isClosed) throw closed();
     if (scope.catalogue === undefined) {
       const problem = "a Kademlia client or a simulated store cannot change bucket settings";
-      const hint = "Use a store from open() or connect()";
-      throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+      const remedy = "Use a store from open() or connect()";
+      throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
     }
     const { catalogue, client } = scope;
     const apply = (each: BucketSettingsChange): Promise<BucketSettings> =>
@@ -717,8 +717,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     if (all === true ? checked.prefix !== undefined : all !== undefined || !hasPrefix) {
       const problem =
         "clear needs either a prefix that is not empty or all: true; nothing was deleted";
-      const hint = "To delete every key of the bucket, pass only { all: true }";
-      throw new GrammeError("INVALID_ARGUMENT", problem, { hint });
+      const remedy = "To delete every key of the bucket, pass only { all: true }";
+      throw new GrammeError("INVALID_ARGUMENT", problem, { remedy });
     }
     return this.#audited("clear", hasPrefix, () => this.#clear(checked));
   }
@@ -815,7 +815,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     }
     if (cursor !== undefined && consumer !== undefined) {
       throw new GrammeError("INVALID_ARGUMENT", "a named consumer has its own cursor", {
-        hint: "Pass either cursor or consumer",
+        remedy: "Pass either cursor or consumer",
       });
     }
     const named = consumer === undefined ? undefined : consumerOf(this.#access, consumer);

@@ -186,19 +186,19 @@ function otherKind(bucket: string, stated: StatedSettings): GrammeError {
   const command = commandFor(bucket, stated);
   if (stated.kind === "dynamo") {
     const problem = `bucket ${bucket} is linearizable, but was opened as a Dynamo bucket`;
-    const hint = `Open it without options, or run ${command}`;
-    return new GrammeError("KIND_MISMATCH", problem, { hint });
+    const remedy = `Open it without options, or run ${command}`;
+    return new GrammeError("KIND_MISMATCH", problem, { remedy });
   }
   const problem = `bucket ${bucket} is a Dynamo bucket, but was opened as a linearizable one`;
-  const hint = `Open it with the option conflicts or merge, or run ${command}`;
-  return new GrammeError("KIND_MISMATCH", problem, { hint });
+  const remedy = `Open it with the option conflicts or merge, or run ${command}`;
+  return new GrammeError("KIND_MISMATCH", problem, { remedy });
 }
 
 function refused(bucket: string, stated: StatedSettings, cause: GrammeError): GrammeError {
-  const { code, message, hint, retryable } = cause;
-  const reason = message.slice(`${code}: `.length, hint === "" ? -1 : -`. ${hint}.`.length);
+  const { code, message, remedy, retryable } = cause;
+  const reason = message.slice(`${code}: `.length, remedy === "" ? -1 : -`. ${remedy}.`.length);
   const problem = `bucket ${bucket} could not be declared: ${reason}`;
-  const details = { retryable, cause, hint: `Run ${commandFor(bucket, stated)}` };
+  const details = { retryable, cause, remedy: `Run ${commandFor(bucket, stated)}` };
   // The call itself was never sent, so its outcome is known.
   return new GrammeError(retryable ? "UNAVAILABLE" : code, problem, details);
 }

@@ -81,7 +81,7 @@ export function pageRangeOf(selector: Selector, dataType: DataType | undefined):
   const rest = decodeCursor(cursor);
   if (rest !== undefined && continues(rest, first)) return { ...rest, limit };
   throw new GrammeError("INVALID_ARGUMENT", "the cursor does not belong to this selection", {
-    hint: "Pass the unmodified cursor of the previous page, with the same reverse, min and max",
+    remedy: "Pass the unmodified cursor of the previous page, with the same reverse, min and max",
   });
 }
 

@@ -79,15 +79,16 @@ export function changeCodec(bucket: string, codec: Codec<unknown>): Codec<unknow
     const stored = JSON.parse(textOf(bytes)) as StoredChange;
     if (stored.kind === "gap") {
       const problem = `the journal of ${bucket} lost changes before the consumer could read them`;
-      const hint = "Read the keys that you depend on again, and cancel this dead letter";
-      throw new GrammeError("CODEC_FAILED", problem, { hint });
+      const remedy = "Read the keys that you depend on again, and cancel this dead letter";
+      throw new GrammeError("CODEC_FAILED", problem, { remedy });
     }
     const isTuple = Array.isArray(stored.key);
     const parts = tupleFromJson(isTuple ? stored.key : [stored.key]);
     const key = toFullKey(bucket, isTuple ? parts : (parts[0] as string | Uint8Array));
     if (stored.kind === "too-large") {
-      const hint = "Read its key, and cancel this dead letter";
-      throw new GrammeError("VALUE_TOO_LARGE", "the change is too large for a job", { hint, key });
+      const remedy = "Read its key, and cancel this dead letter";
+      const problem = "the change is too large for a job";
+      throw new GrammeError("VALUE_TOO_LARGE", problem, { remedy, key });
     }
     const encoded = {
       ...stored,

@@ -44,8 +44,8 @@ export async function existingQueue(bucket: BucketAccess<unknown>, name: string)
   const { rows } = bucket.journals();
   await bucket.scope.backend.refreshLayout?.();
   if (isQueue(rows.layout().catalogue.get(name))) return new Queue(accessOf(bucket, name), true);
-  const hint = "Check the name of the consumer. Its first call of consume creates the queue";
-  throw new GrammeError("INVALID_ARGUMENT", `there is no queue ${name}`, { hint });
+  const remedy = "Check the name of the consumer. Its first call of consume creates the queue";
+  throw new GrammeError("INVALID_ARGUMENT", `there is no queue ${name}`, { remedy });
 }
 
 function accessOf({ scope, name, codec }: BucketAccess<unknown>, queue: string) {
@@ -176,8 +176,8 @@ export class Consumption {
         const problem =
           `consumer ${consumer.name} has changes from when ${bucket.name} was a Dynamo bucket, ` +
           "which a handler could get twice";
-        const hint = "Read them with changes(), or remove the consumer and start with a snapshot";
-        throw new GrammeError("KIND_MISMATCH", problem, { hint });
+        const remedy = "Read them with changes(), or remove the consumer and start with a snapshot";
+        throw new GrammeError("KIND_MISMATCH", problem, { remedy });
       }
       fed.push({ encoded, isSnapshot, position });
     }

@@ -142,12 +142,12 @@ function keyCountOf(found: readonly Holders[]): number {
 function violation(name: string, found: readonly Holders[], isComplete: boolean): GrammeError {
   const count = `${isComplete ? "" : "at least "}${keyCountOf(found)}`;
   const problem = `index ${name} cannot be unique, because ${count} keys have duplicate values`;
-  const hint =
+  const remedy =
     "Change or delete the duplicates, and repeat the call. The error's field duplicates lists " +
     "them, and so does gramme index add";
   const duplicates = found.map(({ values, keys }) => {
     return { values, keys: [...keys].sort().map((key) => toUserKey(key)) };
   });
   const [key] = found[0]!.keys;
-  return new GrammeError("UNIQUE_VIOLATION", problem, { key: key!, hint, duplicates });
+  return new GrammeError("UNIQUE_VIOLATION", problem, { key: key!, remedy, duplicates });
 }

@@ -265,23 +265,24 @@ function definitionOf<V>(
     return indexes[name]!;
   }
   const names = Object.keys(indexes).join(", ");
-  const hint = names === "" ? "Add it to the bucket's setting indexes" : `Use one of ${names}`;
-  throw invalid(`bucket ${bucket} has no index ${name}`, hint);
+  const remedy = names === "" ? "Add it to the bucket's setting indexes" : `Use one of ${names}`;
+  throw invalid(`bucket ${bucket} has no index ${name}`, remedy);
 }
 
 function entryOf(option: string, values: unknown, paths: readonly string[]): string {
   if (!Array.isArray(values) || values.length === 0 || values.length > paths.length) {
-    const hint = `Pass an array with a value for each of the first paths: ${paths.join(", ")}`;
+    const remedy = `Pass an array with a value for each of the first paths: ${paths.join(", ")}`;
     const count = paths.length === 1 ? "one value" : `1 to ${paths.length} values`;
-    throw invalid(`${option} must be an array of ${count}`, hint);
+    throw invalid(`${option} must be an array of ${count}`, remedy);
   }
   return encodeEntry(
     Array.from(values, (value: unknown, at) => {
       const isJson = value === null || typeof value === "string" || typeof value === "boolean";
       if (isJson || (typeof value === "number" && Number.isFinite(value))) return value;
       if (value instanceof Date && !Number.isNaN(value.getTime())) return value.toISOString();
-      const hint = "Pass a string, a finite number, a boolean, a Date, or null for a missing field";
-      throw invalid(`value ${at + 1} of ${option} cannot be in an index`, hint);
+      const remedy =
+        "Pass a string, a finite number, a boolean, a Date, or null for a missing field";
+      throw invalid(`value ${at + 1} of ${option} cannot be in an index`, remedy);
     }),
   );
 }
@@ -315,8 +316,8 @@ function parseCursor(cursor: unknown, selection: IndexSelection): string {
   const position = Buffer.from(String(cursor), "base64url").toString("latin1");
   const isUnmodified = formatIndexCursor(position) === cursor;
   if (isUnmodified && IndexPage.selects(selection, position)) return position;
-  const hint = "Pass the unmodified cursor of a range with the same selection, or omit it";
-  throw invalid("cursor is not a cursor of this range", hint);
+  const remedy = "Pass the unmodified cursor of a range with the same selection, or omit it";
+  throw invalid("cursor is not a cursor of this range", remedy);
 }
 
 function notReady(name: string, { progress }: IndexPage): GrammeError {
@@ -326,12 +327,12 @@ function notReady(name: string, { progress }: IndexPage): GrammeError {
 
 function noQuorum(name: string): GrammeError {
   const problem = `too few replicas of some partition can serve index ${name}`;
-  const hint =
+  const remedy =
     "Retry, and run gramme status for the cause. If the cluster is healthy, too many values " +
     "exceed the limits of an index (see docs/how-to/query-by-index.md)";
-  return new GrammeError("QUORUM_NOT_MET", problem, { retryable: true, hint });
+  return new GrammeError("QUORUM_NOT_MET", problem, { retryable: true, remedy });
 }
 
-function invalid(problem: string, hint: string): GrammeError {
-  return new GrammeError("INVALID_ARGUMENT", problem, { hint });
+function invalid(problem: string, remedy: string): GrammeError {
+  return new GrammeError("INVALID_ARGUMENT", problem, { remedy });
 }

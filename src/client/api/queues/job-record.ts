@@ -103,8 +103,9 @@ export function payloadOf(encoded: Uint8Array, key: Key): Payload {
   const got = encoded.length;
   if (got > VALUE_BYTES_MAX) {
     const problem = `the value of a job has at most ${VALUE_BYTES_MAX} bytes, got ${got}`;
-    const hint = "Store the data in a bucket, and enqueue its key";
-    throw new GrammeError("VALUE_TOO_LARGE", problem, { hint, key, needed: VALUE_BYTES_MAX, got });
+    const remedy = "Store the data in a bucket, and enqueue its key";
+    const details = { remedy, key, needed: VALUE_BYTES_MAX, got };
+    throw new GrammeError("VALUE_TOO_LARGE", problem, details);
   }
   let containers = 0;
   for (let at = 0; at < got; at++) if ((encoded[at]! | 0x20) === OPENING_BRACE) containers++;

@@ -141,7 +141,7 @@ export class JobStore {
       await backend.refreshLayout?.();
       if (this.isDeclared) return;
       const problem = `bucket ${access.name} has keys, so it cannot become a queue`;
-      throw new GrammeError("KIND_MISMATCH", problem, { hint: "Give the queue another name" });
+      throw new GrammeError("KIND_MISMATCH", problem, { remedy: "Give the queue another name" });
     }
     await catalogue!.change(access.name, { indexes: QUEUE_INDEXES });
     await backend.refreshLayout?.();

@@ -109,8 +109,8 @@ export class RunningJob {
     const { jobs, settings } = this.#context;
     const cancelTimeout = jobs.clock.after(settings.timeoutMs, () => {
       const problem = `the attempt has taken longer than ${settings.timeoutMs} ms`;
-      const hint = "Raise the option timeoutMs of work, or split the job";
-      this.#end({ kind: "failed", error: new GrammeError("TIMED_OUT", problem, { hint }) }, true);
+      const remedy = "Raise the option timeoutMs of work, or split the job";
+      this.#end({ kind: "failed", error: new GrammeError("TIMED_OUT", problem, { remedy }) }, true);
     });
     const { record } = this.#held!;
     this.#startLeaseTimers();
@@ -359,6 +359,6 @@ export class RunningJob {
 
 function leaseLost(key: Key): GrammeError {
   const problem = "the worker has lost the lease of the job, or the job was canceled";
-  const hint = "Raise the option leaseMs of work if the event loop blocks";
-  return new GrammeError("CONFLICT", problem, { hint, key });
+  const remedy = "Raise the option leaseMs of work if the event loop blocks";
+  return new GrammeError("CONFLICT", problem, { remedy, key });
 }

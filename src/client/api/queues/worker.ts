@@ -403,7 +403,7 @@ export class Worker implements JobContext {
     if (state === "scheduled" && isValid) return this.#enqueueOccurrence(job);
     const problem = "the lease has expired, because the worker has ended, paused or been cut off";
     const error = isValid
-      ? new GrammeError("TIMED_OUT", problem, { hint: "", key })
+      ? new GrammeError("TIMED_OUT", problem, { remedy: "", key })
       : new GrammeError("INVALID_ARGUMENT", "the field at of a job must be a number", { key });
     const expired = { key, record: { ...record, expiries: (record.expiries ?? 0) + 1 } };
     const { type, items } = afterFailure(this, expired, error, isValid);

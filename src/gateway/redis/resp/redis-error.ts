@@ -59,8 +59,8 @@ export function toErrorReply(error: unknown): ErrorReply {
 }
 
 /** Returns the detail of a failure, without the text that `toGrammeError` has put around it. */
-function detailOf({ message, hint }: GrammeError): string {
-  const end = hint === "" ? "." : `. ${hint}.`;
+function detailOf({ message, remedy }: GrammeError): string {
+  const end = remedy === "" ? "." : `. ${remedy}.`;
   return message.slice(0, -end.length).replace(/^\w+: \S+ failed, /, "");
 }
 

@@ -116,7 +116,7 @@ test("data directory: cannot be opened twice, and can be reopened after a failed
 
 test("data directory: a failed write advises freeing space only if the disk is full", async () => {
   const full = awaitDiskWrite("data", "the layout", (done) => done("full"));
-  await assert.rejects(full, { hint: /free some disk space/ });
+  await assert.rejects(full, { remedy: /free some disk space/ });
   const broken = awaitDiskWrite("data", "the layout", (done) => done({ problem: "EIO" }));
-  await assert.rejects(broken, { message: /EIO/, hint: /check the disk/ });
+  await assert.rejects(broken, { message: /EIO/, remedy: /check the disk/ });
 });

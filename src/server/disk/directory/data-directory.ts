@@ -81,8 +81,8 @@ export async function awaitDiskWrite(
     throw new DirectoryError(path, problem, "free some disk space");
   }
   // The disk reports its first failure, which may be that of another file.
-  const hint = "check the disk, the file system and the permissions of the directory";
-  throw new DirectoryError(path, result.problem, hint);
+  const remedy = "check the disk, the file system and the permissions of the directory";
+  throw new DirectoryError(path, result.problem, remedy);
 }
 
 /** Whether a node has ever started in the directory. */

@@ -6,16 +6,16 @@
 export class DirectoryError extends Error {
   override readonly name: string = "DirectoryError";
   readonly path: string;
-  /** The message without the hint. */
+  /** The message without the remedy. */
   readonly summary: string;
-  readonly hint: string;
+  readonly remedy: string;
 
-  constructor(path: string, problem: string, hint: string, cause?: unknown) {
+  constructor(path: string, problem: string, remedy: string, cause?: unknown) {
     const summary = `data directory ${path}: ${problem}`;
-    super(`${summary}; ${hint}`, cause === undefined ? {} : { cause });
+    super(`${summary}; ${remedy}`, cause === undefined ? {} : { cause });
     this.summary = summary;
     this.path = path;
-    this.hint = hint;
+    this.remedy = remedy;
   }
 
   /** Wraps a system error. Any other error is a bug and is rethrown. */
@@ -23,18 +23,18 @@ export class DirectoryError extends Error {
     const code = systemErrorCode(error);
     if (code === undefined) throw error;
     if (code === "ENOTDIR" || code === "EEXIST") {
-      const hint = "specify a directory, or a path where one can be created";
+      const remedy = "specify a directory, or a path where one can be created";
       return new DirectoryError(
         path,
         "it is not a directory, or one of its parents is a file",
-        hint,
+        remedy,
         error,
       );
     }
     return new DirectoryError(
       path,
       `could not ${action} (${errorMessage(error)})`,
-      systemErrorHint(error),
+      systemErrorRemedy(error),
       error,
     );
   }
@@ -57,12 +57,12 @@ export class DirectoryLockedError extends DirectoryError {
 }
 
 const USER = process.getuid === undefined ? "" : ` (ID ${process.getuid()})`;
-const PERMISSION_HINT = `give the user of this process${USER} read and write permission`;
+const PERMISSION_REMEDY = `give the user of this process${USER} read and write permission`;
 
 /** Remedies for the operator, by system error code. */
-const HINTS: ReadonlyMap<string, string> = new Map([
-  ["EACCES", PERMISSION_HINT],
-  ["EPERM", PERMISSION_HINT],
+const REMEDIES: ReadonlyMap<string, string> = new Map([
+  ["EACCES", PERMISSION_REMEDY],
+  ["EPERM", PERMISSION_REMEDY],
   ["EROFS", "the file system is read-only: check the system log, then remount it read-write"],
   ["EMFILE", "raise the open file limit of this process (ulimit -n)"],
   ["ENFILE", "the system is out of file descriptors: raise the system-wide limit"],
@@ -71,7 +71,7 @@ const HINTS: ReadonlyMap<string, string> = new Map([
   ["EFBIG", "raise the file size limit (ulimit -f)"],
   ["ENOENT", "the file was deleted: check whether another process modifies this directory"],
 ]);
-const HINT_DEFAULT = "check the device and the system log before restarting the node";
+const REMEDY_DEFAULT = "check the device and the system log before restarting the node";
 
 export function systemErrorCode(error: unknown): string | undefined {
   if (!(error instanceof Error) || !("code" in error)) return undefined;
@@ -82,8 +82,8 @@ export function errorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-export function systemErrorHint(error: unknown): string {
-  return HINTS.get(systemErrorCode(error) ?? "") ?? HINT_DEFAULT;
+export function systemErrorRemedy(error: unknown): string {
+  return REMEDIES.get(systemErrorCode(error) ?? "") ?? REMEDY_DEFAULT;
 }
 
 /** Returns whether the device is out of space or the user's quota is exceeded. */

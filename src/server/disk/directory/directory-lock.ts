@@ -132,8 +132,8 @@ async function publishSocket(directory: string, name: string): Promise<Directory
   } catch (error) {
     if (!NO_SOCKETS.has(systemErrorCode(error) ?? "")) throw error;
     const problem = `could not create the Unix socket that locks it (${errorMessage(error)})`;
-    const hint = "use a local file system that supports sockets, such as ext4 or XFS";
-    throw new DirectoryError(directory, problem, hint, error);
+    const remedy = "use a local file system that supports sockets, such as ext4 or XFS";
+    throw new DirectoryError(directory, problem, remedy, error);
   }
   // A failed accept does not affect the lock.
   server.on("error", () => {});

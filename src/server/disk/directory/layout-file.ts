@@ -40,8 +40,8 @@ export async function verifyLayoutFile(
   if (!matchesIdentity(identityFile.stored, stored, line)) {
     const storedText = stored === "" ? "(unreadable)" : stored;
     const problem = `its layout is "${storedText}", but the settings specify "${line}"`;
-    const hint = "restore the original settings, or use another directory";
-    return new DirectoryError(path, problem, hint);
+    const remedy = "restore the original settings, or use another directory";
+    return new DirectoryError(path, problem, remedy);
   }
   await awaitDiskWrite(path, "the layout", (done) => disk.remove(FILE, 0, done));
   await awaitDiskWrite(path, "the layout", (done) =>

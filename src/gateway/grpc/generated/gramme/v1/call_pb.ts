@@ -12,7 +12,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file gramme/v1/call.proto.
  */
 export const file_gramme_v1_call: GenFile = /*@__PURE__*/
-  fileDesc("ChRncmFtbWUvdjEvY2FsbC5wcm90bxIJZ3JhbW1lLnYxIvQBCg5SZXF1ZXN0T3B0aW9ucxIlCgtjb25zaXN0ZW5jeRgCIAEoDjIQLmdyYW1tZS52MS5MZXZlbBIiCgFyGAMgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIjCgJwchgEIAEoCzIXLmdyYW1tZS52MS5SZXBsaWNhQ291bnQSIgoBdxgFIAEoCzIXLmdyYW1tZS52MS5SZXBsaWNhQ291bnQSIwoCcHcYBiABKAsyFy5ncmFtbWUudjEuUmVwbGljYUNvdW50Eg8KB3Nlc3Npb24YByABKAgSEgoKdGltZW91dF9tcxgIIAEoDUoECAEQAiJKCgxSZXBsaWNhQ291bnQSDwoFY291bnQYASABKA1IABIhCgVsZXZlbBgCIAEoDjIQLmdyYW1tZS52MS5MZXZlbEgAQgYKBGtpbmQigQEKB1JlY2VpcHQSEwoLY29vcmRpbmF0b3IYASABKAkSDQoFZXBvY2gYAiABKA0SDgoGbmVlZGVkGAMgASgNEhAKCGFuc3dlcmVkGAQgASgNEg4KBnN0b3JlZBgFIAEoDRIOCgZoaW50ZWQYBiABKA0SEAoIc2libGluZ3MYByABKA0ijwEKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEgwKBGhpbnQYAyABKAkSEQoJcmV0cnlhYmxlGAQgASgIEg4KBm5lZWRlZBgFIAEoDRILCgNnb3QYBiABKA0SFgoOcmV0cnlfYWZ0ZXJfbXMYByABKA0SDwoHdmVyc2lvbhgIIAEoCSqSAQoFTGV2ZWwSFQoRTEVWRUxfVU5TUEVDSUZJRUQQABINCglMRVZFTF9PTkUQARIQCgxMRVZFTF9RVU9SVU0QAhINCglMRVZFTF9BTEwQAxITCg9MRVZFTF9MT0NBTF9PTkUQBBIWChJMRVZFTF9MT0NBTF9RVU9SVU0QBRIVChFMRVZFTF9FQUNIX1FVT1JVTRAGYgZwcm90bzM");
+  fileDesc("ChRncmFtbWUvdjEvY2FsbC5wcm90bxIJZ3JhbW1lLnYxIvQBCg5SZXF1ZXN0T3B0aW9ucxIlCgtjb25zaXN0ZW5jeRgCIAEoDjIQLmdyYW1tZS52MS5MZXZlbBIiCgFyGAMgASgLMhcuZ3JhbW1lLnYxLlJlcGxpY2FDb3VudBIjCgJwchgEIAEoCzIXLmdyYW1tZS52MS5SZXBsaWNhQ291bnQSIgoBdxgFIAEoCzIXLmdyYW1tZS52MS5SZXBsaWNhQ291bnQSIwoCcHcYBiABKAsyFy5ncmFtbWUudjEuUmVwbGljYUNvdW50Eg8KB3Nlc3Npb24YByABKAgSEgoKdGltZW91dF9tcxgIIAEoDUoECAEQAiJKCgxSZXBsaWNhQ291bnQSDwoFY291bnQYASABKA1IABIhCgVsZXZlbBgCIAEoDjIQLmdyYW1tZS52MS5MZXZlbEgAQgYKBGtpbmQigQEKB1JlY2VpcHQSEwoLY29vcmRpbmF0b3IYASABKAkSDQoFZXBvY2gYAiABKA0SDgoGbmVlZGVkGAMgASgNEhAKCGFuc3dlcmVkGAQgASgNEg4KBnN0b3JlZBgFIAEoDRIOCgZoaW50ZWQYBiABKA0SEAoIc2libGluZ3MYByABKA0ikQEKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg4KBnJlbWVkeRgDIAEoCRIRCglyZXRyeWFibGUYBCABKAgSDgoGbmVlZGVkGAUgASgNEgsKA2dvdBgGIAEoDRIWCg5yZXRyeV9hZnRlcl9tcxgHIAEoDRIPCgd2ZXJzaW9uGAggASgJKpIBCgVMZXZlbBIVChFMRVZFTF9VTlNQRUNJRklFRBAAEg0KCUxFVkVMX09ORRABEhAKDExFVkVMX1FVT1JVTRACEg0KCUxFVkVMX0FMTBADEhMKD0xFVkVMX0xPQ0FMX09ORRAEEhYKEkxFVkVMX0xPQ0FMX1FVT1JVTRAFEhUKEUxFVkVMX0VBQ0hfUVVPUlVNEAZiBnByb3RvMw");
 
 /**
  * Per-call options. All fields are optional. A linearizable bucket takes only timeout_ms, and
@@ -178,16 +178,16 @@ export type Failure = Message<"gramme.v1.Failure"> & {
   code: string;
 
   /**
-   * A description of the error (message) and the suggested next step (hint).
+   * A description of the error (message) and the suggested next step (remedy).
    *
    * @generated from field: string message = 2;
    */
   message: string;
 
   /**
-   * @generated from field: string hint = 3;
+   * @generated from field: string remedy = 3;
    */
-  hint: string;
+  remedy: string;
 
   /**
    * Whether it is safe to send the same call again.
