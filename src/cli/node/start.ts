@@ -278,7 +278,7 @@ async function reportReadiness(node: RunningNode, log: NodeLog, stop: AbortSigna
   const { host, readiness, address } = node;
   let reported = "";
   const timer = setInterval(() => {
-    const { completed, rows } = host.node.layouts.refillReport();
+    const { completed, rows } = host.subsystems.layouts.refillReport();
     const reason = readiness.reasons.join("; ");
     const event = { kind: "not-ready", reason, refilled: completed + rows } as const;
     if (reason !== "" && JSON.stringify(event) !== reported) log.onEvent(event);

@@ -55,7 +55,7 @@ export interface ReplicaHandlerDeps {
   readonly isRefilling: (partition: number) => boolean;
   readonly hasUnmarkedChunks: (partition: number, key: Key) => boolean;
   /** Called when a peer turns out to have a newer layout. */
-  readonly onNewerEpoch: (peer: NodeId, epoch: number) => void;
+  readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
   /** Whether a request has timed out, given the time that it had left when it was sent. */
   readonly hasExpired: (remainingMs: number) => boolean;
   /** Whether messages from this GC epoch are no longer accepted. If so, the sender is notified. */
@@ -272,10 +272,10 @@ export class ReplicaHandler {
 
   /** Buffers a message that refers to a newer layout, and requests that layout from the sender. */
   #bufferIfEarly(from: NodeId, partition: number, message: PartitionMessage): boolean {
-    const { layout, onNewerEpoch, now } = this.#deps;
+    const { layout, onPeerEpoch, now } = this.#deps;
     if (message.epoch <= layout().epochOf(partition)) return false;
     this.#early.add(now(), from, message);
-    onNewerEpoch(from, message.epoch);
+    onPeerEpoch(now(), from, message.epoch);
     return true;
   }
 

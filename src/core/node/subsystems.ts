@@ -1,9 +1,12 @@
 /**
  * Constructs the subsystems of a node and connects them, because they do not import each other.
- * `Node` adds the inputs. A host reads reports directly from the public subsystems.
+ *
+ * The constructor lists them in order, and passes each one the earlier subsystems that it holds.
+ * The functions below it follow the same order. They add the calls to other subsystems as closures,
+ * because these may lead to a subsystem that is constructed later.
  */
+import { BackgroundScheduler } from "../base/background-scheduler.ts";
 import { DeadlineWheel } from "../base/deadlines.ts";
-import type { CausalContext } from "../model/causality/context.ts";
 import type { Instant } from "../base/instant.ts";
 import { WallTime } from "../base/wall-time.ts";
 import { ClockAgreement } from "../cluster/clocks/clock-agreement.ts";
@@ -11,199 +14,197 @@ import { Membership } from "../cluster/membership/membership.ts";
 import { membershipEnvelope } from "../cluster/membership/messages.ts";
 import { Reachability } from "../cluster/membership/reachability.ts";
 import { ClusterLayout } from "../cluster/rebalance/cluster-layout.ts";
+import type { ReplacementEnv } from "../cluster/rebalance/replacement/replacer.ts";
 import { BARRIER_WRITE } from "../cluster/rebalance/system-rows.ts";
-import { bucketOf, type Key } from "../model/keys/key.ts";
-import { replacedMembers } from "../cluster/rebalance/replacement/replacement-decision.ts";
-import { copysetsOf, neededMembers } from "../model/ring/copysets.ts";
-import type { Layout } from "../model/ring/layout.ts";
-import type { NodeId } from "../model/node-id.ts";
-import { Completions } from "../protocol/completions.ts";
-import type { Effects } from "../protocol/effects.ts";
-import type { DropReason } from "../protocol/events.ts";
-import { conflictAck, rejected, writeAck } from "../protocol/messages.ts";
-import { type PartitionRoot, partitionRoot } from "../commit-log/partition-root.ts";
+import { callOf } from "../commands/command.ts";
+import { CHECK_MARKER } from "../commands/keys.ts";
+import { CommitLogs } from "../commit-log/commit-logs.ts";
+import { partitionRoot } from "../commit-log/partition-root.ts";
 import { PendingRows } from "../commit-log/pending-rows.ts";
-import type { Subsystem } from "../protocol/subsystem.ts";
-import { BackgroundScheduler } from "../base/background-scheduler.ts";
-import { LoadMonitor } from "../routing/load/load-monitor.ts";
-import { SlowNodes } from "../routing/load/slow-nodes.ts";
-import { hasOtherRecord } from "../storage/row-index.ts";
-import type { AntiEntropy } from "../repair/anti-entropy/anti-entropy.ts";
-import type { Collections } from "../replica/collections/collections.ts";
 import { ReplyStore } from "../commit-log/reply-store.ts";
-import { Coordinator } from "../routing/coordinator.ts";
 import { Handoff } from "../dynamo/handoff/handoff.ts";
 import { JournalSubsystem } from "../journal/subsystem.ts";
-import { KeyWatches } from "../replica/key-watch/key-watches.ts";
-import { Replica } from "../replica/replica.ts";
-import { LocalIndexes } from "../replica/secondary-index/local-indexes.ts";
-import type { SizeLimits } from "../replica/size-limit/size-limits.ts";
-import type { TombstoneGc } from "../repair/tombstone-gc/tombstone-gc.ts";
-import { DAMAGED, type DiskWriteResult, type RowAddress } from "../storage/engine.ts";
-import { createCollections, isCollectionRow, onCollectionRow } from "./collection-wiring.ts";
-import {
-  createTombstoneGc,
-  createAntiEntropy,
-  createSizeLimits,
-  type BackgroundDeps,
-  type RowAccess,
-  transferStore,
-} from "./background-wiring.ts";
-import { PeerEventDispatcher } from "./peer-events.ts";
-import { dropsExpiredValue } from "./dropped-keys.ts";
-import type { CoreEvent } from "./events.ts";
-import type { Message } from "./messages.ts";
-import { LostKeys } from "./lost-keys.ts";
+import { isLocalLevel } from "../model/buckets/level.ts";
+import type { CausalContext } from "../model/causality/context.ts";
+import type { NodeId } from "../model/node-id.ts";
+import type { Layout } from "../model/ring/layout.ts";
+import { Completions } from "../protocol/completions.ts";
+import { conflictAck, rejected, writeAck } from "../protocol/messages.ts";
+import { clientRequest } from "../protocol/requests.ts";
+import type { Subsystem } from "../protocol/subsystem.ts";
+import { AntiEntropy } from "../repair/anti-entropy/anti-entropy.ts";
+import { antiEntropyEnvelope } from "../repair/anti-entropy/messages.ts";
+import { TombstoneGc } from "../repair/tombstone-gc/tombstone-gc.ts";
+import type { CollectionsEnv } from "../replica/collections/env.ts";
+import { Collections } from "../replica/collections/collections.ts";
 import {
   type CollectionsConfig,
   DEFAULT_COLLECTIONS_CONFIG,
 } from "../replica/collections/config.ts";
-import type { CoreSettings, NodeDeps } from "./node-deps.ts";
-import { preferredCoordinator } from "./preferred-coordinator.ts";
-import { Outbox } from "./outbox.ts";
-import { type HeldInput, HeldInputs, type HeldRequest } from "./held-inputs.ts";
-import { AdmissionGate } from "./admission-gate.ts";
-import { RowLoader } from "./row-loader.ts";
-import { ReplicaHandler } from "./replica-handler.ts";
-import { CommitLogs } from "../commit-log/commit-logs.ts";
-import type { AddressedRecord } from "../stream/block.ts";
-import type { OnBlockStored } from "../stream/stream-receiver.ts";
+import { KeyWatches } from "../replica/key-watch/key-watches.ts";
+import { Replica } from "../replica/replica.ts";
+import { indexBytesOf, LocalIndexes } from "../replica/secondary-index/local-indexes.ts";
+import { SizeLimits } from "../replica/size-limit/size-limits.ts";
+import { Coordinator } from "../routing/coordinator.ts";
+import { LoadMonitor } from "../routing/load/load-monitor.ts";
+import { SlowNodes } from "../routing/load/slow-nodes.ts";
+import { DAMAGED, type DiskWriteResult, type RowAddress } from "../storage/engine.ts";
+import { hasOtherRecord } from "../storage/row-index.ts";
+import { rowDeadFromMs } from "../storage/row.ts";
 import { Pushes } from "../stream/pushes.ts";
 import { Streams } from "../stream/streams.ts";
-import type { ReplacementEnv } from "../cluster/rebalance/replacement/replacer.ts";
+import { dropsExpiredValue } from "./dropped-keys.ts";
+import { type HeldInput, HeldInputs } from "./held-inputs.ts";
+import { LostKeys } from "./lost-keys.ts";
+import type { Message } from "./messages.ts";
+import type { NodeDeps } from "./node-deps.ts";
+import { Outbox } from "./outbox.ts";
+import { PeerEventDispatcher } from "./peer-events.ts";
+import { preferredCoordinator } from "./preferred-coordinator.ts";
 import { partitionsWhere } from "./quorums.ts";
+import { ReplicaHandler } from "./replica-handler.ts";
+import { RowLoader } from "./row-loader.ts";
+import {
+  antiEntropyStore,
+  canExpireWithout,
+  canMoveWithout,
+  collectionStore,
+  expiryCutoffMs,
+  mergeCopy,
+  onCollectionRow,
+  tombstoneGcStore,
+  transferStore,
+} from "./row-stores.ts";
 
 /** Keeps the pings to a peer going. Its owner polls for the verdict. */
 const PROBING = { isRelayed: false, largeWriteMs: () => 0, onSilent: (): void => {} };
 
-export abstract class Subsystems {
+/** The entries of `Node` for inputs that continue after a wait. */
+export interface LateInputs {
+  /** Continues with a message that has waited for its layout. */
+  readonly admit: (now: Instant, from: NodeId, message: Message) => void;
+  /** Continues with inputs that have waited for their rows. */
+  readonly runLoaded: (now: Instant, inputs: readonly HeldInput[]) => void;
+}
+
+/**
+ * The dependencies that most subsystems have. Each one declares those that it uses. The random
+ * generator is not among them, because each subsystem needs a fork of its own.
+ */
+interface SharedDeps extends Omit<NodeDeps, "layout" | "random"> {
+  readonly self: NodeId;
+  readonly deadlines: DeadlineWheel;
+  readonly completions: Completions;
+  readonly wall: WallTime;
+  readonly now: () => Instant;
+  readonly wallMs: () => number;
+  readonly layout: () => Layout;
+  readonly isUp: (peer: NodeId) => boolean;
+  readonly isConnected: (peer: NodeId) => boolean;
+  readonly isRefilling: (partition: number) => boolean;
+  readonly hasLostKeys: (partition: number) => boolean;
+  readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
+  readonly gcEpoch: () => number;
+  readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
+}
+
+export class Subsystems {
+  /** The time of the input that is being processed. */
+  now: Instant = 0;
+  /** See `TimerEnv.inputSource`. */
+  inputSource: NodeId | undefined = undefined;
   readonly id: NodeId;
-  generation: number;
+  readonly deps: NodeDeps & { readonly collections: CollectionsConfig };
+  readonly shared: SharedDeps;
+  readonly deadlines: DeadlineWheel = new DeadlineWheel();
+  readonly completions: Completions = new Completions();
+  readonly wall: WallTime = new WallTime();
+  readonly held: HeldInputs = new HeldInputs(this.deadlines, () => this.coordinator);
+  readonly outbox: Outbox;
   /** Schedules all background work, including that of the host. */
   readonly background: BackgroundScheduler;
-  protected readonly effects: Effects<Message, CoreEvent>;
-  protected readonly outbox: Outbox;
-  protected readonly deadlines: DeadlineWheel = new DeadlineWheel();
-  protected readonly completions: Completions = new Completions();
+  readonly lostKeys: LostKeys;
+  readonly loader: RowLoader;
+  readonly streams: Streams;
+  readonly layouts: ClusterLayout;
   readonly membership: Membership;
+  readonly clocks: ClockAgreement;
+  readonly slowNodes: SlowNodes;
   readonly peers: Reachability;
-  readonly antiEntropy: AntiEntropy;
+  readonly keyWatches: KeyWatches;
+  readonly journals: JournalSubsystem;
+  readonly indexes: LocalIndexes;
+  readonly replica: Replica;
   readonly tombstoneGc: TombstoneGc;
+  readonly antiEntropy: AntiEntropy;
   readonly sizeLimits: SizeLimits;
   readonly collections: Collections;
-  protected readonly keyWatches: KeyWatches;
-  readonly #lostKeys: LostKeys;
-  readonly deps: Pick<NodeDeps, "config" | "rows" | "epochs">;
-  protected readonly held: HeldInputs = new HeldInputs(this.deadlines, () => this.coordinator);
-  protected readonly gate: AdmissionGate;
-  protected readonly loader: RowLoader;
-  readonly journals: JournalSubsystem;
-  protected readonly indexes: LocalIndexes;
-  protected readonly replica: Replica;
-  readonly handoff: Handoff;
   /** Orders the commits of linearizable buckets. */
   readonly logs: CommitLogs;
-  protected readonly replicaHandler: ReplicaHandler;
+  readonly handoff: Handoff;
+  readonly replicaHandler: ReplicaHandler;
   readonly coordinator: Coordinator;
   readonly load: LoadMonitor;
-  readonly slowNodes: SlowNodes;
-  protected readonly peerEvents: PeerEventDispatcher;
-  readonly wall: WallTime = new WallTime();
-  readonly clocks: ClockAgreement;
-  readonly streams: Streams;
-  readonly #pushes: Pushes;
-  readonly layouts: ClusterLayout;
-  protected readonly subsystems: readonly Subsystem[];
-  readonly #pending: PendingRows = new PendingRows((key, added) => {
-    this.coordinator.openKeys.onRow(key);
-    this.collections.onPending(this.now, key, added);
-  });
-  readonly #rowAccess: RowAccess = {
-    replica: () => this.replica,
-    persist: (write, onCompleted) => {
-      this.effects.persist([write], this.completions.tokenFor({ onCompleted }));
-    },
-    loadScan: (partition, from, limit) => this.loader.loadScan(partition, from, limit),
-    load: (keys) => this.loader.load(keys),
-    canExpireWithout: (key, absent) => this.#canExpireWithout(key, absent),
-    completeLog: (now, partition) => this.logs.complete(now, partition),
-    hasHint: (partition, key, ignored) =>
-      this.handoff.hasHint(partition, key, ignored) ||
-      this.logs.holds(partition, key) ||
-      this.layouts.misplaced.mayHave(bucketOf(key)),
-    mergeCopy: (partition, key, record, isTransfer) => {
-      if (this.layout.partitioner.isMisplaced(partition, key)) {
-        return this.layouts.mover.store(partition, key, record) ? "merged" : "rejected";
-      }
-      if (this.logs.hasLogs && this.replica.recordBytes(partition, key) === DAMAGED) {
-        this.logs.recovery.onRowLost(this.now, partition);
-      }
-      return this.replicaHandler.repair(partition, key, record, isTransfer);
-    },
-    storeBlock: (rows, isTransfer, done) => this.#storeBlock(rows, isTransfer, done),
-    hasHintsFor: (peer) => this.handoff.hasHintsFor(peer),
-    onVisit: (partition, key, row) => {
-      if (isCollectionRow(key, row)) this.collections.checkMarker(this.now, partition, key);
-    },
-    hasCommitFeed: (key) => this.journals.appender.hasCommitFeed(key),
-    coordinator: () => this.coordinator,
-    wallMs: () => this.wall.ms,
-    confirmedWallMs: () => this.wall.confirmedMs,
-  };
-  protected readonly settings: CoreSettings & { readonly collections: CollectionsConfig };
-  /** The time of the input that is being processed. */
-  protected now: Instant = 0;
-  /** See `TimerEnv.inputSource`. */
-  protected inputSource: NodeId | undefined = undefined;
+  /** The subsystems that have hooks, in the order in which those are called. */
+  readonly hooks: readonly Subsystem[];
+  readonly peerEvents: PeerEventDispatcher;
 
-  constructor(given: NodeDeps) {
-    // Nodes may share the objects that they are given, and `reconfigure` changes these.
-    this.settings = {
+  constructor(given: NodeDeps, inputs: LateInputs) {
+    // Nodes may share the settings that they are given, and `reconfigure` changes these copies.
+    this.deps = {
+      ...given,
       config: { ...given.config },
       membership: { ...given.membership },
       antiEntropy: { ...given.antiEntropy },
       tombstoneGc: { ...given.tombstoneGc },
       collections: { ...DEFAULT_COLLECTIONS_CONFIG, ...given.collections },
     };
-    const deps = { ...given, ...this.settings };
-    this.id = deps.id;
-    this.generation = deps.generation;
-    this.outbox = new Outbox(deps.effects);
-    this.effects = this.outbox.effects;
-    this.background = new BackgroundScheduler(deps.config.backgroundPercentMax / 100);
-    this.streams = this.#createStreams(deps);
-    this.#pushes = this.#createPushes(deps);
-    this.layouts = this.#createLayouts(deps);
+    this.id = given.id;
+    this.shared = sharedDepsOf(this);
+    this.outbox = new Outbox(given.effects);
+    this.background = new BackgroundScheduler(given.config.backgroundPercentMax / 100);
+    this.lostKeys = new LostKeys(given, this.shared.layout);
+    this.loader = new RowLoader({ ...this.shared, inputs: this.held, run: inputs.runLoaded });
+
+    // The cluster: its layout, its members, and the transfer of rows between them.
+    this.streams = createStreams(this);
+    const pushes = createPushes(this, this.streams, this.loader);
+    this.layouts = createLayouts(this, this.streams, pushes, inputs);
     this.background.setMemberCount(this.layout.nodes.length);
-    this.membership = this.#createMembership(deps);
-    this.clocks = this.#createClocks();
-    this.slowNodes = this.#createSlowNodes(deps);
+    this.membership = createMembership(this, this.layouts.current);
+    this.clocks = createClocks(this);
+    this.slowNodes = createSlowNodes(this);
     this.peers = new Reachability(this.membership, (id) => {
       return this.slowNodes.isDegraded(this.now, id) || this.load.disk.isDegraded(this.now, id);
     });
-    this.keyWatches = this.#createKeyWatches(deps);
-    this.#lostKeys = new LostKeys(deps, () => this.layout);
-    this.deps = deps;
-    this.gate = this.#createGate(deps);
-    this.loader = this.#createLoader(deps);
-    this.journals = this.#createJournals(deps);
-    this.indexes = this.#createIndexes(deps);
-    this.replica = this.#createReplica(deps);
-    this.tombstoneGc = createTombstoneGc(deps, this.#backgroundDeps(), (now, peer) => {
-      this.antiEntropy.onWriteMissed(now, peer);
+
+    // The local rows, and the data that follows their changes.
+    this.keyWatches = createKeyWatches(this);
+    this.journals = createJournals(this);
+    this.indexes = createIndexes(this);
+    const pending = new PendingRows((key, added) => {
+      this.coordinator.openKeys.onRow(key);
+      this.collections.onPending(this.now, key, added);
     });
-    this.antiEntropy = this.#createAntiEntropy(deps);
-    this.sizeLimits = createSizeLimits(deps, this.#backgroundDeps());
-    this.collections = this.#createCollections(deps);
-    this.logs = this.#createLogs(deps);
-    this.handoff = this.#createHandoff(deps);
-    this.replicaHandler = this.#createHandler(deps);
-    this.coordinator = this.#createCoordinator(deps);
-    this.load = this.#createLoadMonitor(deps);
+    this.replica = createReplica(this, this.journals, pending);
+
+    // The background work on those rows.
+    this.tombstoneGc = createTombstoneGc(this);
+    this.antiEntropy = createAntiEntropy(this, pushes);
+    this.sizeLimits = createSizeLimits(this);
+    this.collections = createCollections(this, pending);
+
+    // The two protocols, and the requests that use them.
+    this.logs = createLogs(this, this.replica, this.layouts, pending);
+    this.handoff = createHandoff(this, this.journals, pushes);
+    this.replicaHandler = createReplicaHandler(this, this.replica, this.handoff, this.indexes);
+    this.coordinator = createCoordinator(this, pending);
+    this.load = createLoadMonitor(this, this.coordinator);
+
     // The order matters twice. The recovery of the commit logs needs the refill, which starts with
     // the layouts. The coordinator retries operations when a layout or a peer changes, so the
     // members, journals, indexes and logs that they use must have handled that change.
-    this.subsystems = [
+    this.hooks = [
       this.membership,
       this.clocks,
       this.slowNodes,
@@ -218,23 +219,12 @@ export abstract class Subsystems {
       this.sizeLimits,
       this.collections,
       this.keyWatches,
-      this.#pushes,
+      pushes,
       this.streams,
     ];
-    this.peerEvents = new PeerEventDispatcher({
-      effects: deps.effects,
-      membership: this.membership,
-      peers: this.peers,
-      subsystems: this.subsystems,
-    });
+    const { membership, peers, hooks: subsystems } = this;
+    this.peerEvents = new PeerEventDispatcher({ ...this.shared, membership, peers, subsystems });
   }
-
-  /** Handles a message as soon as its rows are in memory. */
-  protected abstract admit(now: Instant, from: NodeId, message: Message): void;
-  /** Continues with a request that has waited at the gate. */
-  protected abstract runHeld(now: Instant, input: HeldRequest): void;
-  /** Continues with inputs that have waited for their rows. */
-  protected abstract runLoaded(now: Instant, inputs: readonly HeldInput[]): void;
 
   get layout(): Layout {
     return this.layouts.current;
@@ -259,12 +249,13 @@ export abstract class Subsystems {
     answer: DiskWriteResult,
     conflict?: CausalContext,
   ): void {
+    const { effects } = this.outbox;
     const isOwn = to === this.id;
     if (answer === "full") {
       if (isOwn) this.coordinator.onRejected(now, this.id, id, "full");
-      else this.effects.send(to, rejected(id, "full", this.layout.epoch));
+      else effects.send(to, rejected(id, "full", this.layout.epoch));
     } else if (isOwn) this.coordinator.onWriteAck(now, this.id, id);
-    else this.effects.send(to, conflict ? conflictAck(id, conflict) : writeAck(id));
+    else effects.send(to, conflict ? conflictAck(id, conflict) : writeAck(id));
   }
 
   /**
@@ -273,492 +264,468 @@ export abstract class Subsystems {
    * message may come from the member's previous boot. This does not apply to a sender that is not a
    * member, such as the host when it restores a backup.
    */
-  protected isGcEpochExpired(from: NodeId, gcEpoch: number): boolean {
+  isGcEpochExpired(from: NodeId, gcEpoch: number): boolean {
     if (this.tombstoneGc.isGcEpochExpired(this.now, from, gcEpoch)) return true;
     return !this.peers.hasConnection(from) && this.layout.node(from) !== undefined;
   }
+}
 
-  protected drop(from: NodeId, reason: DropReason): void {
-    this.effects.emit({ kind: "message-dropped", from, reason });
-  }
+function sharedDepsOf(node: Subsystems): SharedDeps {
+  const { id: self, deadlines, completions, wall } = node;
+  const isConnected = (peer: NodeId): boolean => node.peers.isConnected(peer);
+  return {
+    ...node.deps,
+    self,
+    deadlines,
+    completions,
+    wall,
+    now: () => node.now,
+    wallMs: () => wall.ms,
+    layout: () => node.layout,
+    isUp: isConnected,
+    isConnected,
+    isRefilling: (partition) => node.layouts.isRefilling(partition),
+    hasLostKeys: (partition) => node.lostKeys.affects(partition),
+    onPeerEpoch: (now, peer, epoch) => node.layouts.onPeerEpoch(now, peer, epoch),
+    gcEpoch: () => node.tombstoneGc.gcEpoch,
+    isGcEpochExpired: (from, gcEpoch) => node.isGcEpochExpired(from, gcEpoch),
+  };
+}
 
-  /** Notifies every subsystem of a new layout, then replays messages that were waiting for it. */
-  #onLayout(now: Instant, layout: Layout, before: Layout): void {
-    this.background.setMemberCount(layout.nodes.length);
-    for (const subsystem of this.subsystems) subsystem.onLayout?.(now, layout, before);
-    for (const { from, message } of this.replicaHandler.onLayout()) this.admit(now, from, message);
-  }
+function createStreams(node: Subsystems): Streams {
+  return new Streams({
+    ...node.shared,
+    config: node.deps.rebalance,
+    firstId: node.deps.random.fork("streams").integer(2 ** 48),
+    hasClients: (now) => node.background.share(now, "transfers") < 1,
+  });
+}
 
-  /**
-   * Whether an expired value can be removed without these members. They must not be the only ones
-   * that know of a longer TTL.
-   */
-  #canExpireWithout(key: Key, absent: readonly NodeId[]): boolean {
-    if (absent.length === 0) return true;
-    const { layout } = this;
-    const [bucket, partition] = [bucketOf(key), layout.partitioner.of(key)];
-    const owners = layout.owners(partition);
-    if (2 * owners.filter((id) => absent.includes(id)).length >= owners.length) return false;
-    const sets = copysetsOf(layout, bucket, this.deps.config.w, partition);
-    return neededMembers(sets, absent, replacedMembers(layout)).length === 0;
-  }
+function createPushes(node: Subsystems, streams: Streams, loader: RowLoader): Pushes {
+  return new Pushes({
+    ...node.shared,
+    streams,
+    firstId: node.deps.random.fork("pushes").integer(2 ** 48),
+    repeatMs: node.deps.rebalance.repeatMs,
+    load: loader.load,
+    // A member that is shutting down no longer counts as up, but still delivers its hints.
+    hasConnection: (peer) => peer === node.id || node.peers.hasConnection(peer),
+  });
+}
 
-  /** A member that has lost data cannot tell which writes it has shared with the absent ones. */
-  #canMoveWithout(bucket: string, absent: readonly NodeId[]): boolean {
-    const { layout } = this;
-    const { recovery } = this.logs;
-    const unsafe = partitionsWhere(layout, (each) => {
-      const owners = layout.owners(each);
-      const { length } = owners.filter((id) => absent.includes(id));
-      return 2 * length >= owners.length || this.layouts.isRefilling(each);
-    });
-    if (unsafe.length > 0 || (recovery.usesLogs && recovery.lost().length > 0)) return false;
-    const sets = copysetsOf(layout, bucket, this.deps.config.w);
-    return neededMembers(sets, absent, replacedMembers(layout)).length === 0;
-  }
-
-  #storeBlock(rows: readonly AddressedRecord[], isTransfer: boolean, done: OnBlockStored): void {
-    const { partitioner } = this.layout;
-    this.replica.storeBlock(rows, {
-      needsMerge: ({ partition, key }) =>
-        partitioner.isMisplaced(partition, key) ||
-        (!isTransfer && this.journals.appender.covers(key)),
-      // A malformed record counts as merged, because its source has no usable copy of it either.
-      merge: ({ partition, key, record }) =>
-        this.#rowAccess.mergeCopy(partition, key, record, isTransfer) !== "rejected",
-      barrier: BARRIER_WRITE,
-      done,
-    });
-  }
-
-  #rootOf({ rows }: NodeDeps, partition: number): PartitionRoot {
-    if (this.layouts.isRefilling(partition) || this.#lostKeys.affects(partition)) return undefined;
-    return partitionRoot(rows, partition, this.layout.epoch);
-  }
-
-  #replacementEnv({ config, rows, freeBytes }: NodeDeps): ReplacementEnv {
-    return {
-      afterMs: () => config.replaceAfterMs,
-      freeBytes: () => (rows.isFull === true ? 0 : (freeBytes?.() ?? Infinity)),
-      undamaged: () => {
-        const { recovery } = this.logs;
-        const damaged = new Set(recovery.usesLogs ? recovery.lost() : []);
-        for (const { partition } of this.damagedRows()) damaged.add(partition);
-        return (each) =>
-          !damaged.has(each) && !rows.hasDamagedRows(each) && !this.#lostKeys.affects(each);
+function createLayouts(
+  node: Subsystems,
+  streams: Streams,
+  pushes: Pushes,
+  inputs: LateInputs,
+): ClusterLayout {
+  return new ClusterLayout({
+    ...node.shared,
+    // The other subsystems get the current layout from this one, which starts with the given one.
+    layout: node.deps.layout,
+    config: node.deps.rebalance,
+    streams,
+    random: node.deps.random.fork("layout"),
+    rows: transferStore(node),
+    job: node.background.job("transfers"),
+    hasLogs: () => node.logs.hasLogs,
+    antiEntropy: {
+      verifiedAt: (peer) => node.antiEntropy.peerVerifiedAt(peer),
+      compareSoon: (now, peer) => node.antiEntropy.onWriteMissed(now, peer),
+    },
+    replacement: replacementEnv(node),
+    onRefilled: (now, partitions, result) => {
+      for (const partition of partitions) node.antiEntropy.onRefilled(now, partition);
+      node.logs.recovery.onRefilled(now, partitions, result);
+    },
+    onPeerRefilling: (now, peer) => node.antiEntropy.onPeerRefilling(now, peer),
+    moveLog: (now, partition, done) => node.logs.recovery.move(now, partition, done),
+    handoffCount: () => node.handoff.hintCount + node.journals.handover.pendingCount,
+    pushes,
+    writes: {
+      hasHints: (bucket) => node.handoff.hasHintsOf(bucket),
+      hasOpenWrites: (bucket) =>
+        node.coordinator.hasWritesOf(bucket) || node.logs.holdsBucket(bucket),
+      hasLostKeys: () =>
+        node.deps.rows.hasLostKeys === true &&
+        node.layout.ownersEach > 1 &&
+        partitionsWhere(
+          node.layout,
+          (each) => node.layout.isOwner(node.id, each) && node.lostKeys.affects(each),
+        ).length > 0,
+      canMoveWithout: (bucket, absent) => canMoveWithout(node, bucket, absent),
+      merge: (...row) => {
+        const { rejectedCount } = node.replica;
+        if (mergeCopy(node, ...row, false) === "rejected") return "later";
+        return node.replica.rejectedCount === rejectedCount ? "stored" : "full";
       },
-    };
-  }
-
-  #backgroundDeps(): BackgroundDeps {
-    return {
-      keepers: this.#rowAccess,
-      layout: () => this.layout,
-      isUp: (peer) => this.peers.isConnected(peer),
-      scheduler: this.background,
-      isRefilling: (partition) => this.layouts.isRefilling(partition),
-      deadlines: this.deadlines,
-      gcEpoch: () => this.tombstoneGc.gcEpoch,
-      isGcEpochExpired: (from, gcEpoch) => this.isGcEpochExpired(from, gcEpoch),
-      onGcEpoch: (now, oldest) => {
-        this.coordinator.abortBefore(now, oldest);
-        this.logs.abortBefore(now, oldest);
+      probe: (now, peer) => {
+        node.coordinator.silence.watch(now, peer, PROBING);
+        return node.peers.isSilent(peer);
       },
-    };
-  }
-
-  #createPushes(deps: NodeDeps): Pushes {
-    return new Pushes({
-      streams: this.streams,
-      deadlines: this.deadlines,
-      firstId: deps.random.fork("pushes").integer(2 ** 48),
-      repeatMs: deps.rebalance.repeatMs,
-      load: this.#rowAccess.load,
-      // A member that is shutting down no longer counts as up, but still delivers its hints.
-      hasConnection: (node) => node === deps.id || this.peers.hasConnection(node),
-    });
-  }
-
-  #createStreams(deps: NodeDeps): Streams {
-    return new Streams({
-      ...this.#backgroundDeps(),
-      self: deps.id,
-      config: deps.rebalance,
-      firstId: deps.random.fork("streams").integer(2 ** 48),
-      effects: deps.effects,
-      hasClients: (now) => this.background.share(now, "transfers") < 1,
-    });
-  }
-
-  #createLayouts(deps: NodeDeps): ClusterLayout {
-    return new ClusterLayout({
-      ...deps,
-      self: deps.id,
-      config: deps.rebalance,
-      streams: this.streams,
-      random: deps.random.fork("layout"),
-      rows: transferStore(deps, this.#rowAccess),
-      isUp: (peer) => this.peers.isConnected(peer),
-      job: this.background.job("transfers"),
-      deadlines: this.deadlines,
-      hasLogs: () => this.logs.hasLogs,
-      antiEntropy: {
-        verifiedAt: (peer) => this.antiEntropy.peerVerifiedAt(peer),
-        compareSoon: (now, peer) => this.antiEntropy.onWriteMissed(now, peer),
+      endProbe: (peer) => node.coordinator.silence.unwatch(peer, PROBING),
+      completeLog: (now, partition) => node.logs.complete(now, partition),
+      callFences: ({ newKind }) => {
+        // A Dynamo bucket can settle only the resent calls before its fence, so that fence also
+        // covers those that have never reached a log.
+        const wallMs = newKind?.kind === "dynamo" ? Math.ceil(node.wall.ms) : 0;
+        return { logFenceMs: Math.max(node.logs.latestMs, wallMs) };
       },
-      replacement: this.#replacementEnv(deps),
-      onRefilled: (now, partitions, result) => {
-        for (const partition of partitions) this.antiEntropy.onRefilled(now, partition);
-        this.logs.recovery.onRefilled(now, partitions, result);
+    },
+    onErased: (now) => node.tombstoneGc.searchAgain(now),
+    onAdopted: (now, layout, before) => {
+      node.background.setMemberCount(layout.nodes.length);
+      for (const subsystem of node.hooks) subsystem.onLayout?.(now, layout, before);
+      // The messages that were waiting for this layout run once every subsystem has it.
+      for (const { from, message } of node.replicaHandler.onLayout()) {
+        inputs.admit(now, from, message);
+      }
+    },
+  });
+}
+
+function replacementEnv(node: Subsystems): ReplacementEnv {
+  const { config, rows, freeBytes } = node.deps;
+  return {
+    afterMs: () => config.replaceAfterMs,
+    freeBytes: () => (rows.isFull === true ? 0 : (freeBytes?.() ?? Infinity)),
+    undamaged: () => {
+      const { recovery } = node.logs;
+      const damaged = new Set(recovery.usesLogs ? recovery.lost() : []);
+      for (const { partition } of node.damagedRows()) damaged.add(partition);
+      return (each) =>
+        !damaged.has(each) && !rows.hasDamagedRows(each) && !node.lostKeys.affects(each);
+    },
+  };
+}
+
+function createMembership(node: Subsystems, layout: Layout): Membership {
+  const { deps } = node;
+  return new Membership({
+    ...node.shared,
+    clusterId: deps.layout.clusterId,
+    config: deps.membership,
+    random: deps.random.fork("membership"),
+    members: layout.nodes,
+    removed: layout.removed,
+    clocks: {
+      reading: () => node.wall.reading(node.now),
+      onProbed: (now, peer, reading, askedAt) => {
+        node.clocks.onProbed(now, peer, reading, askedAt);
+        node.slowNodes.onProbed(now, peer, now - askedAt);
       },
-      onPeerRefilling: (now, peer) => this.antiEntropy.onPeerRefilling(now, peer),
-      moveLog: (now, partition, done) => this.logs.recovery.move(now, partition, done),
-      handoffCount: () => this.handoff.hintCount + this.journals.handover.pendingCount,
-      pushes: this.#pushes,
-      wallMs: () => this.wall.ms,
-      writes: {
-        hasHints: (bucket) => this.handoff.hasHintsOf(bucket),
-        hasOpenWrites: (bucket) =>
-          this.coordinator.hasWritesOf(bucket) || this.logs.holdsBucket(bucket),
-        hasLostKeys: () =>
-          deps.rows.hasLostKeys === true &&
-          this.layout.ownersEach > 1 &&
-          partitionsWhere(
-            this.layout,
-            (each) => this.layout.isOwner(this.id, each) && this.#lostKeys.affects(each),
-          ).length > 0,
-        canMoveWithout: (bucket, absent) => this.#canMoveWithout(bucket, absent),
-        merge: (...row) => {
-          const { rejectedCount } = this.replica;
-          if (this.#rowAccess.mergeCopy(...row, false) === "rejected") return "later";
-          return this.replica.rejectedCount === rejectedCount ? "stored" : "full";
+    },
+    effects: {
+      send: (to, payload) => deps.effects.send(to, membershipEnvelope(payload)),
+      contact: (address, member) => deps.effects.contact(address, member),
+      emit: (event) => node.peerEvents.onMemberEvent(node.now, event),
+    },
+  });
+}
+
+function createClocks(node: Subsystems): ClockAgreement {
+  return new ClockAgreement({
+    ...node.shared,
+    probe: (now, peer) => node.membership.probeClock(now, peer),
+    onAgreed: () => node.journals.activation.onTimeAgreed(),
+  });
+}
+
+function createSlowNodes(node: Subsystems): SlowNodes {
+  return new SlowNodes({
+    ...node.shared,
+    nextId: () => node.coordinator.nextId(),
+    isBusy: () => node.deps.isBusy?.() === true,
+    hasCrashed: node.deps.epochs.followsCrash,
+  });
+}
+
+function createKeyWatches(node: Subsystems): KeyWatches {
+  return new KeyWatches({
+    ...node.shared,
+    random: node.deps.random.fork("key-watches"),
+    coordinatorOf: (key) => preferredCoordinator(node.layout, key, node.id, node.peers),
+  });
+}
+
+function createJournals(node: Subsystems): JournalSubsystem {
+  return new JournalSubsystem({
+    ...node.shared,
+    random: node.deps.random.fork("journals"),
+    logsOf: (bucket) => {
+      const { recovery } = node.logs;
+      const hasLostLogs = recovery.usesLogs && recovery.lost().length > 0;
+      return { logs: node.logs.progress(bucket), hasLostLogs };
+    },
+    isClockDisputed: () => node.clocks.waitReason !== undefined,
+  });
+}
+
+function createIndexes(node: Subsystems): LocalIndexes {
+  return new LocalIndexes({
+    ...node.shared,
+    job: node.background.job("scans"),
+    hasLostVotes: (partition) => {
+      const { recovery } = node.logs;
+      // A damaged row has not taken the entries that the log has chosen since.
+      const isDamaged = node.deps.rows.hasDamagedRows(partition);
+      return recovery.usesLogs && (isDamaged || !recovery.isIntact(partition));
+    },
+    loggedRows: (bucket) => node.logs.unmergedRows(bucket),
+  });
+}
+
+function createReplica(
+  node: Subsystems,
+  journals: JournalSubsystem,
+  pending: PendingRows,
+): Replica {
+  const { deps } = node;
+  return new Replica({
+    ...node.shared,
+    identity: deps.actor,
+    effects: {
+      emit: (event) => deps.effects.emit(event),
+      persist: (writes, token) => deps.effects.persist(node.indexes.withIndexRows(writes), token),
+    },
+    onAwaited: (token) => node.load.disk.onSubmitted(node.now, token),
+    onRejected: (now) => {
+      for (const subsystem of node.hooks) subsystem.onWriteRejected?.(now);
+    },
+    journals: journals.appender,
+    acknowledger: node,
+    recordBytesMax: deps.config.recordBytesMax,
+    onDamaged: (partition, key) => {
+      if (node.layout.partitioner.isMisplaced(partition, key)) return;
+      if (node.collections.isTracked(key)) {
+        node.collections.onRow(node.now, partition, key, DAMAGED, DAMAGED);
+      }
+    },
+    onRowLost: (partition) => node.logs.recovery.onRowLost(node.now, partition),
+    onRow: (rowId, before, row, delta) => {
+      const { partition, key } = rowId;
+      if (node.layout.partitioner.isMisplaced(partition, key)) return;
+      node.layouts.mover.onWritten(node.now, rowId);
+      if (!pending.isMerging) node.coordinator.openKeys.onRow(key);
+      if (before === DAMAGED) {
+        node.logs.onRowRepaired(node.now, partition);
+        node.layouts.onRowReplaced(node.now, partition);
+      }
+      onCollectionRow(node.collections, node.now, rowId, before, row, delta);
+      node.sizeLimits.of(key)?.onRow(node.now, partition, key, row);
+    },
+    onWritten: ({ partition, key }, before, after) => {
+      const { layout } = node;
+      const isMisplaced = layout.partitioner.isMisplaced(partition, key);
+      if (after === undefined && isMisplaced) return;
+      if (!isMisplaced) node.tombstoneGc.onRow(node.now, partition, key, before, after);
+      if (layout.ownersEach > 1 && hasOtherRecord(before, after)) {
+        node.antiEntropy.onChanged(node.now, partition, key);
+      }
+      if (after !== before) node.keyWatches.onWritten(key);
+    },
+    onOwnWrite: (key, before, after) => {
+      if (!node.layout.catalogue.notifies("x")) return;
+      if (!dropsExpiredValue(before, after, node.wall.ms)) return;
+      deps.effects.emit({ kind: "key-dropped", key, cause: "expired" });
+    },
+  });
+}
+
+function createTombstoneGc(node: Subsystems): TombstoneGc {
+  return new TombstoneGc({
+    ...node.shared,
+    config: node.deps.tombstoneGc,
+    random: node.deps.random.fork("purge"),
+    store: tombstoneGcStore(node),
+    job: node.background.job("tombstone-gc"),
+    onGcEpoch: (now, oldest) => {
+      node.coordinator.abortBefore(now, oldest);
+      node.logs.abortBefore(now, oldest);
+    },
+    onCollectMissed: (now, peer) => node.antiEntropy.onWriteMissed(now, peer),
+  });
+}
+
+function createAntiEntropy(node: Subsystems, pushes: Pushes): AntiEntropy {
+  const { deps } = node;
+  return new AntiEntropy({
+    ...node.shared,
+    pushes,
+    config: deps.antiEntropy,
+    random: deps.random.fork("repair"),
+    store: antiEntropyStore(node),
+    job: node.background.job("anti-entropy"),
+    effects: {
+      send: (to, payload) => deps.effects.send(to, antiEntropyEnvelope(payload)),
+      emit: (event) => deps.effects.emit(event),
+    },
+    isUrgent: (partition) => node.logs.needsRepair(partition),
+    onCompared: (...comparison) => node.lostKeys.onCompared(...comparison),
+    onRepaired: (partition, asOf) => node.sizeLimits.onRepaired(partition, asOf),
+  });
+}
+
+function createSizeLimits(node: Subsystems): SizeLimits {
+  const { deps } = node;
+  return new SizeLimits({
+    ...node.shared,
+    secret: { high: deps.secret.k0Hi ^ deps.actor.high, low: deps.secret.k1Lo ^ deps.actor.low },
+    job: node.background.job("scans"),
+    isResponsive: (peer) => node.peers.isResponsive(peer),
+    hasHintsFor: (peer) => node.handoff.hasHintsFor(peer),
+    hasRows: (partition) => deps.rows.keyspaces(partition).size > 0,
+    deadFromMs: rowDeadFromMs,
+    indexBytesOf,
+    contextOf: (partition, key) => {
+      const row = node.replica.load(partition, key);
+      return row === DAMAGED || row.record.isTombstone ? undefined : row.record.context;
+    },
+    hasCapacity: (now) => node.coordinator.capacity.admits(now),
+    delete: (now, key, context, isWanted, done) => {
+      const settings = node.layout.catalogue.of(key);
+      const { isLinearizable } = node.layout.catalogue.rulesOf(key);
+      // Writes wait for eviction, so it must not wait for another region if they do not.
+      const r = isLocalLevel(settings?.w) ? "local-quorum" : "default";
+      // Eviction must keep up with writes at any level, so it needs only the local replica.
+      const w = context === undefined || isLinearizable ? r : "one";
+      const wallMs = node.wall.ms;
+      const request = clientRequest({ operation: "delete", key, r, w, wallMs });
+      node.coordinator.requestInternal(now, request, {
+        context,
+        isWanted,
+        onOutcome: (at, outcome) => {
+          const isEvicted = outcome.kind === "deleted" && outcome.existed;
+          if (isEvicted && node.layout.catalogue.notifies("e")) {
+            deps.effects.emit({ kind: "key-dropped", key, cause: "evicted" });
+          }
+          done(at, outcome.kind === "deleted");
         },
-        probe: (now, peer) => {
-          this.coordinator.silence.watch(now, peer, PROBING);
-          return this.peers.isSilent(peer);
-        },
-        endProbe: (peer) => this.coordinator.silence.unwatch(peer, PROBING),
-        completeLog: this.#rowAccess.completeLog,
-        callFences: ({ newKind }) => {
-          // A Dynamo bucket can settle only the resent calls before its fence, so that fence also
-          // covers those that have never reached a log.
-          const wallMs = newKind?.kind === "dynamo" ? Math.ceil(this.coordinator.wall.ms) : 0;
-          return { logFenceMs: Math.max(this.logs.latestMs, wallMs) };
-        },
-      },
-      onErased: (now) => this.tombstoneGc.searchAgain(now),
-      onAdopted: (now, layout, before) => this.#onLayout(now, layout, before),
-    });
-  }
+      });
+    },
+  });
+}
 
-  #createAntiEntropy(deps: NodeDeps): AntiEntropy {
-    return createAntiEntropy(
-      deps,
-      {
-        ...this.#backgroundDeps(),
-        pushes: this.#pushes,
-        isUrgent: (partition) => this.logs.needsRepair(partition),
-      },
-      this.#lostKeys,
-      (partition, asOf) => this.sizeLimits.onRepaired(partition, asOf),
-    );
-  }
+function createCollections(node: Subsystems, pending: PendingRows): Collections {
+  const env: CollectionsEnv = {
+    ...node.shared,
+    pending,
+    config: node.deps.collections,
+    store: collectionStore(node),
+    job: node.background.job("scans"),
+    canExpireWithout: (key, absent) => canExpireWithout(node, key, absent),
+    expiryCutoffMs: () => Math.floor(expiryCutoffMs(node.wall)),
+    send: (to, payload) => node.deps.effects.send(to, { kind: "collection", payload }),
+    normalize: (now, key, asOfMs, r, done) => {
+      const { catalogue } = node.layout;
+      const { isLinearizable } = catalogue.rulesOf(key);
+      const reading = isLinearizable ? {} : { r, pr: r };
+      const request = clientRequest({
+        operation: "mutate",
+        key,
+        body: callOf(CHECK_MARKER, undefined),
+        wallMs: asOfMs,
+        ...reading,
+      });
+      node.coordinator.requestInternal(now, request, { context: undefined, onOutcome: done });
+    },
+  };
+  return new Collections(env, node.deps.random.fork("collections"));
+}
 
-  #createClocks(): ClockAgreement {
-    return new ClockAgreement({
-      self: this.id,
-      wall: this.wall,
-      layout: () => this.layout,
-      probe: (now, peer) => this.membership.probeClock(now, peer),
-      onAgreed: () => this.journals.activation.onTimeAgreed(),
-    });
-  }
+function createLogs(
+  node: Subsystems,
+  replica: Replica,
+  layouts: ClusterLayout,
+  pending: PendingRows,
+): CommitLogs {
+  return new CommitLogs({
+    ...node.shared,
+    replyStore: new ReplyStore(node.deadlines, node.deps.replyBytesMax),
+    sliceRows: node.deps.collections.sliceRows,
+    replica,
+    hasLaterLayout: () => layouts.isBehind,
+    storeDirect: (...commit) => replica.storeDirect(...commit),
+    pending,
+    random: node.deps.random.fork("commit-logs"),
+    refill: layouts,
+    rootOf: (partition) => {
+      if (layouts.isRefilling(partition) || node.lostKeys.affects(partition)) return undefined;
+      return partitionRoot(node.deps.rows, partition, node.layout.epoch);
+    },
+    onResponse: (peer) => node.coordinator.silence.onResponse(peer),
+    stamp: (now) => node.journals.appender.stampOf(now, now),
+    storeHint: (now, rows, target) => node.handoff.storeLocalHint(now, rows, target, now),
+    onLogged: (partition, key) => node.tombstoneGc.onHeld(partition, key),
+  });
+}
 
-  #createMembership(deps: NodeDeps): Membership {
-    return new Membership({
-      self: deps.id,
-      clusterId: deps.layout.clusterId,
-      generation: deps.generation,
-      address: deps.address,
-      config: deps.membership,
-      random: deps.random.fork("membership"),
-      members: this.layout.nodes,
-      removed: this.layout.removed,
-      seeds: deps.seeds,
-      clocks: {
-        reading: () => this.wall.reading(this.now),
-        onProbed: (now, peer, reading, askedAt) => {
-          this.clocks.onProbed(now, peer, reading, askedAt);
-          this.slowNodes.onProbed(now, peer, now - askedAt);
-        },
-      },
-      deadlines: this.deadlines,
-      effects: {
-        send: (to, payload) => deps.effects.send(to, membershipEnvelope(payload)),
-        contact: (address, member) => deps.effects.contact(address, member),
-        emit: (event) => this.peerEvents.onMemberEvent(this.now, event),
-      },
-    });
-  }
+function createHandoff(node: Subsystems, journals: JournalSubsystem, pushes: Pushes): Handoff {
+  return new Handoff({
+    ...node.shared,
+    random: node.deps.random.fork("handoff"),
+    pushes,
+    repairedAt: (peer) => node.antiEntropy.peerVerifiedAt(peer),
+    onWriteMissed: (now, peer) => node.antiEntropy.onWriteMissed(now, peer),
+    onHintStored: (key) => node.tombstoneGc.onHeld(node.layout.partitioner.of(key), key),
+    job: node.background.job("hints"),
+    journals: journals.appender,
+    onStored: (now, to, id, answer) => node.onStored(now, to, id, answer),
+    reconcileLayouts: (now, peer) => node.layouts.reconcile(now, peer),
+    receiveBlock: (rows, done) => node.replica.receiveBlock(rows, BARRIER_WRITE, done),
+  });
+}
 
-  #createGate({ config }: NodeDeps): AdmissionGate {
-    return new AdmissionGate({
-      config,
-      deadlines: this.deadlines,
-      layouts: this.layouts.freshness,
-      clocks: this.clocks,
-      isGcEpochBehind: () => this.tombstoneGc.isGcEpochBehind,
-      inputs: this.held,
-      run: (now, input) => this.runHeld(now, input),
-    });
-  }
+function createReplicaHandler(
+  node: Subsystems,
+  replica: Replica,
+  handoff: Handoff,
+  indexes: LocalIndexes,
+): ReplicaHandler {
+  return new ReplicaHandler({
+    ...node.shared,
+    effects: node.outbox.effects,
+    replica,
+    background: node.background,
+    handoff,
+    indexes,
+    hasUnmarkedChunks: (partition, key) => node.collections.hasUnmarkedChunks(partition, key),
+    hasExpired: (remainingMs) => node.load.hasExpired(node.now, remainingMs),
+  });
+}
 
-  #createLoader(deps: NodeDeps): RowLoader {
-    return new RowLoader({
-      self: deps.id,
-      rows: deps.rows,
-      config: deps.config,
-      layout: () => this.layout,
-      inputs: this.held,
-      run: (now, inputs) => this.runLoaded(now, inputs),
-    });
-  }
+/** The coordinator holds nearly all of the earlier subsystems. */
+function createCoordinator(node: Subsystems, pending: PendingRows): Coordinator {
+  return new Coordinator({
+    ...node.shared,
+    liveness: node.peers,
+    localReplica: node.replica,
+    hints: node.handoff,
+    journals: node.journals.appender,
+    indexes: node.indexes,
+    sizeLimits: node.sizeLimits,
+    collections: node.collections,
+    logs: node.logs,
+    pending,
+    identity: node.deps.actor,
+    checkSpace: node.deps.checkSpace,
+    random: node.deps.random,
+    effects: node.outbox.effects,
+    scheduler: node.background,
+    onSlowPong: (now, peer, ms) => node.slowNodes.onProbed(now, peer, ms),
+    mayRepair: (now) => node.load.pressure.mayRepair(now),
+    mayBeBehind: () => node.layouts.mayBeBehind(),
+    heldRequests: () => node.held.requestCount,
+    inputSource: () => node.inputSource,
+  });
+}
 
-  #createJournals(deps: NodeDeps): JournalSubsystem {
-    return new JournalSubsystem({
-      ...deps,
-      ...this.#backgroundDeps(),
-      self: deps.id,
-      completions: this.completions,
-      random: deps.random.fork("journals"),
-      logsOf: (bucket) => {
-        const { recovery } = this.logs;
-        const hasLostLogs = recovery.usesLogs && recovery.lost().length > 0;
-        return { logs: this.logs.progress(bucket), hasLostLogs };
-      },
-      isClockDisputed: () => this.clocks.waitReason !== undefined,
-      now: () => this.now,
-      wall: this.wall,
-    });
-  }
-
-  #createIndexes(deps: NodeDeps): LocalIndexes {
-    return new LocalIndexes({
-      ...deps,
-      self: deps.id,
-      deadlines: this.deadlines,
-      job: this.background.job("scans"),
-      layout: () => this.layout,
-      isRefilling: (partition) => this.layouts.isRefilling(partition),
-      hasLostKeys: (partition) => this.#lostKeys.affects(partition),
-      hasLostVotes: (partition) => {
-        const { recovery } = this.logs;
-        // A damaged row has not taken the entries that the log has chosen since.
-        const isDamaged = deps.rows.hasDamagedRows(partition);
-        return recovery.usesLogs && (isDamaged || !recovery.isIntact(partition));
-      },
-      loggedRows: (bucket) => this.logs.unmergedRows(bucket),
-    });
-  }
-
-  #createKeyWatches(deps: NodeDeps): KeyWatches {
-    return new KeyWatches({
-      self: deps.id,
-      effects: deps.effects,
-      deadlines: this.deadlines,
-      random: deps.random.fork("key-watches"),
-      coordinatorOf: (key) => preferredCoordinator(this.layout, key, this.id, this.peers),
-    });
-  }
-
-  #createHandler(deps: NodeDeps): ReplicaHandler {
-    return new ReplicaHandler({
-      self: deps.id,
-      effects: this.effects,
-      replica: this.replica,
-      background: this.background,
-      handoff: this.handoff,
-      indexes: this.indexes,
-      layout: () => this.layout,
-      now: () => this.now,
-      isRefilling: (partition) => this.layouts.isRefilling(partition),
-      hasUnmarkedChunks: (partition, key) => this.collections.hasUnmarkedChunks(partition, key),
-      onNewerEpoch: (peer, epoch) => this.layouts.onPeerEpoch(this.now, peer, epoch),
-      hasExpired: (remainingMs) => this.load.hasExpired(this.now, remainingMs),
-      isGcEpochExpired: (from, gcEpoch) => this.isGcEpochExpired(from, gcEpoch),
-    });
-  }
-
-  #createReplica(deps: NodeDeps): Replica {
-    return new Replica({
-      identity: deps.actor,
-      epochs: deps.epochs,
-      rows: deps.rows,
-      effects: {
-        emit: (event) => deps.effects.emit(event),
-        persist: (writes, token) => deps.effects.persist(this.indexes.withIndexRows(writes), token),
-      },
-      completions: this.completions,
-      onAwaited: (token) => this.load.disk.onSubmitted(this.now, token),
-      onRejected: (now) => {
-        for (const subsystem of this.subsystems) subsystem.onWriteRejected?.(now);
-      },
-      journals: this.journals.appender,
-      acknowledger: this,
-      recordBytesMax: deps.config.recordBytesMax,
-      hasLostKeys: (partition) => this.#lostKeys.affects(partition),
-      onDamaged: (partition, key) => {
-        if (this.layout.partitioner.isMisplaced(partition, key)) return;
-        if (this.collections.isTracked(key)) {
-          this.collections.onRow(this.now, partition, key, DAMAGED, DAMAGED);
-        }
-      },
-      onRowLost: (partition) => this.logs.recovery.onRowLost(this.now, partition),
-      onRow: (rowId, before, row, delta) => {
-        const { partition, key } = rowId;
-        if (this.layout.partitioner.isMisplaced(partition, key)) return;
-        this.layouts.mover.onWritten(this.now, rowId);
-        if (!this.#pending.isMerging) this.coordinator.openKeys.onRow(key);
-        if (before === DAMAGED) {
-          this.logs.onRowRepaired(this.now, partition);
-          this.layouts.onRowReplaced(this.now, partition);
-        }
-        onCollectionRow(this.collections, this.now, rowId, before, row, delta);
-        this.sizeLimits.of(key)?.onRow(this.now, partition, key, row);
-      },
-      onWritten: ({ partition, key }, before, after) => {
-        const { layout } = this;
-        const isMisplaced = layout.partitioner.isMisplaced(partition, key);
-        if (after === undefined && isMisplaced) return;
-        if (!isMisplaced) this.tombstoneGc.onRow(this.now, partition, key, before, after);
-        if (layout.ownersEach > 1 && hasOtherRecord(before, after)) {
-          this.antiEntropy.onChanged(this.now, partition, key);
-        }
-        if (after !== before) this.keyWatches.onWritten(key);
-      },
-      onOwnWrite: (key, before, after) => {
-        if (!this.layout.catalogue.notifies("x")) return;
-        if (!dropsExpiredValue(before, after, this.wall.ms)) return;
-        deps.effects.emit({ kind: "key-dropped", key, cause: "expired" });
-      },
-    });
-  }
-
-  #createHandoff(deps: NodeDeps): Handoff {
-    return new Handoff({
-      self: deps.id,
-      config: deps.config,
-      rows: deps.rows,
-      random: deps.random.fork("handoff"),
-      effects: deps.effects,
-      deadlines: this.deadlines,
-      layout: () => this.layout,
-      pushes: this.#pushes,
-      isConnected: (node) => this.peers.isConnected(node),
-      repairedAt: (peer) => this.antiEntropy.peerVerifiedAt(peer),
-      onWriteMissed: (now, peer) => this.antiEntropy.onWriteMissed(now, peer),
-      onHintStored: (key) => this.tombstoneGc.onHeld(this.layout.partitioner.of(key), key),
-      completions: this.completions,
-      job: this.background.job("hints"),
-      journals: this.journals.appender,
-      onStored: (now, to, id, answer) => this.onStored(now, to, id, answer),
-      reconcileLayouts: (now, peer) => this.layouts.reconcile(now, peer),
-      receiveBlock: (rows, done) => this.replica.receiveBlock(rows, BARRIER_WRITE, done),
-    });
-  }
-
-  #createSlowNodes(deps: NodeDeps): SlowNodes {
-    return new SlowNodes({
-      self: deps.id,
-      effects: deps.effects,
-      deadlines: this.deadlines,
-      layout: () => this.layout,
-      isConnected: (node) => this.peers.isConnected(node),
-      nextId: () => this.coordinator.nextId(),
-      isBusy: () => deps.isBusy?.() === true,
-      hasCrashed: deps.epochs.followsCrash,
-    });
-  }
-
-  #createLoadMonitor(deps: NodeDeps): LoadMonitor {
-    return new LoadMonitor(this.coordinator.capacity, this.background, {
-      self: deps.id,
-      effects: deps.effects,
-      deadlines: this.deadlines,
-      completions: this.completions,
-      config: deps.config,
-      probeWrite: BARRIER_WRITE,
-      isFull: () => deps.rows.isFull === true,
-      replicas: () => this.layout.ownersEach,
-      members: () => this.layout.nodes.map(({ id }) => id),
-      isConnected: (node) => this.peers.isConnected(node),
-    });
-  }
-
-  #createCollections(deps: NodeDeps): Collections {
-    return createCollections(deps, this.settings.collections, {
-      ...this.#backgroundDeps(),
-      coordinator: () => this.coordinator,
-      pending: this.#pending,
-      hasLostKeys: (partition) => this.#lostKeys.affects(partition),
-      onPeerEpoch: (now, peer, epoch) => this.layouts.onPeerEpoch(now, peer, epoch),
-    });
-  }
-
-  #createLogs(deps: NodeDeps): CommitLogs {
-    return new CommitLogs({
-      ...deps,
-      replyStore: new ReplyStore(this.deadlines, deps.replyBytesMax),
-      ...this.#backgroundDeps(),
-      self: deps.id,
-      sliceRows: this.settings.collections.sliceRows,
-      isGcEpochExpired: (from, gcEpoch) => this.isGcEpochExpired(from, gcEpoch),
-      replica: this.replica,
-      hasLaterLayout: () => this.layouts.isBehind,
-      storeDirect: (...commit) => this.replica.storeDirect(...commit),
-      pending: this.#pending,
-      completions: this.completions,
-      random: deps.random.fork("commit-logs"),
-      refill: this.layouts,
-      rootOf: (partition) => this.#rootOf(deps, partition),
-      onResponse: (node) => this.coordinator.silence.onResponse(node),
-      onPeerEpoch: (now, peer, epoch) => this.layouts.onPeerEpoch(now, peer, epoch),
-      wallMs: () => this.wall.ms,
-      stamp: (now) => this.journals.appender.stampOf(now, now),
-      storeHint: (now, rows, target) => this.handoff.storeLocalHint(now, rows, target, now),
-      onLogged: (partition, key) => this.tombstoneGc.onHeld(partition, key),
-    });
-  }
-
-  #createCoordinator(deps: NodeDeps): Coordinator {
-    return new Coordinator({
-      self: deps.id,
-      identity: deps.actor,
-      config: deps.config,
-      secret: deps.secret,
-      random: deps.random,
-      effects: this.effects,
-      liveness: this.peers,
-      localReplica: this.replica,
-      hints: this.handoff,
-      journals: this.journals.appender,
-      indexes: this.indexes,
-      sizeLimits: this.sizeLimits,
-      collections: this.collections,
-      logs: this.logs,
-      pending: this.#pending,
-      deadlines: this.deadlines,
-      layout: () => this.layout,
-      wall: this.wall,
-      gcEpoch: () => this.tombstoneGc.gcEpoch,
-      scheduler: this.background,
-      onSlowPong: (now, peer, ms) => this.slowNodes.onProbed(now, peer, ms),
-      checkSpace: deps.checkSpace,
-      mayRepair: (now) => this.load.pressure.mayRepair(now),
-      isRefilling: (partition) => this.layouts.isRefilling(partition),
-      mayBeBehind: () => this.layouts.mayBeBehind(),
-      heldRequests: () => this.held.requestCount,
-      inputSource: () => this.inputSource,
-    });
-  }
+function createLoadMonitor(node: Subsystems, coordinator: Coordinator): LoadMonitor {
+  return new LoadMonitor(coordinator.capacity, node.background, {
+    ...node.shared,
+    probeWrite: BARRIER_WRITE,
+    isFull: () => node.deps.rows.isFull === true,
+    replicas: () => node.layout.ownersEach,
+    members: () => node.layout.nodes.map(({ id }) => id),
+  });
 }

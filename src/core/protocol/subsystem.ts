@@ -1,6 +1,6 @@
 /**
- * The events in the life of a node that concern several subsystems. `Node` keeps its subsystems in
- * one list, and calls each hook on those that have it, in the order of that list.
+ * The events in the life of a node that concern several subsystems. The node calls each hook on the
+ * subsystems that have it, in the order of `Subsystems.hooks`.
  */
 import type { Instant } from "../base/instant.ts";
 import type { Layout } from "../model/ring/layout.ts";

@@ -598,6 +598,6 @@ function movedRedirect(session: RedisSession, invocation: Invocation): ErrorRepl
   return new ErrorReply(`MOVED ${slot} ${formatAddress(target)}`);
 }
 
-function waitReasonOf({ node }: GatewayHost): string | undefined {
-  return node.layoutWaitReason ?? node.clocks.waitReason;
+function waitReasonOf({ node, subsystems }: GatewayHost): string | undefined {
+  return node.layoutWaitReason ?? subsystems.clocks.waitReason;
 }

@@ -158,7 +158,7 @@ export class RespServer implements RespServerState {
   }
 
   bucketUsage(): readonly BucketUsageReport[] {
-    return this.#node.host.node.sizeLimits.report();
+    return this.#node.host.subsystems.sizeLimits.report();
   }
 
   disconnect(session: RedisSession): void {

@@ -10,7 +10,7 @@ import { PROBLEM_LENGTH_MAX, RESULT_ITEMS_MAX } from "../../net/admin-rules.ts";
 import { initialLayout, resolveSettings } from "../config/node-settings.ts";
 import type { Node } from "../../core/node/node.ts";
 import type { Host } from "../runtime/host.ts";
-import type { NodeQueries } from "../runtime/node-queries.ts";
+import type { SubsystemQueries } from "../runtime/node-queries.ts";
 import { createAdminHandlers, createSuspendedAdminHandlers } from "./admin-handlers.ts";
 
 function handlersOf(host: Partial<Host>): AdminHandlers {
@@ -52,7 +52,7 @@ test("admin handlers: an upgrade is finalized only if all members support its fo
   const finalize = async (formatMax?: number, isBehind = false): Promise<string> => {
     const result = await handlersOf({
       id: nodeId("n1"),
-      node: { layouts: { isBehind } } as NodeQueries,
+      subsystems: { layouts: { isBehind } } as SubsystemQueries,
       layout: () => layout,
       formatMaxOf: () => formatMax,
       raiseFormat: (version) => raised.push(version),
@@ -77,7 +77,7 @@ test("admin handlers: a minority of voters needs the layout of every other membe
   const declare = async (ids: string[], isUp: boolean, isBehind = false): Promise<string> => {
     const handlers = handlersOf({
       id: nodeId("n3"),
-      node: { layouts: { isBehind } } as NodeQueries,
+      subsystems: { layouts: { isBehind } } as SubsystemQueries,
       layout: () => layout,
       isConnected: (id) => isUp && id === "n4",
       input: (call) => call({ changeLayout } as Node, 0),

@@ -117,7 +117,7 @@ function createHandlers(host: Host): AdminHandlers {
     "layout.resume": () => controlChange(host, "resume"),
     "layout.maintenance": ({ isOn }) => queueChange((layout) => withMaintenance(layout, isOn)),
     "layout.standby": (standby) => {
-      host.input((node, now) => node.layouts.onStandby(now, standby));
+      host.input((node, now) => node.subsystems.layouts.onStandby(now, standby));
       return {};
     },
     "layout.await": async ({ epoch }) => ({ epoch: await awaitEpoch(host, epoch) }),
@@ -206,7 +206,9 @@ function hasAllRows(host: Host, partitions: readonly number[]): boolean {
   const layout = host.layout();
   return partitions.every((partition) => {
     if (host.rows === undefined || partition >= layout.partitionCount) return false;
-    return layout.owners(partition).includes(host.id) && !host.node.layouts.isRefilling(partition);
+    return (
+      layout.owners(partition).includes(host.id) && !host.subsystems.layouts.isRefilling(partition)
+    );
   });
 }
 
@@ -239,7 +241,9 @@ export function rejection(problem: string): LayoutRejection {
 /** Raises the format version if every member supports the same one. Repeating the call is safe. */
 function finalizeUpgrade(host: Host): AdminResult<"upgrade.finalize"> {
   const self = nodeName(host.id);
-  if (host.node.layouts.isBehind) return rejection(`${self} is still fetching a later layout`);
+  if (host.subsystems.layouts.isBehind) {
+    return rejection(`${self} is still fetching a later layout`);
+  }
   for (const { id } of host.layout().nodes) {
     const formatMax = id === host.id ? FORMAT_MAX : host.formatMaxOf(id);
     if (formatMax === undefined) return rejection(`${self} is not connected to ${nodeName(id)}`);
@@ -292,7 +296,9 @@ function checkMinorityVote(host: Host, layout: Layout, next: Layout): string | u
   const needed = neededToForce(layout, next);
   const hasMajority = layout.voters.every((set) => survivorsOf(set, next.change!.lost) === set);
   if (needed === undefined || hasMajority) return undefined;
-  if (host.node.layouts.isBehind) return `${host.id} is still fetching a later layout: try again`;
+  if (host.subsystems.layouts.isBehind) {
+    return `${host.id} is still fetching a later layout: try again`;
+  }
   const missing = needed.filter((id) => id !== host.id && !host.isConnected(id));
   if (missing.length === 0) return undefined;
   return (
@@ -342,7 +348,8 @@ async function changeBucket(
   const result = await queueChange((layout) => {
     const next = withBucketSettings(layout, bucket, change, ifEmpty);
     // The caller may have finished through another node, and then made a later change.
-    const isOvertaken = host.node.layouts.settings.changedAt(bucket) > (baseEpoch ?? Infinity);
+    const isOvertaken =
+      host.subsystems.layouts.settings.changedAt(bucket) > (baseEpoch ?? Infinity);
     if (isOvertaken && !ifEmpty && next !== layout) {
       kind = "outdated";
       return undefined;
@@ -367,7 +374,7 @@ async function awaitMove(
   await adoptionWait(host)(hasEnded);
   if (host.state !== "running") return rejection("it has stopped");
   if (host.layout().epoch < epoch) return rejection("it has an old layout");
-  if (!hasEnded()) return { kind: "moving", share: host.node.layouts.mover.shareOf(bucket) };
+  if (!hasEnded()) return { kind: "moving", share: host.subsystems.layouts.mover.shareOf(bucket) };
   const { movedAt, failure } = host.layout().catalogue.placementOf(bucket);
   return movedAt > epoch ? { kind: "moved", epoch: movedAt } : { kind: "canceled", failure };
 }
@@ -399,13 +406,13 @@ async function changeCatalogue(
   plan: CataloguePlan,
   waitsForVotersUntil: number,
 ): Promise<LayoutCommandResult> {
-  if (host.node.layouts.isBehind) await awaitEpoch(host, host.layout().epoch + 1);
+  if (host.subsystems.layouts.isBehind) await awaitEpoch(host, host.layout().epoch + 1);
   for (let retries = 0; ; retries++) {
     const layout = host.layout();
     const next = plan(layout);
     if (next === undefined) return { kind: "agreed", epoch: layout.epoch };
     if ("problem" in next) return rejection(next.problem);
-    const isOwnVotePending = layout.nodes.length === 1 && !host.node.layouts.report().hasVote;
+    const isOwnVotePending = layout.nodes.length === 1 && !host.subsystems.layouts.report().hasVote;
     // The voters also confirm a change without effect, because this node's layout may be outdated.
     const result = await propose(host, next);
     // The voters of a node or cluster that has just started need a moment before they can vote.
@@ -453,6 +460,6 @@ async function propose(host: Host, next: Layout): Promise<LayoutCommandResult> {
 }
 
 function recoverLogs(host: Host, command: LogRecoveryCommand): LogRecoveryReport {
-  const report = host.input((node, now) => node.logs.recovery.execute(now, command));
+  const report = host.input((node, now) => node.subsystems.logs.recovery.execute(now, command));
   return report ?? EMPTY_LOG_RECOVERY_REPORT;
 }

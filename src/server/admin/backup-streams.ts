@@ -64,7 +64,7 @@ export class BackupStreams {
 
   constructor(deps: BackupStreamsDeps) {
     this.#deps = deps;
-    deps.host.node.streams.register("backup", {
+    deps.host.subsystems.streams.register("backup", {
       openSource: () => this.#opening && this.#sourceOf(this.#opening),
     });
   }
@@ -135,7 +135,7 @@ export class BackupStreams {
 
   #sourceOf(stream: BackupStream): BlockSource {
     const { id } = stream.request.message;
-    const job = this.#deps.host.node.background.job("scans");
+    const job = this.#deps.host.subsystems.background.job("scans");
     // As in a push, this does not follow the charges of other work.
     let { readyAt } = job;
     this.#streams.set(id, stream);

@@ -155,11 +155,8 @@ export class BulkDataService {
   }
 
   handle(request: BulkRequest, requester: BulkRequester): void {
-    const { layoutWaitReason, clocks } = this.#host.node;
-    if (
-      request.kind !== "pubsub-request" &&
-      (layoutWaitReason ?? clocks.waitReason) !== undefined
-    ) {
+    const waitReason = this.#host.node.layoutWaitReason ?? this.#host.subsystems.clocks.waitReason;
+    if (request.kind !== "pubsub-request" && waitReason !== undefined) {
       return this.#reject(request, requester, "busy");
     }
     if (request.kind === "index-request") {
@@ -233,7 +230,7 @@ export class BulkDataService {
     const partition = this.#partitionStartedBy(request);
     if (partition === undefined) return undefined;
     const now = performance.now();
-    const { logs } = this.#host.node;
+    const { logs } = this.#host.subsystems;
     const sequence = logs.unmergedSequence(now, partition);
     const until = now + MERGE_WAIT_MS_MAX + logs.largeEntryMs(partition);
     return sequence === 0 ? undefined : { partition, sequence, until };
@@ -253,7 +250,10 @@ export class BulkDataService {
     for (const queued of this.#queue) {
       if (queued.awaited === undefined) return queued;
       const { partition, sequence, until } = queued.awaited;
-      if (now >= until || this.#host.node.logs.unmergedSequence(now, partition) !== sequence) {
+      if (
+        now >= until ||
+        this.#host.subsystems.logs.unmergedSequence(now, partition) !== sequence
+      ) {
         return queued;
       }
     }
@@ -265,7 +265,7 @@ export class BulkDataService {
     this.#isScheduled = true;
     const now = performance.now();
     const waitMs = Math.max(
-      this.#host.node.background.job("scans").readyAt - now,
+      this.#host.subsystems.background.job("scans").readyAt - now,
       this.#next(now) === undefined ? LOG_POLL_MS : 0,
     );
     if (waitMs <= 0) setImmediate(this.#serve);
@@ -286,7 +286,9 @@ export class BulkDataService {
       else this.#read(request, requester);
       endedAt = performance.now();
     }
-    this.#host.node.background.job("scans").charge(startedAt, (endedAt - startedAt) * SLICE_ROWS);
+    this.#host.subsystems.background
+      .job("scans")
+      .charge(startedAt, (endedAt - startedAt) * SLICE_ROWS);
     this.#schedule();
   };
 
@@ -299,13 +301,15 @@ export class BulkDataService {
     if (layout.epochOf(partition) > epoch) return "stale-epoch";
     // The client's layout may have switched a bucket, whose new rows this node would leave out.
     if (epoch > layout.epoch && hasFencedMove(layout.catalogue)) return "stale-epoch";
-    return !isHinted && this.#host.node.layouts.isRefilling(partition) ? "refilling" : undefined;
+    return !isHinted && this.#host.subsystems.layouts.isRefilling(partition)
+      ? "refilling"
+      : undefined;
   }
 
   /** The page ends before a partition that must be refused or awaited, unless it is the first. */
   #list(request: BulkKeysRequest, requester: BulkRequester): void {
     const { id, epoch, isHinted, position } = request;
-    const { rows, node } = this.#host;
+    const { rows, subsystems } = this.#host;
     const { first } = startOf(request);
     const refusal = first === undefined ? undefined : this.#refusalOf(first, epoch, isHinted);
     if (refusal !== undefined) return this.#reject(request, requester, refusal);
@@ -316,7 +320,8 @@ export class BulkDataService {
     const open = (partition: number): number | undefined => {
       if (this.#refusalOf(partition, epoch, isHinted) !== undefined) return undefined;
       if (isHinted) return HINT_PARTITIONS + partition;
-      const isMerged = partition === first || node.logs.unmergedSequence(now, partition) === 0;
+      const isMerged =
+        partition === first || subsystems.logs.unmergedSequence(now, partition) === 0;
       return isMerged ? partition : undefined;
     };
     const { partitioner } = this.#host.layout();
@@ -352,7 +357,7 @@ export class BulkDataService {
         request,
         requester,
         response,
-        this.#host.node.journals.clusterTime,
+        this.#host.subsystems.journals.clusterTime,
       );
     };
     if (this.#host.rows === undefined) return this.#reject(request, requester, "busy");
@@ -369,7 +374,7 @@ export class BulkDataService {
     response: ReadResponse,
     time: number,
   ): void {
-    if (time < this.#host.node.journals.appender.unsyncedFrom) {
+    if (time < this.#host.subsystems.journals.appender.unsyncedFrom) {
       return this.#respondToRead(request, requester, request.bucket, response);
     }
     if (this.#host.state === "stopped") return this.#reject(request, requester, "busy");
@@ -407,7 +412,7 @@ export class BulkDataService {
     }
     const isOwner = layout.isOwner(this.#host.id, partition);
     if (!isOwner) return this.#reject(request, requester, "not-owner");
-    if (this.#host.node.layouts.isRefilling(partition)) {
+    if (this.#host.subsystems.layouts.isRefilling(partition)) {
       return this.#reject(request, requester, "refilling");
     }
     // A host that has stopped would report the row as absent.
@@ -453,7 +458,7 @@ export class BulkDataService {
       const message = write(
         number,
         epoch,
-        this.#host.node.tombstoneGc.gcEpoch,
+        this.#host.subsystems.tombstoneGc.gcEpoch,
         NO_DEADLINE_MS,
         key,
         record,

@@ -20,7 +20,7 @@ function isHandedOver(layouts: readonly object[], isStaleDataHandedOver = true):
   watchHandover(
     {
       id: SELF,
-      node: { layouts: { isStaleDataHandedOver } },
+      subsystems: { layouts: { isStaleDataHandedOver } },
       onEvent: (listener) => {
         emitters.push((layout) => listener({ kind: "members-updated", layout }));
         return () => {};

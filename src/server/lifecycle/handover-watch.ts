@@ -6,12 +6,14 @@
 import { MOVED } from "../../core/model/ring/changes/layout-change.ts";
 import type { Layout } from "../../core/model/ring/layout.ts";
 import type { Host } from "../runtime/host.ts";
-import type { NodeQueries } from "../runtime/node-queries.ts";
+import type { SubsystemQueries } from "../runtime/node-queries.ts";
 
 /** Calls `onHandedOver` if the node adopts its own removal, and other members have all its data. */
 export function watchHandover(
   host: Pick<Host, "id" | "onEvent"> & {
-    readonly node: { readonly layouts: Pick<NodeQueries["layouts"], "isStaleDataHandedOver"> };
+    readonly subsystems: {
+      readonly layouts: Pick<SubsystemQueries["layouts"], "isStaleDataHandedOver">;
+    };
   },
   onHandedOver: () => void,
 ): void {
@@ -23,7 +25,11 @@ export function watchHandover(
     if (change === undefined || !event.layout.removed.includes(host.id)) return;
     // The commit log moves with its partition, unless its majority was declared lost.
     const hasMoved = change.lost.length === 0 && change.stages.every((stage) => stage === MOVED);
-    if (hasMoved && change.leaving.includes(host.id) && host.node.layouts.isStaleDataHandedOver) {
+    if (
+      hasMoved &&
+      change.leaving.includes(host.id) &&
+      host.subsystems.layouts.isStaleDataHandedOver
+    ) {
       onHandedOver();
     }
   });

@@ -19,7 +19,11 @@ export async function leaveCluster(host: Host, hasSeeds: boolean): Promise<void>
   );
   let isProposing = false;
   for (; isMember(host); await sleep(POLL_INTERVAL_MS)) {
-    const next = departure.step(performance.now(), host.layout(), host.node.layouts.sentBytes);
+    const next = departure.step(
+      performance.now(),
+      host.layout(),
+      host.subsystems.layouts.sentBytes,
+    );
     if (next === undefined) continue;
     if ("problem" in next) return host.emit({ kind: "leave-failed", problem: next.problem });
     if (isProposing) continue;

@@ -32,6 +32,7 @@ class Fixture {
     report: (): { hasVote: boolean } => this,
   };
   readonly node: Fixture = this;
+  readonly subsystems: Fixture = this;
   readonly #readiness = new NodeReadiness({
     host: this,
     config: SETTINGS.config,

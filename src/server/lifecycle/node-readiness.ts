@@ -17,13 +17,14 @@ import { lacksQuorum, partitionsWhere, type QuorumRule } from "../../core/node/q
 import type { PeerStatus } from "../../core/node/reports/status.ts";
 import type { NodeConfig } from "../../core/protocol/config.ts";
 import type { Host } from "../runtime/host.ts";
-import type { NodeQueries } from "../runtime/node-queries.ts";
+import type { NodeQueries, SubsystemQueries } from "../runtime/node-queries.ts";
 
 export interface NodeReadinessDeps {
   readonly host: Pick<Host, "id" | "state" | "layout"> & {
-    readonly node: Pick<NodeQueries, "layoutWaitReason"> & {
-      readonly logs: Pick<NodeQueries["logs"], "recovery">;
-      readonly layouts: Pick<NodeQueries["layouts"], "refillReport"> & {
+    readonly node: Pick<NodeQueries, "layoutWaitReason">;
+    readonly subsystems: {
+      readonly logs: Pick<SubsystemQueries["logs"], "recovery">;
+      readonly layouts: Pick<SubsystemQueries["layouts"], "refillReport"> & {
         report(): { readonly hasVote: boolean };
       };
     };
@@ -62,7 +63,7 @@ export class NodeReadiness {
   get ownReasons(): readonly string[] {
     const waitReason = this.#hasWaited ? undefined : this.#waitReason();
     this.#hasWaited = waitReason === undefined;
-    const refill = this.#deps.host.node.layouts.refillReport();
+    const refill = this.#deps.host.subsystems.layouts.refillReport();
     const reasons = waitReason === undefined ? [] : [waitReason];
     if (refill.remaining > 0) return [...reasons, formatRefill(refill)];
     const { layoutWaitReason } = this.#deps.host.node;
@@ -79,7 +80,7 @@ export class NodeReadiness {
     let progress = { count: 0, at: now() };
     while (host.state === "running" && signal?.aborted !== true) {
       if (this.reasons.length === 0) return true;
-      const { remaining, completed, rows, waitsFor } = host.node.layouts.refillReport();
+      const { remaining, completed, rows, waitsFor } = host.subsystems.layouts.refillReport();
       if (completed + rows > progress.count) progress = { count: completed + rows, at: now() };
       const isRefilling = remaining > 0 && waitsFor.length === 0;
       if (now() >= endsAt && !(isRefilling && now() < progress.at + WAIT_MS_MAX)) break;
@@ -97,8 +98,10 @@ export class NodeReadiness {
       return state !== "connected" && layout.nodes.some((member) => member.id === id);
     });
     if (missing.length === 0) {
-      if (!host.node.layouts.report().hasVote) return "waiting to become a layout voter";
-      return host.node.logs.recovery.hasAllVotes ? undefined : "waiting to vote on commit logs";
+      if (!host.subsystems.layouts.report().hasVote) return "waiting to become a layout voter";
+      return host.subsystems.logs.recovery.hasAllVotes
+        ? undefined
+        : "waiting to vote on commit logs";
     }
     const byNode = new Map(missing.map((peer) => [nodeName(peer.id), peer.problem]));
     const hasQuorum = this.#hasQuorumWithout(missing.map(({ id }) => id));

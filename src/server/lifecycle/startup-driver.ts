@@ -118,7 +118,7 @@ export class StartupDriver {
     if (reason !== "" && reason !== this.#reason) {
       if (phase !== "restore-check") onEvent({ kind: "join-waiting", reason });
       else {
-        const { gcEpoch } = host!.node.tombstoneGc;
+        const { gcEpoch } = host!.subsystems.tombstoneGc;
         onEvent({ kind: "restore-check-waiting", gcEpoch, reason });
       }
     }
@@ -198,7 +198,7 @@ export class StartupDriver {
   async #settleData({ restoredData }: StartStep): Promise<void> {
     if (restoredData === undefined) return;
     const { host, storage } = this.#ensureNode();
-    const { gcEpoch } = host.node.tombstoneGc;
+    const { gcEpoch } = host.subsystems.tombstoneGc;
     if (restoredData === "keep") {
       await storage!.markVerified();
       return host.emit({ kind: "restored-data-accepted", gcEpoch });
@@ -233,7 +233,7 @@ export class StartupDriver {
       hasDirectory: storage !== undefined,
       isVerified: storage?.isVerified ?? true,
       gcEpoch: () =>
-        storage!.identity.hasLaterGcEpoch ? 0 : this.#node!.host.node.tombstoneGc.gcEpoch,
+        storage!.identity.hasLaterGcEpoch ? 0 : this.#node!.host.subsystems.tombstoneGc.gcEpoch,
     };
   }
 }

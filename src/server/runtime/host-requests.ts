@@ -142,7 +142,7 @@ export class HostRequests {
     this.#tick = deps.tick;
     this.#gate = new RequestGate({
       isSaturated: () =>
-        this.#batch.length + this.#laterInBatch >= this.#node.coordinator.capacity.free,
+        this.#batch.length + this.#laterInBatch >= this.#node.subsystems.coordinator.capacity.free,
       start: (id, request, timeoutMs) => this.#start(id, request, timeoutMs),
       reject: (id, failure) => {
         this.#refusedAt = performance.now();
@@ -185,7 +185,7 @@ export class HostRequests {
   get pipelineCapacity(): number {
     if (!this.#gate.isEmpty) return 0;
     const open = this.#open.size + this.#laterOpen;
-    return Math.min(PIPELINED_REQUESTS_MAX, this.#node.coordinator.capacity.free) - open;
+    return Math.min(PIPELINED_REQUESTS_MAX, this.#node.subsystems.coordinator.capacity.free) - open;
   }
 
   /** The parts of the node's condition that its recent requests show. */
@@ -197,7 +197,8 @@ export class HostRequests {
       if (!this.#isOverdue(open, now)) continue;
       overdue[isReadOnly(open.request.operation) ? "reads" : "writes"]++;
     }
-    const refusedAt = Math.max(this.#refusedAt, this.#node.coordinator.capacity.refusedAt);
+    const { capacity } = this.#node.subsystems.coordinator;
+    const refusedAt = Math.max(this.#refusedAt, capacity.refusedAt);
     return {
       isOverloaded: now < refusedAt + OVERLOAD_REPORT_MS,
       recentReads: { ...this.recentReads.read(now), overdue: overdue.reads },
@@ -209,7 +210,7 @@ export class HostRequests {
   #isOverdue({ request, arrival }: OpenRequest, now: number): boolean {
     const waitedMs = now - arrival.at;
     if (waitedMs <= this.#host.requestTimeoutMs) return false;
-    return waitedMs > timeoutMsOf({ ...request, timeoutMs: 0 }, this.#node.coordinator.config);
+    return waitedMs > timeoutMsOf({ ...request, timeoutMs: 0 }, this.#node.subsystems.deps.config);
   }
 
   #recentOf({ request }: OpenRequest): RecentRequests {

@@ -74,7 +74,7 @@ import { pageBytes } from "../../core/protocol/request-memory.ts";
 import type { ClockReading } from "../../core/base/clock-reading.ts";
 import { FreeSpace } from "./free-space.ts";
 import type { HostDeps, IdentityStore, Transport } from "./host-deps.ts";
-import type { NodeQueries } from "./node-queries.ts";
+import type { NodeQueries, SubsystemQueries } from "./node-queries.ts";
 import {
   HostRequests,
   type OutcomeHandler,
@@ -180,7 +180,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     this.#alarm = new DeadlineTimer(() => this.#onAlarm());
     this.#identityStore = deps.identityStore;
     this.#formatVersion = deps.identityStore?.formatVersion ?? FORMAT_INITIAL;
-    this.#engine = deps.engine(this, () => this.#node.background.job("storage"));
+    this.#engine = deps.engine(this, () => this.#node.subsystems.background.job("storage"));
     this.memory = new MemoryBudget(
       deps.maxMemory,
       deps.config.valueBytesMax,
@@ -229,7 +229,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
       condition: () => this.condition(),
       storage: () => ({
         full: this.space.shortage,
-        stalledWriteMs: this.#node.load.disk.stalledWriteMs(performance.now()),
+        stalledWriteMs: this.#node.subsystems.load.disk.stalledWriteMs(performance.now()),
       }),
       probeDisk: () => this.probeDisk(),
       isConnected: (peer) => this.isConnected(peer),
@@ -305,19 +305,23 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     return this.#node;
   }
 
+  get subsystems(): SubsystemQueries {
+    return this.#node.subsystems;
+  }
+
   get generation(): number {
     return this.#node.generation;
   }
 
   /** Returns the node's wall time. Use it in place of `Date.now()` for anything that is stored. */
   wallMs(): number {
-    if (this.#stopped !== undefined) return this.#node.wall.ms;
+    if (this.#stopped !== undefined) return this.#node.subsystems.wall.ms;
     return this.#node.readClock(performance.now(), Date.now());
   }
 
   clockReading(): ClockReading {
     this.wallMs();
-    return this.#node.wall.reading(performance.now());
+    return this.#node.subsystems.wall.reading(performance.now());
   }
 
   layout(): Layout {
@@ -346,7 +350,8 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const resume = (): void => {
       if (this.#waitingReads.delete(done)) done(true);
     };
-    if (this.#node.logs.direct.awaitDurable(undefined, resume)) this.#waitingReads.add(done);
+    const { direct } = this.#node.subsystems.logs;
+    if (direct.awaitDurable(undefined, resume)) this.#waitingReads.add(done);
     else done(true);
   }
 
@@ -371,7 +376,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
     const core = this.input((node, now) => node.condition(now));
     // Only a write can show that a stall has ended.
     if ((this.probesIdleDisk || core?.stalledWriteMs !== 0) && this.#canProbeDisk) {
-      this.input((node, now) => node.load.disk.probeIfIdle(now));
+      this.input((node, now) => node.subsystems.load.disk.probeIfIdle(now));
     }
     const isVolatile = this.#identityStore === undefined;
     const hints = isVolatile ? this.hints({ kind: "list" }).targets : [];
@@ -393,7 +398,9 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   /** Resolves once the condition shows whether the disk is stalled now. See `DiskHealth.probe`. */
   probeDisk(): Promise<void> {
     if (!this.#canProbeDisk) return Promise.resolve();
-    return new Promise((done) => this.input((node, now) => node.load.disk.probe(now, done)));
+    return new Promise((done) =>
+      this.input((node, now) => node.subsystems.load.disk.probe(now, done)),
+    );
   }
 
   get #canProbeDisk(): boolean {
@@ -431,12 +438,12 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   /** Returns the progress of the current layout change, as far as this node knows it. */
   layoutReport(): LayoutReport {
     return this.#stopped === undefined
-      ? this.#node.layouts.report()
+      ? this.#node.subsystems.layouts.report()
       : emptyReport(this.#layout.epoch);
   }
 
   isConnected(peer: NodeId): boolean {
-    return this.#node.peers.isConnected(peer);
+    return this.#node.subsystems.peers.isConnected(peer);
   }
 
   /** The highest format version that this node may write or send. */
@@ -732,7 +739,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   /** A journal must not take the space that writes need. */
   #checkJournals(): void {
-    const version = this.#node.journals.appender.version;
+    const version = this.#node.subsystems.journals.appender.version;
     if (version === this.#journalVersion && this.#lastShortage === null) return;
     if (this.#lastShortage === "disk" || this.memory.isLowOnRowBytes) {
       // Another tick would come here again, forever.

@@ -30,7 +30,7 @@ test("key survey: under load, it reads for a short burst and then waits for its 
   const node = {
     id,
     rows: rows as EngineReader | undefined,
-    node: {
+    subsystems: {
       background: { job: () => ({ isThrottled: () => true }) },
       layouts: { misplaced: { mayHave: () => false } },
     },
@@ -73,7 +73,7 @@ function slowStore(t: TestContext, totals: EngineStats, rowOf: () => Uint8Array)
   return new KeySurveys({
     id,
     rows,
-    node: {
+    subsystems: {
       background: { job: () => ({ isThrottled: () => false }) },
       layouts: { misplaced: { mayHave: () => false } },
     },

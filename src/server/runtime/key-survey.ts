@@ -43,7 +43,7 @@ export interface SurveyedHost {
   readonly id: NodeId;
   /** Undefined once the node has stopped. */
   readonly rows: EngineReader | undefined;
-  readonly node: {
+  readonly subsystems: {
     readonly background: { job(kind: "scans"): Pick<BackgroundJob, "isThrottled"> };
     readonly layouts: { readonly misplaced: { mayHave(bucket: string): boolean } };
   };
@@ -139,7 +139,7 @@ export class KeySurveys {
     survey: Survey | undefined,
     budget: { keys: number; bytes: number },
   ): KeyCounts {
-    const { rows, node } = this.#host;
+    const { rows, subsystems } = this.#host;
     const { catalogue, partitioner } = this.#host.layout();
     const [bucket, only] = [bucketOf(keyspace), partitioner.groupPartitionOf(keyspace)];
     const stored = partitions.flatMap((partition) => {
@@ -148,7 +148,7 @@ export class KeySurveys {
     });
     // A sharded bucket has its misplaced rows in one partition, which is then its largest.
     const rowsMax =
-      only === undefined && node.layouts.misplaced.mayHave(bucket)
+      only === undefined && subsystems.layouts.misplaced.mayHave(bucket)
         ? (largestFirst(stored, ({ totals }) => totals.keys)[1]?.totals.keys ?? Infinity)
         : Infinity;
     const tallies = survey && survey.epoch >= catalogue.movedAt(bucket) ? survey.tallies : null;
@@ -206,7 +206,7 @@ export class KeySurveys {
         survey.readPage();
         now = performance.now();
       }
-      const isLoaded = this.#host.node.background.job("scans").isThrottled(now);
+      const isLoaded = this.#host.subsystems.background.job("scans").isThrottled(now);
       this.#allWork.charge(now, now - startedAt);
       if (isLoaded) this.#loadedWork.charge(now, now - startedAt);
       if (survey.share === 1) {

@@ -43,7 +43,7 @@ export function buildNodeStatus(
 ): NodeStatus {
   const layout = host.layout();
   const { pairs, verified, oldestMs } = host.repair(REPAIR_STATUS_COMMAND);
-  const refill = host.node.layouts.refillReport();
+  const refill = host.subsystems.layouts.refillReport();
   const condition = host.condition();
   return {
     id: host.id,
@@ -52,13 +52,13 @@ export function buildNodeStatus(
     version: VERSION,
     formatVersion: host.formatVersion,
     formatMax: FORMAT_MAX,
-    clockOffsetMs: Math.round(host.node.wall.offsetMs) || 0,
+    clockOffsetMs: Math.round(host.subsystems.wall.offsetMs) || 0,
     pid: process.pid,
     state: condition.state,
     restoreCheck,
     notReady: [...condition.waitsFor, ...host.health.storageReasons()],
     condition,
-    damagedKeys: (host.input((node) => node.damagedRows()) ?? [])
+    damagedKeys: (host.input((node) => node.subsystems.damagedRows()) ?? [])
       .slice(0, DAMAGED_KEYS_MAX)
       .map(({ key }) => key.slice(0, KEY_LENGTH_MAX)),
     refill,
@@ -70,9 +70,9 @@ export function buildNodeStatus(
     memory: host.memory.status(),
     regionLag: host.node.regionLag(performance.now()),
     repair: { pairs, verified, oldestVerifiedMs: oldestMs ?? null },
-    load: host.node.load.report(performance.now()),
+    load: host.subsystems.load.report(performance.now()),
     tombstones: host.node.tombstones(),
-    buckets: host.node.sizeLimits.report(),
+    buckets: host.subsystems.sizeLimits.report(),
     grouped: groupedSizes(host),
     journals: host.input((node, now) => node.journalReport(now)) ?? [],
     lastTransfer,
@@ -97,9 +97,13 @@ export function reportSizes(
   const bucketMoves = [...layout.catalogue.moves.keys()].map((bucket) => {
     const from = allGrouped(layout).find((each) => each.bucket === bucket)?.partition;
     const old = held.filter((each) => each === (from ?? each));
-    return { bucket, ...sizeOf(host, old, bucket), share: host.node.layouts.mover.shareOf(bucket) };
+    return {
+      bucket,
+      ...sizeOf(host, old, bucket),
+      share: host.subsystems.layouts.mover.shareOf(bucket),
+    };
   });
-  const incomingBytesPerSecond = host.node.streams.storedBytes.perSecond(performance.now());
+  const incomingBytesPerSecond = host.subsystems.streams.storedBytes.perSecond(performance.now());
   return { sizes, incomingBytesPerSecond, bucketMoves };
 }
 

@@ -180,7 +180,7 @@ export class TcpTransport
   // Transport
 
   get clusterTime(): number {
-    return this.#host.node.journals.clusterTime;
+    return this.#host.subsystems.journals.clusterTime;
   }
 
   send(to: NodeId, message: Message, isLowPriority?: boolean): void {
@@ -361,7 +361,7 @@ export class TcpTransport
   }
 
   gossipedBoot(id: NodeId): ReturnType<PeerDelegate["gossipedBoot"]> {
-    return this.#host.node.membership.view(id);
+    return this.#host.subsystems.membership.view(id);
   }
 
   connectedAt(address: string): NodeId | undefined {
@@ -574,7 +574,7 @@ export function nodeHandshake(host: Host, address: string): HandshakeMessage {
     layoutEpoch: layout.epoch,
     layoutFingerprint: layout.fingerprint(),
     address,
-    gcEpoch: host.node.tombstoneGc.gcEpoch,
+    gcEpoch: host.subsystems.tombstoneGc.gcEpoch,
     formatVersion: host.formatVersion,
     formatMax: FORMAT_MAX,
     clock: host.clockReading(),

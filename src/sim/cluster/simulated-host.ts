@@ -168,7 +168,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   #bootId = 0;
   #originMs = 0;
   /** The wall time of the current or last boot. */
-  #wall: Node["wall"] = new WallTime();
+  #wall: WallTime = new WallTime();
   #latestWallMs = 0;
   #wakeAt: Instant = Infinity;
   #inbox: Input[] = [];
@@ -222,7 +222,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
     if (this.#isPaused) return undefined;
     if (this.#node === undefined) return this.#startup?.report;
     const { id, layout } = this.#node;
-    const { gcEpoch } = this.#node.tombstoneGc;
+    const { gcEpoch } = this.#node.subsystems.tombstoneGc;
     return { id, layout, layoutEpoch: layout.epoch, gcEpoch, isVerified: true };
   }
 
@@ -231,7 +231,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   get writeStall(): number {
-    const shares = this.#node?.background.report(this.#scheduler.now + this.#originMs) ?? [];
+    const shares =
+      this.#node?.subsystems.background.report(this.#scheduler.now + this.#originMs) ?? [];
     return Math.max(0, ...shares.map(({ writeStall }) => writeStall));
   }
 
@@ -244,7 +245,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   get refillReport(): RefillReport | undefined {
-    return this.#node?.layouts.refillReport();
+    return this.#node?.subsystems.layouts.refillReport();
   }
 
   get isPaused(): boolean {
@@ -263,7 +264,10 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   /** True if the node has all of its acceptor state, for both commit logs and layouts. */
   get hasAcceptorState(): boolean {
     const node = this.#node;
-    return node?.logs.recovery.hasAllVotes === true && node.layouts.report().hasVote;
+    return (
+      node?.subsystems.logs.recovery.hasAllVotes === true &&
+      node.subsystems.layouts.report().hasVote
+    );
   }
 
   get awaitsLayout(): boolean {
@@ -271,28 +275,29 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   get awaitsTime(): boolean {
-    return this.#node?.clocks.waitReason !== undefined;
+    return this.#node?.subsystems.clocks.waitReason !== undefined;
   }
 
   get hasLayoutVote(): boolean {
-    return this.#node?.layouts.report().hasVote === true;
+    return this.#node?.subsystems.layouts.report().hasVote === true;
   }
 
   isRefilling(partition: number): boolean {
-    return this.#node?.layouts.isRefilling(partition) === true;
+    return this.#node?.subsystems.layouts.isRefilling(partition) === true;
   }
 
   logRecovery(command: LogRecoveryCommand): LogRecoveryReport | undefined {
     const node = this.#node;
     if (node === undefined) return undefined;
-    const report = node.logs.recovery.execute(this.#scheduler.now + this.#originMs, command);
+    const { recovery } = node.subsystems.logs;
+    const report = recovery.execute(this.#scheduler.now + this.#originMs, command);
     this.#afterInput(node);
     return report;
   }
 
   takeBallot(partition: number): void {
     this.#command((node, now) => {
-      node.logs.awaitTerm(now, partition, now + this.#config.requestTimeoutMs, () => {});
+      node.subsystems.logs.awaitTerm(now, partition, now + this.#config.requestTimeoutMs, () => {});
     });
   }
 
@@ -320,7 +325,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   get layoutReport(): ChangeReport | undefined {
-    return this.#node?.layouts.report();
+    return this.#node?.subsystems.layouts.report();
   }
 
   /** Plans a successor to the node's current layout and proposes it to the voters. */
@@ -347,7 +352,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   onStandby({ node }: StandbyOffer): void {
-    this.#node?.layouts.onStandby(this.#scheduler.now + this.#originMs, {
+    this.#node?.subsystems.layouts.onStandby(this.#scheduler.now + this.#originMs, {
       node,
       freeBytes: Infinity,
     });
@@ -359,8 +364,8 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       const node = this.#node;
       if (node === undefined) return;
       const now = this.#scheduler.now + this.#originMs;
-      if (done === undefined) node.load.disk.probeIfIdle(now);
-      else node.load.disk.probe(now, done);
+      if (done === undefined) node.subsystems.load.disk.probeIfIdle(now);
+      else node.subsystems.load.disk.probe(now, done);
       this.#afterInput(node);
     });
   }
@@ -395,7 +400,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
   }
 
   get requestsInFlight(): number {
-    return this.#node?.load.report(this.#scheduler.now + this.#originMs).inFlight ?? 0;
+    return this.#node?.subsystems.load.report(this.#scheduler.now + this.#originMs).inFlight ?? 0;
   }
 
   get hello(): Hello {
@@ -406,12 +411,12 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       clockMs: this.#ownClockMs,
     };
     return this.#timed(
-      hello(generation, layout.epoch, this.#node?.tombstoneGc.gcEpoch ?? 0, clock),
+      hello(generation, layout.epoch, this.#node?.subsystems.tombstoneGc.gcEpoch ?? 0, clock),
     );
   }
 
   #timed<Sent extends Message>(message: Sent): Sent {
-    const time = this.#node?.journals.clusterTime ?? 0;
+    const time = this.#node?.subsystems.journals.clusterTime ?? 0;
     if (time > 0) this.#deps.sentTimes.set(message, time);
     return message;
   }
@@ -690,7 +695,7 @@ export class SimulatedHost implements Effects<Message, CoreEvent> {
       combinedWrites: this.storage,
       effects: this,
     });
-    this.#wall = this.#node.wall;
+    this.#wall = this.#node.subsystems.wall;
     if (restart !== undefined) this.#recorder.restart(this.id, restart);
     this.#delegate.onUp();
     this.#node.start(this.#scheduler.now + this.#originMs);

@@ -49,7 +49,7 @@ test("reload: the in-flight limit and the background share follow their settings
   ] as const) {
     reload(node, { request: { inFlightMax }, background: { percentMax } });
     assert.equal(node.status().load.inFlightLimit, inFlightMax);
-    const share = node.host.node.background.share(performance.now(), "anti-entropy");
+    const share = node.host.subsystems.background.share(performance.now(), "anti-entropy");
     assert.equal(share, percentMax / 100);
   }
 });

@@ -372,12 +372,12 @@ test("untrusted input: the requests of a disconnected client release their permi
   });
   await until(
     "the client reaches its in-flight limit",
-    () => host.node.load.report(performance.now()).inFlight === 5,
+    () => host.subsystems.load.report(performance.now()).inFlight === 5,
   );
   raw.close();
   await until(
     "the requests are canceled",
-    () => host.node.load.report(performance.now()).inFlight === 0,
+    () => host.subsystems.load.report(performance.now()).inFlight === 0,
   );
   await cluster.stop();
 });

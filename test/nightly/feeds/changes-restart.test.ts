@@ -65,8 +65,8 @@ test("changes: a clean restart of a node repeats no commit, and leaves a copy ri
   await cluster.startNode(2);
   const hasNoHints = (): boolean => cluster.nodes.every((node) => node.status().hints === 0);
   await until("the hints are delivered", hasNoHints, WITHIN_MS);
-  const { id, node } = cluster.nodes[2]!.host;
-  const caughtUpAt = node.journals.clusterTime;
+  const { id, subsystems } = cluster.nodes[2]!.host;
+  const caughtUpAt = subsystems.journals.clusterTime;
   for (const { bucket, at, done } of feeds) {
     await until("the feed has read the node", () => at().members.get(id)! > caughtUpAt, WITHIN_MS);
     await bucket.put("end", 0);

@@ -325,7 +325,7 @@ async function bootAhead(t: TestContext, cluster: LocalCluster, index: number): 
 /** Whether the failure detector of each node has the latest boot of this one. */
 function knowsBoot({ nodes }: LocalCluster, index: number): boolean {
   const { id, generation } = nodes[index]!.host;
-  return nodes.every(({ host }) => host.node.membership.view(id)?.generation === generation);
+  return nodes.every(({ host }) => host.subsystems.membership.view(id)?.generation === generation);
 }
 
 /** Starts a node that has no working address for n3, and one that n3 does not know. */

@@ -31,7 +31,7 @@ async function withPendingDelete(t: TestContext) {
   void done(host, { operation: "delete", key: KEY });
   await until(
     "the delete is in the rows",
-    () => host.input(({ logs }) => logs.direct.isDurable(KEY)) === false,
+    () => host.input(({ subsystems }) => subsystems.logs.direct.isDurable(KEY)) === false,
   );
   const sync = (): void => {
     const { calls } = held.mock;

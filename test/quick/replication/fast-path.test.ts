@@ -131,7 +131,7 @@ test("fast path: abandoned gets free their capacity at once", () => {
   const cluster = new SmallCluster();
   const [abandoned, wanted] = cluster.submitAll("a", [get(X), get(Y)]);
   cluster.at("a").node.abandon(cluster.now, new Set([abandoned!]));
-  assert.equal(cluster.at("a").node.load.report(cluster.now).inFlight, 1);
+  assert.equal(cluster.at("a").node.subsystems.load.report(cluster.now).inFlight, 1);
   cluster.runFor(10);
   assert.deepEqual(kindsOf(cluster, [abandoned!, wanted!]), ["QUORUM_NOT_MET", "not-found"]);
   cluster.finish();

@@ -8,9 +8,9 @@ function stalledCluster(inFlightMax = 4_096, owners = 3): SmallCluster {
   const cluster = new SmallCluster({ owners, config: { inFlightMax } });
   const { node } = cluster.at("a");
   for (let level = 1; level <= 5; level++) {
-    node.background.job("storage").setBacklog(level);
+    node.subsystems.background.job("storage").setBacklog(level);
     cluster.runFor(1_000);
-    node.load.report(cluster.now);
+    node.subsystems.load.report(cluster.now);
   }
   return cluster;
 }
@@ -81,9 +81,9 @@ test("write stall: each node of a larger cluster admits fewer writes", () => {
   const [three, six] = [3, 6].map((owners) => {
     const cluster = stalledCluster(4_096, owners);
     for (let count = 0; count < 10; count++) {
-      cluster.at("a").node.background.onClientWrite(cluster.now, 0);
+      cluster.at("a").node.subsystems.background.onClientWrite(cluster.now, 0);
     }
-    return cluster.at("a").node.background.writeDelayMs(cluster.now);
+    return cluster.at("a").node.subsystems.background.writeDelayMs(cluster.now);
   });
   assert.deepEqual([three, six], [9, 19]);
 });

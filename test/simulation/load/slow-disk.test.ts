@@ -26,7 +26,7 @@ function withSlow(
   }
   cluster.at(slow).isDiskHeld = false;
   cluster.run();
-  assert.equal(node.load.report(cluster.now).disk.isDegraded, true);
+  assert.equal(node.subsystems.load.report(cluster.now).disk.isDegraded, true);
   return cluster;
 }
 
@@ -89,14 +89,18 @@ test("slow disk: a degraded replica coordinates requests that the others reject"
 test("slow disk: peers forward to healthy replicas until the disk recovers", () => {
   const cluster = withSlow("a", { others: 1 });
   for (const name of ["b", "c", "x"]) {
-    assert.deepEqual(cluster.at(name).node.load.report(cluster.now).disk.degraded, ["a"], name);
+    assert.deepEqual(
+      cluster.at(name).node.subsystems.load.report(cluster.now).disk.degraded,
+      ["a"],
+      name,
+    );
   }
   const stored = cluster.put("x", "w");
   assert.ok(stored.kind === "stored" && stored.receipt.coordinator !== "a", kindOrCode(stored));
   cluster.advance(60_000);
   cluster.run();
   assert.equal(cluster.at("a").eventsOf("disk-recovered").length, 1);
-  assert.deepEqual(cluster.at("b").node.load.report(cluster.now).disk.degraded, []);
+  assert.deepEqual(cluster.at("b").node.subsystems.load.report(cluster.now).disk.degraded, []);
   const again = cluster.put("a", "w");
   assert.ok(again.kind === "stored" && again.receipt.coordinator === "a");
 });

@@ -167,7 +167,9 @@ class Chaos {
     // A delete whose ping was lost starts late. Its disk write must not stall during `finish`.
     for (let step = 0; step < 10; step++) {
       // As in a host, a probe shows that a disk whose last write was late works again.
-      for (const { node } of cluster.members.values()) node.load.disk.probeIfIdle(cluster.now);
+      for (const { node } of cluster.members.values()) {
+        node.subsystems.load.disk.probeIfIdle(cluster.now);
+      }
       cluster.run();
       cluster.advance(100);
     }

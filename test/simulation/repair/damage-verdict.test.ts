@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { afterEach, mock, test } from "node:test";
 import type { NodeId } from "#src/core/model/node-id.ts";
-import { Node } from "#src/core/node/node.ts";
+import { Subsystems } from "#src/core/node/subsystems.ts";
 import { assessCluster } from "#src/core/node/reports/cluster-health.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
 import { TermAgreement } from "#src/core/commit-log/term-agreement.ts";
@@ -73,7 +73,7 @@ for (const [name, replicas, fault, bucket = "linearizable"] of CASES) {
       const damaged = owners.filter((id, at) => (mask & (1 << at)) !== 0 && up.includes(id));
       for (const id of damaged) sim.node(id).damage(key);
       // The model engine has no scrub that would find the damage before a read does.
-      const scrub = t.mock.method(Node.prototype, "damagedRows", function (this: Node) {
+      const scrub = t.mock.method(Subsystems.prototype, "damagedRows", function (this: Subsystems) {
         return damaged.includes(this.id)
           ? [{ partition: sim.layout.partitioner.of(key), key }]
           : [];

@@ -289,7 +289,7 @@ export class SmallCluster {
       [one, other],
       [other, one],
     ] as const) {
-      const { layout, tombstoneGc } = this.at(from).node;
+      const { layout, tombstoneGc } = this.at(from).node.subsystems;
       const { gcEpoch } = tombstoneGc;
       this.receive(from, to, hello(1, layout.epoch, gcEpoch, { clockMs: this.now, agreedMs: 0 }));
     }

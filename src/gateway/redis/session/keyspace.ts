@@ -48,6 +48,7 @@ export type GatewayHost = Pick<
   | "log"
   | "wallMs"
   | "node"
+  | "subsystems"
   | "requestTimeoutMs"
   | "requestTimeoutMsMax"
   | "state"
