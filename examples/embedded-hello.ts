@@ -26,10 +26,7 @@ const results = await notes.batch([
   { type: "put", key: "b", value: "second" },
   { type: "delete", key: "c" },
 ]);
-console.log(
-  results.every(({ ok }) => ok),
-  await notes.getMany(["a", "b", "c"]),
-);
+console.log(results.length, await notes.getMany(["a", "b", "c"]));
 console.log(await notes.delete("a"), await notes.delete("a"));
 
 // Errors have a stable code, and their message suggests the next step.

@@ -3,6 +3,7 @@ import type { Bucket } from "../client/api/buckets/bucket.ts";
 import type { Buckets } from "../client/api/buckets.ts";
 import { checkNames, invalidOption } from "../client/request/call-options.ts";
 import { bytes, encodeWith, text } from "../client/request/codec.ts";
+import { toFullKey } from "../client/request/user-key.ts";
 import { getPlainValue, putWithTtl, selectBucket, toTtlMs } from "./adapter-bucket.ts";
 
 /** Options of the driver, and of a single write, which takes precedence. */
@@ -52,7 +53,7 @@ export function grammeDriver(
   const bucket = selectBucket(target, (store) => store.bucket("unstorage", bytes));
   const set = async (key: string, value: unknown, write?: GrammeDriverOptions): Promise<void> => {
     const ttlMs = toTtlMs(write?.ttl ?? options.ttl, SECOND_MS);
-    await putWithTtl(bucket, key, toBytes(value, bucket.fullKey(key)), ttlMs);
+    await putWithTtl(bucket, key, toBytes(value, toFullKey(bucket.name, key)), ttlMs);
   };
   return {
     name: "gramme",

@@ -52,11 +52,6 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
       load: async () => (await import("./kv/key-commands.ts")).defineDelete,
     },
     {
-      name: "compare-and-set",
-      summary: "Store a value if the current value matches",
-      load: async () => (await import("./kv/compare-and-set.ts")).defineCompareAndSet,
-    },
-    {
       name: "batch",
       summary: "Store several values, each on its own",
       load: async () => (await import("./kv/batch.ts")).defineBatch,
@@ -98,13 +93,8 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
     },
     {
       name: "changes",
-      summary: "Print the change feed of a bucket, from a cursor or a snapshot",
+      summary: "Print the changes of a bucket, from now, a cursor or a snapshot",
       load: async () => (await import("./kv/changes.ts")).defineChanges,
-    },
-    {
-      name: "watch",
-      summary: "Print the changes in a bucket as they happen",
-      load: async () => (await import("./kv/changes.ts")).defineWatch,
     },
     {
       name: "queue",

@@ -43,9 +43,7 @@ export type {
   ConfigureOptions,
   CountOptions,
   DropOptions,
-  EntriesOptions,
   ScanEntry,
-  TypedEntry,
 } from "./api/buckets/bucket.ts";
 export type { DynamoBucket, MergingBucket } from "./api/buckets/dynamo-bucket.ts";
 export type { LinearizableBucket } from "./api/buckets/linearizable-bucket.ts";
@@ -137,7 +135,7 @@ export type {
   TransactionSortedSet,
   TransactionStream,
 } from "./api/collections/transaction-collections.ts";
-export type { BatchItem, BatchResult, BatchSuccess } from "./api/batch.ts";
+export type { BatchItem, BatchResult } from "./api/batch.ts";
 export { DELETE } from "./api/update.ts";
 export type { Updater } from "./api/update.ts";
 export type {

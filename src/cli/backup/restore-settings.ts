@@ -126,7 +126,7 @@ async function restoreBucket(
     if (dryRun) return { bucket, result: "restored" };
     for (const [name, index] of Object.entries(current?.indexes ?? {})) {
       const isSaved = JSON.stringify(index) === JSON.stringify(saved.indexes?.[name]);
-      if (!isSaved) await target.removeIndex(name);
+      if (!isSaved) await target.configure({ indexes: { [name]: null } });
     }
     await configureWithProgress(target, replacementBy(saved));
     return { bucket, result: "restored" };

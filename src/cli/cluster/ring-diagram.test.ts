@@ -25,28 +25,13 @@ function layoutOf(partitionCount: number, isFirst: (partition: number) => boolea
 }
 
 test("ring diagram: shows each partition's coordinator and each line's first slot", () => {
-  const picture = renderRing(
-    layoutOf(128, (partition) => partition < 64),
-    undefined,
-  );
+  const picture = renderRing(layoutOf(128, (partition) => partition < 64));
   assert.equal(picture, `slot 0      ${"a".repeat(64)}\nslot 8192   ${"b".repeat(64)}`);
 });
 
-test("ring diagram: puts a caret below the marked partition", () => {
-  const lines = renderRing(
-    layoutOf(128, () => true),
-    67,
-  ).split("\n");
-  assert.equal(lines[2], `${" ".repeat("slot 8192   ".length + 3)}^`);
-});
-
 test("ring diagram: scales down a large ring and adds a note", () => {
-  const lines = renderRing(
-    layoutOf(4_096, (partition) => partition % 8 === 0),
-    4_095,
-  ).split("\n");
+  const lines = renderRing(layoutOf(4_096, (partition) => partition % 8 === 0)).split("\n");
   assert.equal(lines[0], `slot 0      ${"ab".repeat(32)}`);
-  assert.equal(lines.length, 16 + 2);
-  assert.equal(lines[16], `${" ".repeat("slot 8192   ".length + 63)}^`);
-  assert.match(lines[17]!, /one letter per 4 partitions/);
+  assert.equal(lines.length, 16 + 1);
+  assert.match(lines[16]!, /one letter per 4 partitions/);
 });

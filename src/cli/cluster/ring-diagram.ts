@@ -28,7 +28,7 @@ const COLUMNS = 64;
 const CELLS_MAX = 1_024;
 const SLOT_WIDTH = 5;
 
-export function renderRing(layout: Layout, marked: number | undefined): string {
+export function renderRing(layout: Layout): string {
   const { partitionCount } = layout;
   const each = Math.max(1, partitionCount / CELLS_MAX);
   const lines: string[] = [];
@@ -39,9 +39,6 @@ export function renderRing(layout: Layout, marked: number | undefined): string {
       cells += cellOf(layout, partition);
     }
     lines.push(`slot ${String(layout.partitioner.firstSlotOf(from)).padEnd(SLOT_WIDTH)}  ${cells}`);
-    if (marked === undefined || marked < from || marked >= end) continue;
-    const column = Math.floor((marked - from) / each);
-    lines.push(`${" ".repeat("slot   ".length + SLOT_WIDTH + column)}^`);
   }
   if (each > 1) {
     lines.push(

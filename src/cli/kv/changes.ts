@@ -1,5 +1,5 @@
 /**
- * `gramme changes` and `gramme watch`: print a change feed, one change per line.
+ * `gramme changes`: prints a change feed, one change per line.
  *
  *     put<TAB>user:1<TAB>alice    the type, the key, and the value or the changed members
  *     {"type":"put",…}            with --json, which also has the cursor
@@ -31,12 +31,12 @@ interface FeedFlags extends ClusterFlags {
   readonly removeConsumer?: string;
 }
 
-type Feed = Changes<Uint8Array>;
-
 const FOLLOWING_FLAGS = ["prefix", "count", "cursor", "snapshot", "consumer", "untilCaughtUp"];
 
 export function defineChanges(command: Command): void {
-  feedFlags(command)
+  bucketFlag(clusterFlags(command))
+    .addOption(prefixOption("follow only"))
+    .option("--count <count>", "exit after this many changes", integerIn(1, 2 ** 48))
     .option("--cursor <cursor>", "resume after the change that had this cursor")
     .option("--snapshot", "without --cursor, begin with a change for every key")
     .option(
@@ -50,34 +50,16 @@ export function defineChanges(command: Command): void {
       ),
     );
   addExamples(command, [
+    ["gramme changes", "print all changes until Ctrl-C"],
+    ["gramme changes -p job:7 --count 1", "wait for one change"],
     ["gramme changes -b orders --snapshot --json", "print all keys, and then their changes"],
     ["gramme changes -b orders --cursor CURSOR", "resume"],
     ["gramme changes -b orders --consumer indexer", "resume where this name has stopped"],
   ]);
   command.action((flags: FeedFlags) => {
-    const { prefix, cursor, snapshot, consumer, untilCaughtUp, removeConsumer: removed } = flags;
-    if (removed !== undefined) return removeConsumer(flags, removed);
-    return follow(flags, async (bucket) =>
-      bucket.changes({ prefix, cursor, snapshot, consumer, untilCaughtUp }),
-    );
+    const { removeConsumer: removed } = flags;
+    return removed === undefined ? follow(flags) : removeConsumer(flags, removed);
   });
-}
-
-export function defineWatch(command: Command): void {
-  addExamples(feedFlags(command), [
-    ["gramme watch", "print all changes until Ctrl-C"],
-    ["gramme watch -b carts -p user: --json", ""],
-    ["gramme watch -p job:7 --count 1", "wait for one change"],
-  ]);
-  command.action((flags: FeedFlags) => {
-    return follow(flags, (bucket) => bucket.watch({ prefix: flags.prefix }));
-  });
-}
-
-function feedFlags(command: Command): Command {
-  return bucketFlag(clusterFlags(command))
-    .addOption(prefixOption("follow only"))
-    .option("--count <count>", "exit after this many changes", integerIn(1, 2 ** 48));
 }
 
 async function removeConsumer(flags: FeedFlags, name: string): Promise<void> {
@@ -90,9 +72,17 @@ async function removeConsumer(flags: FeedFlags, name: string): Promise<void> {
   await write(`${flags.json ? JSON.stringify({ existed }) : text}\n`);
 }
 
-async function follow(flags: FeedFlags, open: (bucket: AnyBucket) => Promise<Feed>): Promise<void> {
+/** A watch needs no setting `journal`, but it can only follow a bucket from now on. */
+async function openFeed(bucket: AnyBucket, flags: FeedFlags): Promise<Changes<Uint8Array>> {
+  const { prefix, cursor, snapshot, consumer, untilCaughtUp } = flags;
+  const needsJournal = (cursor ?? snapshot ?? consumer ?? untilCaughtUp) !== undefined;
+  if (!needsJournal && bucket.settings().journal === undefined) return bucket.watch({ prefix });
+  return bucket.changes({ prefix, cursor, snapshot, consumer, untilCaughtUp });
+}
+
+async function follow(flags: FeedFlags): Promise<void> {
   await withCluster(flags, async (client) => {
-    const feed = await open(bucketOf(client, flags));
+    const feed = await openFeed(bucketOf(client, flags), flags);
     const cursor = await feed.start();
     void waitForStopSignal().then(feed.close);
     const { prefix = "" } = flags;

@@ -98,7 +98,7 @@ function defineRemove(command: Command): void {
         const problem = `bucket ${bucket.name} has no index ${name}`;
         throw new CommandError(EXIT.usage, problem, "see gramme index list");
       }
-      await bucket.removeIndex(name);
+      await bucket.configure({ indexes: { [name]: null } });
       await printIndexes(bucket, flags);
     });
   });

@@ -211,7 +211,7 @@ class RowWriter {
   #parse(row: InputRow): [key: string, entry: Entry | Error] {
     try {
       const entry = row.entry();
-      return [this.#bucket.fullKey(entry.key), entry];
+      return [toFullKey(this.#bucket.name, entry.key), entry];
     } catch (error) {
       return ["", error as Error];
     }

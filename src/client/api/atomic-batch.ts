@@ -22,7 +22,7 @@ import { GrammeError } from "../request/gramme-error.ts";
 import { parseVersion } from "../request/key-version.ts";
 import { fencingTokenOf, receiptOf } from "../request/receipt.ts";
 import { toFullKey, type UserKey } from "../request/user-key.ts";
-import { type BatchItem, type BatchSuccess, type BatchTarget, checkItems } from "./batch.ts";
+import { type BatchItem, type BatchResult, type BatchTarget, checkItems } from "./batch.ts";
 import { type BucketRef, sendRequest } from "./key-request.ts";
 import { rangeBoundsOf, type RangeOptions } from "./range.ts";
 import { ADD_SIGNATURE } from "../../core/commands/signatures.ts";
@@ -51,7 +51,7 @@ export interface AtomicBatchOptions<K extends UserKey = UserKey> extends BatchOp
 }
 
 /** The result of one item of an atomic batch. All items have succeeded. */
-export type AtomicBatchResult = BatchSuccess | { readonly ok: true; readonly type: "add" };
+export type AtomicBatchResult = BatchResult | { readonly type: "add" };
 
 const ADD_FIELDS = new Set(["type", "key", "amount"]);
 const KEY_CHECK_FIELDS = new Set(["key", "ifVersion", "ifAbsent"]);
@@ -136,9 +136,8 @@ export function readAtomicResults(
   const fencingToken = fencingTokenOf(done);
   return results.map(({ existed, context, version }, index) => {
     const type = types[index]!;
-    if (type !== "put") return type === "add" ? { ok: true, type } : { ok: true, type, existed };
+    if (type !== "put") return type === "add" ? { type } : { type, existed };
     return {
-      ok: true,
       type,
       context: new Context(context),
       receipt,

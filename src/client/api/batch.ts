@@ -5,8 +5,8 @@
  * have no defined winner.
  */
 import type { BatchOptions } from "../request/call-options.ts";
-import { checkNames, checkTtl, invalidOption } from "../request/call-options.ts";
-import type { ClientClock } from "../request/clock.ts";
+import { checkNames, checkOptions, checkTtl, invalidOption } from "../request/call-options.ts";
+import { type CallScope, clockOf } from "../request/call.ts";
 import type { Context } from "../request/context.ts";
 import { GrammeError } from "../request/gramme-error.ts";
 import { mapConcurrent } from "../request/map-concurrent.ts";
@@ -30,13 +30,10 @@ export type BatchItem<V, K extends UserKey = UserKey> =
       readonly context?: Context | undefined;
     };
 
-/** The result of a batch item that has succeeded. */
-export type BatchSuccess =
-  | ({ readonly ok: true; readonly type: "put" } & PutResult)
-  | { readonly ok: true; readonly type: "delete"; readonly existed: boolean };
-
-/** The result of one item of {@link Bucket.batchSettled}. Check `ok` first, and then `type`. */
-export type BatchResult = BatchSuccess | { readonly ok: false; readonly error: GrammeError };
+/** The result of one item of a batch. */
+export type BatchResult =
+  | ({ readonly type: "put" } & PutResult)
+  | { readonly type: "delete"; readonly existed: boolean };
 
 /** The bucket of a batch. See `BucketAccess.checkPut`. */
 export interface BatchTarget {
@@ -49,18 +46,21 @@ const ITEM_FIELDS = {
   delete: new Set(["type", "key", "context"]),
 };
 
+/** The result of an item that has failed is its error. */
 export async function runBatch<V>(
   bucket: SingleKeyOps<V>,
+  access: BatchTarget & { readonly scope: CallScope },
   items: readonly BatchItem<V>[],
-  options: BatchOptions,
-  clock: ClientClock,
-): Promise<BatchResult[]> {
-  const budget = new TimeBudget(options.timeoutMs, clock);
+  given: BatchOptions | undefined,
+): Promise<(BatchResult | GrammeError)[]> {
+  const options = checkOptions("batch", given);
+  checkItems(access, items, options);
+  const budget = new TimeBudget(options.timeoutMs, clockOf(access.scope));
   return mapConcurrent(items, async (item) => {
     try {
       return await runItem(bucket, item, budget.withRemaining(options));
     } catch (error) {
-      if (GrammeError.is(error)) return { ok: false, error };
+      if (GrammeError.is(error)) return error;
       throw error;
     }
   });
@@ -78,7 +78,7 @@ async function runItem<V>(
       ...shared,
       ...(context === undefined ? { r, pr } : { context }),
     });
-    return { ok: true, type: "delete", existed };
+    return { type: "delete", existed };
   }
   const stored = await bucket.put(key, item.value, {
     ...shared,
@@ -86,7 +86,7 @@ async function runItem<V>(
     asSibling,
     ttlMs: item.ttlMs ?? ttlMs,
   });
-  return { ok: true, type: "put", ...stored };
+  return { type: "put", ...stored };
 }
 
 /** Validates every item before the first is sent, so that an invalid batch has no effect. */

@@ -1,12 +1,8 @@
 /** Implements `has`, `ttl` and `touch`, for plain values and collections. */
-import { callOf } from "../../core/commands/command.ts";
-import { type GetOptions, type ReadWriteOptions, checkTtl } from "../request/call-options.ts";
+import { callOf, type CommandCall } from "../../core/commands/command.ts";
+import { type GetOptions, checkTtl } from "../request/call-options.ts";
 import { type KeyRef, sendCommand } from "./key-request.ts";
 import { SUMMARY_SIGNATURE, SET_TTL_SIGNATURE } from "../../core/commands/signatures.ts";
-
-export async function hasKey(ref: KeyRef, options: GetOptions): Promise<boolean> {
-  return (await readExpiry(ref, options)) !== undefined;
-}
 
 /**
  * The node has decided that the key is alive, so the result is positive even if this clock is
@@ -19,13 +15,9 @@ export async function readTtl(ref: KeyRef, options: GetOptions): Promise<number 
     : Math.max(1, expiresAtMs - (ref.scope.backend.wallMs?.() ?? Date.now()));
 }
 
-export async function touchKey(
-  ref: KeyRef,
-  ttlMs: number,
-  options: ReadWriteOptions,
-): Promise<boolean> {
+export function touchCall(ttlMs: number): CommandCall<boolean> {
   if (ttlMs !== Infinity) checkTtl(ttlMs);
-  return sendCommand(ref, callOf(SET_TTL_SIGNATURE, { dataType: undefined, ttlMs }), options);
+  return callOf(SET_TTL_SIGNATURE, { dataType: undefined, ttlMs });
 }
 
 export async function readExpiry(ref: KeyRef, options: GetOptions): Promise<number | undefined> {

@@ -7,7 +7,7 @@ import type { Context } from "../request/context.ts";
 import type { Receipt } from "../request/receipt.ts";
 import type { UserKey } from "../request/user-key.ts";
 
-/** The result of {@link Bucket.getSiblings}. */
+/** The result of {@link DynamoBucket.getSiblings}. */
 export interface Siblings<V> {
   /** All concurrent values, newest first. It is empty if the key has no value. */
   readonly values: readonly V[];
@@ -36,7 +36,7 @@ export interface PutResult {
   readonly fencingToken?: number;
 }
 
-/** The result of {@link Bucket.getVersioned}. */
+/** The result of {@link LinearizableBucket.getVersioned}. */
 export interface Versioned<V> {
   /** The value, or undefined if the key has none. */
   readonly value: V | undefined;

@@ -74,8 +74,7 @@ test("close is idempotent, and later calls fail with CLOSED", async () => {
   ]) {
     await assert.rejects(call, { code: "CLOSED" });
   }
-  const [result] = await store.batchSettled([{ type: "delete", key: "k" }]);
-  assert.ok(result !== undefined && !result.ok && result.error.code === "CLOSED");
+  await assert.rejects(store.batch([{ type: "delete", key: "k" }]), { code: "CLOSED" });
   assert.equal(backend.requests.length, 0);
 });
 

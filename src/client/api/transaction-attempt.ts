@@ -61,6 +61,8 @@ interface KeyWrites {
   readonly values?: readonly Uint8Array[];
   /** The type of the key, if the last item is any other write. */
   readonly dataType?: DataType;
+  /** Only the expiry has changed, so ranges and indexes list the key as it is stored. */
+  readonly isTouchOnly?: true;
 }
 
 const TEXT_QUERY = callOf(READ_PARTS_SIGNATURE, { dataType: "text", names: [""] });
@@ -190,8 +192,8 @@ export class TransactionAttempt {
         bySuffix.set(entry.suffix, entry);
       }
       this.addCheck({ key: prefix, bounds: { from, to }, version });
-      for (const [key, { dataType }] of this.#writes) {
-        if (key < prefix + from || key >= prefix + to) continue;
+      for (const [key, { dataType, isTouchOnly }] of this.#writes) {
+        if (isTouchOnly || key < prefix + from || key >= prefix + to) continue;
         const suffix = key.slice(prefix.length);
         // Only the handle of a counter writes the type text.
         const isCounter = dataType === "text";
@@ -211,7 +213,11 @@ export class TransactionAttempt {
       if (!isLinearizable) this.refuse(bucket);
       const isSharded = this.bucket.scope.backend.layout!()!.catalogue.isSharded(bucket);
       if (isSharded && partitionOf === undefined) throw indexOutOfScope(name, selection);
-      const written = new Map([...this.#writes].filter(([key]) => bucketOf(key) === bucket));
+      const written = new Map(
+        [...this.#writes].filter(
+          ([key, { isTouchOnly }]) => !isTouchOnly && bucketOf(key) === bucket,
+        ),
+      );
       const { page, matches: stored, next } = await request.read(options);
       const matches = stored.filter(({ key }) => !written.has(key));
       for (const [key, { values: [value] = [] }] of written) {
@@ -249,6 +255,11 @@ export class TransactionAttempt {
 
   mutate(key: Key, call: CommandCall, dataType: DataType): void {
     this.#write(key, { items: [...this.#itemsOf(key), commandItem(key, call)], dataType });
+  }
+
+  touch(key: Key, call: CommandCall): void {
+    const items = [...this.#itemsOf(key), commandItem(key, call)];
+    this.#write(key, { ...(this.#writes.get(key) ?? { isTouchOnly: true }), items });
   }
 
   /** Calls the method of a collection that adds a write. If it rejects, the attempt fails. */

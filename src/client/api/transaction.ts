@@ -27,6 +27,7 @@ import type { KeyPrefix, RangeKey, RangePrefix } from "./type-parameters.ts";
 import { withValue } from "./listed-entry.ts";
 import { GONE } from "./scan.ts";
 import { type RangeOptions, KeyRange } from "./range.ts";
+import { touchCall } from "./key-ttl.ts";
 import type { TransactionAttempt } from "./transaction-attempt.ts";
 import { SUMMARY_SIGNATURE } from "../../core/commands/signatures.ts";
 
@@ -173,6 +174,11 @@ export class Transaction<V, K extends UserKey = UserKey, Input = V> {
     const at = this.#key(key);
     const encoded = this.#attempt.valueReads(at).encode(this.#rules.codec, value, at);
     this.#attempt.put(at, encoded, keepTtl ? undefined : (ttlMs ?? Infinity));
+  }
+
+  /** Makes a value or a collection expire after `ttlMs` milliseconds, or never for `Infinity`. */
+  touch(key: K, ttlMs: number): void {
+    this.#attempt.touch(this.#key(key), touchCall(ttlMs));
   }
 
   /** Deletes a value or a collection. */

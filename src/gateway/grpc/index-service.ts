@@ -17,7 +17,7 @@ export function indexes(backend: GatewayBackend): ServiceImpl<typeof Indexes> {
       return { ...status, paths: [...status.paths] };
     },
     removeIndex: async (request, call) => {
-      await bucketFor(backend, request, call).removeIndex(request.index);
+      await bucketFor(backend, request, call).configure({ indexes: { [request.index]: null } });
       return {};
     },
     indexRange: (request, call) => {

@@ -6,7 +6,7 @@ import type {
   AtomicBatchItem,
   AtomicBatchResult,
 } from "../../client/api/atomic-batch.ts";
-import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
+import type { BatchItem } from "../../client/api/batch.ts";
 import type { ScanOptions } from "../../client/api/scan.ts";
 import type { AnyBucket } from "../../client/api/buckets/any-bucket.ts";
 import type { WatchOptions } from "../../client/api/feed-contract.ts";
@@ -290,9 +290,10 @@ function toCheck({ key, tuple, condition }: Check, index: number): AtomicBatchCh
 }
 
 function toBatchResult(
-  result: BatchResult | AtomicBatchResult,
+  result: AtomicBatchResult | GrammeError,
 ): MessageInitShape<typeof BatchResultSchema> {
-  if (!result.ok) return { result: { case: "failure", value: toFailure(result.error) } };
+  if (result instanceof GrammeError)
+    return { result: { case: "failure", value: toFailure(result) } };
   if (result.type === "delete") {
     return { result: { case: "delete", value: { existed: result.existed } } };
   }

@@ -14,8 +14,9 @@
  * a CORS preflight.
  */
 import * as v from "valibot";
-import type { BatchItem, BatchResult } from "../../client/api/batch.ts";
+import type { BatchItem } from "../../client/api/batch.ts";
 import { Context } from "../../client/request/context.ts";
+import { GrammeError } from "../../client/request/gramme-error.ts";
 import { tupleFromJson } from "../../client/request/tuple-json.ts";
 import { errorDocument, HttpError } from "./http-error.ts";
 import { bodySchemaOf, BYTES, readJsonBody, withValue } from "./json-body.ts";
@@ -185,8 +186,8 @@ function parseBatchOptions(request: RouteRequest): ReturnType<typeof parseCallOp
   );
 }
 
-function resultDocument(result: BatchResult | AtomicBatchResult): object {
-  if (!result.ok) return { ok: false, error: errorDocument(result.error) };
+function resultDocument(result: AtomicBatchResult | GrammeError): object {
+  if (result instanceof GrammeError) return { ok: false, error: errorDocument(result) };
   if (result.type === "delete") return { ok: true, existed: result.existed };
   if (result.type === "add") return { ok: true };
   return { ok: true, context: result.context.toString(), version: result.version };

@@ -33,7 +33,6 @@ const ARGUMENTS: Readonly<Record<string, readonly string[]>> = {
   import: ["-"],
   export: ["-"],
   "collection change": ["x", "set.add", "x"],
-  "compare-and-set": ["x", "x", "--expect", "x"],
   "bucket set": ["x", "--ttl", "1s"],
   "bucket drop": ["x", "--yes"],
   "queue list": ["x", "--state", "dead"],

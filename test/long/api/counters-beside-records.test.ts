@@ -23,9 +23,6 @@ for (const kind of KINDS) {
     assert.deepEqual(await orders.range(first).toArray(), records);
     assert.deepEqual(await orders.scan(first).toArray(), records);
     assert.equal(await byCents.count(), 1);
-    assert.deepEqual(await orders.entries({ ...first, values: true }).toArray(), [
-      { key: ["ada", 1], type: "counter", total: 7 },
-    ]);
     using snapshot = orders.changes({ snapshot: true });
     for (const feed of [live, snapshot]) {
       const seen = new Set<number | undefined>();
@@ -66,9 +63,6 @@ for (const kind of KINDS) {
     const first = { prefix: ["ada"], limit: 2 };
     assert.deepEqual(await orders.range(first).toArray(), values);
     assert.deepEqual(await orders.scan(first).toArray(), values);
-    assert.deepEqual(await orders.entries({ ...first, limit: 1, values: true }).toArray(), [
-      { key: ["ada", "mails"], type: "counter", total: 7 },
-    ]);
     using snapshot = orders.changes({ snapshot: true });
     for (const feed of [live, snapshot]) {
       const seen = new Set<string>();

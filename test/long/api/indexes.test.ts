@@ -83,7 +83,8 @@ for (const kind of KINDS) {
     assert.equal(await ofCustomer.count({ prefix: ["ada", "open"] }), 2);
 
     const { key, value, version } = (await byStatus.find(["open", 5]))!;
-    assert.equal(version, (await orders.getVersioned(key)).version);
+    const [stored] = await orders.range({ start: key, limit: 1, versions: true }).toArray();
+    assert.deepEqual([key, version], [stored!.key, stored!.version]);
     await orders.put(key, { ...value, status: "paid" });
     await orders.delete(["ada", 2]);
     await orders.touch(["ada", 1], 1);
@@ -273,7 +274,7 @@ test("unique: the advice in the refusal works for a sharded bucket with data", a
   await assert.rejects(people.put("k2", { n: 0 }), { code: "UNIQUE_VIOLATION" });
 });
 
-test("indexes: concurrent declarations add up, and only removeIndex removes one", async () => {
+test("indexes: concurrent declarations add up, and only null removes one", async () => {
   const bucket = db.bucket("declared");
   const [{ a }] = await Promise.all([
     bucket.configureIndexes({ a: { paths: ["a"] } }),
@@ -281,7 +282,7 @@ test("indexes: concurrent declarations add up, and only removeIndex removes one"
   ]);
   await bucket.configure({ indexes: {} });
   assert.deepEqual(Object.keys(bucket.settings().indexes!), ["a", "b"]);
-  await bucket.removeIndex("a");
+  await bucket.configure({ indexes: { a: null } });
   assert.deepEqual(Object.keys(bucket.settings().indexes!), ["b"]);
   await bucket.configureIndexes({ a: { paths: ["c"] } });
   await assert.rejects(a.count(), /index a exists with other paths/);
@@ -462,7 +463,7 @@ for (const engine of ["log", "lmdb"] as const) {
     }
     await using second = await open(options);
     assert.equal((await second.index("byN").status()).isReady, true);
-    await second.removeIndex("byN");
+    await second.configure({ indexes: { byN: null } });
     await second.put("k1", { n: 2 });
     const { byN } = await second.configureIndexes(indexes);
     assert.deepEqual(await keysOf(byN.range({ start: [1], end: [3] })), ["k1", "k2"]);

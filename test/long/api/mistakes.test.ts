@@ -31,10 +31,6 @@ test("mistakes: a batch fails if an item fails, after it has written the others"
   const items = [NaN, 1].map((value, index) => ({ type: "put", key: `k${index}`, value }) as const);
   await assert.rejects(db.batch(items), { code: "CODEC_FAILED", key: "default/k0" });
   assert.equal(await db.get("k1"), 1);
-  assert.deepEqual(
-    (await db.batchSettled(items)).map(({ ok }) => ok),
-    [false, true],
-  );
 });
 
 test("mistakes: a resolver that returns nothing or a promise cannot discard siblings", async () => {
@@ -138,7 +134,6 @@ test("mistakes: a string prefix that is the first part of tuple keys is refused"
       await assert.rejects(bucket.clear({ prefix }), refused);
       await assert.rejects(bucket.count({ prefix }), refused);
       await assert.rejects(bucket.scan({ prefix }).toArray(), refused);
-      await assert.rejects(bucket.entries({ prefix }).toArray(), refused);
     }
     assert.equal(await bucket.clear({ prefix: "other" }), 0);
     assert.equal(await bucket.clear({ prefix: new TextEncoder().encode("acme") }), 0);

@@ -200,7 +200,7 @@ test("a call that bypasses tx fails the transaction, even if the callback catche
       () => other.put("k", ADA),
       () => other.update("k", () => ADA),
       () => other.transaction((tx) => tx.put("k", ADA)),
-      () => other.batchSettled([{ type: "put", key: "k", value: ADA }]),
+      () => other.batch([{ type: "put", key: "k", value: ADA }]),
       () => other.counter("k").add(),
       () => other.range({ prefix: ["k"] }).toArray(),
       () => other.count(),

@@ -44,7 +44,7 @@ for (const [name, kind, from] of [
     const bucket = bucketOfKind(from, kind, `separate-${name}`, json(v.unknown()));
     for (const key of KEYS) await bucket.memberSet(key).add(membersOf(key));
     assert.deepEqual(sorted(await bucket.keys().toArray()), sorted(KEYS));
-    assert.ok((await bucket.entries().toArray()).every(({ type }) => type === "set"));
+    for (const key of KEYS) assert.equal((await bucket.collection(key).page()).type, "set");
     await bucket.delete(["ada"]);
     await bucket.put(["ada", "cart"], "value");
     await bucket.counter(["ada", "visits"]).add(2);

@@ -83,7 +83,7 @@ test("linearizable: unsupported options are rejected", async () => {
     await assert.rejects(jobs.put("third", job, options as never), { code: "KIND_MISMATCH" });
   }
   await assert.rejects(jobs.put("third", job, { ifVersion: "abc" }), { code: "INVALID_ARGUMENT" });
-  const { context } = await jobs.getSiblings("third");
+  const { context } = await jobs.put("third", job);
   await assert.rejects(jobs.put("third", job, { context } as never), { code: "KIND_MISMATCH" });
 });
 
@@ -101,7 +101,7 @@ test("linearizable: the CLI supports conditional puts and deletes", async () => 
   assert.equal((await gramme(["delete", "lock", "--if-version", version, ...at])).code, 7);
 });
 
-test("linearizable: one of several concurrent compares by value wins", async () => {
+test("linearizable: one of several conditional puts of the CLI wins", async () => {
   const at = [
     "--node",
     cluster.addresses[0]!,
@@ -112,17 +112,15 @@ test("linearizable: one of several concurrent compares by value wins", async () 
     "--json",
   ];
   const compare = async (...args: string[]): Promise<unknown> =>
-    (await gramme(["compare-and-set", "4a", ...args, ...at])).code;
-  assert.equal(
-    await compare("0", "--expect", ""),
-    7,
-    "an absent key does not match an empty value",
+    (await gramme(["put", "4a", ...args, ...at])).code;
+  assert.equal(await compare("0", "--if-absent"), 0);
+  const { version } = await client.bucket("bookings").getVersioned("4a");
+  const codes = await Promise.all(
+    ["1", "2"].map((value) => compare(value, "--if-version", version)),
   );
-  assert.equal(await compare("0"), 0);
-  const codes = await Promise.all(["1", "2"].map((value) => compare(value, "--expect", "0")));
   assert.deepEqual(new Set(codes), new Set([0, 7]));
   assert.equal(await client.bucket("bookings", json()).get("4a"), codes.indexOf(0) + 1);
-  assert.equal(await compare("3"), 7);
+  assert.equal(await compare("3", "--if-absent"), 7);
 });
 
 test("linearizable: a lease from the CLI expires and has a fencing token", async () => {
@@ -132,8 +130,8 @@ test("linearizable: a lease from the CLI expires and has a fencing token", async
     assert.equal(code, 0, stderr);
     return (JSON.parse(stdout) as { fencingToken: number }).fencingToken;
   };
-  const first = await tokenOf(["compare-and-set", "job", "1", "--ttl", "1ms"]);
-  const second = await tokenOf(["compare-and-set", "job", "2", "--ttl", "1h"]);
+  const first = await tokenOf(["put", "job", "1", "--if-absent", "--ttl", "1ms"]);
+  const second = await tokenOf(["put", "job", "2", "--if-absent", "--ttl", "1h"]);
   assert.ok(first > 0 && second > first);
   const read = await tokenOf(["get", "job"]);
   const leases = client.bucket("leases", json<number>());

@@ -133,7 +133,7 @@ test("settings: a client follows changes of kind, and each of its writes acts on
   const { value, version } = await bucket.getVersioned("cart");
   assert.equal(value, "pen");
   await bucket.put("cart", "ink", { ifVersion: version });
-  assert.deepEqual((await bucket.getSiblings("cart")).values, ["ink"]);
+  assert.deepEqual((await dev.json(["get", "-b", "followed", "cart"]))["values"], ["ink"]);
 });
 
 test("settings: the CLI lists, shows, sets and removes them", async () => {

@@ -1,4 +1,4 @@
-/** Tests `gramme changes` and `gramme watch`. */
+/** Tests `gramme changes`. */
 import assert from "node:assert/strict";
 import { after, before, test, type TestContext } from "node:test";
 import type { ClusterView } from "#src/core/node/reports/cluster-view.ts";
@@ -18,9 +18,9 @@ async function follow(t: TestContext, args: string): Promise<RunningProcess> {
   return running;
 }
 
-test("watch: prints the writes and deletes that match, and ends at --count or Ctrl-C", async (t) => {
-  const text = await follow(t, "watch --bucket carts --prefix a --count 2");
-  const json = await follow(t, "watch -b locks --json");
+test("changes: without a journal, prints the writes and deletes that match, and ends at --count or Ctrl-C", async (t) => {
+  const text = await follow(t, "changes --bucket carts --prefix a --count 2");
+  const json = await follow(t, "changes -b locks --json");
   await dev.run(["put", "-b", "carts", "bob", "pen"]);
   await dev.run(["put", "-b", "carts", "ada", "book"]);
   await dev.run(["delete", "-b", "carts", "ada"]);
@@ -29,14 +29,14 @@ test("watch: prints the writes and deletes that match, and ends at --count or Ct
     assert.equal(text.stdout, "put\tada\tbook\ndelete\tada\n");
   });
 
-  await dev.run(["compare-and-set", "-b", "locks", "job", "ada"]);
+  await dev.run(["put", "-b", "locks", "job", "ada", "--if-absent"]);
   const line = /^{"type":"put","key":"job","text":"ada","id":"\w{16}","endsWrite":true,/;
   await eventually("the change is printed", async () => assert.match(json.stdout, line));
   assert.equal(await json.stop("SIGINT"), 0);
 });
 
 test("changes: begins with a snapshot, and resumes from a cursor", async (t) => {
-  const missing = await dev.run(["changes", "--bucket", "orders"]);
+  const missing = await dev.run(["changes", "--bucket", "orders", "--snapshot"]);
   assert.match(missing.stderr, /bucket orders keeps no journal/);
   await dev.run(["bucket", "set", "orders", "--journal", "1h"]);
   const input = '{"key":"o1","text":"open"}\n{"key":"other","value":1}';

@@ -156,7 +156,6 @@ test("cli: a command that needs the other kind of bucket gets the remedy", async
   const needsDynamo = /KIND_MISMATCH.*gramme bucket set named --kind dynamo/s;
   for (const [line, remedy] of [
     ["put taken v --if-absent", needsLinearizable],
-    ["compare-and-set taken v", needsLinearizable],
     ["index add byN n --unique", needsLinearizable],
     ["get -b named k -r 1", needsDynamo],
     [`delete -b named k --context ${context as string}`, needsDynamo],
@@ -227,13 +226,17 @@ test("cli: ring shows partition ownership and the position of a key", async () =
     nodes.reduce((sum, { coordinated }) => sum + coordinated, 0),
     256,
   );
-  const { key } = await dev.json(["ring", "--key", "cart"]);
-  const { slot, partition, owners } = key as { slot: number; partition: number; owners: string[] };
+  const { slot, partition, replicas } = (await dev.json(["locate", "cart"])) as {
+    slot: number;
+    partition: number;
+    replicas: { node: string }[];
+  };
   assert.equal(partition, slot >>> 6);
-  assert.deepEqual(owners, (ring["owners"] as readonly string[][])[partition]);
-  const shown = await dev.run(["ring", "--key", "cart"]);
-  assert.match(shown.stdout, /^slot 0 {6}[abc]{64}$/m);
-  assert.match(shown.stdout, new RegExp(`coordinator  [abc] ${owners[0]} `));
+  assert.deepEqual(
+    replicas.map(({ node }) => node),
+    (ring["owners"] as readonly string[][])[partition],
+  );
+  assert.match((await dev.run(["ring"])).stdout, /^slot 0 {6}[abc]{64}$/m);
 });
 
 test("cli: any node serves a put, at the requested consistency level", async () => {

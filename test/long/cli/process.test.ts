@@ -143,9 +143,7 @@ test("stop: a node delivers its hints before it exits", async () => {
   ]);
   assert.equal(await target.stop(), 0);
   await using db = await connect([at(port)]);
-  await db.batchSettled(
-    Array.from({ length: 800 }, (_, i) => ({ type: "put", key: `${i}`, value: i })),
-  );
+  await db.batch(Array.from({ length: 800 }, (_, i) => ({ type: "put", key: `${i}`, value: i })));
   await member("n1", http, ...durable);
   assert.equal(await keeper.stop(), 0);
   await using other = await connect([at(http)]);

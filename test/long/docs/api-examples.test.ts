@@ -26,7 +26,7 @@ test("embedded-hello", async () => {
     "hello",
     "undefined",
     "{ name: 'Ada', logins: 1 }",
-    "true [ 'first', 'second', undefined ]",
+    "3 [ 'first', 'second', undefined ]",
     "true false",
     "INVALID_ARGUMENT: a key needs 1 to 4096 bytes, got 0.",
   ]);

@@ -36,7 +36,7 @@ test("http: inspecting data", async (t) => {
     await db.put("text", "a", { ttlMs: 600_000 });
     await db.counter("visits").add(2);
     await db.memberSet("tags").add("red");
-    await db.memberSet("tags").expire(600_000);
+    await db.touch("tags", 600_000);
     await db.fieldMap("user").set("name", "Ada");
     for (let n = 0; n < 101; n++) await db.sortedSet("top").set(`m${n}`, n);
     const lines: string[] = [];

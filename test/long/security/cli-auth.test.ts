@@ -124,7 +124,7 @@ test("auth: a declaration needs the admin grant only if it changes something", a
   const bucket = db.bucket("indexed");
   await bucket.configureIndexes({ byN: indexes.byN });
   await assert.rejects(bucket.configureIndexes({ byK: { paths: ["k"] } }), isForbidden);
-  await assert.rejects(bucket.removeIndex("byN"), isForbidden);
+  await assert.rejects(bucket.configure({ indexes: { byN: null } }), isForbidden);
   assert.deepEqual(await bucket.configure(settings), bucket.settings());
   await assert.rejects(bucket.configure({ ...settings, ttlMs: 1 }), isForbidden);
 });

@@ -65,7 +65,9 @@ test("queue grant: it declares a queue, enqueues and works without a refusal", a
   }
   // A worker hides the refusal of a journal request, and a declaration that of a wait.
   for (const node of nodes) assert.doesNotMatch(node.stderr, /was refused/);
-  await assert.rejects(db.bucket("sharded").removeIndex("queue"), { code: "FORBIDDEN" });
+  await assert.rejects(db.bucket("sharded").configure({ indexes: { queue: null } }), {
+    code: "FORBIDDEN",
+  });
 });
 
 test("prefix grant: an empty listing causes no refusal, and is checked if it may be", async () => {

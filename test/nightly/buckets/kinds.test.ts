@@ -20,7 +20,6 @@ const CHECKS: Record<string, Check<Bucket<unknown>>> = {
     await bucket.put("a", 1);
     await bucket.batch([{ type: "put", key: "b", value: 2 }]);
     assert.deepEqual(await bucket.getMany(["a", "b", "c"]), [1, 2, undefined]);
-    assert.deepEqual((await bucket.getSiblings("a")).values, [1]);
     assert.equal(await bucket.has("a"), true);
     assert.deepEqual([await bucket.delete("a"), await bucket.delete("a")], [true, false]);
   },
@@ -31,7 +30,7 @@ const CHECKS: Record<string, Check<Bucket<unknown>>> = {
     assert.ok((await bucket.ttl("kept"))! > 60_000);
     await bucket.put(["gone", 1], 1, { ttlMs: 20 });
     await bucket.memberSet("members").add("a");
-    await bucket.memberSet("members").expire(20);
+    await bucket.touch("members", 20);
     await sleep(60);
     assert.deepEqual(await bucket.range({ prefix: ["gone"] }).toArray(), []);
     assert.equal(await bucket.get(["gone", 1]), undefined);

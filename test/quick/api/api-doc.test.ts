@@ -209,15 +209,11 @@ test("buckets, options, contexts, update, batch, errors", () =>
     await users.update("ada", (user) => user && { ...user, logins: user.logins + 1 });
     assert.deepEqual(await users.get("ada"), { name: "Ada", logins: 2 });
 
-    const results = await users.batchSettled([
+    await users.batch([
       { type: "put", key: "bob", value: { name: "Bob", logins: 0 } },
       { type: "delete", key: "eve" },
     ]);
-    for (const result of results) if (!result.ok) console.error(result.error.message);
-    assert.deepEqual(
-      results.map(({ ok }) => ok),
-      [true, true],
-    );
+    assert.equal((await users.get("bob"))?.name, "Bob");
 
     for await (const { key, value } of users.scan({ prefix: "a" })) {
       console.log(key, value.name);
@@ -328,7 +324,6 @@ test("old values", async () => {
   const people = db.bucket("people", json<Person>({ upgrade }));
   const scanned = await people.scan().toArray();
   assert.throws(() => scanned[1]!.value, { code: "CODEC_FAILED" });
-  assert.equal((await people.entries({ values: true }).toArray()).length, 3);
   const inside = await people.transaction((tx) => tx.range({ prefix: ["uk"] }).toArray());
   assert.deepEqual(inside[2]!.value, { names: ["Bob"] });
 

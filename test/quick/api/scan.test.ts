@@ -33,10 +33,9 @@ function textsOf(db: Store): DynamoBucket<string> {
 async function fill(db: Store, prefix: string): Promise<readonly string[]> {
   const texts = textsOf(db);
   const keys = Array.from({ length: COUNT }, (_, index) => `${prefix} ${index}`);
-  const puts = await texts.batch(keys.map((key) => ({ type: "put", key, value: `of ${key}` })));
-  assert.ok(puts.every(({ ok }) => ok));
+  await texts.batch(keys.map((key) => ({ type: "put", key, value: `of ${key}` })));
   const deleted = keys.slice(0, DELETED).map((key) => ({ type: "delete", key }) as const);
-  assert.ok((await texts.batch(deleted)).every(({ ok }) => ok));
+  await texts.batch(deleted);
   return keys.slice(DELETED);
 }
 

@@ -78,7 +78,7 @@ test("results have the documented types, with undefined for a missing value", ()
     expectTypeOf(await users.put("ada", { name: "Ada", age: 36 })).toEqualTypeOf<PutResult>();
     expectTypeOf(await users.delete("ada")).toEqualTypeOf<boolean>();
     expectTypeOf(await merged.update("ada", (user) => user)).toEqualTypeOf<User | undefined>();
-    expectTypeOf(await users.batchSettled([])).toEqualTypeOf<BatchResult[]>();
+    expectTypeOf(await users.batch([])).toEqualTypeOf<BatchResult[]>();
     expectTypeOf(db.layout()).toEqualTypeOf<LayoutView>();
     expectTypeOf(await db.status()).toEqualTypeOf<readonly NodeStatus[]>();
     const { context, receipt } = await users.getSiblings("ada");
@@ -299,7 +299,7 @@ test("results have the keys that their prefix can select", () => {
     for await (const { key } of shop.scan({ prefix: "set" })) {
       expectTypeOf(key).toEqualTypeOf<`setting:${string}`>();
     }
-    for await (const { key } of shop.entries({ prefix: customer || undefined })) {
+    for await (const { key } of shop.scan({ prefix: customer || undefined })) {
       expectTypeOf(key).toEqualTypeOf<OrderKey | NoteKey | `setting:${string}`>();
     }
     for await (const change of shop.changes({ prefix: [customer, "order"] })) {
@@ -308,7 +308,7 @@ test("results have the keys that their prefix can select", () => {
     const orders = users.withKeys<OrderKey>();
     expectTypeOf(await orders.keys().toArray()).toEqualTypeOf<OrderKey[]>();
     for await (const { key } of orders.scan()) expectTypeOf(key).toEqualTypeOf<OrderKey>();
-    for await (const { key } of orders.entries()) expectTypeOf(key).toEqualTypeOf<OrderKey>();
+    for await (const { key } of orders.scan()) expectTypeOf(key).toEqualTypeOf<OrderKey>();
     for await (const change of await orders.watch()) {
       if (change.type !== "gap") expectTypeOf(change.key).toEqualTypeOf<OrderKey>();
     }

@@ -87,7 +87,7 @@ test("checkApplication: timeouts, TTLs and sleep use virtual time", async () => 
     operations: {
       async expire({ db, client, sleep, now }) {
         const startedAt = now();
-        await db.batchSettled([{ type: "put", key: client, value: 1 }], {
+        await db.batch([{ type: "put", key: client, value: 1 }], {
           ttlMs: 20_000,
           timeoutMs: 50,
         });

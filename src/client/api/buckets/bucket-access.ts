@@ -27,7 +27,7 @@ import {
   type ScanOptions,
   type ScanPages,
 } from "../scan.ts";
-import type { Siblings } from "../single-key.ts";
+import type { Siblings, Versioned } from "../single-key.ts";
 import {
   type BucketRef,
   type KeyRef,
@@ -242,6 +242,11 @@ export class BucketAccess<V> {
       const request = keyRequest(at, { operation: "get" }, checked);
       startCall(this.bucket, request, checked, { read, resolve, reject });
     });
+  }
+
+  async getVersioned(key: UserKey, options?: GetOptions): Promise<Versioned<V>> {
+    const { values, version, fencingToken } = await this.get(key, options, this.readSiblings);
+    return { value: values[0], version, fencingToken };
   }
 
   /** Returns the read level of a call or of the bucket, if it excludes other regions. */

@@ -22,6 +22,8 @@ import {
 } from "../../request/scripted-backend.fixture.ts";
 import { type CommandCall, callOf } from "../../../core/commands/command.ts";
 import { REPLACE_SIGNATURE, CLEAR_SIGNATURE } from "../../../core/commands/signatures.ts";
+import { OpenStoreScope } from "../buckets.ts";
+import { AnyBucket } from "./any-bucket.ts";
 import { DEADLINE_MS_DEFAULT } from "../../../core/retry/retries.ts";
 
 const JOINED = resolver<string>("joined", (siblings) => siblings.toSorted().join("+"));
@@ -99,7 +101,7 @@ test("getSiblings: returns all values, the context and the receipt", async () =>
     hinted: 0,
     siblings: 1,
   });
-  assert.deepEqual((await createBucket(() => NOT_FOUND).bucket.getSiblings("k")).values, []);
+  assert.deepEqual((await createDynamo(() => NOT_FOUND).bucket.getSiblings("k")).values, []);
 });
 
 test("put: sends the value, context and levels, and returns the new context", async () => {
@@ -191,7 +193,6 @@ test("ownersOf lists the replicas in preference order, and fullKey prefixes the 
   const owners = bucket.ownersOf("k");
   assert.deepEqual(owners.toSorted(), ["n1", "n2", "n3"]);
   assert.deepEqual(owners, backend.layout().ownersOf("texts/k" as never));
-  assert.equal(bucket.fullKey("k"), "texts/k");
 });
 
 function lastCall({ requests }: ScriptedBackend): CommandCall {
@@ -345,12 +346,13 @@ test("update: sends no request if the signal is already aborted", async () => {
   assert.equal(backend.requests.length, 0);
 });
 
-test("batch: returns one result per item, in order", async () => {
-  const { bucket, backend } = createDynamo(({ key, operation }) => {
+test("batch: a gateway gets one result or error per item, in order", async () => {
+  const backend = new ScriptedBackend(({ key, operation }) => {
     if (key === "texts/bad") return failed("VALUE_TOO_LARGE", "too large", { needed: 1, got: 2 });
     return operation === "put" ? STORED : deleted(false);
   });
   const context = new Context(utf8Encode("seen"));
+  const bucket = new AnyBucket(new OpenStoreScope(backend, () => []), "texts", text);
   const results = await bucket.batchSettled(
     [
       { type: "put", key: "a", value: "1", context },
@@ -358,10 +360,10 @@ test("batch: returns one result per item, in order", async () => {
       { type: "put", key: "c", value: 3 as never },
       { type: "delete", key: "d" },
     ],
-    { w: 2, asSibling: true },
+    { w: 2 },
   );
   const visible = results.map((result) => {
-    if (!result.ok) return result.error.code;
+    if (result instanceof Error) return result.code;
     return result.type === "put" ? result.receipt.stored : result.existed;
   });
   assert.deepEqual(visible, [2, "VALUE_TOO_LARGE", "CODEC_FAILED", false]);

@@ -2,8 +2,7 @@
  * The `Bucket` class, which has the operations that both kinds of bucket share. Each method
  * validates its options, builds a request, runs it as a `Call`, and decodes the outcome.
  */
-import { parseNumber } from "../../../core/model/causality/counter.ts";
-import type { DataType, KeyType } from "../../../core/model/crdt/data-type.ts";
+import type { DataType } from "../../../core/model/crdt/data-type.ts";
 import type { Key } from "../../../core/model/keys/key.ts";
 import {
   type BucketSettings,
@@ -31,8 +30,7 @@ import type {
   RangePrefix,
   WithPrefix,
 } from "../type-parameters.ts";
-import type { BatchItem, BatchResult, BatchSuccess } from "../batch.ts";
-import { checkItems, runBatch } from "../batch.ts";
+import { type BatchItem, type BatchResult, runBatch } from "../batch.ts";
 import type { SuccessOutcome } from "../../request/call.ts";
 import { clockOf, closed } from "../../request/call.ts";
 import type {
@@ -58,10 +56,10 @@ import { mapConcurrent } from "../../request/map-concurrent.ts";
 import { withValue } from "../listed-entry.ts";
 import { fencingTokenOf, receiptOf } from "../../request/receipt.ts";
 import { GONE, type Scan, type ScanOptions } from "../scan.ts";
-import type { Siblings, PutResult, Versioned } from "../single-key.ts";
+import type { PutResult } from "../single-key.ts";
 import { TimeBudget } from "../../request/time-budget.ts";
-import { hasKey, readTtl, touchKey } from "../key-ttl.ts";
-import { keyRequest, startCall } from "../key-request.ts";
+import { readExpiry, readTtl, touchCall } from "../key-ttl.ts";
+import { keyRequest, sendCommand, startCall } from "../key-request.ts";
 import type { UserKey } from "../../request/user-key.ts";
 import { readRangePage, KeyRange, type RangeOptions } from "../range.ts";
 import { toFullKey, toFullPrefix, toUserKey } from "../../request/user-key.ts";
@@ -90,24 +88,6 @@ export interface ScanEntry<V, K extends UserKey = UserKey> {
   readonly key: K;
   /** The value that `get` returns for the key. Reading it throws if the codec rejects it. */
   readonly value: V;
-}
-
-/** A key and its type, as returned by {@link Bucket.entries}. */
-export interface TypedEntry<V, K extends UserKey = UserKey> {
-  /** A tuple, a string, or a `Uint8Array` if the key is not valid UTF-8. */
-  readonly key: K;
-  /** What the key holds. */
-  readonly type: KeyType;
-  /** The value of a plain value or counter, if `values` was set. */
-  readonly value?: V;
-  /** Replaces `value` for a counter that is not a value of the codec. */
-  readonly total?: number;
-}
-
-/** Options for {@link Bucket.entries}. */
-export interface EntriesOptions<K extends UserKey = UserKey> extends ScanOptions<K>, GetOptions {
-  /** Also reads the values. The default is false. */
-  readonly values?: boolean | undefined;
 }
 
 /** Options for {@link Bucket.clear}: a `prefix` that is not empty, or `all: true`. */
@@ -220,8 +200,9 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
    * are kept, and `null` removes one. It needs a majority of the layout voters, and the `admin`
    * grant unless the bucket has these settings already. A change of `kind` or `group` moves the
    * bucket's keys, which needs every member unless it is empty, and the call waits for that.
-   * `indexes` adds to the existing ones. A new index is built in the background, but the call waits
-   * for a unique one. Like `settings` and `drop`, it also works if the bucket has another kind.
+   * `indexes` adds to the existing ones, and `null` removes an index. A new index is built in the
+   * background, but the call waits for a unique one. Like `settings` and `drop`, it also works if
+   * the bucket has another kind.
    *
    * @example
    * ```ts
@@ -309,12 +290,6 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     return Object.fromEntries(handles) as never;
   }
 
-  /** Removes a secondary index, if it exists, and keeps the keys. It needs the `admin` grant. */
-  async removeIndex(name: string): Promise<void> {
-    if (typeof name !== "string") throw invalidOption("name", "a string", name);
-    await this.configure({ indexes: { [name]: null } });
-  }
-
   /**
    * Returns a handle to a secondary index that the bucket's settings declare. It sends no request.
    *
@@ -340,38 +315,6 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     const access = this.#access;
     const local = options === undefined ? access.getLocal(key) : undefined;
     return local ?? access.get(key, options, access.readValue);
-  }
-
-  /**
-   * Returns all concurrent values of a key, unmerged, and the context that replaces them in a later
-   * write. `values` is empty if the key has no value.
-   *
-   * @example
-   * ```ts
-   * const { values, context } = await tags.getSiblings("post");
-   * await tags.put("post", [...new Set(values.flat())], { context });
-   * ```
-   */
-  getSiblings(key: K, options?: GetOptions & Limits): Promise<Siblings<V>> {
-    return this.#access.get(key, options, this.#access.readSiblings);
-  }
-
-  /**
-   * Returns the value that `get` returns, and the key's version for use with `ifVersion`.
-   *
-   * @example
-   * ```ts
-   * const { value = 0, version } = await stock.getVersioned("tea");
-   * await stock.put("tea", value + 1, { ifVersion: version }); // CONFLICT if it has changed
-   * ```
-   */
-  async getVersioned(key: K, options?: GetOptions & Limits): Promise<Versioned<V>> {
-    const { values, version, fencingToken } = await this.getSiblings(key, options);
-    return {
-      value: this.#access.fold(values, toFullKey(this.name, key)),
-      version,
-      fencingToken,
-    };
   }
 
   /**
@@ -436,7 +379,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
 
   /** Returns whether the key holds a value or a collection. */
   async has(key: K, options?: GetOptions & Limits): Promise<boolean> {
-    return hasKey(this.#access.ref(key), checkOptions("get", options));
+    return (await readExpiry(this.#access.ref(key), checkOptions("get", options))) !== undefined;
   }
 
   /**
@@ -449,7 +392,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
 
   /**
    * Makes the key expire after `ttlMs` milliseconds, or never for `Infinity`, without changing its
-   * value. Returns false if the key does not exist.
+   * value or collection. Returns false if the key does not exist.
    *
    * @example
    * ```ts
@@ -457,7 +400,7 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
    * ```
    */
   async touch(key: K, ttlMs: number, options?: ReadWriteOptions & Limits): Promise<boolean> {
-    return touchKey(this.#access.ref(key), ttlMs, checkOptions("touch", options));
+    return sendCommand(this.#access.ref(key), touchCall(ttlMs), checkOptions("touch", options));
   }
 
   /**
@@ -498,21 +441,11 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
   async batch(
     items: readonly (BatchItem<Input, K> & Limits)[],
     options?: BatchOptions & Limits,
-  ): Promise<BatchSuccess[]> {
-    return (await this.batchSettled(items, options)).map((result) => {
-      if (result.ok) return result;
-      throw result.error;
-    });
-  }
-
-  /** Like {@link Bucket.batch}, but returns the error of a failed item as its result. */
-  async batchSettled(
-    items: readonly (BatchItem<Input, K> & Limits)[],
-    options?: BatchOptions & Limits,
   ): Promise<BatchResult[]> {
-    const checked = checkOptions("batch", options);
-    checkItems(this.#access, items, checked);
-    return runBatch(this.#untyped, items, checked, clockOf(this.#access.scope));
+    return (await runBatch(this.#untyped, this.#access, items, options)).map((result) => {
+      if (result instanceof GrammeError) throw result;
+      return result;
+    });
   }
 
   /**
@@ -625,8 +558,8 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
    *
    * A key that exists during the whole scan is returned exactly once, with the value that `get`
    * returns. Keys that are written or deleted during the scan may or may not appear. Sets, maps and
-   * sorted sets have no such value and appear only in `keys` and `entries`. Read options apply to
-   * each read, and `r` also sets how many replicas must list their keys.
+   * sorted sets have no such value and appear only in `keys`. Read options apply to each read,
+   * and `r` also sets how many replicas must list their keys.
    *
    * @example
    * ```ts
@@ -644,9 +577,13 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
       entry === GONE || counterTotalOf(entry) !== undefined ? GONE : entry;
     const read = (key: Key, value: Uint8Array | undefined): Entry | Promise<Entry> => {
       const fields = { key: toUserKey(key) as SelectedKey<K, Prefix> };
-      if (value === undefined) return this.#entryOf(key, getOptions, fields).then(skipCounter);
-      const { codec } = this.#access;
-      return skipCounter(withValue(fields, () => ({ value: decodeWith(codec, value, key) })));
+      const { codec, readValue } = this.#access;
+      if (value !== undefined) {
+        return skipCounter(withValue(fields, () => ({ value: decodeWith(codec, value, key) })));
+      }
+      return this.#access.listed(key, getOptions, (done, request) => {
+        return skipCounter(withValue(fields, () => ({ value: readValue(done, request) as V })));
+      });
     };
     // A listing has only the values that a get without a level or a session would return.
     const withValues = (r ?? getOptions.pr) === undefined && getOptions.session !== true;
@@ -660,46 +597,6 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     options?: ScanOptions<K> & WithPrefix<Prefix> & Limits,
   ): Scan<SelectedKey<K, Prefix>> {
     return this.#access.scan(options ?? {}, (key) => toUserKey(key) as SelectedKey<K, Prefix>);
-  }
-
-  /**
-   * Iterates over the keys of the bucket and their types, with the guarantees of `scan`. With
-   * `values: true`, it also reads the value of each key that has one.
-   *
-   * @example
-   * ```ts
-   * for await (const { key, type } of db.entries()) console.log(key, type); // tags set
-   * ```
-   */
-  entries<const Prefix extends UserKey | undefined = undefined>(
-    options?: EntriesOptions<K> & WithPrefix<Prefix> & Limits,
-  ): Scan<TypedEntry<V, SelectedKey<K, Prefix>>> {
-    const { prefix, limit, cursor, values = false, ...readOptions }: EntriesOptions = options ?? {};
-    const getOptions = checkOptions("get", readOptions);
-    const { signal, r = readOptions.consistency } = getOptions;
-    const read = async (listed: Key, _value: unknown, type: KeyType = "value") => {
-      const entry = { key: toUserKey(listed) as SelectedKey<K, Prefix>, type };
-      const hasValue = type === "value" || type === "counter";
-      if (!hasValue || !values) return entry;
-      if (type === "counter" && UNTYPED.has(this.#access.codec)) {
-        return this.#access.listed(listed, getOptions, (done, request) => {
-          const total = done.kind === "found" ? parseNumber(done.siblings[0]!.value) : undefined;
-          if (total !== undefined) return { ...entry, total };
-          // A put has replaced the counter since the listing.
-          return withValue({ key: entry.key, type: "value" as const }, () => ({
-            value: this.#access.readValue(done, request) as V,
-          }));
-        });
-      }
-      const whole = await this.#entryOf(listed, getOptions, entry);
-      const total = whole === GONE ? undefined : counterTotalOf(whole);
-      return total === undefined ? whole : { key: entry.key, type: "counter" as const, total };
-    };
-    return this.#access.scan<TypedEntry<V, SelectedKey<K, Prefix>>>(
-      { prefix, limit, cursor, signal, r },
-      read,
-      { withTypes: true },
-    );
   }
 
   /**
@@ -874,14 +771,6 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
     return feed;
   }
 
-  /**
-   * Returns the key as it appears in events: "bucket/key", with one character (0 to 255)
-   * per byte of the key.
-   */
-  fullKey(key: K): string {
-    return toFullKey(this.name, key);
-  }
-
   /** Returns the IDs of the key's replicas, starting with the preferred coordinator. */
   ownersOf(key: K): readonly string[] {
     return this.#access.scope.ownersOf(toFullKey(this.name, key));
@@ -889,16 +778,6 @@ export class Bucket<V, K extends UserKey = UserKey, Input = V, Limits = NoLevels
 
   #collection(shape: DataType | undefined, key: UserKey): CollectionHandle {
     return requestHandle(this.#access.ref(key), shape);
-  }
-
-  #entryOf<Fields extends object>(
-    key: Key,
-    options: GetOptions,
-    fields: Fields,
-  ): Promise<(Fields & { value: V }) | typeof GONE> {
-    return this.#access.listed(key, options, (done, request) => {
-      return withValue(fields, () => ({ value: this.#access.readValue(done, request) as V }));
-    });
   }
 }
 
@@ -925,6 +804,8 @@ export function consumerOf<V>(bucket: BucketAccess<V>, name: string): NamedConsu
   // holds the calls of `_consumers` must not hold its own.
   const scope = { ...bucket.scope, isClosed: false, holds: undefined };
   const access = new BucketAccess({ scope, name: CONSUMERS_BUCKET, codec: json<ConsumerState>() });
-  const states = new Bucket<ConsumerState, UserKey, ConsumerState, unknown>(access);
+  const states = Object.assign(new Bucket<ConsumerState, UserKey, ConsumerState, unknown>(access), {
+    getVersioned: (key: string) => access.getVersioned(key),
+  });
   return new NamedConsumer({ states, rows, clock: clockOf(scope) }, bucket.name, name);
 }

@@ -1,11 +1,11 @@
 /** The `DynamoBucket` class, and its subclass for a bucket that has a resolver. */
-import type { PutOptions, UpdateOptions } from "../../request/call-options.ts";
+import type { GetOptions, PutOptions, UpdateOptions } from "../../request/call-options.ts";
 import type { Context } from "../../request/context.ts";
 import { kindMismatch } from "../../request/gramme-error.ts";
 import type { UserKey } from "../../request/user-key.ts";
 import { Bucket } from "./bucket.ts";
 import type { BucketAccess } from "./bucket-access.ts";
-import type { PutResult } from "../single-key.ts";
+import type { PutResult, Siblings } from "../single-key.ts";
 import type { TransactionAttempt } from "../transaction-attempt.ts";
 import type { NoConditions } from "../type-parameters.ts";
 import { runUpdate, type Updater } from "../update.ts";
@@ -27,9 +27,31 @@ export class DynamoBucket<V, K extends UserKey = UserKey, Input = V> extends Buc
   Input,
   NoConditions
 > {
+  readonly #access: BucketAccess<V>;
+
+  /** Used by {@link Buckets.bucket}. Call that method instead. */
+  constructor(access: BucketAccess<V>) {
+    super(access);
+    this.#access = access;
+  }
+
   /** See {@link Bucket.withKeys}. */
   override withKeys<Keys extends UserKey>(): DynamoBucket<V, Keys, Input> {
     return this as unknown as DynamoBucket<V, Keys, Input>;
+  }
+
+  /**
+   * Returns all concurrent values of a key, unmerged, and the context that replaces them in a later
+   * write. `values` is empty if the key has no value.
+   *
+   * @example
+   * ```ts
+   * const { values, context } = await tags.getSiblings("post");
+   * await tags.put("post", [...new Set(values.flat())], { context });
+   * ```
+   */
+  getSiblings(key: K, options?: GetOptions & NoConditions): Promise<Siblings<V>> {
+    return this.#access.get(key, options, this.#access.readSiblings);
   }
 }
 

@@ -1,8 +1,8 @@
 /** The `LinearizableBucket` class, which adds transactions and feed handlers to `Bucket`. */
 import { BUCKET_LENGTH_MAX, checkKey } from "../../../core/model/keys/key.ts";
 import type { NoLevels } from "../type-parameters.ts";
-import type { PutOptions, UpdateOptions } from "../../request/call-options.ts";
-import type { PutResult } from "../single-key.ts";
+import type { GetOptions, PutOptions, UpdateOptions } from "../../request/call-options.ts";
+import type { PutResult, Versioned } from "../single-key.ts";
 import type { Updater } from "../update.ts";
 import { runUpdate } from "../update.ts";
 import type { TupleKey, UserKey } from "../../request/user-key.ts";
@@ -67,6 +67,19 @@ export class LinearizableBucket<V, K extends UserKey = UserKey, Input = V> exten
   /** See {@link Bucket.withKeys}. */
   override withKeys<Keys extends UserKey>(): LinearizableBucket<V, Keys, Input> {
     return this as unknown as LinearizableBucket<V, Keys, Input>;
+  }
+
+  /**
+   * Returns the value that `get` returns, and the key's version for use with `ifVersion`.
+   *
+   * @example
+   * ```ts
+   * const { value = 0, version } = await stock.getVersioned("tea");
+   * await stock.put("tea", value + 1, { ifVersion: version }); // CONFLICT if it has changed
+   * ```
+   */
+  getVersioned(key: K, options?: GetOptions & NoLevels): Promise<Versioned<V>> {
+    return this.#access.getVersioned(key, options);
   }
 
   /** Like {@link Bucket.put}. The result always has a version and a fencing token. */

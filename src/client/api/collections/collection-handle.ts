@@ -11,7 +11,6 @@ import {
   type ChangeOptions,
   type GetOptions,
   checkOptions,
-  checkTtl,
   invalidOption,
 } from "../../request/call-options.ts";
 import type { SuccessOutcome } from "../../request/call.ts";
@@ -31,7 +30,6 @@ import type { FoundParts } from "../../../core/commands/fields.ts";
 import {
   type FoundRange,
   READ_RECORD_SIGNATURE,
-  SET_TTL_SIGNATURE,
   READ_PARTS_SIGNATURE,
   READ_RANGE_SIGNATURE,
   REMOVE_PARTS_SIGNATURE,
@@ -176,13 +174,6 @@ export class CollectionHandle {
     const items: Item[] = [];
     for await (const item of this.scan(selector, options, toItem)) items.push(item);
     return items;
-  }
-
-  /** Sets the collection's TTL, or removes it if undefined. It has no effect on a missing key. */
-  async expire(ttlMs: number | undefined, options: ChangeOptions | undefined): Promise<void> {
-    const input = { dataType: this.#shape, ttlMs: ttlMs ?? Infinity };
-    if (input.ttlMs !== Infinity) checkTtl(input.ttlMs);
-    await this.mutate(SET_TTL_SIGNATURE, input, options);
   }
 
   #firstPage(range: PartRange, options: GetOptions | undefined): Promise<FoundRange> {

@@ -36,10 +36,10 @@ test("counter: ttlMs applies only to a counter without an expiry", async () => {
   assert.equal(await logins.add(1, { ttlMs: 9 * hourMs }), 2);
   await db.transaction((tx) => tx.counter(key).add(1, { ttlMs: 9 * hourMs }));
   assert.deepEqual([await logins.value(), await hoursLeft()], [3, 1]);
-  await logins.expire();
+  await db.touch(key, Infinity);
   await logins.add(1, { ttlMs: 2 * hourMs });
   assert.deepEqual([await logins.value(), await hoursLeft()], [4, 2]);
-  await logins.expire(1);
+  await db.touch(key, 1);
   while (await db.has(key)) await sleep(1);
   await db.transaction((tx) => {
     for (const hours of [3, 9]) tx.counter(key).add(1, { ttlMs: hours * hourMs });
@@ -174,8 +174,6 @@ test("collections: a large one is one key for scans, watches, default TTLs and d
   assert.ok((await bucket.ttl("set"))! <= 600_000);
   assert.equal(await bucket.count(), 2);
   assert.deepEqual(new Set(await bucket.keys().toArray()), new Set(["set", "z"]));
-  const entries = await bucket.entries().toArray();
-  assert.deepEqual(entries.map(({ type }) => type).sort(), ["set", "value"]);
   assert.deepEqual(
     (await bucket.scan().toArray()).map(({ key }) => key),
     ["z"],
@@ -210,13 +208,36 @@ test("collections: expiry follows the node's clock, not the client's", async () 
     context: EMPTY_BYTES,
     receipt,
   }));
-  const set = new Store({ backend, rows: backend, status: async () => [] }).memberSet("k");
-  assert.deepEqual(await set.members(), new Set(["a"]));
-  await set.expire(1_000);
+  const db = new Store({ backend, rows: backend, status: async () => [] });
+  assert.deepEqual(await db.memberSet("k").members(), new Set(["a"]));
+  await db.touch("k", 1_000);
   assert.deepEqual(
     backend.requests[1]!.body,
-    callOf(SET_TTL_SIGNATURE, { dataType: "set", ttlMs: 1_000 }),
+    callOf(SET_TTL_SIGNATURE, { dataType: undefined, ttlMs: 1_000 }),
   );
+});
+
+test("touch in a transaction sets the TTL of any key, and hides none from its reads", async () => {
+  await using db = await open({ memory: true });
+  const bucket = db.group("main").bucket<{ n: number }>("touched");
+  const { byN } = await bucket.configureIndexes({ byN: { paths: ["n"] } });
+  await bucket.put("stored", { n: 1 });
+  await bucket.memberSet("set").add("a");
+  await bucket.counter("counter").add();
+  const keys = ["stored", "set", "counter", "put", "map", "replaced", "missing"];
+  await bucket.transaction(async (tx) => {
+    tx.put("put", { n: 2 });
+    tx.fieldMap("map").set("f", { n: 0 });
+    for (const key of keys) tx.touch(key, 3_600_000);
+    tx.put("replaced", { n: 3 });
+    assert.deepEqual(await tx.get("stored"), { n: 1 });
+    const listed = (await tx.range().toArray()).map(({ key }) => key);
+    assert.deepEqual([listed, await tx.in(byN).count()], [["put", "replaced", "stored"], 3]);
+  });
+  const ttls = await Promise.all(keys.map((key) => bucket.ttl(key)));
+  const hours = ttls.map((ttlMs) => ttlMs && Math.round(ttlMs / 3_600_000));
+  assert.deepEqual(hours, [1, 1, 1, 1, 1, Infinity, undefined]);
+  assert.equal(await byN.count(), 3);
 });
 
 test("collections: a write without members checks the type and changes nothing", async () => {
@@ -253,7 +274,7 @@ test("collections: a plain value does not inherit the TTL of a sibling collectio
   await using db = await open({ memory: true });
   const siblings = db.bucket("siblings", undefined, { conflicts: "siblings" });
   await siblings.counter("k").add();
-  await siblings.counter("k").expire(50);
+  await siblings.touch("k", 50);
   await siblings.put("k", 7);
   await sleep(60);
   assert.notEqual(await siblings.get("k"), undefined);
@@ -265,13 +286,13 @@ test("collections: a key has one type, and can be reused after it expires", asyn
   const isWrong = (error: unknown): boolean => GrammeError.is(error, "WRONG_TYPE");
   await assert.rejects(db.fieldMap("k").set("f", 1), isWrong);
   await assert.rejects(db.counter("k").value(), isWrong);
-  await db.memberSet("k").expire(20);
+  await db.touch("k", 20);
   while ((await db.memberSet("k").members()).size > 0) await sleep(5);
   await db.fieldMap("k").set("f", 1);
   await db.delete("k");
   assert.equal(await db.fieldMap("k").get("f"), undefined);
   await db.memberSet("k").add("x");
-  await db.memberSet("k").expire(1);
+  await db.touch("k", 1);
   while (await db.memberSet("k").has("x")) await sleep(1);
   assert.equal(await db.delete("k"), false, "an expired key does not count as existing");
 });

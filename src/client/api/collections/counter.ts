@@ -54,9 +54,4 @@ export class Counter<Limits = unknown> {
   async reset(options?: ChangeOptions & Limits): Promise<void> {
     await this.#collection.mutate(GETDEL_SIGNATURE, [], options);
   }
-
-  /** Expires the counter after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
-  expire(ttlMs?: number, options?: ChangeOptions & Limits): Promise<void> {
-    return this.#collection.expire(ttlMs, options);
-  }
 }

@@ -87,11 +87,6 @@ export class FieldMap<V, Input = V, Limits = unknown> {
     return this.#collection.pageOf(selector, options, (part) => this.#entry(part));
   }
 
-  /** Expires the whole map after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
-  expire(ttlMs?: number, options?: ChangeOptions & Limits): Promise<void> {
-    return this.#collection.expire(ttlMs, options);
-  }
-
   #entry([name, value]: Part): [field: string, value: V] {
     const field = fromBinary(name);
     return [field, this.#decode(field, value)];

@@ -63,11 +63,6 @@ export class MemberSet<Limits = unknown> {
     return this.#collection.pageOf(selector, options, memberOf);
   }
 
-  /** Expires the whole set after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
-  expire(ttlMs?: number, options?: ChangeOptions & Limits): Promise<void> {
-    return this.#collection.expire(ttlMs, options);
-  }
-
   async #change(
     command: RedisSignature<number>,
     members: string | readonly string[],

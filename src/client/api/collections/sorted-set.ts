@@ -127,11 +127,6 @@ export class SortedSet<Limits = unknown> {
   ): Promise<CollectionPage<Entry>> {
     return this.#collection.pageOf(selector, options, entryOf);
   }
-
-  /** Expires the whole set after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
-  expire(ttlMs?: number, options?: ChangeOptions & Limits): Promise<void> {
-    return this.#collection.expire(ttlMs, options);
-  }
 }
 
 function entryOf([name, value]: Part): Entry {

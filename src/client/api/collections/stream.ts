@@ -154,11 +154,6 @@ export class Stream<V, Input = V, Limits = unknown> {
     }
   }
 
-  /** Expires the whole stream after `ttlMs` milliseconds. Without it, the expiry is removed. */
-  expire(ttlMs?: number, options?: ChangeOptions & Limits): Promise<void> {
-    return this.#collection.expire(ttlMs, options);
-  }
-
   #entry([name, value]: Part): StreamEntry<V> {
     return { id: entryIdOf(name), fields: decodeFields(this.#codec, value) };
   }

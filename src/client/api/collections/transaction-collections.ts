@@ -24,8 +24,6 @@ export interface TransactionCounter extends Pick<Counter, "value"> {
   add(amount?: number, options?: Pick<CounterAddOptions, "ttlMs">): void;
   /** Resets the counter to 0. */
   reset(): void;
-  /** Sets the time to live, or removes it. */
-  expire(ttlMs?: number): void;
 }
 
 /** A {@link MemberSet} in a transaction. Its writes take effect with the commit. */
@@ -34,8 +32,6 @@ export interface TransactionSet extends Pick<MemberSet, CommonReads | "has" | "m
   add(members: string | readonly string[]): void;
   /** Deletes one or more members. */
   delete(members: string | readonly string[]): void;
-  /** Sets the time to live, or removes it. */
-  expire(ttlMs?: number): void;
 }
 
 /** A {@link FieldMap} in a transaction. Its writes take effect with the commit. */
@@ -49,8 +45,6 @@ export interface TransactionMap<V, Input = V> extends Pick<
   add(field: string, amount?: number): void;
   /** Deletes a field. */
   delete(field: string): void;
-  /** Sets the time to live, or removes it. */
-  expire(ttlMs?: number): void;
 }
 
 /** A {@link SortedSet} in a transaction. Its writes take effect with the commit. */
@@ -66,8 +60,6 @@ export interface TransactionSortedSet extends Pick<
   delete(member: string): void;
   /** Deletes the members that `entries` would return for a selection. */
   deleteRange(order: OrderOptions & ScoreRange): void;
-  /** Sets the time to live, or removes it. */
-  expire(ttlMs?: number): void;
 }
 
 /** A {@link ValueList} in a transaction. Its writes take effect with the commit. */
@@ -87,8 +79,6 @@ export interface TransactionList<V, Input = V> extends Pick<
   shift(): Promise<V | undefined>;
   /** Keeps only the values that `Array.prototype.slice(start, end)` would return. */
   trim(start: number, end?: number): void;
-  /** Sets the time to live, or removes it. */
-  expire(ttlMs?: number): void;
 }
 
 /** A {@link Stream} in a transaction. Its writes take effect with the commit. */
@@ -100,8 +90,6 @@ export interface TransactionStream<V, Input = V> extends Pick<
   append(fields: Readonly<Record<string, Input>>, options?: Pick<AppendOptions, "maxSize">): void;
   /** Removes the oldest entries. */
   trim(keep: StreamRetention): void;
-  /** Sets the time to live, or removes it. */
-  expire(ttlMs?: number): void;
 }
 
 /** A handle whose writes go to a transaction, and the function that runs a write method. */
@@ -119,7 +107,6 @@ export function deferredCounter({ handle, defer }: DeferredHandle): TransactionC
       defer(() => counter.add(amount, options));
     },
     reset: () => defer(() => counter.reset()),
-    expire: (ttlMs) => defer(() => counter.expire(ttlMs)),
   };
 }
 
@@ -129,7 +116,6 @@ export function deferredSet({ handle, defer }: DeferredHandle): TransactionSet {
     ...bound(set, ["size", "scan", "page", "has", "members"]),
     add: (members) => defer(() => set.add(members)),
     delete: (members) => defer(() => set.delete(members)),
-    expire: (ttlMs) => defer(() => set.expire(ttlMs)),
   };
 }
 
@@ -144,7 +130,6 @@ export function deferredMap<V, Input>(
     set: (field, value) => defer(() => map.set(field, value)),
     add: (field, amount) => defer(() => map.add(field, amount)),
     delete: (field) => defer(() => map.delete(field)),
-    expire: (ttlMs) => defer(() => map.expire(ttlMs)),
   };
 }
 
@@ -156,7 +141,6 @@ export function deferredSortedSet({ handle, defer }: DeferredHandle): Transactio
     add: (member, amount) => defer(() => set.add(member, amount)),
     delete: (member) => defer(() => set.delete(member)),
     deleteRange: (order) => defer(() => set.deleteRange(order)),
-    expire: (ttlMs) => defer(() => set.expire(ttlMs)),
   };
 }
 
@@ -181,7 +165,6 @@ export function deferredList<V, Input>(
     pop: () => take(-1, () => list.pop()),
     shift: () => take(0, () => list.shift()),
     trim: (start, end) => defer(() => list.trim(start, end)),
-    expire: (ttlMs) => defer(() => list.expire(ttlMs)),
   };
 }
 
@@ -197,7 +180,6 @@ export function deferredStream<V, Input>(
       defer(() => stream.append(fields, options));
     },
     trim: (keep) => defer(() => stream.trim(keep)),
-    expire: (ttlMs) => defer(() => stream.expire(ttlMs)),
   };
 }
 

@@ -103,11 +103,6 @@ export class ValueList<V, Input = V, Limits = unknown> {
     return this.#collection.pageOf(selector, options, (part) => this.#decode(part));
   }
 
-  /** Expires the whole list after `ttlMs` milliseconds. Without `ttlMs`, it removes the expiry. */
-  expire(ttlMs?: number, options?: ChangeOptions & Limits): Promise<void> {
-    return this.#collection.expire(ttlMs, options);
-  }
-
   async #push(
     command: RedisSignature<number>,
     values: readonly Input[],

@@ -5,6 +5,7 @@
  * Every value and every member is made from an ID that is unique within the run. The amount of live
  * data is constant after a few minutes, so any later growth is the store's own.
  */
+import { GrammeError } from "gramme";
 import {
   type BatchItem,
   type DynamoBucket,
@@ -299,10 +300,10 @@ export class Workload {
 
   async #writeItems(items: readonly BatchItem<string>[]): Promise<void> {
     if (this.#random.chance(0.75)) return void (await this.#plain.atomicBatch(items));
-    for (const result of await this.#plain.batchSettled(items)) {
+    await this.#plain.batch(items).catch((error: unknown) => {
       // The other items may have been stored.
-      if (!result.ok) throw new OperationFailed("OUTCOME_UNKNOWN", result.error.message);
-    }
+      throw GrammeError.is(error) ? new OperationFailed("OUTCOME_UNKNOWN", error.message) : error;
+    });
   }
 
   /** The keys of a shelf are in different partitions, and a put may move one within the index. */
