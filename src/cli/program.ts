@@ -125,7 +125,7 @@ const TOPICS: Readonly<Record<string, readonly CommandEntry[]>> = {
     },
     {
       name: "locate",
-      summary: "Show the replicas of a key and compare their copies",
+      summary: "Show the replicas of a key and the versions that each one has",
       load: async () => (await import("./kv/locate.ts")).defineLocate,
     },
     {

@@ -3,6 +3,7 @@
  * derived from it. Every field is always present.
  */
 import { fromBinary, toBinary } from "../../core/base/utf8.ts";
+import { formatActorId } from "../../core/model/causality/actor.ts";
 import type { NodeIdentity } from "../../core/cluster/identity/identity.ts";
 import { bucketOf, isOrdered, type Key, userKeyOf } from "../../core/model/keys/key.ts";
 import { FIRST_POSITION } from "../../core/storage/key-table.ts";
@@ -123,7 +124,7 @@ function identityDocument({ stored, fingerprint, log }: InspectedStore): Identit
     state: stored.kind,
     clusterId: clusterId ?? null,
     nodeId: nodeId ?? null,
-    actor: actor === undefined ? null : hex32(actor.high) + hex32(actor.low),
+    actor: actor === undefined ? null : formatActorId(actor),
     generation: generation ?? null,
     leaseEnd: leaseEnd ?? null,
     bootFloor: bootFloor ?? null,
@@ -277,10 +278,6 @@ function userKeyText(key: Key): { readonly key: string; readonly encoding: "utf8
   const text = fromBinary(binary);
   if (toBinary(text) === binary) return { key: text, encoding: "utf8" };
   return { key: Buffer.from(binary, "latin1").toString("base64"), encoding: "base64" };
-}
-
-function hex32(value: number): string {
-  return (value >>> 0).toString(16).padStart(8, "0");
 }
 
 function sum(values: readonly number[]): number {

@@ -1,13 +1,14 @@
 /**
- * `gramme locate KEY`: shows the partition and replicas of a key, and compares their copies.
+ * `gramme locate KEY`: shows the partition and replicas of a key, and the versions in each copy.
  */
 import type { Command } from "commander";
 import type { RemoteClient } from "../../client/remote/remote-client.ts";
+import { queryAllNodes } from "../../client/remote/query-all-nodes.ts";
 import { toFullKey } from "../../client/request/user-key.ts";
 import { readReplica } from "../../client/scan/read-replica.ts";
 import { compareCopies, type ReplicaCopy } from "../../client/scan/compare-copies.ts";
 import { decodeRecord } from "../../core/model/causality/record-codec.ts";
-import { EMPTY_RECORD, KEY_TTL, type CausalRecord } from "../../core/model/causality/record.ts";
+import { EMPTY_RECORD, type CausalRecord } from "../../core/model/causality/record.ts";
 import type { Key } from "../../core/model/keys/key.ts";
 import type { NodeId } from "../../core/model/node-id.ts";
 import { locateKey } from "../../core/node/reports/locate-key.ts";
@@ -17,6 +18,7 @@ import { SUMMARY } from "../../core/commands/keys.ts";
 import { sendRequest, withCluster } from "../shared/cluster.ts";
 import { adminFlags, addExamples, type AdminFlags } from "../shared/flags.ts";
 import { colorize, print, printJson, formatTable } from "../shared/output.ts";
+import { type CopyVersions, formatVersions, versionsOf } from "./copy-versions.ts";
 import { receiptDocument } from "./outcome-document.ts";
 import { bucketFlag, keyArgument, parseKey } from "./request-flags.ts";
 
@@ -36,9 +38,20 @@ export function defineLocate(command: Command): void {
   command.action(async (userKey: string, flags: LocateFlags) => {
     const key = toFullKey(flags.bucket, parseKey(userKey, flags));
     await withCluster(flags, async (client) => {
-      const hints = await fetchHints(client, key, flags.timeout);
+      const [hints, nodes] = await Promise.all([
+        fetchHints(client, key, flags.timeout),
+        fetchActors(client, flags.timeout),
+      ]);
       const hinted = [...hints.values()].reduce((one, other) => one.join(other), EMPTY_RECORD);
       const copies = await compareCopies(client, key, flags.timeout, hinted);
+      const replicas = copies.map(({ record, ...copy }) => ({
+        ...copy,
+        ...versionsOf(record, nodes),
+      }));
+      const hintHolders = [...hints].map(([node, record]) => ({
+        node,
+        ...versionsOf(record, nodes),
+      }));
       const layout = client.layout();
       const { slot, partition } = locateKey(layout, key);
       const name = flags.tuple ? `${flags.bucket}/${userKey}` : key;
@@ -52,16 +65,13 @@ export function defineLocate(command: Command): void {
       // The copies explain a failed read, so they are printed before its error.
       const read = await reading.catch(() => null);
       if (flags.json) {
-        const replicas = copies.map(({ record, ...copy }) => {
-          return { ...copy, versions: versionsOf(record) };
-        });
-        printJson({ ...location, replicas, hintHolders: [...hints.keys()], read });
+        printJson({ ...location, replicas, hintHolders, read });
       } else {
         print(
           `${name}: slot ${location.slot}, partition ${partition}, ` +
             `placement unchanged since layout epoch ${location.epoch}`,
         );
-        printCopies(copies, hints);
+        printCopies(replicas, hintHolders);
       }
       const { coordinator, needed, answered } = await reading;
       if (flags.json) return;
@@ -74,20 +84,26 @@ export function defineLocate(command: Command): void {
 }
 
 function printCopies(
-  copies: readonly ReplicaCopy[],
-  hints: ReadonlyMap<NodeId, CausalRecord>,
+  replicas: readonly (ReplicaCopy & CopyVersions)[],
+  hintHolders: readonly ({ readonly node: string } & CopyVersions)[],
 ): void {
-  const rows = copies.map((copy, at) => {
+  const all = [...replicas, ...hintHolders].flatMap(({ versionVector }) => versionVector ?? []);
+  const cellsOf = ({ versions, versionVector }: CopyVersions): string[] =>
+    [versions, versionVector].map((each) => formatVersions(each, all));
+  const rows = replicas.map((copy, at) => {
     const role = copy.isPending ? "pending replica" : at === 0 ? "coordinator" : "replica";
-    const count = copy.state === "unavailable" ? "-" : String(versionsOf(copy.record));
     const text = describeCopy(copy);
-    return [copy.node, role, count, copy.isCurrent ? text : colorize("yellow", text)];
+    return [copy.node, role, ...cellsOf(copy), copy.isCurrent ? text : colorize("yellow", text)];
   });
-  for (const [node, record] of hints) {
-    const text = "stores a hint for an unavailable replica";
-    rows.push([node, "hint holder", String(versionsOf(record)), text]);
+  for (const hint of hintHolders) {
+    rows.push([
+      hint.node,
+      "hint holder",
+      ...cellsOf(hint),
+      "stores a hint for an unavailable replica",
+    ]);
   }
-  print(formatTable({ head: ["NODE", "ROLE", "VERSIONS", "STATE"], rows, right: ["VERSIONS"] }));
+  print(formatTable({ head: ["NODE", "ROLE", "VERSIONS", "VERSION VECTOR", "STATE"], rows }));
 }
 
 function describeCopy({ state, isCurrent, problem }: ReplicaCopy): string {
@@ -98,9 +114,10 @@ function describeCopy({ state, isCurrent, problem }: ReplicaCopy): string {
   return `${lack}; read repair, hinted handoff or anti-entropy will update it`;
 }
 
-/** Counts the live values, fields and members in a copy. */
-function versionsOf(record: CausalRecord | undefined): number {
-  return record?.dots.filter(({ kind }) => kind !== KEY_TTL).length ?? 0;
+/** Returns the node of each actor ID. A node that does not respond is left out. */
+async function fetchActors(client: RemoteClient, timeoutMs: number): Promise<Map<string, string>> {
+  const replies = await queryAllNodes(client.layout().nodes, (id) => client.status(id, timeoutMs));
+  return new Map(replies.flatMap(({ node, report }) => (report ? [[report.actor, node.id]] : [])));
 }
 
 /** Returns the members that store a hint of the key. It fetches only the metadata of each. */

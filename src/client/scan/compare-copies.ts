@@ -15,7 +15,7 @@ export interface ReplicaCopy {
   readonly state: "live" | "tombstone" | "expired" | "absent" | "damaged" | "unavailable";
   /** Whether the copy includes every write that the other responding replicas have. */
   readonly isCurrent: boolean;
-  /** Set in the state `live`. */
+  /** Set if the copy is readable. It is empty in the state `absent`. */
   readonly record?: CausalRecord;
   /** Set for a large collection. `isCurrent` includes the chunks that were compared. */
   readonly chunks?: {
@@ -53,7 +53,7 @@ export async function compareCopies(
   const { owners, all } = layout.holders(layout.partitioner.of(key));
   const copies = await Promise.all(all.map((node) => readCopy(rows, node, key, timeoutMs)));
   let compared = compareRecords(copies, hinted);
-  if (compared.some(({ record }) => record !== undefined && hasMarker(record))) {
+  if (compared.some(({ state, record }) => state === "live" && hasMarker(record!))) {
     const listings = await Promise.all(all.map((node) => listChunks(rows, node, key, timeoutMs)));
     compared = compareChunks(compared, listings);
   }
@@ -73,9 +73,11 @@ function compareRecords(
   return records.map((record, at) => {
     if (record === undefined) return unreadable(copies[at]!);
     const isCurrent = record.absorbs(merged);
-    if (record.context.length === 0) return { state: "absent", isCurrent };
-    if (record.isTombstone) return { state: "tombstone", isCurrent };
-    if (dataTypeOf(record, Date.now()) === undefined) return { state: "expired", isCurrent };
+    if (record.context.length === 0) return { state: "absent", isCurrent, record };
+    if (record.isTombstone) return { state: "tombstone", isCurrent, record };
+    if (dataTypeOf(record, Date.now()) === undefined) {
+      return { state: "expired", isCurrent, record };
+    }
     return { state: "live", isCurrent, record };
   });
 }

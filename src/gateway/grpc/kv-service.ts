@@ -292,8 +292,9 @@ function toCheck({ key, tuple, condition }: Check, index: number): AtomicBatchCh
 function toBatchResult(
   result: AtomicBatchResult | GrammeError,
 ): MessageInitShape<typeof BatchResultSchema> {
-  if (result instanceof GrammeError)
+  if (result instanceof GrammeError) {
     return { result: { case: "failure", value: toFailure(result) } };
+  }
   if (result.type === "delete") {
     return { result: { case: "delete", value: { existed: result.existed } } };
   }

@@ -86,7 +86,7 @@ export const INSPECT_ROUTES: readonly Route[] = [
       const key = fullKeyParam(request);
       if (access !== undefined) assertReadable(access, key);
       const replicas = (await compareCopies(rows, key)).map(({ record, ...copy }): CopyDocument => {
-        if (record === undefined) return copy;
+        if (record === undefined || copy.state !== "live") return copy;
         return { ...copy, contents: recordContents(record, ctx.node.host.wallMs(), PREVIEW_BYTES) };
       });
       return jsonResponse({ replicas });

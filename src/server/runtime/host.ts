@@ -110,6 +110,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
   readonly hotKeys: HotKeys = new HotKeys();
   readonly slowRequests: SlowRequests;
   readonly keySurveys: KeySurveys = new KeySurveys(this);
+  readonly actor: HostDeps["actor"];
   readonly memory: MemoryBudget;
   readonly health: HealthMonitor;
   /** Returns the parts of the condition that only the code around the host knows. */
@@ -171,6 +172,7 @@ export class Host implements Effects<Message, CoreEvent>, EngineEvents, TickTask
 
   constructor(deps: HostDeps) {
     this.id = deps.id;
+    this.actor = deps.actor;
     this.log = deps.log;
     this.slowRequests = new SlowRequests(deps.id);
     this.#tick = deps.tick;

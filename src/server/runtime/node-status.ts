@@ -1,4 +1,5 @@
 /** Builds the status document of a node, which `core/node/reports/status.ts` defines. */
+import { formatActorId } from "../../core/model/causality/actor.ts";
 import type { DataSize } from "../../core/model/ring/changes/plan-report.ts";
 import { bucketOf } from "../../core/model/keys/key.ts";
 import { allGrouped } from "../../core/model/ring/groups.ts";
@@ -54,6 +55,7 @@ export function buildNodeStatus(
     formatMax: FORMAT_MAX,
     clockOffsetMs: Math.round(host.subsystems.wall.offsetMs) || 0,
     pid: process.pid,
+    actor: formatActorId(host.actor),
     state: condition.state,
     restoreCheck,
     notReady: [...condition.waitsFor, ...host.health.storageReasons()],

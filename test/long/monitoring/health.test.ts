@@ -63,7 +63,7 @@ test("health: a key that is damaged on all replicas", { skip }, async () => {
   const read = await cli(cluster, "get", "-b", "plain", FRAGILE_KEY);
   assert.match(read.stderr, /DAMAGED.*damaged on the disk of .*--discard-damaged/);
   const located = await cli(cluster, "locate", "-b", "plain", FRAGILE_KEY);
-  assert.equal(located.stdout.match(/ damaged; /g)?.length, 3, located.stdout);
+  assert.equal(located.stdout.match(/ \? +\? +damaged; /g)?.length, 3, located.stdout);
   const repaired = await cli(cluster, "repair", "--discard-damaged");
   assert.match(repaired.stderr, /discarded 1 key/);
   assert.equal(repaired.code, 0, repaired.stderr);

@@ -129,6 +129,16 @@ test("auth: a declaration needs the admin grant only if it changes something", a
   await assert.rejects(bucket.configure({ ...settings, ttlMs: 1 }), isForbidden);
 });
 
+test("auth: locate shows versions only to an admin who may read the key", async () => {
+  await using all = await connect(cluster, { token: root });
+  await all.put("located", 1, { w: "all" });
+  for (const token of [root, operator, watcher]) {
+    const args = ["locate", "located", "--json", "--node", cluster[0]!];
+    const { code, stdout } = await gramme(args, { env: { GRAMME_TOKEN: token } });
+    assert.deepEqual([code, stdout.includes('"actor"')], token === root ? [0, true] : [2, false]);
+  }
+});
+
 test("auth: a monitor token reads status, but no data, and changes nothing", async () => {
   const client = await RemoteClient.connect(cluster, { token: monitor });
   await using db = await connect(cluster, { token: monitor });

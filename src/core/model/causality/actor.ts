@@ -33,7 +33,11 @@ export function sameIdentity(left: ActorId, right: ActorId): boolean {
   return left.high === right.high && left.low === right.low;
 }
 
-export function formatActor(actor: Actor): string {
+export function formatActorId({ high, low }: ActorId): string {
   const half = (value: number): string => (value >>> 0).toString(16).padStart(8, "0");
-  return `${half(actor.high)}${half(actor.low)}/${actor.epoch}`;
+  return half(high) + half(low);
+}
+
+export function formatActor(actor: Actor): string {
+  return `${formatActorId(actor)}/${actor.epoch}`;
 }

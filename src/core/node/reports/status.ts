@@ -145,6 +145,8 @@ export interface NodeStatus extends NodeCounters {
   readonly damagedKeys: readonly string[];
   /** The progress of the refill after a start with an empty or restored disk. */
   readonly refill: RefillReport;
+  /** The actor ID in the dots of the writes that the node coordinates, as 16 hex digits. */
+  readonly actor: string;
   /** Identifies this boot of the node. A later boot has a higher generation. */
   readonly generation: Count;
   /** The epoch of the node's current layout. */

@@ -244,6 +244,7 @@ const NodeStatus = v.object({
   condition: NodeCondition,
   damagedKeys: rules.list(v.string()),
   refill: RefillReport,
+  actor: v.string(),
   generation: rules.COUNT,
   layoutEpoch: rules.COUNT,
   peers: rules.list(PeerStatus),

@@ -5,8 +5,8 @@
  * Every value and every member is made from an ID that is unique within the run. The amount of live
  * data is constant after a few minutes, so any later growth is the store's own.
  */
-import { GrammeError } from "gramme";
 import {
+  GrammeError,
   type BatchItem,
   type DynamoBucket,
   type LinearizableBucket,
