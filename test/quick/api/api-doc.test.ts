@@ -44,7 +44,7 @@ async function withStore(body: (db: Store) => Promise<void>): Promise<void> {
 
 test("open a store", async () => {
   await using db = await open({ memory: true });
-  await db.put("greeting", "hello");
+  await db.put("greeting", "hello"); // This writes to "default", a Dynamo bucket.
   const value = await db.get("greeting");
   assert.equal(value, "hello");
 });
