@@ -32,9 +32,8 @@
  * This file routes the messages, and combines those of one tick for each peer. It also completes
  * logs that their leader has abandoned, so that their entries reach the rows without a request.
  */
-import { Deadline, type DeadlineTarget, type DeadlineWheel } from "../base/deadlines.ts";
+import { Deadline, type DeadlineTarget } from "../base/deadlines.ts";
 import type { Instant } from "../base/instant.ts";
-import type { Random } from "../base/random.ts";
 import type { ActorId } from "../model/causality/actor.ts";
 import { bucketOf, type Key } from "../model/keys/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
@@ -48,11 +47,10 @@ import type { RowDelta } from "../protocol/messages.ts";
 import type { ReplyStore } from "./reply-store.ts";
 import type { Subsystem } from "../protocol/subsystem.ts";
 import type { RowReader } from "../storage/engine.ts";
-import type { PendingRows } from "./pending-rows.ts";
 import { type ChosenRows, LogAcceptor, type Refusal, type Respond } from "./acceptor.ts";
 import { CurrentKeys } from "./current-keys.ts";
 import { DIRECT_TOKENS, DirectCommits, type DirectDeps } from "./direct-commits.ts";
-import type { LogEnv, LogReset } from "./env.ts";
+import type { LogEnv, LogHost, LogReset } from "./env.ts";
 import { Leader } from "./leader.ts";
 import { LogStore } from "./log-store.ts";
 import {
@@ -78,35 +76,24 @@ export const MERGE_WAIT_MS_MAX = 3_000;
 /** How long a node passes requests on to other replicas after its disk was full. */
 const FULL_MS = 1_000;
 
-export interface CommitLogsDeps {
-  readonly self: NodeId;
+export interface CommitLogsDeps extends LogHost {
   readonly actor: ActorId;
   readonly isVolatile?: boolean;
   readonly replyStore: ReplyStore;
-  readonly sliceRows: number;
   readonly rows: RowReader;
   readonly replica: ChosenRows;
   readonly hasLaterLayout: DirectDeps["hasLaterLayout"];
   readonly storeDirect: DirectDeps["store"];
   readonly effects: Pick<Effects<LogEnvelope, LogReset>, "send" | "persist" | "emit">;
-  readonly pending: PendingRows;
-  readonly deadlines: DeadlineWheel;
   readonly completions: Completions;
-  readonly random: Random;
-  readonly layout: () => Layout;
   readonly isUp: (peer: NodeId) => boolean;
-  readonly gcEpoch: () => number;
   /** Whether a message that a peer has sent in this GC epoch must be discarded by now. */
   readonly isGcEpochExpired: (from: NodeId, gcEpoch: number) => boolean;
-  readonly wallMs: () => number;
   readonly refill: RowRefill;
   /** Reports the epoch in a peer's message, which may reveal a later layout. */
   readonly onPeerEpoch: (now: Instant, peer: NodeId, epoch: number) => void;
   /** Reports that a node has responded to a leader's request, and so is not silent. */
   readonly onResponse: (node: NodeId) => void;
-  readonly rootOf: LogEnv["rootOf"];
-  readonly stamp: LogEnv["stamp"];
-  readonly storeHint: LogEnv["storeHint"];
   /** Reports a row that has entered a log, so that its tombstone must not be collected. */
   readonly onLogged: (partition: number, key: Key) => void;
 }
@@ -140,6 +127,7 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
     const store = new LogStore(deps.rows, effects, completions, actor, layout().partitionCount);
     const respondToSelf: Respond = (now, response) => this.#handle(now, self, response);
     const replies = new ReplySearch({ ...deps, send: (to, message) => this.#send(to, message) });
+    const onStored = this.#onLogged.bind(this);
     this.#deps = deps;
     this.direct = new DirectCommits({
       layout,
@@ -148,38 +136,20 @@ export class CommitLogs implements Subsystem, DeadlineTarget {
       store: deps.storeDirect,
     });
     this.#env = {
-      self,
+      ...deps,
       proposer: random.integer(PROPOSER_ID_LIMIT),
       isVolatile: deps.isVolatile === true,
-      sliceRows: deps.sliceRows,
       store,
       replies,
       direct: this.direct,
-      acceptor: new LogAcceptor(
-        store,
-        deps.replica,
-        replies,
-        deps.sliceRows,
-        (now, partition, rows) => {
-          this.#onLogged(now, partition, rows);
-        },
-      ),
-      pending: deps.pending,
+      acceptor: new LogAcceptor(store, deps.replica, replies, deps.sliceRows, onStored),
       promptPeers: new PromptPeers(),
       resends: new ResendLimit(),
-      deadlines: deps.deadlines,
-      random,
-      layout,
       isUp: (node) => node === self || deps.isUp(node),
-      gcEpoch: deps.gcEpoch,
-      wallMs: deps.wallMs,
       canVote: (partition) => this.#canVote(partition),
-      rootOf: deps.rootOf,
       send: (to, message) => this.#send(to, message),
       askSelf: (now, request) => this.#env.acceptor.handle(now, request, respondToSelf),
       defer: (task) => this.#deferred.push(task),
-      stamp: deps.stamp,
-      storeHint: deps.storeHint,
       onFull: (now) => (this.#fullUntil = now + FULL_MS),
     };
     this.#waiting = new WaitingEntries(deps.deadlines, deps.sliceRows, (now, waiting) => {

@@ -10,7 +10,7 @@ import { type Ballot, NO_BALLOT } from "../protocol/ballot.ts";
 import type { CallId } from "../protocol/call-id.ts";
 import { Completions, NO_TOKEN } from "../protocol/completions.ts";
 import type { LogProposal } from "./proposal.ts";
-import type { PartitionRoot } from "./partition-root.ts";
+import type { PartitionRoot } from "./messages.ts";
 import { PendingRows } from "./pending-rows.ts";
 import { PromptPeers, ResendLimit } from "./voters.ts";
 import { ReplyStore } from "./reply-store.ts";

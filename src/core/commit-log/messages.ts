@@ -23,7 +23,7 @@
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { CallId } from "../protocol/call-id.ts";
 import type { LogRow } from "../journal/written-row.ts";
-import type { PartitionRoot } from "./partition-root.ts";
+import type { RecordDigest } from "../model/causality/record-codec.ts";
 import { type Ballot, isHigherBallot, isSameBallot } from "../protocol/ballot.ts";
 
 /** The deltas of the transactions that are committed together. */
@@ -37,7 +37,7 @@ export interface LogEntry {
   readonly stamp: number;
   /** No call in this entry or an earlier one has a later time in its ID. */
   readonly fenceMs: number;
-  /** The replies of its calls. See `reply-search.ts`. */
+  /** The replies of its calls. See `reply-store.ts`. */
   readonly replies: Uint8Array;
   /** See `entry-codec.ts`. An entry never has views of a receive buffer, so it can be kept. */
   readonly encoded?: Uint8Array;
@@ -113,8 +113,11 @@ export interface LogAccept extends LeaderRequest {
   readonly previous: LogEntry | undefined;
 }
 
+/** The digest of a replica's rows of a partition, or undefined if they may be incomplete. */
+export type PartitionRoot = RecordDigest | undefined;
+
 interface Vote extends OfBallot {
-  /** The root of the voter's rows when it sent the vote. See `term-agreement.ts`. */
+  /** The root of the voter's rows when it sent the vote. See `agreement.ts`. */
   root?: PartitionRoot;
 }
 

@@ -38,7 +38,7 @@ import {
 } from "./messages.ts";
 import { encodeReplies, replyBytes } from "./reply-store.ts";
 import type { ReplyLookup } from "./reply-search.ts";
-import { TermAgreement } from "./term-agreement.ts";
+import { TermAgreement } from "./agreement.ts";
 import type { Voters } from "./voters.ts";
 
 /** An entry takes no further commits beyond this size, or beyond the rows of this many slices. */

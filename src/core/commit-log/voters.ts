@@ -3,6 +3,7 @@
  * is a majority of both the old and the new owners. In a bitmask, bit i stands for holder i.
  */
 import { assert } from "../base/assert.ts";
+import { bitCount } from "../base/bit-count.ts";
 import type { Instant } from "../base/instant.ts";
 import type { Layout } from "../model/ring/layout.ts";
 import type { NodeId } from "../model/node-id.ts";
@@ -43,13 +44,13 @@ export class Voters {
   }
 
   hasOwnerQuorum(mask: number): boolean {
-    return countOf(mask & this.#owners) >= this.ownersNeeded;
+    return bitCount(mask & this.#owners) >= this.ownersNeeded;
   }
 
   isQuorum(mask: number): boolean {
     if (!this.hasOwnerQuorum(mask)) return false;
     // Rule L32: In the epoch before or after this one, the co-owners alone form the quorums.
-    return this.#coOwners === 0 || 2 * countOf(mask & this.#coOwners) > countOf(this.#coOwners);
+    return this.#coOwners === 0 || 2 * bitCount(mask & this.#coOwners) > bitCount(this.#coOwners);
   }
 }
 
@@ -129,10 +130,4 @@ export class ResendLimit {
     }
     return peer;
   }
-}
-
-function countOf(mask: number): number {
-  let count = 0;
-  for (let bits = mask; bits !== 0; bits &= bits - 1) count++;
-  return count;
 }

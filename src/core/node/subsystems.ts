@@ -19,7 +19,7 @@ import { BARRIER_WRITE } from "../cluster/rebalance/system-rows.ts";
 import { callOf } from "../commands/command.ts";
 import { CHECK_MARKER } from "../commands/keys.ts";
 import { CommitLogs } from "../commit-log/commit-logs.ts";
-import { partitionRoot } from "../commit-log/partition-root.ts";
+import { partitionRoot } from "../commit-log/agreement.ts";
 import { PendingRows } from "../commit-log/pending-rows.ts";
 import { ReplyStore } from "../commit-log/reply-store.ts";
 import { Handoff } from "../dynamo/handoff/handoff.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { EMPTY_BYTES } from "#src/core/base/bytes.ts";
 import { Term } from "#src/core/commit-log/term.ts";
-import { TermAgreement } from "#src/core/commit-log/term-agreement.ts";
+import { TermAgreement } from "#src/core/commit-log/agreement.ts";
 import { ABSENT_VERSION } from "#src/core/model/crdt/key-version.ts";
 import { WallTime } from "#src/core/base/wall-time.ts";
 import { RANGE_END } from "#src/core/protocol/range.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { utf8Encode } from "#src/core/base/utf8.ts";
-import { TermAgreement } from "#src/core/commit-log/term-agreement.ts";
+import { TermAgreement } from "#src/core/commit-log/agreement.ts";
 import { partPath } from "#src/core/model/crdt/data-type.ts";
 import { OpenKeys } from "#src/core/plans/open-keys.ts";
 import { rowOfResult } from "#src/core/journal/written-row.ts";

@@ -5,7 +5,7 @@ import type { NodeId } from "#src/core/model/node-id.ts";
 import { Subsystems } from "#src/core/node/subsystems.ts";
 import { assessCluster } from "#src/core/node/reports/cluster-health.ts";
 import { clientRequest } from "#src/core/protocol/requests.ts";
-import { TermAgreement } from "#src/core/commit-log/term-agreement.ts";
+import { TermAgreement } from "#src/core/commit-log/agreement.ts";
 import { CommandClient } from "#src/sim/cluster/command-client.ts";
 import type { SimulatedBucket } from "#src/sim/cluster/settings.ts";
 import { Simulation } from "#src/sim/cluster/simulation.ts";

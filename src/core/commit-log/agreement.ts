@@ -1,12 +1,14 @@
 /**
  * Finds out whether a leader's rows have every chosen entry, from the roots that votes carry.
  *
+ * If a read quorum has equal roots, a quorum read of any key would add nothing to the local rows.
  * The entries before the inherited ones are in the rows of a majority, and the leader merges all
  * others itself. Its rows lose nothing during a term. It is therefore enough that each voter of a
  * quorum has once had a root that the leader has had too.
  */
-import { isSameRoot, type PartitionRoot } from "./partition-root.ts";
+import type { IndexReader } from "../storage/engine.ts";
 import type { LogEnv } from "./env.ts";
+import type { PartitionRoot } from "./messages.ts";
 import type { Voters } from "./voters.ts";
 
 export class TermAgreement {
@@ -52,4 +54,19 @@ export class TermAgreement {
     else this.#hasDiffered ||= theirs !== undefined;
     this.#lastRoot = own;
   }
+}
+
+/** The roots of different layouts differ, because a layout can change the keys of a partition. */
+export function partitionRoot(
+  rows: IndexReader,
+  partition: number,
+  layoutEpoch: number,
+): PartitionRoot {
+  if (rows.hasDamagedRows(partition) || rows.mayHideRows?.(partition) === true) return undefined;
+  const { hi, lo } = rows.tree(partition).root;
+  return { high: hi, low: (lo ^ layoutEpoch) >>> 0 };
+}
+
+function isSameRoot(one: PartitionRoot, other: PartitionRoot): boolean {
+  return one !== undefined && one.high === other?.high && one.low === other.low;
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { partitionRoot } from "./partition-root.ts";
+import { partitionRoot } from "./agreement.ts";
 
 test("partition root: rows that are damaged or may be hidden have none", () => {
   const rootOf = (isDamaged: boolean, mayHide: boolean) => {
