@@ -16,12 +16,19 @@ import { assert } from "../base/assert.ts";
 import type { Instant } from "../base/instant.ts";
 import { headerKeyOf, type Key } from "../model/keys/key.ts";
 import type { Layout } from "../model/ring/layout.ts";
+import type { CallId } from "../protocol/call-id.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 import type { CommitId } from "../journal/entry.ts";
 import type { LogRow } from "../journal/written-row.ts";
 
 /** A new term skips these, so its tokens can be 10 ms ahead of the clock. */
 export const DIRECT_TOKENS = 10_000;
+
+/** Whether the commit of this call needs no stored reply. */
+export function mayBeDirect(call: CallId | undefined): boolean {
+  // Rule L40: Any other caller may resend its call.
+  return call === undefined || (call.isLocal === true && !call.isResent);
+}
 
 type Callback = (now: Instant) => void;
 

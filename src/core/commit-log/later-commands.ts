@@ -121,8 +121,8 @@ export class LaterCommands {
     this.#rowsLeft = SLICES_MAX * env.collections.sliceRows;
   }
 
-  /** Returns the outcomes of the commands that have run. */
-  run(first: Outcome): readonly Outcome[] {
+  /** Returns the outcome of the first command, with those of the later ones that have run. */
+  run(first: Outcome): Outcome {
     const { env, admitted } = this.#write;
     const { partition } = admitted.rowId;
     this.#bytesLeft -= outcomeBytes(first);
@@ -130,7 +130,7 @@ export class LaterCommands {
     while (this.#outcomes.length < this.#commands.length && this.#hasRoom(0, 0)) {
       if (!this.#runNext(this.#commands[this.#outcomes.length]!)) break;
     }
-    return this.#outcomes;
+    return this.#outcomes.length > 0 ? ({ ...first, later: this.#outcomes } as Outcome) : first;
   }
 
   /**

@@ -1,12 +1,15 @@
 /**
  * Runs a get or a put on the leader's own row, without a prepare and without a view. A row that has
  * one value is not even decoded. For anything unusual, the command needs its plan.
+ *
+ * The first three functions serve the first command of a request (`linearizable.ts`), and the
+ * others also serve its later commands (`later-commands.ts`).
  */
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import type { Instant } from "../base/instant.ts";
 import { decodeRecord } from "../model/causality/record-codec.ts";
 import { type CausalRecord, EMPTY_RECORD } from "../model/causality/record.ts";
-import { isDead, nextTime } from "../model/causality/register.ts";
+import { nextTime } from "../model/causality/register.ts";
 import { sealContext } from "../model/causality/sealed-context.ts";
 import { identityOf, onlyValueOf } from "../model/causality/simple-overwrite.ts";
 import { hasMarker } from "../model/crdt/data-type.ts";
@@ -19,10 +22,72 @@ import type { RowId } from "../quorum/env.ts";
 import type { AdmittedRequest } from "../quorum/operation.ts";
 import type { PlanEnv } from "../plans/env.ts";
 import { loadRow, nextDotOf } from "../plans/local-rows.ts";
-import { planTimeOf, writeTimeOf } from "../plans/plan.ts";
+import { entryBytesMax } from "../plans/draft.ts";
+import { storePlainPut } from "../plans/plain-put.ts";
+import { type Commit, type PlannedWrite, planTimeOf, writeTimeOf } from "../plans/plan.ts";
 import { storedOutcome, valueDelta } from "../plans/value-plan.ts";
 import { onlyValueOutcome, valueOutcome } from "../quorum/reads/read-outcomes.ts";
+import { DirectWrite, mayBeDirect } from "./direct-commits.ts";
+import { isExpired } from "./expired-keys.ts";
+import { receiptOf } from "./proposal.ts";
+import type { LinearizableEnv } from "./staged-commits.ts";
 import type { Term } from "./term.ts";
+
+/** The operation of a direct put, which is finished once its row is durable. */
+interface DirectPut extends PlannedWrite {
+  readonly env: LinearizableEnv;
+  readonly hasResponded: boolean;
+  finish(now: Instant, outcome: Outcome): void;
+}
+
+/** Stores a plain put at once and without its plan, if it can be the next direct commit. */
+export function tryDirectPut(now: Instant, put: DirectPut): boolean {
+  const { env, admitted } = put;
+  const { request, rowId } = admitted;
+  const term = request.operation === "put" ? env.logs.termOf(rowId.partition) : undefined;
+  if (term?.acceptsDirect(now) !== true || !mayBeDirect(request.call)) return false;
+  if (request.later.length > 0 || !needsNoChecks(env, admitted)) return false;
+  const write = new DirectWrite(env.logs.direct, [rowId], (at) => {
+    if (put.hasResponded) return;
+    const receipt = receiptOf(put, token, 1, 1);
+    put.finish(
+      at,
+      request.ignoresContext
+        ? { kind: "stored", context: EMPTY_BYTES, receipt }
+        : storedOutcome(env, request, decodeRecord(delta!)!, receipt),
+    );
+  });
+  const delta = storePlainPut(env, request, rowId, write);
+  // After a rejection by a full disk, the plan finds out why the put must fail.
+  if (delta === undefined || env.localReplica.wasRejected) return false;
+  const token = term.takeDirectToken();
+  env.logs.direct.onStored(write);
+  return true;
+}
+
+/** Whether the request should try `runPlain` in place of its prepare and its plan. */
+export function mayRunPlain({ env, admitted }: PlannedWrite, term: Term): boolean {
+  const { request, rowId } = admitted;
+  // Rule L18: A put must not starve a plan that waits for a range without pending changes.
+  const isPut = request.operation === "put" && !term.hasWaiters;
+  return (request.operation === "get" || isPut) && hasCurrentRows(env, term, rowId.partition);
+}
+
+/** Returns what the plan would return, or undefined if the request needs its plan. */
+export function runPlain(now: Instant, write: PlannedWrite): Commit | Outcome | undefined {
+  const { env, admitted } = write;
+  const { request } = admitted;
+  if (request.operation === "get") {
+    return plainGet(now, env, admitted, request, receiptOf(write, 0, -1, 1));
+  }
+  // The plan of a resent put may have to refuse it for lack of space.
+  if (request.call?.isResent === true) return undefined;
+  const change = plainPut(now, env, admitted, request);
+  if (change === undefined) return undefined;
+  const onQuorum = (receipt: CoreReceipt): Outcome =>
+    plainPutOutcome(env, request, change, receipt);
+  return { kind: "commit", changes: [change], onQuorum };
+}
 
 /** Whether the leader's rows of the partition need no prepare, as long as they are readable. */
 export function hasCurrentRows(env: PlanEnv, term: Term, partition: number): boolean {
@@ -97,8 +162,12 @@ export function plainPutOutcome(
   return { kind: "stored", context, receipt, version: versionOfDot(dot) };
 }
 
-export function isExpired(record: CausalRecord, wallMs: number): boolean {
-  return !record.isTombstone && isDead(record, wallMs);
+/** Whether the plan of a put would check nothing, and has no open write of its key to follow. */
+function needsNoChecks(env: PlanEnv, { rowId, bytes }: AdmittedRequest): boolean {
+  const { partition, key } = rowId;
+  if (env.openKeys.has(key) || env.isRefilling(partition)) return false;
+  if (2 * bytes > entryBytesMax(env) || env.sizeLimits.of(key) !== undefined) return false;
+  return !env.journals.covers(key) && env.layout().catalogue.uniqueIndexesOf(key) === undefined;
 }
 
 function isPlainRecord(

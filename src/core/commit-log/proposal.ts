@@ -2,6 +2,8 @@
 import type { Instant } from "../base/instant.ts";
 import type { CallReply } from "../protocol/call-id.ts";
 import type { LogRow } from "../journal/written-row.ts";
+import type { PlannedWrite } from "../plans/plan.ts";
+import type { CoreReceipt } from "../protocol/outcomes.ts";
 import type { RowChange } from "../protocol/row-change.ts";
 
 /** A dropped commit has had no effect and never will. */
@@ -30,4 +32,17 @@ export interface LogProposal {
   readonly onDirect?: (() => void) | undefined;
   /** `accepted` is a bitmask of the holders that have stored the entry. */
   done(now: Instant, fate: ProposalFate, token: number, accepted: number): void;
+}
+
+/** `voters` is a bitmask of the holders that have accepted the entry, or confirmed the term. */
+export function receiptOf(
+  { env, admitted }: PlannedWrite,
+  sequence: number,
+  voters: number,
+  siblings: number,
+): CoreReceipt {
+  const { epoch, writeNeeded: needed, replicas } = admitted;
+  const stored = voters & ((1 << replicas.length) - 1);
+  const coordinator = env.self;
+  return { coordinator, epoch, needed, answered: stored, stored, hinted: 0, siblings, sequence };
 }

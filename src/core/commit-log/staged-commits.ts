@@ -109,6 +109,16 @@ export function logRowOf(write: PlannedWrite, change: RowChange, isExpiry: boole
   return { key, delta, result: encodeResult(before.record, change.delta, delta, isExpiry) };
 }
 
+/** The acceptors derive the results that do not fit into the entry from their own rows. */
+export function withResultsUpTo(rows: readonly LogRow[], bytesMax: number): readonly LogRow[] {
+  if (rows.every(({ result }) => result.length === 0)) return rows;
+  let bytes = 0;
+  return rows.map((row) => {
+    const fits = row.result.length === 0 || (bytes += row.result.length) <= bytesMax;
+    return fits ? row : { ...row, result: EMPTY_BYTES };
+  });
+}
+
 export function deltaBytes(rows: readonly LogRow[]): number {
   let bytes = 0;
   for (const { key, delta } of rows) bytes += key.length + delta.length;
