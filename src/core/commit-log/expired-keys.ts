@@ -23,7 +23,7 @@ export function isExpired(record: CausalRecord, wallMs: number): boolean {
 export function expiredInRanges(write: PlannedWrite, { keys, ranges = [] }: Reads): readonly Key[] {
   const found: Key[] = [];
   for (const range of ranges) {
-    const records = write.keys.range(range);
+    const records = write.keys.ranges.repaired(range).records();
     const [prepared, wallMs] = [new Set(keys), write.env.wall.ms];
     for (const [key, record] of "kind" in records ? [] : records) {
       if (isExpired(record, wallMs) && !prepared.has(key)) found.push(key);

@@ -80,7 +80,7 @@ export function keysToPrepare(
     const row = keys.row(key);
     // The earlier commands must not wait for such a key.
     if (row === DAMAGED || keys.isHeld(key)) break;
-    const collection = keys.collection(now, key);
+    const collection = keys.of(key).collection(now);
     if (collection !== undefined && collection.index(now) === undefined) break;
     prepared.add(key);
     if ((bytes += recordBytes(row.record)) > LOADED_BYTES_MAX) break;

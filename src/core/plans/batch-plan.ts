@@ -59,7 +59,8 @@ import {
   writeTimeOf,
 } from "./plan.ts";
 import type { DeclaredRange } from "./prepared-range.ts";
-import { NO_READS, type PreparedRow, type Reads } from "./prepare.ts";
+import { NO_READS, type Reads } from "./prepare.ts";
+import type { PreparedRow } from "./prepared-key.ts";
 import { commandRunOf, runOnView } from "../quorum/reads/read-outcomes.ts";
 import { TurnWait } from "./turns.ts";
 import {
@@ -313,7 +314,7 @@ function rangeVersionOf(
   { env, admitted, keys }: PlannedWrite,
   range: DeclaredRange,
 ): KeyVersion | Failed {
-  const records = keys.range(range);
+  const records = keys.ranges.repaired(range).records();
   if ("kind" in records) return records;
   const wallMs = planTimeOf(env, admitted);
   let version = ABSENT_VERSION;

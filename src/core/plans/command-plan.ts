@@ -141,7 +141,7 @@ export class CommandPlan implements Plan {
       return { kind: "partial", opened, changes: unconfirmed, isRepeated: true };
     }
 
-    const isStale = locked === undefined && !write.keys.hasQuorum(key);
+    const isStale = locked === undefined && !write.keys.of(key).hasQuorum;
     const hasRun = this.#cleared !== undefined;
     const failure = hasRun ? undefined : yield* this.#runCommand(write, opened);
     if (failure !== undefined) return isStale ? unconfirmedValue(admitted) : failure;
@@ -187,10 +187,10 @@ export class CommandPlan implements Plan {
 
   #checkStart({ admitted, keys }: PlannedWrite, { key, view }: DraftKey): Failed | undefined {
     // An eviction spares a collection that has changed, or that is about to.
-    if (admitted.isWanted !== undefined && (!admitted.isWanted() || keys.isShared(key))) {
+    if (admitted.isWanted !== undefined && (!admitted.isWanted() || keys.of(key).open.isShared)) {
       return failed("CONFLICT", "the collection has changed");
     }
-    return keys.hasQuorum(key) || !view.hasObsoleteData ? undefined : unconfirmedValue(admitted);
+    return keys.of(key).hasQuorum || !view.hasObsoleteData ? undefined : unconfirmedValue(admitted);
   }
 
   /** Rule L21: The leader could fail between two commits, and leave the command half done. */

@@ -22,7 +22,7 @@ import { DAMAGED } from "../storage/engine.ts";
 import type { LocalCollection, CoordinatorEnv } from "../quorum/env.ts";
 import { damagedRow, loadRow, nextDotOf } from "./local-rows.ts";
 import { checkExpiryConfirmed, type PlannedWrite } from "./plan.ts";
-import type { PreparedRow } from "./prepare.ts";
+import type { PreparedRow } from "./prepared-key.ts";
 import { cannotStore } from "../quorum/reads/collection-read.ts";
 
 /** The rows of a commit are one message, which each replica decodes in one turn. */
@@ -73,11 +73,11 @@ export class Draft {
   /** Returns a new view of the key. Returns undefined if its index is loading or locked. */
   open(now: Instant, key: Key): DraftKey | Failed | undefined {
     const { env, keys } = this.#write;
-    const collection = keys.collection(now, key);
+    const collection = keys.of(key).collection(now);
     if (collection !== undefined) {
       const index = collection.index(now);
       if (index === undefined) return undefined;
-      return keys.isCurrent(key, index) ? this.viewOf(key, index, collection) : cannotStore(env);
+      return keys.of(key).isCurrent(index) ? this.viewOf(key, index, collection) : cannotStore(env);
     }
     const row = keys.row(key);
     if (row === DAMAGED) return damagedRow(env);
@@ -123,7 +123,7 @@ export class Draft {
       yield 1;
     }
     const { key, view } = opened;
-    if (!this.#write.keys.hadMismatch(key) || view.isCleared) return changes;
+    if (!this.#write.keys.of(key).hadMismatch || view.isCleared) return changes;
     // A repeated removal changes nothing here, but the first one may have reached only this node.
     const base = view.stored.header;
     const last = changes.at(-1);

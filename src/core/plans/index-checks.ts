@@ -55,7 +55,8 @@ export class IndexChecks {
         const detail = `node ${env.self} cannot check ${index} now; nothing was written`;
         return failed("OVERLOADED", detail, { needed: 1, retryAfterMs: 50 });
       }
-      const candidates = keys.holders(lookup, [...local, ...this.pendingMatches(write, check)]);
+      const pending = this.pendingMatches(write, check);
+      const candidates = keys.entries.holders(lookup, [...local, ...pending]);
       if (all.length + candidates.size > CANDIDATES_MAX) return TOO_MANY;
       this.#candidates.set(check, candidates);
       all.push(...candidates);

@@ -43,6 +43,11 @@ export class OpenKey {
   hold: KeyHold | undefined = undefined;
   #watch: RunWatch | undefined = undefined;
 
+  /** Whether several open writes use the key. */
+  get isShared(): boolean {
+    return this.users > 1;
+  }
+
   /**
    * The programs of a key run one after the other (`plan-queues.ts`), so it has one watch. The run
    * that loses it would miss further changes, and must therefore not commit.

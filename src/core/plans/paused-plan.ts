@@ -38,51 +38,61 @@ export function forKeySlices<Item>(
   work(now, slice);
 }
 
-/** The write whose plan may pause. */
-export interface PlanOwner {
-  /** Returns a number that differs after every change to one of the keys. */
-  version(): number;
-  /** Reports the time that a slice has taken, including the wait for its turn. */
-  onSlice(elapsedMs: number): void;
-  /** Runs the plan again, after the last slice. */
-  resume(now: Instant): void;
-}
-
-export class PausedPlan<Result> {
+export class PausedPlan {
+  /** The time for the slices and their turns, up to `requestTimeoutMsMax`. */
+  computedMs = 0;
   readonly #env: PlanEnv;
-  readonly #owner: PlanOwner;
-  #steps: Steps<Result> | undefined = undefined;
+  readonly #resume: (now: Instant) => void;
+  #steps: Steps<unknown> | undefined = undefined;
   /** It is kept until the plan runs again, which may first have to wait for something else. */
-  #result: Result | undefined = undefined;
-  #version = 0;
+  #result: unknown = undefined;
+  /** Whether none of the keys has changed since the pause. */
+  #isCurrent: () => boolean = () => false;
+  #isBetweenSlices = false;
   #attempts = 0;
   #pausedAt: Instant = 0;
 
-  constructor(env: PlanEnv, owner: PlanOwner) {
+  /** `resume` runs the plan again, after the last slice. */
+  constructor(env: PlanEnv, resume: (now: Instant) => void) {
     this.#env = env;
-    this.#owner = owner;
+    this.#resume = resume;
   }
 
-  get isComputing(): boolean {
-    return this.#steps !== undefined;
+  get isPaused(): boolean {
+    return this.#isBetweenSlices || this.#steps !== undefined;
   }
 
   /** Returns the result of the paused computation, if it has ended and still holds. */
-  takeResult(): Result | undefined {
+  takeResult(): unknown {
     const result = this.#result;
     this.#result = undefined;
-    if (result === undefined || !this.#isCurrent) return undefined;
+    if (result === undefined || !this.#isCurrent()) return undefined;
     this.#attempts = 0;
     return result;
   }
 
-  /** Takes over a computation after its first slice. Returns its result if it must not pause. */
-  pause(now: Instant, steps: Steps<Result>): Result | undefined {
+  /**
+   * Takes over a computation after its first slice. Returns its result if it must not pause.
+   * `version` returns a number that differs after every change to one of the keys.
+   */
+  pause<Result>(now: Instant, steps: Steps<Result>, version: () => number): Result | undefined {
     if (this.#attempts++ >= PAUSED_ATTEMPTS_MAX) return complete(steps);
     this.#steps = steps;
-    this.#version = this.#owner.version();
+    const before = version();
+    this.#isCurrent = () => version() === before;
     this.#awaitTurn(now);
     return undefined;
+  }
+
+  /** Pauses for one turn, without a computation. */
+  skipTurn(now: Instant): void {
+    this.#isBetweenSlices = true;
+    const onDeadline = (at: Instant): void => {
+      this.#isBetweenSlices = false;
+      this.#onSlice(at - now);
+      this.#resume(at);
+    };
+    this.#env.deadlines.deferSlice(now, { onDeadline });
   }
 
   cancel(): void {
@@ -92,17 +102,17 @@ export class PausedPlan<Result> {
   onDeadline(now: Instant): void {
     const steps = this.#steps;
     if (steps === undefined) return;
-    this.#owner.onSlice(now - this.#pausedAt);
+    this.#onSlice(now - this.#pausedAt);
     // A view reads the index of its key, so it must not be used once that has changed.
-    const step = this.#isCurrent ? advance(steps, this.#env.collections.sliceRows) : undefined;
+    const step = this.#isCurrent() ? advance(steps, this.#env.collections.sliceRows) : undefined;
     if (step !== undefined && step.done !== true) return this.#awaitTurn(now);
     this.#steps = undefined;
     this.#result = step?.value;
-    this.#owner.resume(now);
+    this.#resume(now);
   }
 
-  get #isCurrent(): boolean {
-    return this.#owner.version() === this.#version;
+  #onSlice(elapsedMs: number): void {
+    this.computedMs += Math.min(elapsedMs, this.#env.config.requestTimeoutMsMax - this.computedMs);
   }
 
   #awaitTurn(now: Instant): void {

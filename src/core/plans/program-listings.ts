@@ -74,7 +74,7 @@ export class ProgramListings {
 
   #hold(from: string, to: string, mayWrite: boolean): void {
     const { env, keys } = this.#write;
-    const hold = keys.holdFor(mayWrite);
+    const hold = keys.holds.holdFor(mayWrite);
     const earlier = this.#held.findLast((each) => {
       return each.hold === hold && from >= each.from && from <= each.to;
     });
@@ -154,7 +154,8 @@ export class ProgramListings {
 
   #read({ from, to }: KeyBounds, limit: number): StoredPage | Failed {
     const { env, admitted, keys } = this.#write;
-    const page = keys.knownPage(this.#prefix, { from, to, reverse: false, limit }, this.#wallMs);
+    const query = { from, to, reverse: false, limit };
+    const page = keys.ranges.knownPage(this.#prefix, query, this.#wallMs);
     if (page === DAMAGED) return damagedRow(env);
     const hasLog = admitted.rules.isLinearizable;
     const types = new Map<Key, DataType>();
@@ -185,7 +186,7 @@ export class ProgramListings {
     for (const range of this.#ranges) {
       if (range.bounds.from >= to) break;
       if (range.bounds.from > start) gaps.push({ from: start, to: range.bounds.from });
-      const end = this.#write.keys.endOf(range);
+      const end = this.#write.keys.ranges.endOf(range);
       if (end > start) start = end;
     }
     return start < to ? [...gaps, { from: start, to }] : gaps;

@@ -187,8 +187,8 @@ export class ProgramPlan implements Plan {
     run.listings ??= new ProgramListings(write, (this.#listed ??= []), run.draft.wallMs, run.watch);
     const page = run.listings.list(query, mayWrite, run.opened.values());
     if (!("kind" in page)) return page;
-    const { damagedKey } = run.listings;
-    if (damagedKey !== undefined && !write.keys.hasQuorum(damagedKey)) run.blockedKey = damagedKey;
+    const key = run.listings.damagedKey;
+    if (key !== undefined && !write.keys.of(key).hasQuorum) run.blockedKey = key;
     return (run.failure = page);
   }
 
@@ -197,7 +197,7 @@ export class ProgramPlan implements Plan {
     run.end = end;
     run.reads = this.#readsOf(run, end);
     const write = this.#write!;
-    write.keys.whileHolding(now, () => write.proceed(now));
+    write.keys.holds.whileHolding(now, () => write.proceed(now));
   }
 
   #readsOf(run: Run, end: ProgramEnd | Failed): ProgramReads | undefined {
@@ -263,13 +263,14 @@ export class ProgramPlan implements Plan {
       return RUN_AGAIN;
     }
     const opened = run.draft!.open(now, key);
-    if (opened === undefined || ("kind" in opened && !keys.hasQuorum(key))) run.blockedKey = key;
+    if (opened === undefined || ("kind" in opened && !keys.of(key).hasQuorum)) run.blockedKey = key;
     if (opened === undefined || "kind" in opened) return opened ?? RUN_AGAIN;
     const { view, collection } = opened;
     const settings = commandSettingsOf(env, admitted, key, COMMIT_ROWS_MAX);
     const version = keys.versionOf(key);
     const used = { key, view, collection, version, isMutated: false, settings };
-    keys.watch(key, run.watch, mayWrite);
+    keys.holds.holdFor(mayWrite).add(keys.of(key).open);
+    keys.of(key).open.watchFor(run.watch);
     run.opened.set(key, used);
     if (collection === undefined) run.rowKeys.push(key);
     else run.collections.push(used);

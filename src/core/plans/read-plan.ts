@@ -38,7 +38,7 @@ export class ReadPlan implements Plan {
     const wallMs = planTimeOf(env, admitted);
     const range = this.#reads.ranges?.[0];
     if (range !== undefined) {
-      const page = keys.firstPage(range);
+      const page = keys.ranges.repaired(range).firstPage();
       if ("kind" in page) return page;
       const result = rangeResultOf(admitted.rules, page, range.firstPage!.limit, wallMs);
       return rangeOutcome(now, env, range.key, result, receipt);

@@ -122,7 +122,7 @@ export class UniqueCheck {
     const entries = [...(this.#entries?.values() ?? [])];
     if (entries.length === 0) return reads;
     const keys = new Set([...reads.keys, ...written]);
-    for (const entry of entries) for (const key of write.keys.holders(entry)) keys.add(key);
+    for (const entry of entries) for (const key of write.keys.entries.holders(entry)) keys.add(key);
     const lookups = [...(reads.entries ?? []), ...entries];
     return { ...reads, keys: [...keys], entries: lookups, needsQuorum: true };
   }
@@ -144,13 +144,13 @@ export class UniqueCheck {
       }
     }
     for (const [key, entry] of claims.values()) {
-      for (const other of write.keys.holders(entry)) {
+      for (const other of write.keys.entries.holders(entry)) {
         const isHeld = other !== key && holds(write, other, deltas.get(other), entry);
         if (isHeld === DAMAGED) return damagedRow(write.env);
         if (isHeld) return violation(entry);
       }
     }
-    for (const [key, entry] of claims.values()) write.keys.addHolder(entry, key);
+    for (const [key, entry] of claims.values()) write.keys.entries.addHolder(entry, key);
     return undefined;
   }
 

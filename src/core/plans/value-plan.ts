@@ -59,7 +59,8 @@ import type { CoordinatorEnv } from "../quorum/env.ts";
 import { damagedRow, nextDotOf, type NewDot } from "./local-rows.ts";
 import { CommandPlan } from "./command-plan.ts";
 import { type AdmittedRequest, contextFor } from "../quorum/operation.ts";
-import { type Reads, NO_READS, type PreparedRow } from "./prepare.ts";
+import { type Reads, NO_READS } from "./prepare.ts";
+import type { PreparedRow } from "./prepared-key.ts";
 import {
   type PlannedWrite,
   checkExpiryConfirmed,
@@ -272,7 +273,7 @@ export function clearsChunks(
   header: CausalRecord,
 ): boolean {
   if (!hasMarker(header)) {
-    return isOverwrite(admitted.rules, item) && keys.hasUnmarkedChunks(item.key);
+    return isOverwrite(admitted.rules, item) && keys.of(item.key).hasUnmarkedChunks();
   }
   const covered =
     item.operation === "put"

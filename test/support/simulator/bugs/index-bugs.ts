@@ -2,7 +2,7 @@
 import { CommitLogs } from "#src/core/commit-log/commit-logs.ts";
 import { positionOf } from "#src/core/model/buckets/index-entry.ts";
 import { IndexPage } from "#src/core/protocol/index-page.ts";
-import { PreparedKeys } from "#src/core/plans/prepare.ts";
+import { PreparedEntries } from "#src/core/plans/prepared-entries.ts";
 import { Replica } from "#src/core/replica/replica.ts";
 import { LocalIndexes } from "#src/core/replica/secondary-index/local-indexes.ts";
 import { NO_FAULTS } from "../runner/nemesis.ts";
@@ -80,7 +80,7 @@ export const INDEX_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string, Inje
     {
       description: "the check of a unique index misses the writes that wait for their log",
       checker: "unique-indexes",
-      apply: () => patchMethod(PreparedKeys.prototype, "addHolder", () => () => {}),
+      apply: () => patchMethod(PreparedEntries.prototype, "addHolder", () => () => {}),
       provoke: onSlowLog,
     },
   ],

@@ -24,7 +24,7 @@ export const WRITE_PATH_BUGS: ReadonlyMap<string, InjectedBug> = new Map<string,
             const [now, write] = args as Parameters<Plan["reads"]>;
             const reads = original.call(this);
             const { key } = write.admitted.rowId;
-            const isSmall = write.keys.collection(now, key) === undefined;
+            const isSmall = write.keys.of(key).collection(now) === undefined;
             const row = write.keys.row(key);
             const hasNoTtl = row !== DAMAGED && keyExpiryOf(row.record) === Infinity;
             const { operation, body } = write.admitted.request;
