@@ -214,7 +214,7 @@ test("cli: FORCE_COLOR enables color, and NO_COLOR overrides it", async () => {
   assert.doesNotMatch(none.stdout, /\u001b/);
 });
 
-test("cli: ring shows partition ownership and the position of a key", async () => {
+test("cli: ring shows partition ownership, and locate agrees with it", async () => {
   const ring = await dev.json(["ring"]);
   assert.equal((ring["owners"] as readonly unknown[]).length, 256);
   const nodes = ring["nodes"] as readonly { partitions: number; coordinated: number }[];
